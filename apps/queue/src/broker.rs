@@ -1,4 +1,4 @@
-//! The handle to a broker: opening it, its members, and reading its rows.
+//! The broker handle: opening a broker, managing its members, and reading its rows.
 
 mod backup;
 mod batcher;
@@ -32,14 +32,15 @@ use crate::{
     },
 };
 
-/// The prefix of the names of Raft groups that are brokers.
+/// The name prefix that marks a Raft group as a broker.
 const PREFIX: &str = "queue/";
 
 /// A member's options for a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Options {
-    /// The options of its Raft group. By default a call without a majority fails in 7 to 14 s.
+    /// The options of the Raft group. By default, a call that can't reach a majority fails after 7
+    /// to 14 s.
     pub group: raft::Options,
 }
 
@@ -54,11 +55,11 @@ impl Default for Options {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// The status of its group.
+    /// The status of the Raft group.
     pub group: raft::Status,
-    /// The bytes of all messages and tasks.
+    /// The total size of all messages and tasks, in bytes.
     pub size: u64,
-    /// The size at which new ones are refused.
+    /// The size at which new messages and tasks are rejected.
     pub quota: u64,
 }
 
@@ -66,9 +67,9 @@ pub struct Status {
 /// [task queues](crate::tasks). Cloning is cheap; when the last handle is dropped, the member stops
 /// until it is opened again.
 ///
-/// **Consistency.** Every call is linearizable unless its documentation says otherwise, and what is
-/// acknowledged is synced on a majority of the voters. After [`Error::Unavailable`] a write's
-/// outcome is unknown; an id makes a message or task safe to send again.
+/// **Consistency.** Every call is linearizable unless its documentation says otherwise. An
+/// acknowledged write is synced to disk on a majority of the voters. After [`Error::Unavailable`] a
+/// write's outcome is unknown; give a message or task an id to make retrying safe.
 #[derive(Clone, Debug)]
 pub struct Broker(pub(crate) Arc<Inner>, Reads);
 
@@ -85,14 +86,15 @@ pub(crate) struct Inner {
     signals: Arc<Signals>,
     batcher: Arc<Batcher>,
     pub(crate) demands: Demands,
-    /// The number of the gateways that this member serves.
+    /// The number of gateways that this member serves.
     pub(crate) gateways: watch::Sender<usize>,
     usage: Usage,
     runtime: Handle,
     _tasks: JoinSet<()>,
 }
 
-/// The place where doors find their broker, which a node may join or leave while they are open.
+/// A shared slot through which listeners reach the node's broker. The node may join or leave a
+/// broker while the listeners are running.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerSlot(pub(crate) watch::Sender<Option<Broker>>);
 
@@ -120,13 +122,14 @@ fn group_name(name: &str) -> Result<String, OpenError> {
     is_name.then(|| [PREFIX, name].concat()).ok_or_else(|| OpenError::Name { name: name.into() })
 }
 
-/// Opening, and the members.
+/// Opening a broker and managing its members.
 impl Broker {
-    /// Creates a broker that is to have this many voters, or opens the node's broker of that name.
-    /// It works at once; the first nodes that [join](Self::join) become the other voters.
+    /// Creates a broker with a target number of voters, or opens the node's existing broker of that
+    /// name. The broker is usable immediately; the first nodes to [join](Self::join) become the
+    /// other voters.
     ///
     /// # Errors
-    /// The name or the number is out of bounds, the broker is already open, or storage fails.
+    /// The name or the number of voters is invalid, the broker is already open, or storage fails.
     pub async fn create(
         node: &Node,
         name: &str,
@@ -138,9 +141,10 @@ impl Broker {
             .await
     }
 
-    /// Joins the broker of a ticket, or opens it again. Calls wait until the member has caught up.
-    /// A copy of another broker of that name is deleted if that broker was superseded by a
-    /// [recovery](Self::recover) or a [restore](Self::restore).
+    /// Joins the broker that a ticket is for, or reopens it. Calls wait until this member has
+    /// caught up. If the node has a copy of another broker of that name, and that broker was
+    /// superseded by a [recovery](Self::recover) or a [restore](Self::restore), the copy is
+    /// deleted.
     ///
     /// # Errors
     /// The ticket is not for a broker of this mesh, the name is taken, or storage fails.
@@ -152,18 +156,18 @@ impl Broker {
     /// Opens a broker that this node created or joined earlier.
     ///
     /// # Errors
-    /// The node is in no such broker, the broker is already open, or storage fails.
+    /// The node is not a member of this broker, the broker is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let name = group_name(name)?;
         Self::start(node, |machine| RaftGroup::reopen(node, &name, machine, options.group)).await
     }
 
-    /// Makes a new broker of this node's copy of one whose majority is lost for good; see
-    /// [`RaftGroup::recover`] for what that may lose. Numbers of tasks and fencing tokens leap
-    /// ahead of any that the others may have given out.
+    /// Creates a new broker from this node's copy after the majority is permanently lost; see
+    /// [`RaftGroup::recover`] for what data that may lose. Task ids and fencing tokens skip past
+    /// any that the lost members may have issued.
     ///
     /// # Errors
-    /// The node is in no such broker, or storage fails.
+    /// The node is not a member of this broker, or storage fails.
     pub async fn recover(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let name = group_name(name)?;
         let recover = |machine| RaftGroup::recover(node, &name, machine, options.group);
@@ -172,11 +176,11 @@ impl Broker {
         Ok(broker)
     }
 
-    /// Deletes a node's copy of a broker without telling the others, which count it as down until
-    /// it is [removed](Self::remove_member).
+    /// Deletes a node's copy of a broker without telling the other members, which treat the node as
+    /// down until it is [removed](Self::remove_member).
     ///
     /// # Errors
-    /// The node is in no such broker, or has stopped.
+    /// The node is not a member of this broker, or has stopped.
     pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
         raft::forget(node, &group_name(name)?).await
     }
@@ -190,11 +194,11 @@ impl Broker {
         Ok(groups.iter().filter_map(|name| Some(name.strip_prefix(PREFIX)?.to_owned())).collect())
     }
 
-    /// Returns the other nodes of the mesh that are in a broker of this name. Nodes that are down
-    /// or run an older release are missed.
+    /// Returns the other nodes of the mesh that are members of a broker with this name. Nodes that
+    /// are down or run an older release are not found.
     ///
     /// # Errors
-    /// The name is out of bounds, or the node has stopped.
+    /// The name is invalid, or the node has stopped.
     pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
         raft::namesakes(node, &group_name(name)?).await
     }
@@ -248,7 +252,7 @@ impl Broker {
         self.0.group.ticket(node).await
     }
 
-    /// Returns this member's view of the broker, without asking any other.
+    /// Returns this member's view of the broker, without contacting other members.
     ///
     /// # Errors
     /// The member has stopped.
@@ -257,7 +261,7 @@ impl Broker {
         Ok(Status { group: self.0.group.status()?, size: meta.size, quota: meta.quota })
     }
 
-    /// Asks every member how it is doing; see [`RaftGroup::health`].
+    /// Asks every member for its health; see [`RaftGroup::health`].
     ///
     /// # Errors
     /// The node has stopped.
@@ -303,15 +307,15 @@ impl Broker {
         self.0.group.remove(node).await.map_err(|error| Error::from(error).of_write())
     }
 
-    /// Hands the leadership to a voter.
+    /// Transfers leadership to a voter.
     ///
     /// # Errors
-    /// The node is no voter, or did not take over in time.
+    /// The node is not a voter, or did not take over in time.
     pub async fn transfer_leadership(&self, node: &PublicKey) -> Result<(), Error> {
         Ok(self.0.group.transfer_leadership(node).await?)
     }
 
-    /// Sets the size at which new messages and tasks are refused. Default: 8 GiB.
+    /// Sets the size at which new messages and tasks are rejected. Default: 8 GiB.
     ///
     /// # Errors
     /// The broker doesn't answer.
@@ -332,10 +336,11 @@ impl Broker {
 
 /// Writing, reading and waiting.
 impl Broker {
-    /// Returns a handle that reads this member's copy without asking any other, so also without a
-    /// majority.
+    /// Returns a handle that reads this member's copy without contacting other members, so it works
+    /// without a majority.
     ///
-    /// **Consistency.** What it reads was committed, but may be of any age. Writes are as ever.
+    /// **Consistency.** Reads return committed data, but it may be arbitrarily old. Writes are
+    /// unaffected.
     #[must_use]
     pub fn with_stale_reads(&self) -> Self {
         Self(Arc::clone(&self.0), Reads::Stale)
@@ -346,13 +351,13 @@ impl Broker {
         self.0.batcher.enqueue(Some(op))
     }
 
-    /// Waits for the operations of earlier calls.
+    /// Waits until all previously submitted operations have been applied.
     pub(crate) fn barrier(&self) -> Pending {
         self.0.batcher.enqueue(None)
     }
 
-    /// Returns a snapshot with all that was committed or submitted here before, unless the handle
-    /// allows stale reads.
+    /// Returns a snapshot that includes all earlier commits and all operations previously submitted
+    /// on this member. With stale reads, returns the local state as it is.
     pub(crate) async fn snapshot(&self) -> Result<Snapshot, Error> {
         if self.1 == Reads::Stale {
             return Ok(self.0.group.local_snapshot()?);
@@ -361,12 +366,12 @@ impl Broker {
         Ok(self.0.group.snapshot().await?)
     }
 
-    /// Reads a few rows of this member's state, which may trail the leader's.
+    /// Reads a few rows of this member's state, which may lag behind the leader's.
     pub(crate) fn local<T>(&self, ask: impl FnOnce(&dyn Rows) -> T) -> Result<T, Error> {
         Ok(self.look(ask)?.0)
     }
 
-    /// Like `local`, and returns the index of the state that was read.
+    /// Like `local`, but also returns the log index of the state that was read.
     pub(crate) fn look<T>(&self, ask: impl FnOnce(&dyn Rows) -> T) -> Result<(T, u64), Error> {
         let snapshot = self.0.group.local_snapshot()?;
         Ok((snapshot.read(|view| ask(view))?, snapshot.index()))
@@ -380,7 +385,7 @@ impl Broker {
         self.snapshot().await?.read(|view| ask(view))?
     }
 
-    /// Reads any number of rows, on a thread that may block for long.
+    /// Reads any number of rows, on a blocking thread.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&dyn Rows) -> Result<T, Error> + Send + 'static,
@@ -390,13 +395,13 @@ impl Broker {
         scan.await.map_err(|_| SubmitError::Closed)??
     }
 
-    /// Waits until one of some rows may have changed after an index.
+    /// Waits until any of the given rows may have changed after a log index.
     pub(crate) async fn changed(&self, keys: &[Key], index: u64) {
         self.0.signals.changed(&self.0.group, keys, index).await;
     }
 
-    /// Reads this member's state until `ask` finds something. Until then it names the rows whose
-    /// change may help.
+    /// Rereads this member's state until `ask` returns `Break`. With `Continue`, `ask` returns the
+    /// keys of the rows to wait for.
     pub(crate) async fn until<T>(
         &self,
         mut ask: impl FnMut(&dyn Rows) -> ControlFlow<T, Vec<Key>>,

@@ -1,4 +1,4 @@
-//! Errors of using a broker.
+//! Errors returned by broker calls.
 
 use std::fmt;
 
@@ -6,41 +6,41 @@ use aether_consensus::SubmitError;
 use aether_mesh::memory::Exhausted;
 use serde::{Deserialize, Serialize};
 
-/// An error of a call to a broker. Nothing has changed, except after [`Error::Unavailable`].
+/// An error from a broker call. The call had no effect, unless the error is [`Error::Unavailable`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Error {
-    /// Something of this kind and name is missing.
+    /// No object of this kind has this name.
     #[error("{0} {1} not found")]
     NotFound(Kind, String),
-    /// Something of this kind and name exists with other settings.
+    /// An object of this kind and name already exists with different settings.
     #[error("{0} {1} already exists with different settings: update it, or choose another name")]
     Exists(Kind, String),
-    /// The request is wrong, for this reason.
+    /// The request is invalid, for the given reason.
     #[error("{0}")]
     Invalid(String),
     /// A stream's settings forbid the request.
     #[error(transparent)]
     Stream(#[from] Rule),
-    /// The last message is not the expected one, but has this sequence number.
+    /// The expected last sequence number didn't match. Contains the actual number.
     #[error("wrong last sequence: {0}")]
     WrongLastSequence(u64),
-    /// The last message is not the expected one, but has this id.
+    /// The expected last message id didn't match. Contains the actual id.
     #[error("wrong last msg ID: {0}")]
     WrongLastId(String),
     /// The lease has ended, or the task is not in the state that the request needs.
     #[error("{0}")]
     Stale(String),
-    /// The queue of this name has as many tasks as it may.
+    /// The named queue has reached its `max_depth`.
     #[error("queue {0} is full: try again later, or raise its max_depth")]
     Full(String),
     /// The broker has reached its quota.
     #[error("the broker is full: delete messages or dead tasks, or raise its quota")]
     NoSpace,
-    /// Too many requests wait at this node.
+    /// Too many requests are pending on this node.
     #[error("the broker is busy, too many pending requests: try again in a second")]
     Busy,
-    /// No answer came, for this reason. **The outcome of a write is unknown.**
+    /// The broker didn't answer, for the given reason. **The outcome of a write is unknown.**
     #[error("the broker is unavailable: {0}")]
     Unavailable(String),
 }
@@ -54,7 +54,7 @@ impl From<Exhausted> for Error {
     }
 }
 
-/// The kinds of things in a broker.
+/// The kinds of objects in a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
@@ -74,7 +74,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A rule of streams that a request breaks.
+/// A stream limit or setting that a request violates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages describe the variants")]
@@ -115,7 +115,8 @@ impl Error {
         matches!(self, Self::Busy | Self::Unavailable(_) | Self::Full(_))
     }
 
-    /// Adds, for a request that changes something, that it may have taken effect.
+    /// Marks the error as that of a write: if the broker didn't answer, the message adds that the
+    /// outcome is unknown.
     pub(crate) fn of_write(self) -> Self {
         match self {
             Self::Unavailable(why) => Self::Unavailable(format!("{why}; the outcome is unknown")),

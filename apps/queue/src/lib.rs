@@ -1,6 +1,6 @@
 //! Messages, streams and task queues without a server to host.
 //!
-//! A [`Broker`] is one Raft group. Every node that has joined it holds all of it, and takes every
+//! A [`Broker`] is one Raft group. Every node that joins it stores a full copy and accepts every
 //! call.
 //!
 //! ```
@@ -30,8 +30,8 @@
 //! In reading order:
 //!
 //! - [`tasks`]: queues, workers and schedules.
-//! - [`streams`]: messages that are kept, and their consumers.
-//! - [`nats`], [`faktory`] and [`beanstalkd`]: the servers for the clients of those.
+//! - [`streams`]: stored messages and their consumers.
+//! - [`nats`], [`faktory`] and [`beanstalkd`]: listeners for clients of these protocols.
 //!
 //! # Source layout
 //!

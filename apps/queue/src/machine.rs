@@ -1,18 +1,19 @@
 //! The state machine: streams with their consumers, and task queues.
 //!
-//! A [`Command`] is a list of operations. One `tx` applies them in order, then fires the `timers`
-//! that are due, and writes each changed row once. No command scans more than a bounded number of
-//! rows: longer work continues in a timer, or is prepared by the caller from a snapshot.
+//! A [`Command`] is a list of operations. A transaction (`tx`) applies them in order, fires the
+//! `timers` that are due, and writes each changed row once. A command scans only a bounded number
+//! of rows: longer work continues in a timer, or the caller prepares it from a snapshot.
 //!
 //! | module | job |
 //! |---|---|
 //! | `rows` | the layout of all rows |
 //! | `streams`, `messages` | creating streams; adding and removing their messages |
-//! | `log`, `cursor` | finding messages; a reader's place among them |
+//! | `log`, `cursor` | finding messages; a reader's position |
 //! | `consumers`, `deliveries` | creating consumers; fetches, acknowledgements and dead letters |
-//! | `tasks`, `leases` | what producers and operators do to a task; what workers do |
-//! | `lists`, `queues` | where a task waits; which is next |
-//! | `workers`, `schedules` | the registry; tasks that recur |
+//! | `tasks`, `leases` | producer and operator actions; leases and worker reports |
+//! | `lists`, `queues` | the lists that hold tasks; choosing the next task |
+//! | `workers`, `schedules` | the worker registry; recurring tasks |
+//! | `signals` | notifying callers of changed rows |
 
 pub(crate) mod consumers;
 pub(crate) mod cursor;
@@ -47,7 +48,7 @@ use self::{
 };
 use crate::error::Error;
 
-/// The key that is raised when the leader may have a chore sooner than it knew.
+/// The key that is signalled when the leader may have maintenance to do earlier than planned.
 pub(crate) const MAINTENANCE: &[u8] = b"T";
 
 /// An entry of the broker's log: a sequence of [`Op`]s in CBOR (RFC 8742).
@@ -64,7 +65,7 @@ impl StateMachine for Machine {
         let mut decoder = minicbor::Decoder::new(&command);
         let mut ops = Vec::new();
         while decoder.position() < command.len() {
-            // Skipping one would make this member's state differ from the others'.
+            // Skipping an operation would make this member's state diverge from the others'.
             ops.push(decoder.decode().expect(
                 "failed to decode a log entry written by a newer release: upgrade this node",
             ));
@@ -73,7 +74,8 @@ impl StateMachine for Machine {
     }
 }
 
-/// Applies a command, and names the changed rows that callers may wait for.
+/// Applies a command, and calls `raise` with the key of each changed row that callers may be
+/// waiting for.
 fn apply(
     rows: &mut dyn RowsMut,
     time: u64,

@@ -1,4 +1,4 @@
-//! What the doors for tasks say while their node is in no broker.
+//! How the Faktory and beanstalkd listeners behave while their node is not a member of a broker.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -9,7 +9,8 @@ use crate::broker::{Broker, BrokerSlot};
 pub(crate) const REASON: &str =
     "this node is not a member of a broker: run `aether queue create` or `aether queue join`";
 
-/// Logs why a door can't serve its clients, at most once a minute: they keep asking.
+/// Logs why a listener can't serve its clients. Clients keep retrying, so this logs at most once a
+/// minute.
 pub(crate) fn warn(listener: &str) {
     static LAST_MINUTE: AtomicU64 = AtomicU64::new(0);
     let minute = Clock::wall_millis() / 60_000;
@@ -19,7 +20,7 @@ pub(crate) fn warn(listener: &str) {
 }
 
 impl BrokerSlot {
-    /// Waits, without a timeout, until the node is in a broker.
+    /// Waits, without a timeout, until the node is a member of a broker.
     pub(crate) async fn filled(&self) -> Broker {
         let mut changes = self.0.subscribe();
         loop {

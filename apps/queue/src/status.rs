@@ -1,4 +1,4 @@
-//! What is known of streams and consumers. Times are in milliseconds since 1970.
+//! The status of streams, consumers and queues, computed from the rows.
 
 use std::{fmt, time::Duration};
 
@@ -19,34 +19,34 @@ use crate::{
     },
 };
 
-/// The time for which ready tasks may wait before that is put down to the workers.
+/// How long ready tasks may wait before the workers are reported as idle.
 const IDLE_THRESHOLD: Duration = Duration::from_secs(60);
 
-/// A stream at one moment. Times are in milliseconds since 1970.
+/// A snapshot of a stream's status. Times are in milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamStatus {
-    /// Its name.
+    /// The stream's name.
     pub name: String,
-    /// Its settings.
+    /// The stream's settings.
     pub config: StreamConfig,
-    /// The time at which it was created.
+    /// When the stream was created.
     pub created: u64,
-    /// The number of its messages.
+    /// The number of stored messages.
     pub messages: u64,
-    /// Their bytes, as [`StreamConfig::max_bytes`] counts them.
+    /// The total size of the messages, as counted for [`StreamConfig::max_bytes`].
     pub bytes: u64,
-    /// The number of their subjects.
+    /// The number of distinct subjects.
     pub subjects: u64,
-    /// The sequence number of its first message, or else of the next to come.
+    /// The sequence number of the first message or, if the stream is empty, of the next one.
     pub first: u64,
-    /// The time of its first message.
+    /// When the first message was stored.
     pub first_time: Option<u64>,
-    /// The sequence number of the last message that was published, which may be gone.
+    /// The sequence number of the last message that was published, which may have been removed.
     pub last: u64,
-    /// The time of that message.
+    /// When the last message was published.
     pub last_time: Option<u64>,
-    /// The names of its consumers.
+    /// The names of the stream's consumers.
     pub consumers: Vec<String>,
 }
 
@@ -70,43 +70,43 @@ impl StreamStatus {
     }
 }
 
-/// A consumer at one moment. Times are in milliseconds since 1970.
+/// A snapshot of a consumer's status. Times are in milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerStatus {
-    /// Its name.
+    /// The consumer's name.
     pub name: String,
-    /// Its settings.
+    /// The consumer's settings.
     pub config: ConsumerConfig,
-    /// The time at which it was created.
+    /// When the consumer was created.
     pub created: u64,
-    /// The time at which it was last used.
+    /// When the consumer was last used.
     pub active: u64,
-    /// The number of its last delivery, and the highest sequence number delivered.
+    /// The number of the last delivery, and the highest stream sequence number delivered.
     pub delivered: (u64, u64),
-    /// The delivery and the sequence number up to which all is acknowledged.
+    /// The delivery number and the stream sequence number up to which everything is acknowledged.
     pub ack_floor: (u64, u64),
-    /// The messages that it has yet to deliver for the first time.
+    /// The number of messages not yet delivered.
     pub pending: u64,
-    /// The messages that are delivered, and not acknowledged.
+    /// The number of messages delivered but not acknowledged.
     pub unacked: u64,
-    /// Those of them that were delivered more than once.
+    /// The number of unacknowledged messages that were delivered more than once.
     pub redelivered: u64,
-    /// The messages that have become dead letters.
+    /// The number of messages that have become dead letters.
     pub dead: u64,
-    /// The reason for which a fetch would get none of the messages that are left.
+    /// Why a fetch would return none of the remaining messages.
     pub stall: Option<ConsumerStall>,
 }
 
-/// A reason for which a consumer delivers nothing.
+/// Why a consumer isn't delivering messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConsumerStall {
-    /// It is paused.
+    /// The consumer is paused.
     Paused,
-    /// As many messages as it allows wait for an acknowledgement.
+    /// The consumer has reached `max_ack_pending`.
     Unacked,
-    /// What is left was given back, for later.
+    /// All remaining messages were nak'ed with a delay.
     Delayed,
 }
 

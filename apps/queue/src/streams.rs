@@ -1,4 +1,4 @@
-//! Streams keep messages in order, and consumers hand them out until they are acknowledged.
+//! Streams store messages in order, and consumers deliver them until they are acknowledged.
 //!
 //! ```
 //! use std::time::Duration;
@@ -58,18 +58,18 @@ pub use crate::{
     status::{ConsumerStall, ConsumerStatus, StreamStatus},
 };
 
-/// The matching messages that a purge spares.
+/// Which of the matching messages a purge keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// None.
+    /// No messages.
     Nothing,
-    /// Those from this sequence number on.
+    /// Messages with at least this sequence number.
     From(u64),
-    /// This many of the newest.
+    /// This many of the newest messages.
     Last(u64),
 }
 
-/// A handle to the stream of a name. Cloning is cheap.
+/// A handle to a stream, identified by name. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Stream {
     pub(crate) broker: Broker,
@@ -101,7 +101,7 @@ impl Broker {
 }
 
 impl Stream {
-    /// Returns its name.
+    /// Returns the stream's name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -117,7 +117,7 @@ impl Stream {
         self.submit(StreamOp::Put(Box::new(config), mode)).await.map(drop)
     }
 
-    /// Reads any number of its rows.
+    /// Reads any number of the stream's rows, on a blocking thread.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&dyn Rows, StreamRow, Log) -> Result<T, Error> + Send + 'static,
@@ -128,8 +128,8 @@ impl Stream {
             .await
     }
 
-    /// Publishes a message. It is on its way when this returns, behind those of earlier calls, so
-    /// the acknowledgements of many can be awaited together.
+    /// Publishes a message. It is submitted when this function returns, after those of earlier
+    /// calls, so many acknowledgements can be awaited together.
     pub fn publish(
         &self,
         message: NewMessage,
@@ -143,17 +143,17 @@ impl Stream {
         }
     }
 
-    /// Returns its settings and counts.
+    /// Returns the stream's settings and counts.
     pub async fn status(&self) -> Result<StreamStatus, Error> {
         self.broker.read(|rows| Ok(StreamStatus::of(rows, find(rows, &self.name)?.0))).await
     }
 
-    /// Changes its settings. Messages beyond new limits are removed.
+    /// Changes the stream's settings. Messages that exceed the new limits are removed.
     pub async fn update(&self, config: StreamConfig) -> Result<(), Error> {
         self.put(config, Mode::Update).await
     }
 
-    /// Deletes it, with its messages and consumers.
+    /// Deletes the stream, with its messages and consumers.
     pub async fn delete(&self) -> Result<(), Error> {
         self.submit(StreamOp::Delete).await.map(drop)
     }
@@ -182,8 +182,9 @@ impl Stream {
         self.submit(StreamOp::Remove(sequence)).await.map(drop)
     }
 
-    /// Removes the messages that match a pattern, and returns how many. Unless that is all of them,
-    /// it takes steps: others may see a part done, and an error may leave it so.
+    /// Removes the messages that match a pattern, and returns their number. Unless it removes the
+    /// stream's entire contents, a purge runs in batches: others may see it partly done, and an
+    /// error may leave it incomplete.
     pub async fn purge(&self, pattern: &str, keep: Keep) -> Result<u64, Error> {
         require_with(is_storable(pattern), || {
             format!("invalid subject pattern {pattern:?}: use > to match all subjects")

@@ -1,11 +1,11 @@
-//! Subjects, and the tree that finds the patterns that match one.
+//! Subject matching, and a tree that finds all patterns matching a subject.
 //!
-//! A subject is tokens between dots. In a pattern, the token `*` stands for any one, and a last
-//! token `>` for one or more.
+//! A subject is a list of dot-separated tokens. In a pattern, `*` matches any one token, and a
+//! final `>` matches one or more.
 
 use std::collections::BTreeMap;
 
-/// The maximum tokens of a pattern, which bounds the tree's depth.
+/// The maximum number of tokens of a pattern, which bounds the tree's depth.
 const MAX_TOKENS: usize = 255;
 /// The maximum length of a subject or pattern in a stream.
 const MAX_STORED: usize = 2048;
@@ -31,7 +31,7 @@ pub(crate) fn is_literal(subject: &[u8]) -> bool {
     tokens(subject).all(|token| !matches!(token, b"" | b"*" | b">"))
 }
 
-/// Whether a pattern can be stored, and written in a control line.
+/// Whether a pattern is valid, short enough to store, and safe to write in a NATS control line.
 pub(crate) fn is_storable(pattern: &str) -> bool {
     let is_plain = pattern.bytes().all(|byte| byte > b' ' && byte != 0x7f);
     is_plain && pattern.len() <= MAX_STORED && is_pattern(pattern.as_bytes())
@@ -59,18 +59,19 @@ fn compare(pattern: &str, other: &str, is_pattern: bool) -> bool {
     }
 }
 
-/// Whether any two of some patterns overlap.
+/// Whether any two of the patterns overlap.
 pub(crate) fn any_overlap(patterns: &[String]) -> bool {
     (1..patterns.len()).any(|at| patterns[..at].iter().any(|other| overlaps(other, &patterns[at])))
 }
 
-/// Returns what precedes a pattern's first wildcard, and so begins each subject that matches.
+/// Returns the part of a pattern before its first wildcard. Every matching subject starts with this
+/// prefix.
 pub(crate) fn stem(pattern: &str) -> &str {
     let literal = pattern.split('.').take_while(|token| !matches!(*token, "*" | ">"));
     &pattern[..literal.map(|token| token.len() + 1).sum::<usize>().min(pattern.len())]
 }
 
-/// Values under patterns, each with a number of its own.
+/// A trie of values keyed by pattern. A unique number tells apart the values of one pattern.
 #[derive(Debug)]
 pub(crate) struct Tree<T> {
     /// The values whose pattern ends here.
@@ -103,7 +104,8 @@ impl<T> Tree<T> {
         }
     }
 
-    /// Visits each value whose pattern matches a subject. One with an empty token matches none.
+    /// Visits each value whose pattern matches a subject. A subject with an empty token matches
+    /// nothing.
     pub(crate) fn visit<'a>(&'a self, subject: &[u8], mut visit: impl FnMut(&'a T)) {
         if tokens(subject).all(|token| !token.is_empty()) {
             self.descend(subject, &mut visit);
@@ -163,8 +165,10 @@ mod tests {
                 tree.visit(subject.as_bytes(), |n| found.push(*n));
                 found.sort_unstable();
                 let subject: Vec<_> = subject.split('.').collect();
-                let is_match = |pattern: &String| matches(&pattern.split('.').collect::<Vec<_>>(), &subject);
-                let expected = (0..).zip(&patterns).filter(|(_, pattern)| is_match(pattern)).map(|(n, _)| n);
+                let is_match =
+                |pattern: &String| matches(&pattern.split('.').collect::<Vec<_>>(), &subject);
+                let matching = (0..).zip(&patterns).filter(|(_, pattern)| is_match(pattern));
+            let expected = matching.map(|(n, _)| n);
                 prop_assert_eq!(found, expected.collect::<Vec<u64>>());
                 let literal = subject.join(".").replace(['*', '>'], "c");
                 for pattern in &patterns {

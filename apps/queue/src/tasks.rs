@@ -1,4 +1,5 @@
-//! Task queues: work that is handed to whoever is free, until one of them reports its result.
+//! Task queues: each task is handed to a free worker, and retried until a worker reports its
+//! result.
 //!
 //! ```
 //! use aether_queue::tasks::{TaskSpec, Worker};
@@ -19,9 +20,9 @@
 //! # }
 //! ```
 //!
-//! A task may *run* more than once, as when its worker dies. Only one run's result is accepted. An
-//! effect outside the broker counts once if its receiver checks the task's id or its
-//! [token](Task::token).
+//! A task may *run* more than once, for example if its worker dies, but only one run's result is
+//! accepted. To make a side effect outside the broker happen once, have its receiver check the
+//! task's id or [token](Task::token).
 //!
 //! [`Tasks`] is for producers and workers, and [`Broker`] has the calls for operators. Every call
 //! can fail because the request is invalid, or the broker doesn't answer.
@@ -59,8 +60,8 @@ use crate::{
     },
 };
 
-/// A handle to a broker's tasks, at a [member](Broker::tasks) or [through one](Self::connect).
-/// Cloning is cheap.
+/// A handle to a broker's tasks, either on a [member](Broker::tasks) or [through a
+/// gateway](Self::connect). Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Tasks(Link);
 
@@ -81,7 +82,7 @@ impl Broker {
         Tasks(Link::Member(self.clone()))
     }
 
-    /// Submits an operation on tasks, behind those of earlier calls.
+    /// Submits a task operation, ordered after those of earlier calls.
     pub(crate) fn run(&self, op: TaskOp) -> impl Future<Output = Result<TaskReply, Error>> + use<> {
         let pending = self.submit(&Op::Task(op));
         async {
@@ -92,13 +93,14 @@ impl Broker {
         }
     }
 
-    /// Returns a task when it is finished, or after a wait.
+    /// Returns a task once it has finished, or in its current state after `wait`.
     async fn task(&self, id: u64, wait: Duration) -> Result<Task, Error> {
         let finished = |rows: &dyn Rows| match find(rows, id) {
             Ok(task) if !task.state.is_final() => ControlFlow::Continue(vec![TaskRow::key(&id)]),
             found => ControlFlow::Break(found),
         };
-        // A result never changes, and a task that is missing here may be new.
+        // A result never changes, so it can be read locally. But a task that is missing locally may
+        // just be new, so catch up first.
         if !wait.is_zero() {
             if self.local(|rows| rows.get(&TaskRow::key(&id)).is_none())? {
                 self.snapshot().await?;
@@ -142,19 +144,20 @@ impl Tasks {
         }
     }
 
-    /// Pushes a task. At a member it is on its way when this returns, behind those of earlier
-    /// calls; through a gateway, await one before the next if their order matters.
+    /// Pushes a task. On a member, the task is submitted when this function returns, after those of
+    /// earlier calls. Through a gateway, await each push before the next if order matters.
     pub fn push(&self, spec: TaskSpec) -> impl Future<Output = Result<Pushed, Error>> + use<> {
         let pushing = self.run(TaskOp::Push(spec));
         async { pushing.await?.pushed() }
     }
 
-    /// Returns a task. A completed or cancelled one is known for its queue's `retention`.
+    /// Returns a task. A completed or cancelled task is kept for its queue's `retention`.
     pub async fn get(&self, id: u64) -> Result<Task, Error> {
         self.wait(id, Duration::ZERO).await
     }
 
-    /// Returns a task when it is completed, cancelled or dead, or else after some time.
+    /// Returns a task once it is completed, cancelled or dead, or in its current state after
+    /// `wait`.
     pub async fn wait(&self, id: u64, wait: Duration) -> Result<Task, Error> {
         self.ask(Request::Get(id, wait)).await?.pop().ok_or_else(gateway::undecodable)
     }
@@ -170,13 +173,14 @@ impl Tasks {
         }
     }
 
-    /// Cancels a task that isn't completed. Its worker learns of that when it renews or reports.
+    /// Cancels a task that isn't completed. Its worker finds out when it renews the lease or
+    /// reports the outcome.
     pub async fn cancel(&self, id: u64) -> Result<(), Error> {
         self.run(TaskOp::Act(id, None, Action::Cancel)).await.map(drop)
     }
 
-    /// Leases up to `most` tasks, from the first of some queues that has any. Waits up to `wait`
-    /// for the first. [`Worker`] does this, and all that follows, by itself.
+    /// Leases up to `most` tasks, polling `queues` in priority order. Waits up to `wait` for the
+    /// first task. [`Worker`] calls this and the methods below for you.
     pub async fn lease(
         &self,
         worker: &str,
@@ -193,7 +197,7 @@ impl Tasks {
         self.run(TaskOp::Report(id, token, report)).await.map(drop)
     }
 
-    /// Completes a task and stores its result, in one step that may be repeated. Fails with
+    /// Completes a task and stores its result, atomically and idempotently. Fails with
     /// [`Error::Stale`] if the task has been leased again or cancelled.
     pub async fn complete(&self, lease: Lease, result: impl Into<Vec<u8>>) -> Result<(), Error> {
         self.report(lease, Report::Complete(result.into())).await
@@ -204,18 +208,19 @@ impl Tasks {
         self.report(lease, Report::Fail(brief(error).to_owned(), retry)).await
     }
 
-    /// Starts a lease's time again. Fails with [`Error::Stale`] if it has ended.
+    /// Renews a lease for its full duration. Fails with [`Error::Stale`] if the lease has ended.
     pub async fn renew(&self, lease: Lease) -> Result<(), Error> {
         self.report(lease, Report::Renew).await
     }
 
-    /// Gives a task back, for after a delay. The attempt doesn't count.
+    /// Returns a task to its queue, to be leased again after `delay`. The attempt isn't counted.
     pub async fn release(&self, lease: Lease, delay: Duration) -> Result<(), Error> {
         self.report(lease, Report::Release(delay)).await
     }
 
-    /// Keeps a worker in the registry for another minute, and returns what it is told. With another
-    /// `about` it counts as restarted, and is told to run.
+    /// Sends a heartbeat, which keeps a worker registered for another minute, and returns the
+    /// worker's signal. If `about` has changed, the worker counts as restarted and its signal is
+    /// reset to [`Signal::Run`].
     pub async fn beat(
         &self,
         worker: &str,

@@ -1,8 +1,8 @@
-//! Backups: all of a broker's rows at one moment, in one file.
+//! Backups: a snapshot of all of a broker's rows, in one file.
 //!
 //! The file is an [envelope](aether_consensus::raft::backup) with the line `aether queue backup 1`
-//! and no header. Each part is a CBOR sequence of byte strings: the keys and values of
-//! [rows](crate::machine::rows), in turn.
+//! and no header. Each part is a CBOR sequence of byte strings: alternating keys and values of
+//! [rows](crate::machine::rows).
 
 use std::io::{self, Read, Seek};
 
@@ -28,8 +28,8 @@ use crate::{
 };
 
 const LINE: &str = "aether queue backup 1";
-/// More tasks and leases than a broker numbers in a millisecond for long, and few enough for 14
-/// digits after thirty years.
+/// An upper bound on the sustained rate at which a broker issues task ids and lease tokens. It is
+/// low enough that they still fit in 14 digits after thirty years.
 const MAX_PER_MILLISECOND: u64 = 100;
 /// A time before any broker's first change, 2025-01-01, in milliseconds since 1970.
 const EARLIEST: u64 = 1_735_689_600_000;
@@ -51,7 +51,7 @@ pub enum RestoreError {
     Broker(#[from] Error),
 }
 
-/// A broker's backup that has been checked.
+/// A broker backup that has passed its integrity check.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Backup<R> {
@@ -61,7 +61,7 @@ pub struct Backup<R> {
     pub streams: u64,
     /// The number of queues.
     pub queues: u64,
-    /// The number of tasks, including finished ones that are still known.
+    /// The number of tasks, including finished ones that are still retained.
     pub tasks: u64,
     parts: Decoder<R>,
 }
@@ -79,7 +79,7 @@ fn read_rows(parts: &mut Decoder<impl Read + Seek>) -> Result<Option<Vec<Row>>, 
 }
 
 impl<R: Read + Seek> Backup<R> {
-    /// Reads a whole file, and checks its checksum and each of its parts. Blocks.
+    /// Reads the whole file, and verifies its checksum and each of its parts. This call blocks.
     ///
     /// # Errors
     /// The file is not a broker's backup, is damaged, or can't be read.
@@ -106,8 +106,8 @@ impl<R: Read + Seek> Backup<R> {
     }
 }
 
-/// Moves the counters on by more than the broker can have counted since the backup, if the row is
-/// the one that has them. Each restore of one backup thus starts beyond the earlier ones.
+/// If this is the meta row, advances its counters by more than the broker can have issued since the
+/// backup. So each restore of the same backup starts past the earlier restores.
 fn advance(key: Vec<u8>, value: Vec<u8>, now: u64) -> Row {
     if key != META {
         return (key, value);
@@ -119,7 +119,8 @@ fn advance(key: Vec<u8>, value: Vec<u8>, now: u64) -> Row {
     (key, encode(&meta))
 }
 
-/// Sends the file in chunks, except for its end. Returns that, unless the reader has left.
+/// Sends the file in chunks, and returns the final chunk unsent. Returns `None` if the receiver was
+/// dropped.
 fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option<Bytes> {
     let send = |chunk: Vec<u8>| chunks.blocking_send(Ok(chunk.into())).ok();
     let (mut encoder, start) = Encoder::start(LINE, &[]);
@@ -147,8 +148,8 @@ impl Broker {
         Ok(self.save(self.0.group.snapshot().await?))
     }
 
-    /// Like [`backup`](Self::backup), of this member's copy: it needs no majority, works after the
-    /// member has stopped, and may lack the latest writes.
+    /// Like [`backup`](Self::backup), but reads this member's copy: it needs no majority, works
+    /// after the member has stopped, and may lack the latest writes.
     ///
     /// # Errors
     /// The node has no copy. The stream ends with an error if a row can't be read.
@@ -159,23 +160,25 @@ impl Broker {
     fn save(&self, snapshot: Snapshot) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
         let (sender, mut chunks) = mpsc::channel(2);
         self.0.runtime.spawn_blocking(move || {
-            // The end is sent only if every row was read.
+            // The final chunk is sent only if every row was read.
             let end = snapshot.read(|view| write(view, &sender)).map_err(Error::from).transpose();
             end.map(|end| sender.blocking_send(end).is_ok())
         });
         stream::poll_fn(move |context| chunks.poll_recv(context))
     }
 
-    /// Creates a broker from a backup, for other nodes to join. Numbers of tasks and fencing tokens
-    /// leap ahead of any that the old broker may have given out. What was done or acknowledged
-    /// after the backup is delivered again, and what was due since then is due at once.
+    /// Creates a broker from a backup, for other nodes to join. Task ids and fencing tokens skip
+    /// past any that the old broker may have issued. Tasks completed and messages acknowledged
+    /// after the backup are delivered again. Anything that became due since the backup is due
+    /// immediately.
     ///
-    /// If the node is in a broker of that name, the new one takes its place once it is whole, and
-    /// **this node's copy of the old one is deleted**. Its other members stop when they learn of
-    /// the new broker, and keep their copies until they [join](Self::join) it.
+    /// If the node is a member of a broker of that name, the new broker replaces it once fully
+    /// restored, and **this node's copy of the old one is deleted**. The old broker's other members
+    /// stop when they learn of the new broker, and keep their copies until they [join](Self::join)
+    /// it.
     ///
     /// # Errors
-    /// The name or the number is out of bounds, or the file or storage fails.
+    /// The name or the number of voters is invalid, or the file or storage fails.
     pub async fn restore(
         node: &Node,
         (name, voters): (&str, u8),

@@ -1,5 +1,5 @@
-//! This member's operations, in their order. Those that come while one command is on its way make
-//! up the next.
+//! Submits this member's operations in order. Operations that arrive while a command is in flight
+//! are batched into the next command.
 
 use std::{
     collections::VecDeque,
@@ -30,10 +30,10 @@ const FULL_COMMAND_BYTES: usize = 2 << 20;
 const MAX_QUEUED_OPS: usize = 1 << 16;
 /// The maximum total size of queued operations. A node with little memory uses a lower limit.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
-/// The bytes that one fetch or lease returns at most.
+/// The maximum size of the reply to one fetch or lease.
 const MAX_FETCHED: usize = 2 << 20;
 
-/// Returns the number of fetches and leases whose replies this node can hold at once.
+/// Returns how many fetch and lease replies fit in this node's memory at once.
 pub(crate) fn max_fetches() -> usize {
     Budget::global().capacity() / 2 / MAX_FETCHED
 }
@@ -47,7 +47,7 @@ const fn is_fetch(op: &Op) -> bool {
 
 type Answer = oneshot::Sender<Result<Reply, Error>>;
 
-/// The reply to an operation, which takes effect even if this is dropped.
+/// The future reply to an operation. Dropping it doesn't cancel the operation.
 #[derive(Debug)]
 pub(crate) struct Pending {
     reply: oneshot::Receiver<Result<Reply, Error>>,
@@ -88,7 +88,7 @@ pub(super) struct Batcher {
     filled: Notify,
 }
 
-/// Fails what waits, once nothing will submit it.
+/// Fails all queued operations when the batcher's task ends.
 struct Closer(Arc<Batcher>);
 
 impl Drop for Closer {
@@ -102,7 +102,7 @@ impl Batcher {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds an operation, or a barrier.
+    /// Queues an operation, or a barrier if `op` is `None`.
     pub(super) fn enqueue(&self, op: Option<&Op>) -> Pending {
         let (answer, reply) = oneshot::channel();
         let bytes = op.map(encode).unwrap_or_default();
@@ -127,8 +127,8 @@ impl Batcher {
         Pending { reply, is_write: op.is_some() }
     }
 
-    /// Returns the next command, its answers with whether each is for an operation, and the number
-    /// of items that are left.
+    /// Takes the next batch. Returns the command, the reply channels (with `false` for barriers),
+    /// and the number of items still queued.
     fn take(&self) -> (Vec<u8>, Vec<(bool, Answer)>, usize) {
         let mut queue = self.lock();
         let mut answers = Vec::new();
@@ -164,7 +164,7 @@ impl Batcher {
                 Ok(replies) => self.answer(answers, replies),
                 Err(error) => self.fail(answers, left, &error.into()),
             }
-            // Those who were answered often have more to submit.
+            // Callers that just got a reply often submit again, so let them join the next batch.
             tokio::task::yield_now().await;
         }
     }
@@ -173,7 +173,8 @@ impl Batcher {
         let mut replies = replies.into_iter();
         for (is_op, answer) in answers {
             let reply = is_op.then(|| replies.next()).flatten().unwrap_or(Ok(Reply::Done));
-            // Tasks that nobody waits for any more would lie idle until their leases end.
+            // The caller is gone. Release its tasks, or they would sit idle until their leases
+            // expire.
             if let Err(Ok(Reply::Task(TaskReply::Tasks(tasks)))) = answer.send(reply) {
                 for task in tasks {
                     let op = TaskOp::Report(task.id, task.token, Report::Release(Duration::ZERO));
@@ -183,7 +184,7 @@ impl Batcher {
         }
     }
 
-    /// Fails a command, and the items that have waited as long.
+    /// Fails a command, and the `older` items that were already queued when it was submitted.
     fn fail(&self, answers: Vec<(bool, Answer)>, older: usize, error: &Error) {
         let queue = &mut *self.lock();
         let older = queue.items.drain(..older).inspect(|item| queue.bytes -= item.bytes.len());

@@ -19,7 +19,7 @@ fn default_max_bytes(quota: u64) -> u64 {
     (quota / 4).max(1)
 }
 
-/// Returns the highest limit, which leaves room for the other streams.
+/// Returns the highest allowed `max_bytes`, which leaves room for the other streams.
 fn highest_max_bytes(quota: u64) -> u64 {
     (quota / 2).max(1)
 }
@@ -29,7 +29,7 @@ pub(crate) fn letters(rows: &dyn Rows) -> Option<(StreamRow, Log)> {
     find(rows, &DEAD_LETTERS.to_owned()).ok()
 }
 
-/// Returns settings with the default size.
+/// Returns the settings with `max_bytes` set to its default.
 fn with_defaults(config: StreamConfig, quota: u64) -> StreamConfig {
     StreamConfig { max_bytes: Some(default_max_bytes(quota)), ..config }
 }
@@ -38,11 +38,13 @@ fn update(config: StreamConfig) -> Op {
     Op::Stream(DEAD_LETTERS.to_owned(), StreamOp::Put(Box::new(config), Mode::Update))
 }
 
-/// Returns the operation that bounds the stream, if it has no limit or one beyond its share.
+/// Returns an operation that sets the default size limit, if the stream has no limit or one above
+/// its share of the quota.
 pub(super) fn bound(rows: &dyn Rows) -> Option<Op> {
     let (stream, log) = letters(rows)?;
     let meta = rows.meta();
-    // A quota that all else fills already may be a slip, and no letter's loss would make room.
+    // If other data alone exceeds the quota, the quota may have been set by mistake, and dropping
+    // dead letters wouldn't make room.
     let would_help = meta.size - log.bytes < meta.quota;
     let is_too_high = |max| max > highest_max_bytes(meta.quota) && would_help;
     let needs_limit = stream.config.max_bytes.is_none_or(is_too_high);
@@ -57,7 +59,8 @@ pub(super) fn follow_quota(rows: &dyn Rows, new_quota: u64) -> Option<Op> {
     follows.then(|| update(with_defaults(config, new_quota)))
 }
 
-/// Checks a user's settings for the stream. Without a size, they keep the limits that it has.
+/// Validates a user's settings for the stream. If they set no `max_bytes`, the current limits are
+/// kept.
 pub(crate) fn complete(rows: &dyn Rows, config: StreamConfig) -> Result<StreamConfig, Error> {
     let quota = rows.meta().quota;
     let old = letters(rows).map(|(stream, _)| stream.config).filter(|old| old.max_bytes.is_some());

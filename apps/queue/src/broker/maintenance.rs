@@ -1,5 +1,5 @@
-//! The leader's chores: moving the log's time on when a timer is due, planning schedules, and
-//! bounding the dead letters.
+//! The leader's maintenance: advancing the log's time when a timer is due, computing the next run
+//! of schedules, and limiting the dead-letter stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,10 +20,10 @@ use crate::{
     model::schedule::ScheduleStatus,
 };
 
-/// The pause after a chore, so that timers which are close together share an entry.
+/// The pause after each round, so that timers which are close together share a log entry.
 const PAUSE: Duration = Duration::from_millis(5);
-/// The interval of ticks while the log's time is ahead of this clock, in milliseconds. Each moves
-/// it on by half of that: leases still end, and the clock catches up.
+/// The tick interval while the log's time is ahead of the local clock. Each tick advances the log's
+/// time by half the interval, so leases still expire while the clock catches up.
 const SLOW_TICK_MS: u64 = 250;
 
 pub(super) async fn run(group: RaftGroup<Machine>, signals: Arc<Signals>, batcher: Arc<Batcher>) {
@@ -59,7 +59,7 @@ async fn round(
     Ok(())
 }
 
-/// Works out the next times of some schedules that lack one.
+/// Computes the next run time of up to 256 schedules that have none.
 fn plans(rows: &dyn Rows) -> Vec<Op> {
     let plan = |name: String| {
         let ScheduleStatus { schedule, plan: (after, number), .. } = rows.load(&name)?;

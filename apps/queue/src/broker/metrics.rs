@@ -1,4 +1,5 @@
-//! The metrics of a node's brokers, `aether_queue_<what>`. They are read from its state when asked.
+//! The `aether_queue_*` metrics of a node's brokers. They are read from the local state on each
+//! scrape.
 
 use std::{
     fmt,
@@ -19,7 +20,7 @@ use crate::{
     status::{ConsumerStatus, StreamStatus},
 };
 
-/// The maximum queues, streams and consumers of a broker that are shown.
+/// The maximum number of queues, of streams and of consumers exported per broker.
 const MAX_SHOWN: usize = 1000;
 const FAMILIES: [Family; 12] = [
     gauge("bytes", "Bytes of all messages and tasks"),

@@ -1,4 +1,4 @@
-//! Telling what fills a broker.
+//! Describes what is using up a broker's quota.
 
 use std::{
     cmp::Reverse,
@@ -13,17 +13,17 @@ use crate::{
     machine::{log::Log, queues::QueueRow, rows::Rows, streams::StreamRow},
 };
 
-/// The number of the streams, and of the queues, that are named.
+/// How many streams and how many queues a description lists.
 const MAX_LISTED: usize = 3;
-/// The milliseconds for which a description is used again. Making one reads a row for each stream
-/// and queue, and a full broker may refuse thousands of writes a second.
+/// How long a description is cached. Building one reads a row per stream and queue, and a full
+/// broker may reject thousands of writes a second.
 const CACHE_MS: u64 = 2000;
 
-/// The last description, and its time.
+/// The cached description, and when it was built.
 #[derive(Debug, Default)]
 pub(super) struct Usage(Mutex<(String, u64)>);
 
-/// Lists the largest of some things, each with its amount.
+/// Formats the entries with the largest amounts.
 fn largest(mut all: Vec<(String, u64)>, unit: &str) -> String {
     all.sort_by_key(|(_, amount)| Reverse(*amount));
     let named = all.iter().take(MAX_LISTED).filter(|(_, amount)| *amount > 0);
@@ -48,7 +48,7 @@ fn describe(rows: &dyn Rows) -> String {
 
 impl Broker {
     /// Returns an error's message. For [`Error::NoSpace`] it also names the largest streams and the
-    /// longest queues, as this member has seen them within the last two seconds.
+    /// longest queues, as seen by this member within the last two seconds.
     pub fn explain(&self, error: &Error) -> String {
         if *error != Error::NoSpace {
             return error.to_string();

@@ -1,4 +1,4 @@
-//! Waking those who wait for a row, and few others.
+//! Waits for rows to change. Keys share hash slots, so a wakeup is occasionally spurious.
 
 use std::time::Duration;
 
@@ -8,11 +8,13 @@ use tokio::time::timeout;
 
 use crate::machine::{Machine, rows::Key, signals::Signals};
 
-/// The longest wait. A state that is copied from another member raises no key.
+/// The maximum wait. Installing a snapshot from another member signals no keys, so waiters must
+/// recheck.
 const RECHECK: Duration = Duration::from_secs(2);
 
 impl Signals {
-    /// Waits until one of some rows may have changed after an index, and that can be read.
+    /// Waits until any of the given rows may have changed after a log index, and the change is
+    /// visible to reads.
     pub(super) async fn changed(&self, group: &RaftGroup<Machine>, keys: &[Key], index: u64) {
         let raised = |key: &Key| {
             let mut slot = self.slot(key).subscribe();

@@ -19,11 +19,12 @@ use crate::{
     subjects::overlaps,
 };
 
-/// The maximum consumers of a stream. Each message is compared with each one's filters.
+/// The maximum number of consumers per stream. Every message is matched against every consumer's
+/// filters.
 const MAX_CONSUMERS: u64 = 4096;
-/// The maximum bytes of those filters, which are in the stream's row.
+/// The maximum total size of a stream's consumer filters, which are stored in the stream's row.
 const MAX_FILTERS: usize = 1 << 20;
-/// The maximum messages of a consumer that wait for an acknowledgement.
+/// The maximum number of unacknowledged messages per consumer.
 const MAX_ACK_PENDING: u64 = 1 << 16;
 
 /// The part of a consumer that deliveries don't change.
@@ -49,23 +50,25 @@ impl Row for ConsumerRow {
 #[rustfmt::skip]
 pub(crate) struct Progress {
     #[n(0)] pub(crate) cursor: Cursor,
-    /// The table of the deliveries that are not acknowledged.
+    /// The table that holds the unacknowledged deliveries.
     #[n(1)] pub(crate) table: u64,
-    /// The number of the last delivery, and the highest message delivered.
+    /// The number of the last delivery, and the highest sequence number delivered.
     #[n(2)] pub(crate) delivered: u64,
     #[n(3)] pub(crate) last: u64,
-    /// The lowest message that is not acknowledged, if any is. Within a command, a lower bound.
+    /// The lowest unacknowledged sequence number, if there is one. During a command, only a lower
+    /// bound.
     #[n(4)] pub(crate) floor: u64,
-    /// The messages that are not acknowledged; of those, the delayed, the due, and the repeated.
+    /// The number of unacknowledged messages. The next three fields count those that are delayed,
+    /// due for redelivery, and already redelivered.
     #[n(5)] pub(crate) unacked: u64,
     #[n(6)] pub(crate) delayed: u64,
     #[n(7)] pub(crate) due: u64,
     #[n(8)] pub(crate) redelivered: u64,
-    /// A lower bound on the positions of those that are due.
+    /// A lower bound on the first position in the redelivery queue.
     #[n(9)] pub(crate) first_due: u64,
-    /// The messages that have become dead letters.
+    /// The number of messages that have become dead letters.
     #[n(10)] pub(crate) dead: u64,
-    /// The time of its last use.
+    /// When the consumer was last used.
     #[n(11)] pub(crate) active: u64,
     #[n(12)] pub(crate) is_paused: bool,
     #[n(13)] pub(crate) alarm: Alarm,
@@ -80,13 +83,13 @@ impl Row for Progress {
 }
 
 impl Progress {
-    /// Returns how many more messages may wait for an acknowledgement.
+    /// Returns how many more messages can be delivered before `max_ack_pending` is reached.
     pub(crate) fn room(&self, config: &ConsumerConfig) -> u64 {
         let exempt = if config.max_ack_pending == 1 { 0 } else { self.delayed };
         config.max_ack_pending.min(MAX_ACK_PENDING).saturating_sub(self.unacked - exempt)
     }
 
-    /// Whether a fetch would get anywhere.
+    /// Whether a fetch could make progress.
     pub(crate) fn can_deliver(&self, config: &ConsumerConfig) -> bool {
         !self.is_paused && (self.due > 0 || (self.cursor.has_more() && self.room(config) > 0))
     }
@@ -232,7 +235,8 @@ impl Tx<'_> {
         self.rows.set(&ConsumerRow::key(&id), None);
     }
 
-    /// Pauses or resumes a consumer, and sets its alarm for the next time that matters.
+    /// Pauses or resumes a consumer, and sets its alarm for the end of the pause or the inactivity
+    /// timeout.
     fn review(&mut self, consumer: &ConsumerRow) {
         let config = &consumer.config;
         let now = self.now();

@@ -1,4 +1,4 @@
-//! A place in a stream: that of a consumer in the broker, or of a reader in memory.
+//! A position in a stream. A consumer's cursor is replicated, and a reader's is in memory.
 
 use minicbor::{Decode, Encode};
 
@@ -15,15 +15,16 @@ use crate::model::{
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Cursor {
-    /// No wanted message is left below this.
+    /// The next sequence number to look at. No matching message remains below it.
     #[n(0)] pub(crate) next: u64,
-    /// No wanted message has been counted at or above this.
+    /// An exclusive upper bound on the matching messages counted so far.
     #[n(1)] pub(crate) end: u64,
-    /// The last message that has been counted.
+    /// The sequence number up to which messages have been counted.
     #[n(2)] pub(crate) counted: u64,
-    /// The wanted messages in `next..end`. It is only shown: removals may be missed in it.
+    /// The number of matching messages in `next..end`. For display only, since it may miss
+    /// removals.
     #[n(3)] pub(crate) pending: u64,
-    /// The message up to which only the last of each subject is wanted.
+    /// Up to this sequence number, only the last message of each subject is delivered.
     #[n(4)] pub(crate) horizon: u64,
 }
 
@@ -42,7 +43,7 @@ impl Source<'_> {
 }
 
 impl Cursor {
-    /// Returns a cursor with all messages counted. That may read a row for each of them.
+    /// Returns a cursor with all messages counted. This may read one row per message.
     pub(crate) fn start(source: Source<'_>, start: Start) -> Self {
         let Source { rows, log, filters } = source;
         let end = log.last + 1;
@@ -88,7 +89,7 @@ impl Cursor {
         self.next < self.end
     }
 
-    /// Counts a new message that passes the filters.
+    /// Counts a new message that matches the filters.
     pub(crate) const fn count(&mut self, sequence: u64) {
         if sequence >= self.next {
             if !self.has_more() {
@@ -100,7 +101,7 @@ impl Cursor {
         self.counted = sequence;
     }
 
-    /// Counts the messages that are new, as far as a budget goes.
+    /// Counts newly published messages until the budget is spent.
     pub(crate) fn catch_up(&mut self, Source { rows, log, filters }: Source<'_>, mut budget: u64) {
         for message in log.scan(rows, filters, (self.counted + 1, u64::MAX)) {
             if budget == 0 {
@@ -126,8 +127,8 @@ impl Cursor {
         passes(source.filters, subject) && (*sequence > self.horizon || is_last())
     }
 
-    /// Offers the wanted messages in order, each with the count of those after it, until `accept`
-    /// declines one or the budget is spent.
+    /// Passes the matching messages to `accept` in order, each with the number of messages pending
+    /// after it. Stops when `accept` returns `false` or the budget is spent.
     pub(crate) fn advance(
         &mut self,
         source: Source<'_>,

@@ -1,4 +1,4 @@
-//! A consumer's messages, from the fetch to the acknowledgement or the dead letter.
+//! Delivery of a consumer's messages: fetches, acknowledgements, redelivery and dead letters.
 
 use minicbor::{Decode, Encode};
 
@@ -19,11 +19,11 @@ use crate::{
     },
 };
 
-/// A message that was delivered, and is not acknowledged.
+/// A message that was delivered but not yet acknowledged.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Unacked {
-    /// The number of its first delivery.
+    /// The consumer sequence number of the message's first delivery.
     #[n(0)] pub(crate) number: u64,
     #[n(1)] pub(crate) deliveries: u64,
     /// The message's time.
@@ -35,11 +35,11 @@ pub(crate) struct Unacked {
 #[cbor(flat)]
 #[rustfmt::skip]
 pub(crate) enum Phase {
-    /// It is with a client until this time.
+    /// Held by a client, which must acknowledge it by this time.
     #[n(0)] Out(#[n(0)] u64),
-    /// It was given back, for after this time.
+    /// Nak'ed with a delay that ends at this time.
     #[n(1)] Delayed(#[n(0)] u64),
-    /// It is to be delivered again, and has this position among its like.
+    /// Due for redelivery, at this position in the redelivery queue.
     #[n(2)] Due(#[n(0)] u64),
 }
 
@@ -53,7 +53,7 @@ impl Progress {
         may_exist.then(|| rows.read(&self.unacked_key(sequence))).flatten()
     }
 
-    /// Iterates over the messages up to a number that are not acknowledged.
+    /// Iterates over the unacknowledged messages with sequence numbers up to `through`.
     pub(crate) fn unacked<'a>(
         &self,
         rows: &'a dyn Rows,
@@ -69,11 +69,11 @@ impl Progress {
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) deliveries: Vec<Delivery>,
-    /// Whether the next message exceeds the bytes that are left.
+    /// Whether the next message exceeds the remaining byte limit.
     pub(crate) is_too_large: bool,
     most: u64,
     bytes_left: u64,
-    /// The lengths of the stream's and the consumer's name.
+    /// The combined length of the stream and consumer names.
     names: usize,
 }
 
@@ -100,7 +100,7 @@ impl Batch {
 }
 
 impl Tx<'_> {
-    /// Replaces what is known of a delivery, and keeps the counts, the order and the timers.
+    /// Replaces a delivery's record, and updates the counts, the redelivery queue and the timers.
     fn set_unacked(&mut self, id: u64, sequence: u64, old: Option<Unacked>, new: Option<Unacked>) {
         let progress =
             self.progress.edit(self.rows, &id).as_mut().expect("every consumer has progress");
@@ -138,7 +138,7 @@ impl Tx<'_> {
         }
     }
 
-    /// Makes a consumer's `floor` exact.
+    /// Advances a consumer's `floor` from a lower bound to the exact value.
     pub(super) fn settle_floor(&mut self, id: u64) {
         if let Some(progress) = self.progress.edit(self.rows, &id)
             && let Some((first, _)) = progress.unacked(self.rows, u64::MAX).next()
@@ -210,7 +210,8 @@ impl Tx<'_> {
             self.progress(id).first_due = position;
             let old =
                 progress.find(self.view(), sequence).expect("a due message is unacknowledged");
-            // A consumer isn't told of removals that its present filters don't cover.
+            // The message may be gone: a consumer isn't notified of removals that its current
+            // filters don't match.
             let Some(message) = log.message(self.view(), sequence) else {
                 self.set_unacked(id, sequence, Some(old), None);
                 continue;
@@ -248,13 +249,13 @@ impl Tx<'_> {
                 "stale acknowledgement: message {sequence} has been redelivered"
             )));
         } else if sequence > progress.last {
-            // It was an earlier consumer of this name that delivered it.
+            // The message was delivered by an earlier consumer with the same name.
             return Err(missing(Kind::Consumer, &consumer.name));
         } else if consumer.config.ack == AckPolicy::All && matches!(ack, Ack::Fenced | Ack::Done) {
             self.ack_all(stream, id, receipt);
             return Ok(());
         }
-        // What is done or gone may be acknowledged again.
+        // Acknowledging a message that is already acknowledged or removed is not an error.
         let Some(old) = found else { return Ok(()) };
         match ack {
             Ack::Fenced | Ack::Done | Ack::Term => self.finish_delivery(stream, id, sequence, old),
@@ -290,7 +291,8 @@ impl Tx<'_> {
         self.release(stream, sequence);
     }
 
-    /// Removes a message that a consumer is done with, if the stream kept it for that.
+    /// Removes a message that a consumer has finished with, if the retention policy no longer needs
+    /// it.
     fn release(&mut self, stream: &StreamRow, sequence: u64) {
         let retention = stream.config.retention;
         if retention != Retention::Limits
@@ -303,7 +305,7 @@ impl Tx<'_> {
         }
     }
 
-    /// Whether any consumer has yet to get or acknowledge a message.
+    /// Whether any consumer has yet to receive or acknowledge a message.
     pub(super) fn is_due(&mut self, stream: &StreamRow, message: &Message) -> bool {
         stream.interested(&message.subject).any(|id| {
             let progress = *self.progress.get(self.rows, &id).expect("every consumer has progress");
@@ -312,7 +314,8 @@ impl Tx<'_> {
         })
     }
 
-    /// Has a message delivered again, now or after a phase; or makes it a dead letter.
+    /// Schedules a message's redelivery, immediately or after `phase`. A message that has reached
+    /// `max_deliver` becomes a dead letter instead.
     fn retry(
         &mut self,
         stream: &StreamRow,
@@ -332,7 +335,8 @@ impl Tx<'_> {
             return self.set_unacked(consumer.id, sequence, Some(old), None);
         };
         if stream.name == DEAD_LETTERS {
-            // It stays where it is, whatever the retention.
+            // A dead letter is never dead-lettered again. It stays in its stream regardless of the
+            // retention policy.
             return self.set_unacked(consumer.id, sequence, Some(old), None);
         }
         let more: [(&str, &dyn std::fmt::Display); 4] = [
@@ -376,19 +380,21 @@ impl Tx<'_> {
         }
     }
 
-    /// Tells a consumer that a message which passes its filters is removed.
+    /// Notifies a consumer that a message matching its filters was removed.
     pub(super) fn on_removed(&mut self, id: u64, sequence: u64) {
         let progress = *self.progress.get(self.rows, &id).expect("every consumer has progress");
         if sequence >= progress.cursor.next {
             let cursor = &mut self.progress(id).cursor;
-            // Up to the horizon it may not have been counted, and too few would end a watch early.
+            // A message up to the horizon may not have been counted, and a `pending` that is too
+            // low would end a key-value watch early.
             cursor.pending = cursor.pending.saturating_sub((sequence > cursor.horizon).into());
         } else if let Some(old) = progress.find(self.view(), sequence) {
             self.set_unacked(id, sequence, Some(old), None);
         }
     }
 
-    /// Tells a consumer that all messages are removed, of which this was the last.
+    /// Notifies a consumer that all messages were removed. `last` is the last removed sequence
+    /// number.
     pub(super) fn on_cleared(&mut self, id: u64, last: u64) {
         let table = self.next_serial();
         let progress = self.progress(id);

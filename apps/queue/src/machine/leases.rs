@@ -1,4 +1,4 @@
-//! What workers do with tasks, and what happens when they don't.
+//! Leasing tasks, workers' reports, and lease expiry.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -19,12 +19,12 @@ use crate::{
     },
 };
 
-/// The maximum queues that a worker asks at once.
+/// The maximum number of queues in one lease request.
 pub(crate) const MAX_QUEUES: usize = 1024;
-/// The bytes after which a lease takes no further task.
+/// The reply size at which a lease takes no more tasks.
 const FULL_REPLY_BYTES: usize = 1 << 20;
 
-/// Returns the wait after an attempt. The jitter keeps tasks that failed together apart.
+/// Returns the retry delay after a failed attempt. Jitter spreads out tasks that failed together.
 fn backoff(config: &QueueConfig, task: &Task) -> Duration {
     let doubled = config.backoff.saturating_mul(2_u32.saturating_pow(task.attempts.max(1) - 1));
     let jitter = task.token.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
@@ -116,7 +116,7 @@ impl Tx<'_> {
                 return Err(Error::Stale(format!("stale lease: task {id} has been leased again")));
             }
             (Report::Complete(_), TaskState::Completed) => return Ok(()),
-            // The work is done, and nobody has begun it again.
+            // Accept a late result, since no other worker has leased the task in the meantime.
             (Report::Complete(_), _) if row.is_awaited => {}
             (_, TaskState::Leased) => {}
             _ => return Err(Error::Stale(format!("the lease has ended: task {id} is {state}"))),
@@ -168,7 +168,7 @@ impl Tx<'_> {
             Retry::After(delay) => delay,
             Retry::Backoff => backoff(&queue.config, &row.task),
         };
-        // One whose lease ran out has waited its turn already.
+        // A task whose lease expired has already waited its turn, so it goes to the front.
         let end = if row.is_awaited { End::Front } else { End::Back };
         self.enqueue(queue, id, self.after(delay), end);
     }

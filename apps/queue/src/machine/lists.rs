@@ -1,8 +1,9 @@
-//! Where tasks wait.
+//! The linked lists that hold tasks.
 //!
-//! A task that is neither completed nor cancelled is in one doubly linked list, by its state. Of
-//! the tasks with one key, only the first is in a lane; when that starts, the next joins the lane's
-//! end. So keys take turns, and no lease passes over tasks that a key's limits hold back.
+//! Every task that is neither completed nor cancelled is in one doubly linked list, chosen by its
+//! state. Ready tasks are in a *lane*, the list for their priority. Only the first task of each key
+//! is in a lane; when it starts, the key's next task is appended to its lane. So keys are served
+//! round-robin, and a lease never has to skip tasks that a key's limits hold back.
 
 use minicbor::{Decode, Encode};
 
@@ -15,10 +16,10 @@ use super::{
 };
 use crate::model::task::TaskState;
 
-/// The keys that one timer looks at.
+/// The number of keys that one timer processes.
 const KEYS_PER_TIMER: usize = 1024;
 
-/// The ids of a list's first and last task, or 0.
+/// A list's first and last task id (0 if it is empty), and its length.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct List {
@@ -34,7 +35,7 @@ impl List {
     }
 }
 
-/// The end of a list at which a task joins it.
+/// The end of a list at which a task is inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Front,
@@ -45,9 +46,9 @@ pub(super) enum End {
 #[rustfmt::skip]
 pub(crate) struct KeyRow {
     #[n(0)] pub(crate) waiting: List,
-    /// The task that was let into a lane and hasn't started, or 0.
+    /// The key's task that was admitted to a lane and hasn't started yet, or 0.
     #[n(1)] pub(crate) first: u64,
-    /// The tasks that count against the key's concurrency.
+    /// The number of tasks that count against the key's concurrency.
     #[n(2)] pub(crate) slots: u64,
     #[n(3)] pace: Pace,
     #[n(4)] alarm: Alarm,
@@ -62,7 +63,7 @@ impl Row for KeyRow {
     }
 }
 
-/// Returns the list for a task as it is, unless it belongs in none.
+/// Returns the list for a task's current state, or `None` if it is completed or cancelled.
 fn list<'a>(queue: &'a mut QueueRow, key: &'a mut KeyRow, row: &TaskRow) -> Option<&'a mut List> {
     let priority = row.task.spec.priority;
     let is_keyed = row.task.spec.key.is_some();
@@ -93,7 +94,7 @@ impl Tx<'_> {
         queue.waiting -= u64::from(row.task.state == TaskState::Waiting);
         let Some(list) = list(queue, key, row) else { return };
         list.len -= 1;
-        // The first task's `previous` is stale, which spares a write for each that starts.
+        // The head's `previous` is left stale, which saves a write for each task that starts.
         let is_first = list.head == id;
         match is_first {
             true => list.head = next,
@@ -128,7 +129,7 @@ impl Tx<'_> {
         }
     }
 
-    /// Moves a task into a state. One that is to be ready may have to wait for its key instead.
+    /// Moves a task to a new state. A task with a key may become `Waiting` instead of `Ready`.
     pub(super) fn transition(&mut self, queue: &mut QueueRow, id: u64, to: TaskState, end: End) {
         let now = self.now();
         let limits = queue.config.key_limits;
@@ -160,7 +161,7 @@ impl Tx<'_> {
         self.admit(queue, name, key);
     }
 
-    /// Lets a key's next task into a lane if its limits allow, and stores the key.
+    /// Admits a key's next task to a lane if the key's limits allow it, and stores the key's row.
     fn admit(&mut self, queue: &mut QueueRow, name: (String, String), mut key: KeyRow) {
         let now = self.now();
         let limits = queue.config.key_limits;
@@ -192,7 +193,7 @@ impl Tx<'_> {
         self.keys.set(name, Some(key));
     }
 
-    /// Applies new limits to the keys of a queue from one on.
+    /// Applies changed limits to a queue's keys, starting at the key `from`.
     pub(super) fn review_keys(&mut self, queue: &String, from: &str) {
         self.keys.flush(self.rows, |_, _| {});
         let prefix = Key::new(b'k').name(queue);

@@ -1,4 +1,4 @@
-//! A stream's messages, and finding them by number, time and subject.
+//! A stream's message log, with lookups by sequence number, time and subject.
 
 use std::ops::Range;
 
@@ -18,9 +18,10 @@ use crate::{
 #[rustfmt::skip]
 pub(crate) struct Log {
     #[n(0)] pub(crate) table: u64,
-    /// The first message's number, or else the next one's. Within a command, a lower bound.
+    /// The first message's sequence number, or the next one's if the log is empty. During a
+    /// command, only a lower bound.
     #[n(1)] pub(crate) first: u64,
-    /// The number, time and id of the last message that was published, which may be gone.
+    /// The sequence number, time and id of the last published message, which may have been removed.
     #[n(2)] pub(crate) last: u64,
     #[n(3)] pub(crate) last_time: u64,
     #[n(4)] pub(crate) last_id: Option<String>,
@@ -38,7 +39,8 @@ impl Row for Log {
     }
 }
 
-/// The messages with one subject. The first and last may be gone.
+/// The count and the sequence range of one subject's messages. The messages at `first` and `last`
+/// may have been removed.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct SubjectRow {
@@ -56,7 +58,8 @@ impl Row for SubjectRow {
     }
 }
 
-/// Returns the highest number in `from..below` from which `first` finds a message.
+/// Finds the last message in `from..below` by binary search, given a function that finds the first
+/// message in a range.
 fn last_by(mut from: u64, mut below: u64, first: impl Fn(u64, u64) -> Option<u64>) -> Option<u64> {
     let mut last = None;
     while from < below {
@@ -85,7 +88,7 @@ impl Log {
         rows.read(&self.message_key(sequence))
     }
 
-    /// Iterates over the numbers of a subject's messages in `from..below`.
+    /// Iterates over the sequence numbers of a subject's messages in `range`.
     pub(crate) fn index<'a>(
         &self,
         rows: &'a dyn Rows,
@@ -96,7 +99,8 @@ impl Log {
         keys.map(|(key, _)| last_number(&key))
     }
 
-    /// Iterates over the messages in `from..below`. Some that pass no filter may be left out.
+    /// Iterates over the messages in `from..below`. `filters` is only a hint: the caller must still
+    /// skip messages that don't match.
     pub(crate) fn scan<'a>(
         &'a self,
         rows: &'a dyn Rows,
@@ -118,26 +122,26 @@ impl Log {
         }
     }
 
-    /// Returns the first message with at least this number.
+    /// Returns the first message whose sequence number is at least `from`.
     pub(crate) fn next(&self, rows: &dyn Rows, from: u64) -> Option<Message> {
         let exact = self.message(rows, from.max(self.first));
         exact.or_else(|| self.scan(rows, &[], (from, u64::MAX)).next())
     }
 
-    /// Returns the number of the last message that is left.
+    /// Returns the sequence number of the last message that is still stored.
     pub(crate) fn last_left(&self, rows: &dyn Rows) -> Option<u64> {
         let first = |from, below| Some(self.scan(rows, &[], (from, below)).next()?.sequence);
         first(self.last, u64::MAX).or_else(|| last_by(self.first, self.last, first))
     }
 
-    /// Returns the number of a subject's last message.
+    /// Returns the sequence number of a subject's last message.
     pub(crate) fn last_of(&self, rows: &dyn Rows, subject: &str, row: SubjectRow) -> Option<u64> {
         let first = |from, below| self.index(rows, subject, from..below).next();
         let exact = rows.get(&self.index_key(subject).number(row.last)).map(|_| row.last);
         exact.or_else(|| last_by(row.first, row.last, first))
     }
 
-    /// Returns the lowest number from which no message is older than a time.
+    /// Returns the lowest sequence number from which all messages are at or after `time`.
     pub(crate) fn first_since(&self, rows: &dyn Rows, time: u64) -> u64 {
         let older = |from, below| {
             self.next(rows, from).filter(|message| message.sequence < below && message.time < time)
@@ -173,7 +177,7 @@ impl Log {
         all.filter_map(|(subject, row, is_match)| is_match.then_some((subject, row)))
     }
 
-    /// Returns the number of the last message that matches a pattern.
+    /// Returns the sequence number of the last message that matches a pattern.
     pub(crate) fn last_matching(&self, rows: &dyn Rows, pattern: &str) -> Option<u64> {
         if pattern == ">" {
             return self.last_left(rows);

@@ -22,12 +22,12 @@ use crate::{
     subjects::{is_literal, is_storable},
 };
 
-/// The maximum subjects that a condition with wildcards is checked against.
+/// The maximum number of subjects to scan for an `expect_last_of` pattern with wildcards.
 const MAX_COMPARED: usize = 1024;
-/// The removals that a new message may cause even when the command's budget is spent.
+/// The number of removals allowed even after the command's budget is spent.
 const MIN_REMOVALS: u64 = 64;
 
-/// The size up to which a message may replace a smaller one in a full broker.
+/// The size up to which a message may replace a smaller one while the broker is full.
 const MAX_MARKER_BYTES: u64 = 512;
 
 /// A removal of many messages, which continues in timers.
@@ -38,7 +38,8 @@ pub(super) struct Sweep {
     #[n(1)] from: u64,
     #[n(2)] below: u64,
     #[n(3)] filters: Vec<String>,
-    /// Whether it removes only what exceeds the limit per subject, or has lost all interest.
+    /// Whether to remove only messages that exceed the per-subject limit or that no consumer needs
+    /// any more.
     #[n(4)] is_excess: bool,
 }
 
@@ -182,7 +183,8 @@ impl Tx<'_> {
             _ if is_too_large => return Err(Rule::MaxBytes.into()),
             _ => {}
         }
-        // A full broker still takes what replaces as much, such as the marker that deletes a key.
+        // A full broker still accepts a message that replaces at least as many bytes, or a small
+        // one such as a key's delete marker.
         let freed = freed.or_else(|| {
             log.next(self.view(), 0).filter(|_| is_too_many).map(|oldest| oldest.size())
         });
@@ -191,7 +193,8 @@ impl Tx<'_> {
         })
     }
 
-    /// Adds a message that has the next sequence number, and removes what then exceeds the limits.
+    /// Appends a message with the next sequence number, and removes older messages that then exceed
+    /// the limits.
     pub(super) fn append(&mut self, stream: &StreamRow, message: &Message) {
         let Message { sequence, time, ref subject, .. } = *message;
         let mut is_kept = stream.config.retention != Retention::Interest;
@@ -237,7 +240,7 @@ impl Tx<'_> {
         Some(first)
     }
 
-    /// Removes a message that the stream has.
+    /// Removes a message, which must be in the stream.
     pub(super) fn remove(&mut self, stream: &StreamRow, message: &Message) {
         let Message { sequence, ref subject, .. } = *message;
         self.spend(work(message.size()));
@@ -260,14 +263,15 @@ impl Tx<'_> {
         }
     }
 
-    /// Makes a log's `first` exact.
+    /// Advances a log's `first` from a lower bound to the exact value.
     pub(super) fn settle_log(&mut self, stream: u64) {
         if let Some(log) = self.logs.edit(self.rows, &stream) {
             log.first = log.next(self.rows, log.first).map_or(log.last + 1, |first| first.sequence);
         }
     }
 
-    /// Removes the oldest messages while there are too many or, if asked, while they are too old.
+    /// Removes the oldest messages while the stream exceeds its count or size limit. With
+    /// `checks_age`, also removes those older than `max_age`.
     pub(super) fn trim(&mut self, stream: &StreamRow, checks_age: bool) {
         let config = &stream.config;
         let now = self.now();
@@ -367,7 +371,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Returns the number of messages removed, and where to go on.
+    /// Removes one batch. Returns the number of messages removed, and the sequence number to
+    /// continue from.
     fn sweep_some(&mut self, stream: &StreamRow, sweep: &Sweep) -> (u64, Option<u64>) {
         let log = self.log(stream).clone();
         let mut left = self.work_left().max(MIN_REMOVALS);
@@ -401,7 +406,7 @@ impl Tx<'_> {
 }
 
 impl StreamRow {
-    /// Iterates over the consumers whose filters a subject passes.
+    /// Iterates over the ids of the consumers whose filters match a subject.
     pub(super) fn interested(&self, subject: &str) -> impl Iterator<Item = u64> {
         self.consumers.values().filter(|(_, filters)| passes(filters, subject)).map(|(id, _)| *id)
     }

@@ -19,15 +19,15 @@ use crate::{
 #[derive(Clone, Debug, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) enum Op {
-    /// Lets the log's time reach this, in milliseconds since 1970.
+    /// Advances the log's time to at least this value, in milliseconds since 1970.
     #[n(0)] Tick(#[n(0)] u64),
     #[n(1)] SetQuota(#[n(0)] u64),
     /// An operation on the stream of this name.
     #[n(2)] Stream(#[n(0)] String, #[n(1)] StreamOp),
     #[n(3)] Task(#[n(0)] TaskOp),
-    /// Sets the next time of a schedule, if its plan still has this number.
+    /// Sets a schedule's next run time, unless the request with this `number` has been superseded.
     #[n(4)] Plan { #[n(0)] name: String, #[n(1)] number: u64, #[n(2)] next: Option<u64> },
-    /// Skips the numbers that a lost majority may have given out.
+    /// Skips past the task ids and serial numbers that a lost majority may have issued.
     #[n(5)] Leap,
 }
 
@@ -40,7 +40,7 @@ pub(crate) enum StreamOp {
     #[n(2)] Put(#[n(0)] Box<StreamConfig>, #[n(1)] Mode),
     #[n(3)] Delete,
     #[n(4)] Remove(#[n(0)] u64),
-    /// Removes some of the matching messages in `from..below`.
+    /// Removes one batch of the matching messages in `from..below`.
     #[n(5)] Purge { #[n(0)] filters: Vec<String>, #[n(1)] from: u64, #[n(2)] below: u64 },
 }
 
@@ -49,14 +49,15 @@ pub(crate) enum StreamOp {
 pub(crate) enum ConsumerOp {
     #[n(0)] Fetch { #[n(0)] most: u32, #[n(1)] max_bytes: u64 },
     #[n(1)] Ack(#[n(0)] Receipt, #[n(1)] Ack),
-    /// The cursor was worked out from a snapshot, in which the stream had this id.
+    /// Creates or updates the consumer. The cursor was computed from a snapshot in which the stream
+    /// had the given id.
     #[n(2)] Put(#[n(0)] Box<(ConsumerConfig, Cursor)>, #[n(1)] u64, #[n(2)] Mode),
     #[n(3)] Delete,
-    /// Shows that the consumer is in use.
+    /// Marks the consumer as active.
     #[n(4)] Touch,
 }
 
-/// Whether what is put may exist, or be missing.
+/// Whether a put creates an object, updates it, or does either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 #[rustfmt::skip]
@@ -66,7 +67,7 @@ pub(crate) enum Mode {
     #[n(2)] Either,
 }
 
-/// What identifies a delivery. The message's time tells apart streams that had the same name.
+/// Identifies a delivery. The message's timestamp distinguishes streams that had the same name.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Receipt {
@@ -85,9 +86,9 @@ impl Delivery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) enum Ack {
-    /// Counts only for the latest delivery.
+    /// Valid only for the latest delivery.
     #[n(0)] Fenced,
-    /// Counts for any delivery, as in JetStream.
+    /// Valid for any delivery of the message, as in JetStream.
     #[n(1)] Done,
     #[n(2)] Nak(#[n(0)] Duration),
     #[n(3)] Progress,
@@ -99,9 +100,9 @@ pub(crate) enum Ack {
 pub(crate) enum TaskOp {
     #[n(0)] Push(#[n(0)] TaskSpec),
     #[n(1)] Lease(#[n(0)] Demand),
-    /// A task's id, the token of its lease, and what the holder says.
+    /// A task's id, the token of its lease, and the lease holder's report.
     #[n(2)] Report(#[n(0)] u64, #[n(1)] u64, #[n(2)] Report),
-    /// A task's id, the state that it must be in, and what is done to it.
+    /// A task's id, the state that it must be in, and the action to apply.
     #[n(3)] Act(#[n(0)] u64, #[n(1)] Option<TaskState>, #[n(2)] Action),
     #[n(4)] Configure(#[n(0)] String, #[n(1)] QueueConfig),
     #[n(5)] Pause(#[n(0)] String, #[n(1)] Duration),
@@ -120,14 +121,14 @@ pub(crate) struct Demand {
     #[n(3)] pub(crate) order: Order,
 }
 
-/// The way in which one of several queues is chosen.
+/// How a lease chooses among several queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 #[rustfmt::skip]
 pub(crate) enum Order {
-    /// The first that has a task.
+    /// The first listed queue that has a task.
     #[n(0)] Listed,
-    /// The one whose next task has the highest priority, and then is the oldest.
+    /// The queue whose next task has the highest priority. On a tie, the oldest task wins.
     #[n(1)] Urgent,
 }
 
@@ -137,9 +138,9 @@ pub(crate) enum Report {
     #[n(0)] Complete(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(1)] Renew,
     #[n(2)] Fail(#[n(0)] String, #[n(1)] Retry),
-    /// Gives the task back, for after a delay. The attempt doesn't count.
+    /// Returns the task to its queue after a delay. The attempt isn't counted.
     #[n(3)] Release(#[n(0)] Duration),
-    /// Changes the task's priority, and what its door has noted.
+    /// Changes the task's priority, and the listener's notes.
     #[n(4)] Amend(#[n(0)] i8, #[n(1)] String),
 }
 
@@ -150,7 +151,7 @@ pub(crate) enum Action {
     #[n(1)] Redrive,
     #[n(2)] Kill,
     #[n(3)] Discard,
-    /// Leases the task to this worker, out of turn.
+    /// Leases the task to this worker, bypassing the queue order.
     #[n(4)] Claim(#[n(0)] String),
 }
 
@@ -158,9 +159,9 @@ pub(crate) enum Action {
 pub(crate) enum Reply {
     Done,
     Published(Published),
-    /// The messages removed, and where to go on.
+    /// The number of messages removed, and the sequence number to continue from.
     Purged(u64, Option<u64>),
-    /// The deliveries, and whether the next message exceeds the bytes that are left.
+    /// The deliveries, and whether the next message exceeds the remaining byte limit.
     Fetched(Vec<Delivery>, bool),
     Task(TaskReply),
 }

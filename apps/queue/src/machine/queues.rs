@@ -19,25 +19,26 @@ use crate::{
 };
 
 const MAX_QUEUES: u64 = 50_000;
-/// The starts for which a lane may be passed over before it gets one out of turn.
+/// How many starts may skip a lane before it gets one regardless of priority.
 const MAX_SKIPS: u64 = 15;
-/// The time after which an empty queue with default settings is forgotten, in milliseconds.
+/// The time after which an empty queue with default settings is deleted, in milliseconds.
 const IDLE_MS: u64 = 24 * 3600 * 1000;
-/// The time by which starts may run ahead of their rate, in microseconds.
+/// How far task starts may run ahead of the rate limit.
 const BURST_MICROS: u64 = 100_000;
 
-/// The ready tasks of one priority: those without a key, or the first of each key.
+/// The ready tasks of one priority. Tasks without a key share one lane, and the first tasks of all
+/// keys share another.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Lane {
     #[n(0)] pub(crate) priority: i8,
     #[n(1)] pub(crate) is_keyed: bool,
     #[n(2)] pub(crate) list: List,
-    /// The queue's count of starts when the lane last had one, or came about.
+    /// The queue's `started` count when the lane was last served or was created.
     #[n(3)] pub(crate) served: u64,
 }
 
-/// A rate limit's state: the time in microseconds by which all starts so far are paid for (GCRA).
+/// The state of a rate limiter: the theoretical arrival time of GCRA, in microseconds.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub(crate) struct Pace(u64);
@@ -50,7 +51,7 @@ impl Pace {
             micros.map_or(0, |micros| self.0.max(now.saturating_mul(1000)).saturating_add(micros));
     }
 
-    /// Forgives what was charged under a lower rate.
+    /// Drops any excess debt from an earlier, lower rate limit.
     pub(super) fn cap(&mut self, limits: Limits, now: u64) {
         let mut most = Self(now.saturating_mul(1000).saturating_add(BURST_MICROS));
         most.charge(limits, now);
@@ -62,7 +63,7 @@ impl Pace {
         limits.interval.map_or(0, |_| self.0.saturating_sub(BURST_MICROS).div_ceil(1000))
     }
 
-    /// Returns the time from which it is as if nothing had started, in milliseconds.
+    /// Returns when the limiter is fully replenished, in milliseconds.
     pub(super) const fn end(self) -> u64 {
         self.0.div_ceil(1000)
     }
@@ -78,17 +79,17 @@ pub(crate) struct QueueRow {
     #[n(3)] pub(crate) delayed: List,
     #[n(4)] pub(crate) leased: List,
     #[n(5)] pub(crate) dead: List,
-    /// The tasks in the lists of keys.
+    /// The number of tasks in the per-key waiting lists.
     #[n(6)] pub(crate) waiting: u64,
     #[n(7)] pub(crate) pushed: u64,
     #[n(8)] pub(crate) started: u64,
     #[n(9)] pub(crate) completed: u64,
     #[n(10)] pub(crate) failed: u64,
-    /// The count of starts when a lane last had one out of turn.
+    /// The `started` count when a lane was last served ahead of a higher priority.
     #[n(11)] pub(crate) relented: u64,
     #[n(12)] pub(crate) last_push: u64,
     #[n(13)] pub(crate) last_start: u64,
-    /// The end of a pause. It is cleared then, so that readers need no clock.
+    /// When the pause ends. A timer clears it at that time, so that readers need no clock.
     #[n(14)] pub(crate) paused_until: Option<u64>,
     #[n(15)] pub(crate) is_throttled: bool,
     #[n(16)] pub(crate) pace: Pace,
@@ -117,7 +118,7 @@ impl QueueRow {
         self.config.limits.concurrency.is_some_and(|max| self.leased.len >= max.into())
     }
 
-    /// Returns the lane whose turn it is, whatever the limits.
+    /// Returns the lane whose turn it is, ignoring the limits.
     pub(crate) fn next_lane(&self) -> Option<&Lane> {
         let longest = self.lanes.iter().min_by_key(|lane| lane.served)?;
         match self.started - longest.served.max(self.relented) >= MAX_SKIPS {
@@ -132,7 +133,7 @@ impl QueueRow {
         self.next_lane().filter(|_| !is_held)
     }
 
-    /// Notes the start of a task, before that leaves its lane.
+    /// Records the start of a task. Must be called while the task is still in its lane.
     pub(super) fn note_start(&mut self, id: u64, now: u64) {
         let top = self.lanes.iter().map(|lane| lane.priority).max();
         self.started += 1;
@@ -148,7 +149,8 @@ impl QueueRow {
 }
 
 impl Tx<'_> {
-    /// Changes a queue, if it exists. Meanwhile it is missing from the cache.
+    /// Runs `change` on a queue, if it exists. The queue is taken out of the cache for the duration
+    /// of the call.
     pub(super) fn with_queue<T>(
         &mut self,
         name: &String,
@@ -161,7 +163,7 @@ impl Tx<'_> {
         Some(result)
     }
 
-    /// Changes a queue, which is created if it is missing.
+    /// Runs `change` on a queue, creating the queue if necessary.
     pub(super) fn with_new_queue<T>(
         &mut self,
         name: &String,
@@ -177,7 +179,8 @@ impl Tx<'_> {
         self.with_queue(name, change).expect("the queue was created above")
     }
 
-    /// Updates what depends on the time, and sets the queue's alarm for the next such change.
+    /// Updates the queue's pause and throttle state, and sets its alarm for the next time-driven
+    /// change.
     fn review_queue(&mut self, queue: &mut QueueRow) {
         let now = self.now();
         let allowed = queue.pace.next(queue.config.limits);

@@ -4,30 +4,31 @@
 //! | key | value |
 //! |---|---|
 //! | `M` | the [`Meta`] |
-//! | `T`, time, number | some timers |
+//! | `T`, time, number | a batch of timers |
 //! | `s`, name | a stream's settings and the names of its consumers |
 //! | `j`, pattern | the name of the stream that has this subject |
-//! | `e`, number | the name of a stream that has changed lately, or whose consumers have |
-//! | `l`, stream | its log: the table of its messages, and their counts |
-//! | `c`, consumer | its settings |
-//! | `p`, consumer | its progress |
-//! | `x`, stream, `d`, message id | the sequence number that has it, and when that is forgotten |
+//! | `e`, number | a catalog change: the name of a stream whose settings or consumers changed |
+//! | `l`, stream | the stream's log: the table of its messages, and their counts |
+//! | `c`, consumer | the consumer's settings |
+//! | `p`, consumer | the consumer's progress |
+//! | `x`, stream, `d`, message id | the message's sequence number, and when the id expires |
 //! | `x`, table, `m`, sequence | a message |
-//! | `x`, table, `s`, subject | the count and bounds of its messages |
-//! | `x`, table, `i`, subject, sequence | nothing: the index of messages by subject |
-//! | `x`, table, `u`, sequence | a delivery that is not acknowledged |
-//! | `x`, table, `r`, position | the sequence number of a message that is to be delivered again |
+//! | `x`, table, `s`, subject | the count and sequence range of the subject's messages |
+//! | `x`, table, `i`, subject, sequence | empty: the index of messages by subject |
+//! | `x`, table, `u`, sequence | an unacknowledged delivery |
+//! | `x`, table, `r`, position | the sequence number of a message that is due for redelivery |
 //! | `q`, name | a queue |
-//! | `k`, queue, key | the tasks that wait for a key |
+//! | `k`, queue, key | a key's waiting tasks and limit state |
 //! | `t`, id | a task, with its neighbours in a list |
-//! | `y`, id | a task's payload, if that is large |
+//! | `y`, id | a task's payload, if too large to store inline |
 //! | `n`, kind, queue, name | the task that has claimed an id or a unique key, and until when |
 //! | `w`, name | a worker |
 //! | `z`, name | a schedule |
 //!
-//! A *table* is dropped at once by ceasing to name it, and deleted in the background.
+//! A *table* is a key prefix. It is dropped instantly by removing the reference to it, and its rows
+//! are deleted in the background.
 //!
-//! The store keeps a deleted row as a tombstone, which scans have to pass. So each scan starts at a
+//! The store keeps a deleted row as a tombstone, which scans have to skip. So each scan starts at a
 //! remembered lower bound, tasks are in linked lists, and timers are never cancelled.
 
 use std::collections::BTreeMap;
@@ -80,7 +81,7 @@ impl RowsMut for State<'_> {
     }
 }
 
-/// A key that is being put together.
+/// A row key, with builder methods.
 #[derive(Clone, Debug)]
 pub(crate) struct Key(pub(crate) Vec<u8>);
 
@@ -115,7 +116,7 @@ impl std::ops::Deref for Key {
     }
 }
 
-/// Returns the number with which a key ends.
+/// Returns the number at the end of a key.
 pub(crate) fn last_number(key: &[u8]) -> u64 {
     key.last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
@@ -131,7 +132,7 @@ pub(crate) fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> T {
         .expect("failed to decode a row written by a newer release: upgrade this node")
 }
 
-/// A kind of row that is found by an id.
+/// A kind of row that is looked up by id.
 pub(crate) trait Row: Encode<()> + for<'b> Decode<'b, ()> {
     type Id: Clone + Ord;
 
@@ -147,17 +148,17 @@ impl dyn Rows + '_ {
         self.read(&R::key(id))
     }
 
-    /// Iterates over the rows whose keys continue a prefix with text.
+    /// Iterates over the rows whose key is `prefix` followed by text.
     pub(crate) fn under(&self, prefix: Key) -> RowIter<'_> {
         self.range(&prefix.clone(), &prefix.bytes(&[u8::MAX]))
     }
 
-    /// Iterates over the rows whose keys continue a prefix with a number in `from..below`.
+    /// Iterates over the rows whose key is `prefix` followed by a number in `from..below`.
     pub(crate) fn numbered(&self, prefix: Key, from: u64, below: u64) -> RowIter<'_> {
         self.range(&prefix.clone().number(from), &prefix.number(below))
     }
 
-    /// Iterates over all rows with a tag and a name.
+    /// Iterates over the decoded values of all rows with a tag.
     pub(crate) fn all<T: for<'b> Decode<'b, ()>>(&self, tag: u8) -> impl Iterator<Item = T> {
         self.under(Key::new(tag)).map(|(_, bytes)| decode(&bytes))
     }
@@ -179,26 +180,27 @@ impl dyn RowsMut + '_ {
 pub(crate) struct Meta {
     /// The log's time, in milliseconds since 1970.
     #[n(0)] pub(crate) time: u64,
-    /// The time of the first timer.
+    /// When the earliest timer is due.
     #[n(1)] pub(crate) next_due: u64,
     /// A counter that numbers streams, consumers, tables, timers and leases.
     #[n(2)] pub(crate) serial: u64,
     #[n(3)] pub(crate) last_task: u64,
-    /// The bytes of all messages, tasks and timers.
+    /// The total size of all messages, tasks and timers.
     #[n(4)] pub(crate) size: u64,
     #[n(5)] pub(crate) quota: u64,
-    /// The number of the latest row `e`.
+    /// The number of the latest catalog change (row `e`).
     #[n(6)] pub(crate) catalog: u64,
-    /// The counts of what is limited.
+    /// The current numbers of stream subjects, queues, workers and schedules, each of which has a
+    /// limit.
     #[n(7)] pub(crate) patterns: u64,
     #[n(8)] pub(crate) queues: u64,
     #[n(9)] pub(crate) workers: u64,
     #[n(10)] pub(crate) schedules: u64,
-    /// The schedules whose next time the leader has to work out.
+    /// The schedules whose next run time the leader has yet to compute.
     #[n(11)] pub(crate) unplanned: Vec<String>,
 }
 
-/// The rows of one kind that a command has used, each with whether it has changed.
+/// A write-back cache of the rows of one kind that a command has used, each with a dirty flag.
 #[derive(Debug)]
 pub(super) struct Cache<R: Row>(BTreeMap<R::Id, (Option<R>, bool)>);
 
@@ -220,7 +222,7 @@ impl<R: Row> Cache<R> {
         self.slot(rows, id).0.as_ref()
     }
 
-    /// Returns a row's place for a change.
+    /// Returns a row for editing, and marks it as changed. Setting it to `None` deletes the row.
     pub(super) fn edit(&mut self, rows: &dyn Rows, id: &R::Id) -> &mut Option<R> {
         let (row, is_changed) = self.slot(rows, id);
         *is_changed = true;
@@ -231,7 +233,7 @@ impl<R: Row> Cache<R> {
         self.0.insert(id, (row, true));
     }
 
-    /// Writes the changed rows, and shows each to `written`.
+    /// Writes the changed rows, and calls `written` for each.
     pub(super) fn flush(
         &mut self,
         rows: &mut dyn RowsMut,

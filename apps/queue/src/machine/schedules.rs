@@ -1,7 +1,8 @@
 //! Schedules.
 //!
-//! A schedule fires in the log, so once. Its next time is worked out by the leader and then
-//! logged: members whose releases know different rules for a time zone would diverge over it.
+//! A schedule fires inside the state machine, so each run happens once. The leader computes the
+//! next run time and writes it to the log. If each member computed it, members with different time
+//! zone data would diverge.
 
 use super::{
     rows::{Key, Row},
@@ -52,7 +53,8 @@ impl Tx<'_> {
             "cron expression and time zone too long: the limit is 1 KiB",
         )?;
         let row = match old {
-            // Setting it again at each start of a program must not skip a time that is due.
+            // Keep the next run time: setting the schedule on every program start must not skip a
+            // run that is due.
             Some(old)
                 if (&old.schedule.cron, &old.schedule.zone) == (&schedule.cron, &schedule.zone) =>
             {

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 const SLOTS: usize = 1024;
 
-/// For each hash of a key, the index of the last entry that has changed such a row.
+/// The index of the last log entry that changed a row, per hash slot of the row's key.
 #[derive(Debug)]
 pub(crate) struct Signals {
     slots: Vec<watch::Sender<u64>>,

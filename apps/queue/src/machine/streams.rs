@@ -1,4 +1,4 @@
-//! Creating, changing and deleting streams, and finding the one that has a subject.
+//! Creating, changing and deleting streams, and finding the stream for a subject.
 
 use std::{collections::BTreeMap, rc::Rc};
 
@@ -17,11 +17,11 @@ use crate::{
     subjects::{overlaps, stem},
 };
 
-/// The key that is raised when a stream or consumer is created, changed or deleted.
+/// The key that is signalled when a stream or consumer is created, changed or deleted.
 pub(crate) const CATALOG: &[u8] = b"e";
-/// The number of such changes that are remembered.
+/// The number of catalog changes that are kept.
 const HISTORY: u64 = 1024;
-/// The maximum subjects of all streams. A door subscribes to each.
+/// The maximum number of subjects across all streams. The NATS listener subscribes to each.
 const MAX_PATTERNS: u64 = 50_000;
 
 /// The part of a stream that messages don't change.
@@ -55,12 +55,14 @@ fn pattern_key(pattern: &str) -> Key {
     Key::new(b'j').bytes(pattern.as_bytes())
 }
 
-/// Iterates over the subjects that may overlap a pattern, with the stream of each that does.
+/// Iterates over the stream subjects that may overlap a pattern. Yields the stream's name for each
+/// one that does, and `None` for the others.
 pub(crate) fn overlapping<'a>(
     rows: &'a dyn Rows,
     pattern: &'a str,
 ) -> impl Iterator<Item = Option<String>> + 'a {
-    // Such a subject begins with the pattern's stem, or has a wildcard within that.
+    // An overlapping subject either starts with the pattern's literal prefix, or has a wildcard
+    // within that prefix.
     let stem = stem(pattern);
     let tokens = [0].into_iter().chain(stem.match_indices('.').map(|(dot, _)| dot + 1));
     let wildcards = tokens.filter(|at| *at < stem.len());
@@ -73,7 +75,8 @@ pub(crate) fn overlapping<'a>(
     })
 }
 
-/// Returns the names of the streams that have changed after a number, if that is remembered.
+/// Returns the names of the streams changed since catalog number `after`, or `None` if the history
+/// doesn't go back that far.
 pub(crate) fn changed(rows: &dyn Rows, after: u64) -> Option<Vec<String>> {
     let numbers = after + 1..=rows.meta().catalog;
     numbers.map(|number| rows.read(&Key::new(b'e').number(number))).collect()
@@ -99,7 +102,7 @@ impl Tx<'_> {
         stream
     }
 
-    /// Replaces a stream's subjects in the directory.
+    /// Replaces a stream's subjects in the subject index.
     fn list(&mut self, name: &str, old: &[String], new: &[String]) {
         old.iter().for_each(|pattern| self.rows.set(&pattern_key(pattern), None));
         new.iter().for_each(|pattern| self.rows.write(&pattern_key(pattern), &name));
@@ -107,7 +110,8 @@ impl Tx<'_> {
         self.note_change(name);
     }
 
-    /// Notes for the doors that a stream or its consumers have changed.
+    /// Records in the catalog that a stream or its consumers have changed. NATS listeners follow
+    /// the catalog.
     pub(super) fn note_change(&mut self, name: &str) {
         self.meta.catalog += 1;
         self.rows.write(&Key::new(b'e').number(self.meta.catalog), &name);

@@ -1,4 +1,4 @@
-//! What producers and operators do to tasks, and how tasks end.
+//! Producer and operator actions on tasks, and the end of a task's life.
 
 use minicbor::{Decode, Encode};
 
@@ -14,9 +14,10 @@ use crate::{
     model::task::{Pushed, Task, TaskSpec, TaskState, brief, check_name},
 };
 
-/// The maximum payload in a task's own row, which is written again whenever a neighbour leaves.
+/// The largest payload stored inline in a task's row. That row is rewritten whenever a neighbour
+/// leaves the list.
 const MAX_INLINE: usize = 512;
-/// The bytes charged for a task besides its texts.
+/// The bytes charged per task in addition to its variable-length fields.
 const OVERHEAD: u64 = 96;
 
 #[derive(Clone, Debug, Default, Encode, Decode)]
@@ -25,13 +26,13 @@ pub(crate) struct TaskRow {
     #[n(0)] pub(crate) task: Task,
     #[n(1)] pub(super) previous: u64,
     #[n(2)] pub(super) next: u64,
-    /// The bytes charged for it.
+    /// The bytes charged against the quota.
     #[n(3)] pub(super) size: u64,
-    /// Whether its payload has a row of its own.
+    /// Whether the payload is in a separate row.
     #[n(4)] is_large: bool,
-    /// Whether it counts against its key's concurrency.
+    /// Whether the task counts against its key's concurrency.
     #[n(5)] pub(super) has_slot: bool,
-    /// Whether the holder of its token has yet to report.
+    /// Whether the holder of the latest lease has yet to report an outcome.
     #[n(6)] pub(super) is_awaited: bool,
 }
 
@@ -47,7 +48,8 @@ fn payload_key(id: u64) -> Key {
     Key::new(b'y').number(id)
 }
 
-/// Returns the key by which an id is claimed in a queue, or in all for an empty name.
+/// Returns the row key that claims an idempotency id in a queue, or in all queues if `queue` is
+/// empty.
 pub(crate) fn id_key(queue: &str, id: &str) -> Key {
     Key::new(b'n').bytes(b"i").name(queue).bytes(id.as_bytes())
 }
@@ -59,7 +61,7 @@ pub(super) enum ClaimKind {
     UniqueKey = 1,
 }
 
-/// Returns the keys by which a task claims its id, and its unique key.
+/// Returns the row keys that claim a task's idempotency id and its unique key.
 fn claims(spec: &TaskSpec) -> [Option<Key>; 2] {
     let scope = spec.is_global.map_or(&spec.queue[..], |()| "");
     let unique_key = |key: &str| Key::new(b'n').bytes(b"u").name(&spec.queue).bytes(key.as_bytes());
@@ -90,7 +92,7 @@ impl Tx<'_> {
         self.tasks.edit(self.rows, &id).as_mut().expect("every task in a list has a row")
     }
 
-    /// Changes a task that is in a list, with its queue.
+    /// Runs `change` on the queue of a task that is in a list.
     pub(super) fn with_queue_of<T>(
         &mut self,
         id: u64,
@@ -125,7 +127,7 @@ impl Tx<'_> {
                 key.iter().for_each(|key| tx.rows.write(key, &(id, until.unwrap_or(u64::MAX))));
             }
             let due = tx.after(spec.delay.unwrap_or_default()).max(spec.at.unwrap_or(0));
-            // In this state it belongs in no list, which is where it is.
+            // Start as `Cancelled`, a state without a list, because the task isn't linked yet.
             let state = TaskState::Cancelled;
             let is_large = spec.payload.len() > MAX_INLINE;
             let mut task = Task { id, spec, state, pushed: now, ..Task::default() };
@@ -138,7 +140,7 @@ impl Tx<'_> {
         })
     }
 
-    /// Makes a task ready, now or at a time.
+    /// Makes a task ready, or delays it until `due`.
     pub(super) fn enqueue(&mut self, queue: &mut QueueRow, id: u64, due: u64, end: End) {
         self.task(id).task.due = due;
         if due <= self.now() {
@@ -148,7 +150,7 @@ impl Tx<'_> {
         self.set_task_timer(id, due);
     }
 
-    /// Frees a task's id (0) or unique key (1), unless another has claimed that since.
+    /// Frees a task's id or unique key, unless another task has claimed it since.
     pub(super) fn free_claim(&mut self, id: u64, kind: ClaimKind) {
         if let Some(key) = claims(&self.task(id).task.spec)[kind as usize].take()
             && self.view().read::<(u64, u64)>(&key).is_some_and(|(holder, _)| holder == id)
@@ -163,12 +165,12 @@ impl Tx<'_> {
         self.free_claim(id, ClaimKind::UniqueKey);
     }
 
-    /// Completes a task with a result, or cancels it without.
+    /// Completes a task with a result, or cancels it if `result` is `None`.
     pub(super) fn conclude(&mut self, queue: &mut QueueRow, id: u64, result: Option<Vec<u8>>) {
         let state = if result.is_some() { TaskState::Completed } else { TaskState::Cancelled };
         self.transition(queue, id, state, End::Back);
         self.free_claim(id, ClaimKind::UniqueKey);
-        // Whole seconds, so that more tasks share a timer's row.
+        // Round up to whole seconds, so that more tasks share a timer row.
         let due = self.after(queue.config.retention).div_ceil(1000).saturating_mul(1000);
         let row = self.tasks.edit(self.rows, &id).as_mut().expect("the task was loaded above");
         if std::mem::take(&mut row.is_large) {

@@ -1,4 +1,4 @@
-//! The state machine on rows in memory, with a clock that tests move.
+//! Tests of the state machine, with in-memory rows and a simulated clock.
 
 mod invariants;
 mod simulation;
@@ -70,7 +70,7 @@ impl World {
         reply
     }
 
-    /// Lets time pass, and does the leader's chores when they are due.
+    /// Advances the clock, and performs the leader's maintenance when it is due.
     fn pass(&mut self, millis: u64) {
         let end = self.elapsed + millis;
         for _ in 0..100_000 {

@@ -1,7 +1,7 @@
-//! What is to be looked at when the log reaches a time.
+//! Timers, which fire when the log's time reaches their due time.
 //!
-//! A timer is never cancelled: when it fires, the row that it names says whether anything is due.
-//! All that one command sets for one time are stored together.
+//! A timer is never cancelled: when it fires, the row that it refers to decides whether anything is
+//! due. Timers that one command sets for the same time are stored together.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ use super::{
     tx::Tx,
 };
 
-/// The maximum timers in a row.
+/// The maximum number of timers in one row.
 const PER_ROW: usize = 256;
-/// The work that timers may do in any command.
+/// The minimum work budget for timers in each command.
 const MIN_BUDGET: u64 = 2048;
 
-/// The time that clients get to be heard after the log has stood still.
+/// The extra time that clients get to renew or acknowledge after a broker outage.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 
-/// Whether a timer fires so late that the log must have stood still, and no client could be heard.
+/// Whether a timer fires so late that the broker must have been unavailable to its clients.
 pub(super) const fn is_late(due: u64, now: u64) -> bool {
     now.saturating_sub(due) > 1000
 }
@@ -42,22 +42,23 @@ pub(super) enum Timer {
     /// A stream, its table, and a message whose time to live ends.
     #[n(6)] Expire(#[n(0)] String, #[n(1)] u64, #[n(2)] u64),
     #[n(7)] Sweep(#[n(0)] String, #[n(1)] Sweep),
-    /// The key of a message id.
+    /// The row key of a message id whose duplicate window ends.
     #[n(8)] Forget(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(9)] Consumer(#[n(0)] u64),
     /// A consumer, and a message that it has delivered.
     #[n(10)] Delivery(#[n(0)] u64, #[n(1)] u64),
-    /// A table that is dropped, and the first key that may be left of it.
+    /// A dropped table, and the key from which to continue deleting its rows.
     #[n(11)] Drop(#[n(0)] u64, #[cbor(n(1), with = "minicbor::bytes")] Vec<u8>),
-    /// A task, and its time, which was too far off for a timer that can't be cancelled.
+    /// A task and its due time, which is too far away for a timer that can't be cancelled.
     #[n(12)] Distant(#[n(0)] u64, #[n(1)] u64),
-    /// A queue whose limits on keys have changed, and the first key that may not know.
+    /// A queue whose per-key limits have changed, and the first key that hasn't been updated.
     #[n(13)] Keys(#[n(0)] String, #[n(1)] String),
-    /// A consumer, and a delivery up to which all is acknowledged.
+    /// A consumer, and a delivery up to which everything is acknowledged.
     #[n(14)] AckAll(#[n(0)] u64, #[n(1)] Receipt),
 }
 
-/// The time of the one timer that counts for a row, so that timers which set others don't multiply.
+/// The due time of a row's one active timer. The row ignores its other timers, so that timers which
+/// set new timers don't multiply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(transparent)]
 pub(crate) struct Alarm(u64);
@@ -71,7 +72,8 @@ impl Alarm {
         self.0 > 0
     }
 
-    /// Brings the alarm forward to a time. Returns whether that needs a new timer.
+    /// Sets the alarm to `due`, unless it is already set to ring by then. Returns whether the
+    /// caller must set a new timer.
     pub(super) const fn set(&mut self, due: u64) -> bool {
         let is_sooner = !self.is_set() || due < self.0;
         if is_sooner {
@@ -91,7 +93,7 @@ impl Alarm {
 }
 
 impl Tx<'_> {
-    /// Sets a timer. One that is due already fires in the next command.
+    /// Sets a timer. A timer that is already due fires in the next command.
     pub(super) fn set_timer(&mut self, due: u64, timer: Timer) {
         if due < u64::MAX {
             self.timers.entry(due.max(self.now())).or_default().push(timer);
@@ -123,8 +125,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Fires the timers that are due, as far as the budget goes. That grows with the command's own
-    /// work, so that timers are fired as fast as they are set.
+    /// Fires the due timers until the budget is spent. The budget grows with the command's own
+    /// work, so that timers fire as fast as they are set.
     pub(super) fn fire_timers(&mut self) {
         self.budget = MIN_BUDGET + 3 * self.spent;
         self.spent = 0;

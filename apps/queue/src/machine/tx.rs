@@ -1,4 +1,4 @@
-//! The state of one command: the rows that it has used, and the work that it may still do.
+//! The transaction of one command: its cached rows and its remaining work budget.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +18,8 @@ use super::{
 };
 use crate::{error::Error, model::queue::WorkerStatus};
 
-/// The work after which operations that can stop early do. A row counts as 1, and so do 4 KiB.
+/// The work budget of a command. Once it is spent, operations that can stop early do so. Each row
+/// costs 1, plus 1 per 4 KiB.
 const BUDGET: u64 = 8192;
 
 /// Returns a duration in milliseconds, rounded up.
@@ -42,9 +43,9 @@ pub(super) struct Tx<'a> {
     pub(super) unsettled_logs: BTreeSet<u64>,
     /// The consumers whose oldest delivery has ended, so that `Progress::floor` needs an update.
     pub(super) unsettled_floors: BTreeSet<u64>,
-    /// The new timers, by their time.
+    /// The timers set by this command, by due time.
     pub(super) timers: BTreeMap<u64, Vec<Timer>>,
-    /// Further keys that callers may wait for.
+    /// Additional keys to signal when the command finishes.
     pub(super) raised: Vec<Vec<u8>>,
     pub(super) spent: u64,
     pub(super) budget: u64,
@@ -75,7 +76,7 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// Returns the rows without the changes that are cached.
+    /// Returns the stored rows, without the cached changes.
     pub(super) fn view(&self) -> &dyn Rows {
         self.rows
     }
@@ -101,12 +102,13 @@ impl<'a> Tx<'a> {
         self.budget.saturating_sub(self.spent)
     }
 
-    /// Refuses an operation that can't stop early, in a command that has done much of their like.
+    /// Rejects an expensive operation that can't stop early, if the command is already far over its
+    /// budget.
     pub(super) const fn check_work(&self) -> Result<(), Error> {
         if self.spent > 16 * BUDGET { Err(Error::Busy) } else { Ok(()) }
     }
 
-    /// Checks that there is room for more bytes.
+    /// Checks that `bytes` more fit within the quota.
     pub(super) const fn check_room(&self, bytes: u64) -> Result<(), Error> {
         if self.meta.size + bytes > self.meta.quota { Err(Error::NoSpace) } else { Ok(()) }
     }
@@ -137,7 +139,7 @@ impl<'a> Tx<'a> {
     }
 }
 
-/// Returns the work of handling a row of this size.
+/// Returns the work cost of a row of this size.
 pub(crate) const fn work(bytes: u64) -> u64 {
     1 + bytes / 4096
 }

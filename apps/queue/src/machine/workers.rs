@@ -1,4 +1,4 @@
-//! The registry of workers. It is there to be looked at: leases don't depend on it.
+//! The worker registry. It is informational only: leases don't depend on it.
 
 use super::{
     leases::MAX_QUEUES,
@@ -15,9 +15,9 @@ use crate::{
     },
 };
 
-/// The maximum workers in the registry. Further ones work without being listed.
+/// The maximum number of registered workers. Further workers can lease tasks, but aren't listed.
 const MAX_WORKERS: u64 = 65_536;
-/// The silence after which a worker is forgotten, in milliseconds.
+/// How long a worker stays registered after it was last seen.
 const TIMEOUT_MS: u64 = 60_000;
 
 impl Row for WorkerStatus {
@@ -29,7 +29,7 @@ impl Row for WorkerStatus {
 }
 
 impl Tx<'_> {
-    /// Notes that a worker is alive, and returns it unless the registry is full.
+    /// Marks a worker as alive, and returns its entry unless the registry is full.
     fn mark_seen(&mut self, name: &String) -> Option<&mut WorkerStatus> {
         let now = self.now();
         if self.workers.get(self.rows, name).is_none() && self.meta.workers < MAX_WORKERS {
@@ -65,7 +65,7 @@ impl Tx<'_> {
             worker.queues = queues;
         }
         if worker.about != about {
-            // It is another process under the same name.
+            // A new process is using the same name, so the old signal no longer applies.
             worker.about = about;
             worker.signal = Signal::Run;
         }

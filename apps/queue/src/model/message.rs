@@ -1,4 +1,4 @@
-//! Messages, from their publication to their delivery.
+//! Message types for publishing, storage and delivery.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use minicbor::{Decode, Encode};
 #[cbor(index_only)]
 #[rustfmt::skip]
 pub enum Rollup {
-    /// Those with its subject.
+    /// All messages with the same subject.
     #[n(0)] Subject,
-    /// All of the stream.
+    /// All messages in the stream.
     #[n(1)] All,
 }
 
@@ -20,23 +20,26 @@ pub enum Rollup {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct NewMessage {
-    /// Its subject. As in JetStream, `*` and `>` are plain words here, except to a rollup.
+    /// The subject. As in JetStream, `*` and `>` are ordinary tokens here, except that a rollup
+    /// treats them as wildcards.
     #[n(0)] pub subject: String,
-    /// Its content: with the headers, at most 1 MiB.
+    /// The body. Body and headers together may be at most 1 MiB.
     #[cbor(n(1), with = "minicbor::bytes")] pub payload: Vec<u8>,
-    /// Its headers as NATS writes them, or nothing. The broker doesn't interpret them.
+    /// The headers in NATS wire format, or empty. The broker doesn't interpret them.
     #[cbor(n(2), with = "minicbor::bytes")] pub headers: Vec<u8>,
-    /// An id of up to 1 KiB, which makes it safe to publish again within the duplicate window.
+    /// An idempotency key of up to 1 KiB: publishing the same id again within the duplicate window
+    /// has no effect.
     #[n(3)] pub id: Option<String>,
     /// The sequence number that the stream's last message must have.
     #[n(4)] pub expect_last: Option<u64>,
-    /// A pattern, and the sequence number that the last message to match must have; 0 for none.
+    /// A pattern, and the sequence number that the last matching message must have. 0 requires that
+    /// no message matches.
     #[n(5)] pub expect_last_of: Option<(String, u64)>,
     /// The id that the stream's last message must have.
     #[n(6)] pub expect_last_id: Option<String>,
-    /// The earlier messages that it replaces.
+    /// The earlier messages that this message replaces.
     #[n(7)] pub rollup: Option<Rollup>,
-    /// The time after which it is removed.
+    /// The message's time to live.
     #[n(8)] pub ttl: Option<Duration>,
 }
 
@@ -53,13 +56,13 @@ impl NewMessage {
     }
 }
 
-/// The acknowledgement of a message.
+/// The broker's reply to a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Published {
-    /// Its sequence number.
+    /// The message's sequence number.
     pub sequence: u64,
-    /// Whether an earlier message has its id, and that sequence number.
+    /// Whether an earlier message has the same id. If so, `sequence` refers to that message.
     pub is_duplicate: bool,
 }
 
@@ -68,38 +71,38 @@ pub struct Published {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct Message {
-    /// Its place in the stream.
+    /// The sequence number in the stream.
     #[n(0)] pub sequence: u64,
-    /// The time at which it was stored, in milliseconds since 1970.
+    /// When the message was stored, in milliseconds since 1970.
     #[n(1)] pub time: u64,
-    /// Its subject.
+    /// The subject.
     #[n(2)] pub subject: String,
-    /// Its headers as NATS writes them, or nothing.
+    /// The headers in NATS wire format, or empty.
     #[cbor(n(3), with = "minicbor::bytes")] pub headers: Vec<u8>,
-    /// Its content.
+    /// The body.
     #[cbor(n(4), with = "minicbor::bytes")] pub payload: Vec<u8>,
 }
 
 impl Message {
-    /// Returns the bytes that it counts as, which are the same as in JetStream.
+    /// Returns the size counted against limits, computed as in JetStream.
     pub(crate) fn size(&self) -> u64 {
         let headers = if self.headers.is_empty() { 0 } else { 4 + self.headers.len() };
         (30 + self.subject.len() + headers + self.payload.len()) as u64
     }
 
-    /// Returns the value of the first header with this name, if it is text.
+    /// Returns the value of the first header with this name, if it is valid UTF-8.
     pub fn header(&self, name: &str) -> Option<&str> {
         headers(&self.headers)
             .find(|(key, _)| key.eq_ignore_ascii_case(name))
             .map(|(_, value)| value)
     }
 
-    /// Iterates over the names and values of those of its headers that are text.
+    /// Iterates over the names and values of the headers, skipping any that aren't valid UTF-8.
     pub fn text_headers(&self) -> impl Iterator<Item = (&str, &str)> {
         headers(&self.headers)
     }
 
-    /// Returns its headers with some more before them.
+    /// Returns the message's headers with `more` prepended.
     pub(crate) fn headers_with(&self, more: &[(&str, &dyn std::fmt::Display)]) -> Vec<u8> {
         let lines = more.iter().map(|(name, value)| format!("{name}: {value}\r\n"));
         let own = self.headers.iter().position(|byte| *byte == b'\n');
@@ -108,35 +111,37 @@ impl Message {
     }
 }
 
-/// Returns the names and values of the headers that are text.
+/// Returns the names and values of the headers that are valid UTF-8.
 pub(crate) fn headers(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
     let lines = bytes.split(|byte| *byte == b'\n').skip(1);
     let pairs = lines.filter_map(|line| str::from_utf8(line).ok()?.split_once(':'));
     pairs.map(|(name, value)| (name.trim(), value.trim()))
 }
 
-/// A message that a consumer or reader hands out.
+/// A message delivered by a consumer or reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Delivery {
     /// The message.
     pub message: Message,
-    /// How often the consumer has delivered it, this time included.
+    /// How often the consumer has delivered the message, including this delivery.
     pub deliveries: u64,
-    /// The number of this among all deliveries of the consumer.
+    /// The consumer sequence number: this delivery's position among all of the consumer's
+    /// deliveries.
     pub number: u64,
-    /// The messages that the consumer has yet to deliver for the first time.
+    /// The number of messages that the consumer has yet to deliver for the first time.
     pub pending: u64,
 }
 
 impl Delivery {
-    /// Returns the numbers with which JetStream's subject for its acknowledgement ends.
+    /// Returns the numbers at the end of the delivery's JetStream ack subject.
     pub(crate) const fn numbers(&self) -> [u64; 5] {
         let Message { sequence, time, .. } = self.message;
         [self.deliveries, sequence, self.number, time.saturating_mul(1_000_000), self.pending]
     }
 
-    /// Returns the bytes that NATS clients count for it, given the lengths of both names.
+    /// Returns the delivery's size as NATS clients count it. `names` is the combined length of the
+    /// stream and consumer names.
     pub(crate) fn wire_size(&self, names: usize) -> u64 {
         let digits =
             self.numbers().map(|number| u64::from(number.checked_ilog10().unwrap_or(0)) + 2);

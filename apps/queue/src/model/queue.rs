@@ -1,4 +1,4 @@
-//! The settings of queues, and what is known of queues and workers.
+//! Queue settings, and the status of queues and workers.
 
 use std::{fmt, time::Duration};
 
@@ -11,32 +11,35 @@ use crate::error::{Error, require};
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct QueueConfig {
-    /// The time after which a task is taken from a worker that doesn't renew. Default: 30 seconds.
+    /// How long a worker may hold a task without renewing its lease. Default: 30 seconds.
     #[n(0)] pub lease: Duration,
-    /// The attempts after which a task dies. One whose lease runs out counts. Default: 10.
+    /// The number of attempts after which a task is dead. An expired lease counts as an attempt.
+    /// Default: 10.
     #[n(1)] pub max_attempts: u32,
-    /// The wait after a first failure. It doubles with each, plus up to a quarter. Default: 1 s.
+    /// The retry delay after the first failure. It doubles with each failure, plus up to 25%
+    /// jitter. Default: 1 s.
     #[n(2)] pub backoff: Duration,
-    /// The longest such wait. Default: one hour.
+    /// The maximum retry delay. Default: one hour.
     #[n(3)] pub max_backoff: Duration,
-    /// The time for which a finished task is known, with its id and result. Default: one hour.
+    /// How long a finished task is kept, with its id and result. Default: one hour.
     #[n(4)] pub retention: Duration,
-    /// The number of unfinished tasks at which pushes are refused. With 0, the queue drains.
+    /// The number of unfinished tasks at which pushes are rejected. Set it to 0 to drain the queue.
     #[n(5)] pub max_depth: Option<u64>,
-    /// The limits on all its tasks together.
+    /// The limits for the queue as a whole.
     #[n(6)] pub limits: Limits,
-    /// The limits on the tasks of each key. With a concurrency of 1 they run strictly in order:
-    /// one that waits for its next attempt holds up the others.
+    /// The limits per key. With a concurrency of 1, a key's tasks run strictly in order: a task
+    /// that is waiting for a retry blocks those behind it.
     #[n(7)] pub key_limits: Limits,
 }
 
-/// Limits on the starts of tasks.
+/// Concurrency and rate limits for starting tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[rustfmt::skip]
 pub struct Limits {
-    /// The maximum tasks that are leased at a time.
+    /// The maximum number of tasks leased at the same time.
     #[n(0)] pub concurrency: Option<u32>,
-    /// The mean time between two starts. Those of 100 ms may come at once.
+    /// The average time between two task starts. Up to 100 ms worth of starts may happen in a
+    /// burst.
     #[n(1)] pub interval: Option<Duration>,
 }
 
@@ -66,55 +69,55 @@ impl QueueConfig {
     }
 }
 
-/// A queue at one moment.
+/// A snapshot of a queue's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueStatus {
-    /// Its name.
+    /// The queue's name.
     pub name: String,
-    /// Its settings.
+    /// The queue's settings.
     pub config: QueueConfig,
-    /// The tasks that wait for a worker.
+    /// The number of tasks waiting for a worker.
     pub ready: u64,
-    /// The tasks that wait behind others with their key.
+    /// The number of tasks waiting behind others with the same key.
     pub waiting: u64,
-    /// The tasks that wait for their time.
+    /// The number of tasks whose delay hasn't ended.
     pub delayed: u64,
-    /// The tasks that workers have.
+    /// The number of tasks leased to workers.
     pub leased: u64,
-    /// The tasks that have failed for good.
+    /// The number of tasks that have failed permanently.
     pub dead: u64,
-    /// All tasks that were pushed.
+    /// The total number of tasks pushed.
     pub pushed: u64,
-    /// All tasks that were completed.
+    /// The total number of tasks completed.
     pub completed: u64,
-    /// All attempts that failed or ran out of time.
+    /// The total number of attempts that failed or timed out.
     pub failed: u64,
-    /// The time for which the oldest of the tasks that are next has been ready.
+    /// How long the oldest task that is next in line, at any priority, has been ready.
     pub oldest: Duration,
-    /// The time until which it is paused, in milliseconds since 1970.
+    /// When the queue's pause ends, in milliseconds since 1970.
     pub paused_until: Option<u64>,
-    /// The reason for which its tasks don't start.
+    /// Why the queue's tasks aren't starting, if they aren't.
     pub stall: Option<Stall>,
 }
 
-/// A reason for which a queue's tasks don't start.
+/// Why a queue's tasks aren't starting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stall {
-    /// It is paused.
+    /// The queue is paused.
     Paused,
-    /// It is at its rate limit.
+    /// The queue is at its rate limit.
     Rate,
-    /// It is at its concurrency limit.
+    /// The queue is at its concurrency limit.
     Concurrency,
-    /// Each key with tasks is at its limits.
+    /// Every key that has tasks is at its rate or concurrency limit.
     Keys,
-    /// All its tasks are delayed.
+    /// All tasks in the queue are delayed.
     Delayed,
-    /// No worker asks for its tasks.
+    /// No worker is polling the queue.
     NoWorker,
-    /// Workers are registered, but none has taken one of its tasks for a minute.
+    /// Workers are registered, but none has leased a task from the queue for a minute.
     IdleWorkers,
 }
 
@@ -132,7 +135,7 @@ impl fmt::Display for Stall {
     }
 }
 
-/// What an operator tells a worker.
+/// An operator's instruction to a worker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 #[rustfmt::skip]
@@ -140,29 +143,29 @@ pub enum Signal {
     /// Take tasks.
     #[default]
     #[n(0)] Run,
-    /// Finish the present tasks, and take no more.
+    /// Finish the running tasks, and take no more.
     #[n(1)] Quiet,
-    /// Stop gently.
+    /// Shut down gracefully.
     #[n(2)] Terminate,
 }
 
-/// A worker that was heard of within the last minute. Times are in milliseconds since 1970.
+/// A worker seen within the last minute. Times are in milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct WorkerStatus {
-    /// Its name.
+    /// The worker's name.
     #[n(0)] pub name: String,
-    /// The queues whose tasks it asks for.
+    /// The queues that the worker polls.
     #[n(1)] pub queues: Vec<String>,
-    /// What it says of itself, such as its host.
+    /// The worker's description of itself, such as its host.
     #[n(2)] pub about: String,
-    /// What it is told.
+    /// The signal that the worker receives with its heartbeats.
     #[n(3)] pub signal: Signal,
-    /// The time at which it was last heard of.
+    /// When the worker was last seen.
     #[n(4)] pub seen: u64,
-    /// The time at which it last took a task.
+    /// When the worker last leased a task.
     #[n(5)] pub last_lease: Option<u64>,
-    /// The time of the timer that counts for it.
+    /// When the worker's current expiry timer fires. Earlier timers are ignored.
     #[n(6)] pub(crate) alarm: u64,
 }

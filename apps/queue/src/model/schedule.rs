@@ -1,4 +1,4 @@
-//! Tasks that recur.
+//! Recurring tasks.
 
 use croner::{
     Cron,
@@ -11,20 +11,23 @@ use minicbor::{Decode, Encode};
 use super::task::TaskSpec;
 use crate::error::Error;
 
-/// A task that is pushed at each of some times: once, whichever member leads.
+/// A task that is pushed on a cron schedule, once per run even if the leader changes.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct Schedule {
-    /// The times, as in a crontab: `30 2 * * MON-FRI` or `@daily`. A sixth field goes in front, and
-    /// is the second. When clocks change, a time whose minute and hour don't begin with `*` comes
-    /// once: at the first of two equal times, or right after the hour that is skipped.
+    /// The cron expression, such as `30 2 * * MON-FRI` or `@daily`. With six fields, the first is
+    /// seconds. If neither the minute nor the hour starts with `*`, the schedule runs once across a
+    /// daylight saving change: at the first occurrence of a repeated time, or right after a skipped
+    /// hour.
     #[n(0)] pub cron: String,
     /// The name of the time zone, such as `Europe/Berlin`. Default: `UTC`.
     #[n(1)] pub zone: String,
-    /// Whether each time that passed while the broker was down gets a task. If not, the first does.
+    /// Whether every run missed while the broker was down gets a task. Otherwise only the first
+    /// missed run does.
     #[n(2)] pub catches_up: bool,
-    /// The task. With a unique key, a time is skipped while an earlier task is unfinished.
+    /// The task to push. If it has a unique key, a run is skipped while an earlier task is
+    /// unfinished.
     #[n(3)] pub task: TaskSpec,
 }
 
@@ -34,10 +37,11 @@ impl Schedule {
         Self { cron: cron.into(), zone: "UTC".to_owned(), catches_up: false, task }
     }
 
-    /// Describes its times, with up to `count` that come after a time in milliseconds since 1970.
+    /// Describes the schedule, and lists up to `count` runs after `after` (in milliseconds since
+    /// 1970).
     ///
     /// # Errors
-    /// The times or the zone are invalid.
+    /// The cron expression or the time zone is invalid.
     pub fn preview(&self, after: u64, count: usize) -> Result<Preview, Error> {
         let cron = self.parse()?;
         let describe =
@@ -46,20 +50,20 @@ impl Schedule {
         Ok(Preview { meaning: cron.describe(), next, warnings: self.warnings() })
     }
 
-    /// Returns the first of its times after one, in milliseconds since 1970.
+    /// Returns the first run time after `after`, both in milliseconds since 1970.
     pub(crate) fn next(&self, after: u64) -> Result<u64, Error> {
         let next = self.parse()?.find_next_occurrence(&self.in_zone(after)?, false);
         Ok(millis(&next.map_err(|error| self.invalid(&error))?))
     }
 
-    /// Returns its fields from the minute on. A name such as `@daily` is one field.
+    /// Returns the cron fields without the seconds. A name such as `@daily` is one field.
     fn fields(&self) -> Vec<&str> {
         let fields = self.cron.split_whitespace();
         fields.clone().skip(usize::from(fields.count() > 5)).collect()
     }
 
     fn parse(&self) -> Result<Cron, Error> {
-        // Vixie cron's rule for the nights when clocks change.
+        // Vixie cron's rule for daylight saving changes.
         let rule = match self.fields()[..] {
             [minute, hour, ..] if !minute.starts_with('*') && !hour.starts_with('*') => {
                 FixedTimeRule::All
@@ -83,7 +87,8 @@ impl Schedule {
         })
     }
 
-    /// Names what is valid, but means something else in another cron, or is often a slip.
+    /// Returns warnings for expressions that are valid, but mean something else in other cron
+    /// dialects or are common mistakes.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let [minute, hour, day, _, weekday, ..] = self.fields()[..] else { return Vec::new() };
         let has_seconds = self.cron.split_whitespace().count() > 5;
@@ -115,15 +120,15 @@ fn millis(time: &ZonedDateTime) -> u64 {
     time.timestamp().as_millisecond().unsigned_abs()
 }
 
-/// What a schedule's times mean, for a person to check.
+/// A description of a schedule, for a person to check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Preview {
-    /// The times in words.
+    /// The cron expression in words.
     pub meaning: String,
-    /// The next times: in milliseconds since 1970, and as text in the schedule's zone.
+    /// The next run times: in milliseconds since 1970, and as text in the schedule's zone.
     pub next: Vec<(u64, String)>,
-    /// What the author may have meant otherwise.
+    /// Warnings about likely mistakes in the expression.
     pub warnings: Vec<String>,
 }
 
@@ -132,19 +137,21 @@ pub struct Preview {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct ScheduleStatus {
-    /// Its name.
+    /// The schedule's name.
     #[n(0)] pub name: String,
-    /// What was set.
+    /// The schedule's definition.
     #[n(1)] pub schedule: Schedule,
-    /// Its next time, unless it has none or the leader has yet to work that out.
+    /// The next run time. `None` if there is none, or if the leader hasn't computed it yet.
     #[n(2)] pub next: Option<u64>,
-    /// Its last time.
+    /// The last run time.
     #[n(3)] pub last: Option<u64>,
-    /// The times that got a task.
+    /// The number of runs that pushed a task.
     #[n(4)] pub fired: u64,
-    /// The times that got none: the unique key was held, or the queue or the broker was full.
+    /// The number of runs skipped because the unique key was taken, or the queue or the broker was
+    /// full.
     #[n(5)] pub skipped: u64,
-    /// The time after which the next is looked for, and the number of that search.
+    /// The pending request for the next run time: the time to search from, and the request's serial
+    /// number.
     #[n(6)] pub(crate) plan: (u64, u64),
 }
 

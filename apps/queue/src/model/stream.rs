@@ -9,20 +9,21 @@ use crate::{
     subjects::{any_overlap, is_storable, matches, overlaps},
 };
 
-/// The stream that gets each message whose deliveries are spent, as `$DEAD.STREAM.CONSUMER`. Its
-/// headers `Aether-Subject`, `-Sequence`, `-Deliveries` and `-Reason` say what happened. The stream
-/// is created with its first message. It keeps letters for 30 days and within a quarter of the
-/// broker's quota, and drops the oldest beyond that. An [update](crate::streams::Stream::update) can set another
-/// age, and a size of up to half the quota; one that names no size keeps the limits as they are.
+/// The stream that receives each message that has reached `max_deliver`, under the subject
+/// `$DEAD.STREAM.CONSUMER`. The headers `Aether-Subject`, `-Sequence`, `-Deliveries` and `-Reason`
+/// describe what happened. The stream is created with its first message. It keeps dead letters up
+/// to a quarter of the broker's quota, and drops the oldest beyond that. An
+/// [update](crate::streams::Stream::update) can set a maximum age, and a size of up to half the
+/// quota. An update without a size keeps the current limits.
 pub const DEAD_LETTERS: &str = "DEAD_LETTERS";
 pub(crate) const DEAD_SUBJECTS: &str = "$DEAD.>";
 
-/// The maximum subjects of a stream, and filters of a consumer.
+/// The maximum number of subjects per stream, and of filters per consumer.
 const MAX_SUBJECTS: usize = 256;
-/// The maximum bytes of what a door notes about a stream or consumer.
+/// The maximum size of the settings that the NATS listener stores with a stream or consumer.
 const MAX_NOTES: usize = 128 << 10;
 
-/// The time for which a stream keeps a message, within its limits.
+/// How long a stream keeps a message, within its limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 #[rustfmt::skip]
@@ -30,23 +31,24 @@ pub enum Retention {
     /// For as long as the limits allow.
     #[default]
     #[n(0)] Limits,
-    /// Until all consumers that want it have acknowledged it. Without one, not at all.
+    /// Until all consumers whose filters match have acknowledged it. If no consumer matches, the
+    /// message isn't stored.
     #[n(1)] Interest,
-    /// Until it is acknowledged. No two consumers want the same message.
+    /// Until it is acknowledged. Consumers' filters must not overlap.
     #[n(2)] WorkQueue,
 }
 
-/// What a stream does at its limits.
+/// What a stream does when it reaches a limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 #[rustfmt::skip]
 pub enum Discard {
-    /// It removes its oldest messages.
+    /// Removes the oldest messages.
     #[default]
     #[n(0)] Old,
-    /// It refuses new ones, except at the limit per subject.
+    /// Rejects new messages. At the per-subject limit, it still removes the oldest message.
     #[n(1)] New,
-    /// It refuses new ones at every limit.
+    /// Rejects new messages at every limit, including the per-subject limit.
     #[n(2)] NewPerSubject,
 }
 
@@ -55,43 +57,45 @@ pub enum Discard {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct StreamConfig {
-    /// The patterns of its subjects, which overlap with no other stream's.
+    /// The subject patterns to store. They must not overlap with another stream's.
     #[n(0)] pub subjects: Vec<String>,
-    /// The time for which it keeps a message. It can't be changed from or to a work queue.
+    /// The retention policy. It can't be changed from or to a work queue.
     #[n(1)] pub retention: Retention,
-    /// What it does at its limits.
+    /// What the stream does when it reaches a limit.
     #[n(2)] pub discard: Discard,
     /// The maximum number of messages.
     #[n(3)] pub max_messages: Option<u64>,
-    /// The maximum bytes. A message counts as its subject, headers and payload, plus about 30.
+    /// The maximum total size. A message counts as its subject, headers and payload, plus about 30
+    /// bytes.
     #[n(4)] pub max_bytes: Option<u64>,
-    /// The maximum number of messages with one subject.
+    /// The maximum number of messages per subject.
     #[n(5)] pub max_per_subject: Option<u64>,
     /// The age at which a message is removed.
     #[n(6)] pub max_age: Option<Duration>,
-    /// The maximum bytes of one message's headers and payload, below the broker's 1 MiB.
+    /// The maximum size of one message's headers and payload. The broker's limit of 1 MiB always
+    /// applies.
     #[n(7)] pub max_message_size: Option<u64>,
-    /// The maximum number of consumers, below the broker's 4,096.
+    /// The maximum number of consumers. The broker's limit of 4,096 always applies.
     #[n(8)] pub max_consumers: Option<u64>,
-    /// The time for which a message's id makes others with that id duplicates. Default: 2 minutes.
+    /// How long a message id is remembered for deduplication. Default: 2 minutes.
     #[n(9)] pub duplicate_window: Duration,
     /// The sequence number of the first message, if not 1.
     #[n(10)] pub first_sequence: u64,
-    /// Whether it can never change again.
+    /// Whether the stream is permanently read-only.
     #[n(11)] pub is_sealed: bool,
-    /// Whether deleting single messages is refused. This can't be undone.
+    /// Whether deleting single messages is forbidden. This can't be undone.
     #[n(12)] pub deny_delete: bool,
-    /// Whether purges are refused. This can't be undone.
+    /// Whether purges are forbidden. This can't be undone.
     #[n(13)] pub deny_purge: bool,
     /// Whether a message may replace earlier ones.
     #[n(14)] pub allow_rollup: bool,
     /// Whether a message may have a time to live.
     #[n(15)] pub allow_ttl: bool,
-    /// The settings that only the NATS door needs, in JSON.
+    /// The settings that only the NATS listener needs, in JSON.
     #[n(16)] pub(crate) notes: String,
 }
 
-/// Checks the name of a stream or consumer, which is to be one token of a subject.
+/// Checks the name of a stream or consumer, which must be usable as one subject token.
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     let is_plain = is_storable(name) && !name.contains(['.', '*', '>', '/', '\\']);
     require_with(is_plain && name.len() <= 255, || {
@@ -143,36 +147,36 @@ impl StreamConfig {
     }
 }
 
-/// The message with which a consumer or reader starts.
+/// Where a consumer or reader starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[rustfmt::skip]
 pub enum Start {
-    /// The first.
+    /// At the first message.
     #[default]
     #[n(0)] All,
-    /// The next to come.
+    /// At the next message to be published.
     #[n(1)] New,
-    /// The last that matches.
+    /// At the last matching message.
     #[n(2)] Last,
-    /// The last of each subject that matches.
+    /// At the last message of each matching subject.
     #[n(3)] LastPerSubject,
-    /// The first with at least this sequence number.
+    /// At the first message with at least this sequence number.
     #[n(4)] Sequence(#[n(0)] u64),
-    /// The first at or after this time, in milliseconds since 1970.
+    /// At the first message stored at or after this time, in milliseconds since 1970.
     #[n(5)] Time(#[n(0)] u64),
 }
 
-/// What a consumer's deliveries need in order to count as done.
+/// How a consumer's deliveries must be acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 #[rustfmt::skip]
 pub enum AckPolicy {
-    /// An acknowledgement each.
+    /// Each message is acknowledged individually.
     #[default]
     #[n(0)] Explicit,
-    /// An acknowledgement of this or a later message.
+    /// Acknowledging a message also acknowledges all earlier messages.
     #[n(1)] All,
-    /// Nothing. Delivery is at most once then.
+    /// No acknowledgements are needed. Delivery is at most once.
     #[n(2)] None,
 }
 
@@ -181,26 +185,27 @@ pub enum AckPolicy {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct ConsumerConfig {
-    /// The patterns of the subjects that it wants. Default: none, which stands for all.
+    /// The subject patterns to deliver. Default: empty, which matches all subjects.
     #[n(0)] pub filters: Vec<String>,
-    /// Its first message. It can't be changed.
+    /// Where the consumer starts. This can't be changed.
     #[n(1)] pub start: Start,
-    /// What a delivery needs. It can't be changed.
+    /// The acknowledgement policy. This can't be changed.
     #[n(2)] pub ack: AckPolicy,
-    /// The time after which a message is delivered again. Default: 30 seconds.
+    /// The time after which an unacknowledged message is redelivered. Default: 30 seconds.
     #[n(3)] pub ack_wait: Duration,
-    /// Times that take the place of `ack_wait` for the first deliveries. The last one repeats.
+    /// Timeouts that replace `ack_wait`, one per delivery of a message. The last one applies to all
+    /// further deliveries.
     #[n(4)] pub backoff: Vec<Duration>,
-    /// The deliveries after which a message becomes a [dead letter](DEAD_LETTERS).
+    /// The number of deliveries after which a message becomes a [dead letter](DEAD_LETTERS).
     #[n(5)] pub max_deliver: Option<u64>,
-    /// The maximum messages that wait for an acknowledgement, up to 65,536. Default: 1,000. Delayed
-    /// ones don't count, unless this is 1, which keeps messages in order.
+    /// The maximum number of unacknowledged messages, up to 65,536. Default: 1,000. Messages
+    /// delayed by a nak don't count, unless the limit is 1, which keeps messages in order.
     #[n(6)] pub max_ack_pending: u64,
-    /// The time without use after which it is deleted.
+    /// How long the consumer may be unused before it is deleted.
     #[n(7)] pub inactive_threshold: Option<Duration>,
-    /// The time before which it delivers nothing, in milliseconds since 1970.
+    /// When the consumer's pause ends, in milliseconds since 1970.
     #[n(8)] pub paused_until: Option<u64>,
-    /// The settings that only the NATS door needs, in JSON.
+    /// The settings that only the NATS listener needs, in JSON.
     #[n(9)] pub(crate) notes: String,
 }
 
@@ -231,14 +236,14 @@ impl ConsumerConfig {
         require(delivers, "max_ack_pending and max_deliver can't be 0")
     }
 
-    /// Returns the time within which a delivery with this number must be acknowledged.
+    /// Returns the acknowledgement timeout for a message's nth delivery, counted from 1.
     pub(crate) fn wait(&self, deliveries: u64) -> Duration {
         let step = usize::try_from(deliveries - 1).ok().and_then(|at| self.backoff.get(at));
         *step.or(self.backoff.last()).unwrap_or(&self.ack_wait)
     }
 }
 
-/// Whether a subject passes some filters.
+/// Whether a subject matches any of the filters. An empty list matches every subject.
 pub(crate) fn passes(filters: &[String], subject: &str) -> bool {
     filters.is_empty() || filters.iter().any(|filter| matches(filter, subject))
 }

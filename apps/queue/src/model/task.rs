@@ -17,33 +17,38 @@ const MAX_LABEL: usize = 1024;
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct TaskSpec {
-    /// Its queue, which is created if it is missing: 1 to 200 characters of ASCII, without spaces.
+    /// The queue's name: 1 to 200 ASCII characters without spaces. The queue is created if
+    /// necessary.
     #[n(0)] pub queue: String,
-    /// What the worker needs: at most 1 MiB. It is dropped when the task is completed or cancelled.
+    /// The worker's input, at most 1 MiB. It is dropped when the task is completed or cancelled.
     #[cbor(n(1), with = "minicbor::bytes")] pub payload: Vec<u8>,
-    /// Higher ones start first. Every 16th start goes to the priority that has waited longest.
+    /// Tasks with a higher priority start first. To prevent starvation, every 16th start goes to
+    /// the priority that has waited longest.
     #[n(2)] pub priority: i8,
-    /// The kind of work, for workers that do several. Faktory calls it the job type.
+    /// The kind of work, for workers that handle several kinds. Faktory calls it the job type.
     #[n(3)] pub kind: Option<String>,
-    /// An id that makes it safe to push again, for as long as the queue knows the task.
+    /// An idempotency key: pushing the same id again has no effect while the queue retains the
+    /// task.
     #[n(4)] pub id: Option<String>,
-    /// A tenant or group. Keys take turns, and the tasks of one start in the order of their pushes.
+    /// A tenant or group. Keys are served round-robin, and tasks with the same key start in push
+    /// order.
     #[n(5)] pub key: Option<String>,
-    /// The time that it waits after the push.
+    /// How long after the push the task becomes ready.
     #[n(6)] pub delay: Option<Duration>,
-    /// The time before which it doesn't start, in milliseconds since 1970.
+    /// The earliest start time, in milliseconds since 1970.
     #[n(7)] pub at: Option<u64>,
-    /// The time from which it dies instead of starting, in milliseconds since 1970.
+    /// The start deadline, in milliseconds since 1970. From then on, the task becomes dead instead
+    /// of starting.
     #[n(8)] pub deadline: Option<u64>,
-    /// What keeps its like out of the queue.
+    /// A unique key, which keeps duplicates of the task out of the queue.
     #[n(9)] pub unique: Option<Unique>,
-    /// Its own [limit on attempts](super::queue::QueueConfig::max_attempts).
+    /// Overrides the queue's [attempt limit](super::queue::QueueConfig::max_attempts).
     #[n(10)] pub max_attempts: Option<u32>,
-    /// Its own [length of a lease](super::queue::QueueConfig::lease).
+    /// Overrides the queue's [lease duration](super::queue::QueueConfig::lease).
     #[n(11)] pub lease: Option<Duration>,
-    /// What its door has to give back with it.
+    /// Protocol-specific data that the Faktory or beanstalkd listener returns with the task.
     #[n(12)] pub(crate) notes: Option<String>,
-    /// Whether its id holds in all queues.
+    /// Set if the id is unique across all queues, rather than within its own.
     #[n(13)] pub(crate) is_global: Option<()>,
 }
 
@@ -53,13 +58,14 @@ pub struct TaskSpec {
 pub struct Unique {
     /// The key.
     #[n(0)] pub key: String,
-    /// Whether it is freed when the task starts. If not, when that is completed, cancelled or dead.
+    /// Whether the key is freed when the task starts. Otherwise it is freed when the task is
+    /// completed, cancelled or dead.
     #[n(1)] pub until_start: bool,
-    /// The time after which it is freed in any case.
+    /// The time after which the key is freed in any case.
     #[n(2)] pub ttl: Option<Duration>,
 }
 
-/// Cuts an error to the length that is kept.
+/// Truncates an error message to the 8 KiB that are stored.
 pub(crate) fn brief(error: &str) -> &str {
     let end = (0..=error.len().min(8 << 10)).rfind(|end| error.is_char_boundary(*end));
     &error[..end.unwrap_or(0)]
@@ -74,7 +80,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Error> {
 }
 
 impl TaskSpec {
-    /// Returns a task with its queue's settings.
+    /// Returns a task that uses its queue's settings.
     pub fn new(queue: impl Into<String>, payload: impl Into<Vec<u8>>) -> Self {
         Self { queue: queue.into(), payload: payload.into(), ..Self::default() }
     }
@@ -108,7 +114,7 @@ impl TaskSpec {
         [&self.kind, &self.id, &self.key].into_iter().flatten().chain(unique)
     }
 
-    /// Returns the bytes of all that varies in length.
+    /// Returns the total size of the variable-length fields.
     pub(crate) fn len(&self) -> usize {
         let texts = self.labels().chain(&self.notes).chain([&self.queue]);
         self.payload.len() + texts.map(String::len).sum::<usize>()
@@ -130,41 +136,42 @@ impl TaskSpec {
     }
 }
 
-/// The acknowledgement of a task.
+/// The broker's reply to a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct Pushed {
-    /// The task's number in the broker.
+    /// The id that the broker assigned to the task.
     #[n(0)] pub id: u64,
-    /// Whether an earlier task has its id or unique key, and that number.
+    /// Whether an earlier task has the same idempotency id or unique key. If so, `id` refers to
+    /// that task.
     #[n(1)] pub is_duplicate: bool,
 }
 
-/// Where a task is.
+/// The state of a task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 #[rustfmt::skip]
 pub enum TaskState {
-    /// It waits for its time, or for its next attempt.
+    /// Waiting for its start time or its next attempt.
     #[n(0)] Delayed,
-    /// It waits behind others with its key.
+    /// Waiting behind other tasks with the same key.
     #[n(1)] Waiting,
-    /// It waits for a worker.
+    /// Waiting for a worker.
     #[default]
     #[n(2)] Ready,
-    /// A worker has it.
+    /// Leased to a worker.
     #[n(3)] Leased,
-    /// It has a result.
+    /// Completed with a result.
     #[n(4)] Completed,
-    /// It was cancelled.
+    /// Cancelled before it completed.
     #[n(5)] Cancelled,
-    /// It has failed for good, and stays until it is redriven or discarded.
+    /// Failed permanently. The task is kept until it is redriven or discarded.
     #[n(6)] Dead,
 }
 
 impl TaskState {
-    /// Whether it stays so, unless an operator steps in.
+    /// Whether the state is terminal: only an operator can change it.
     pub const fn is_final(self) -> bool {
         matches!(self, Self::Completed | Self::Cancelled | Self::Dead)
     }
@@ -181,84 +188,85 @@ impl fmt::Display for TaskState {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct Task {
-    /// Its number in the broker.
+    /// The id that the broker assigned to the task.
     #[n(0)] pub id: u64,
-    /// What was pushed. For a task of a schedule, `at` is the time that it stands for.
+    /// The task as it was pushed. For a scheduled task, `at` is the scheduled run time.
     #[n(1)] pub spec: TaskSpec,
-    /// Where it is.
+    /// The current state.
     #[n(2)] pub state: TaskState,
-    /// The time of its push.
+    /// When the task was pushed.
     #[n(3)] pub pushed: u64,
-    /// The time at which it came into its state.
+    /// When the task entered its current state.
     #[n(4)] pub since: u64,
-    /// The time at which its delay or lease ends, or at which a finished task is forgotten.
+    /// When the task's delay or lease ends, or when a finished task is deleted.
     #[n(5)] pub due: u64,
-    /// The attempts that count against its limit, the present one included.
+    /// The number of attempts counted against the limit, including the current one.
     #[n(6)] pub attempts: u32,
-    /// The fencing token of its latest lease. Each lease of a broker has a higher one.
+    /// The fencing token of the latest lease. Tokens increase with every lease in the broker.
     #[n(7)] pub token: u64,
-    /// What has happened to it.
+    /// Counts of the events in the task's life.
     #[n(8)] pub history: History,
-    /// The worker that has it, or had it last.
+    /// The worker that holds the task, or held it last.
     #[n(9)] pub worker: Option<String>,
-    /// The reason for which its last attempt failed, cut to 8 KiB.
+    /// The error of the last failed attempt, truncated to 8 KiB.
     #[n(10)] pub error: Option<String>,
     /// The result of a completed task.
     #[cbor(n(11), with = "minicbor::bytes")] pub result: Option<Vec<u8>>,
 }
 
-/// How often each thing has happened to a task.
+/// Counts of the events in a task's life.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct History {
-    /// It was leased.
+    /// How often the task was leased.
     #[n(0)] pub leases: u64,
-    /// Its lease ran out.
+    /// How often its lease expired.
     #[n(1)] pub timeouts: u64,
-    /// Its worker gave it back.
+    /// How often a worker released it.
     #[n(2)] pub releases: u64,
-    /// It died.
+    /// How often it became dead.
     #[n(3)] pub deaths: u64,
-    /// It was redriven.
+    /// How often it was redriven.
     #[n(4)] pub redrives: u64,
 }
 
-/// The right to report on a task. It ends with that report, or when the task is leased again.
+/// The right to report a task's outcome. It ends with that report, or when the task is leased
+/// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// The task's number.
+    /// The task's id in the broker.
     pub id: u64,
     /// The [fencing token](Task::token).
     pub token: u64,
 }
 
 impl Task {
-    /// Returns what was pushed for the worker.
+    /// Returns the task's payload.
     pub fn payload(&self) -> &[u8] {
         &self.spec.payload
     }
 
-    /// Returns roughly the bytes that it takes in a reply.
+    /// Returns the task's approximate size in a reply.
     pub(crate) fn len(&self) -> usize {
         self.spec.len() + self.error.as_ref().map_or(0, String::len) + 256
     }
 
-    /// Returns its latest lease.
+    /// Returns the task's latest lease.
     pub const fn lease(&self) -> Lease {
         Lease { id: self.id, token: self.token }
     }
 }
 
-/// When a task that has failed is tried again, if it has attempts left.
+/// When to retry a failed task, if it has attempts left.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[rustfmt::skip]
 pub enum Retry {
-    /// After its queue's back-off.
+    /// After the queue's backoff.
     #[default]
     #[n(0)] Backoff,
-    /// After this time.
+    /// After this delay.
     #[n(1)] After(#[n(0)] Duration),
-    /// Not at all: it dies.
+    /// Never: the task becomes dead.
     #[n(2)] Never,
 }

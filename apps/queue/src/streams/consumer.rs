@@ -19,11 +19,11 @@ use crate::{
     },
 };
 
-/// The maximum operations that one call has on their way at a time.
+/// The maximum number of operations that one call has in flight.
 const MAX_IN_FLIGHT: usize = 1024;
 
-/// A handle to the consumer of a name. Any number of clients, at any members, may share it: each
-/// message goes to one of them, and again to one if it isn't acknowledged in time.
+/// A handle to a consumer, identified by name. Any number of clients on any members may share a
+/// consumer: each message goes to one client, and is redelivered if it isn't acknowledged in time.
 #[derive(Clone, Debug)]
 pub struct Consumer {
     pub(crate) stream: Stream,
@@ -48,7 +48,7 @@ impl Stream {
         Consumer { stream: self.clone(), name: name.to_owned() }
     }
 
-    /// Returns its consumers, ordered by name.
+    /// Returns the stream's consumers, ordered by name.
     pub async fn consumers(&self) -> Result<Vec<ConsumerStatus>, Error> {
         self.scan(|rows, stream, _| Ok(ConsumerStatus::all(rows, &stream).collect())).await
     }
@@ -59,7 +59,7 @@ impl Consumer {
         self.stream.submit(StreamOp::Consumer(self.name.clone(), op))
     }
 
-    /// Returns its id.
+    /// Returns the consumer's id.
     pub(crate) fn find(&self, rows: &dyn Rows) -> Result<u64, Error> {
         let found = find(rows, &self.stream.name)?.0.consumers.remove(&self.name);
         found.map(|(id, _)| id).ok_or_else(|| missing(Kind::Consumer, &self.name))
@@ -73,7 +73,8 @@ impl Consumer {
             let old = stream.consumers.get(&name).and_then(|(id, _)| rows.load::<Progress>(id));
             let first = if let Start::Sequence(first) = config.start { first } else { 0 };
             let start = old.map_or(config.start, |old| Start::Sequence(first.max(old.last + 1)));
-            // This place is wrong for a new consumer, should the old one go meanwhile.
+            // The cursor continues from the existing consumer's position. If that consumer is
+            // deleted meanwhile, the cursor must not be used to create a new one.
             let mode = if old.is_some() && mode == Mode::Either { Mode::Update } else { mode };
             let cursor = Cursor::start(Source { rows, log: &log, filters: &config.filters }, start);
             Ok(ConsumerOp::Put(Box::new((config, cursor)), stream.id, mode))
@@ -85,8 +86,9 @@ impl Consumer {
         }
     }
 
-    /// Makes dead letters of the messages that wait for a delivery beyond a lowered limit.
-    /// Those that are with a client meet the limit when they come back.
+    /// After `max_deliver` was lowered, dead-letters the messages that await redelivery but have
+    /// reached the new limit. Messages that a client holds are checked when they are nak'ed or time
+    /// out.
     async fn bury_spent(&self, max_deliver: u64) -> Result<(), Error> {
         let consumer = self.clone();
         let find_spent = move |rows: &dyn Rows| {
@@ -113,18 +115,18 @@ impl Consumer {
         Ok(())
     }
 
-    /// Changes its settings. Messages that wait for a delivery beyond a new `max_deliver` become
-    /// dead letters.
+    /// Changes the consumer's settings. Messages that await redelivery but have reached the new
+    /// `max_deliver` become dead letters.
     pub async fn update(&self, config: ConsumerConfig) -> Result<(), Error> {
         self.put(config, Mode::Update).await
     }
 
-    /// Deletes it.
+    /// Deletes the consumer.
     pub async fn delete(&self) -> Result<(), Error> {
         self.submit(ConsumerOp::Delete).await.map(drop)
     }
 
-    /// Returns its settings and counts.
+    /// Returns the consumer's settings and counts.
     pub async fn status(&self) -> Result<ConsumerStatus, Error> {
         self.stream.broker.read(|rows| self.status_in(rows)).await
     }
@@ -134,8 +136,9 @@ impl Consumer {
             .ok_or_else(|| missing(Kind::Consumer, &self.name))
     }
 
-    /// Returns up to `most` messages, and waits up to `wait` for the first. Their delivery is
-    /// counted before they are returned: after a cancelled call, they come again in `ack_wait`.
+    /// Returns up to `most` messages, and waits up to `wait` for the first. Deliveries are recorded
+    /// before they are returned, so if the call is cancelled, the messages are redelivered after
+    /// `ack_wait`.
     pub async fn fetch(&self, most: u32, wait: Duration) -> Result<Vec<Delivery>, Error> {
         let mut over = pin!(sleep(wait));
         let may_deliver = |rows: &dyn Rows| {
@@ -168,13 +171,15 @@ impl Consumer {
         async { pending.await.map(drop) }
     }
 
-    /// Acknowledges a message, which may be repeated. Fails with [`Error::Stale`] while a later
-    /// delivery is unanswered. Like the other answers, it is on its way when this returns.
+    /// Acknowledges a message. Idempotent. Fails with [`Error::Stale`] if the message has been
+    /// redelivered and that delivery is still unacknowledged. As with `nak` and `extend`, the
+    /// request is submitted when this function returns.
     pub fn ack(&self, delivery: &Delivery) -> impl Future<Output = Result<(), Error>> + use<> {
         self.answer(delivery, Ack::Fenced)
     }
 
-    /// Gives a message back, to be delivered again after a delay, or to become a dead letter.
+    /// Rejects a message. It is redelivered after `delay`, or becomes a dead letter if it has
+    /// reached `max_deliver`.
     pub fn nak(
         &self,
         delivery: &Delivery,
@@ -183,7 +188,7 @@ impl Consumer {
         self.answer(delivery, Ack::Nak(delay))
     }
 
-    /// Starts a delivery's `ack_wait` again.
+    /// Restarts a delivery's `ack_wait` timeout.
     pub fn extend(&self, delivery: &Delivery) -> impl Future<Output = Result<(), Error>> + use<> {
         self.answer(delivery, Ack::Progress)
     }

@@ -7,25 +7,26 @@ use crate::{
     machine::{rows::Rows, streams::StreamRow},
 };
 
-/// The number of the headers that the broker puts before a letter's own.
+/// The number of headers that the broker prepends to a dead letter.
 const ADDED_HEADERS: usize = 4;
 
-/// Returns the sequence number that a letter had in its own stream.
+/// Returns a dead letter's sequence number in its original stream.
 fn origin(letter: &Message) -> Option<u64> {
     letter.header("Aether-Sequence")?.parse().ok()
 }
 
-/// Returns the letter of a message that has left its stream because its deliveries were spent.
+/// Returns the dead letter of a message that left its stream after reaching `max_deliver`.
 fn find_letter(rows: &dyn Rows, stream: &StreamRow, sequence: u64) -> Option<Message> {
     let (_, log) = letters(rows)?;
     let pattern = DEAD_SUBJECTS.replace('>', &format!("{}.*", stream.name));
-    // Earlier letters are those of another stream that had this name.
+    // Older dead letters come from a previous stream with the same name.
     let from = log.first_since(rows, stream.created);
     let subjects = log.subjects(rows, &pattern);
     let mut numbers: Vec<u64> =
         subjects.flat_map(|(subject, _)| log.index(rows, &subject, from..u64::MAX)).collect();
     numbers.sort_unstable();
-    // Messages die roughly in their order, so the search spreads from where this one belongs.
+    // Dead letters are only roughly in their original order, so search outward from the position
+    // that a binary search gives.
     let is_before =
         |number: &u64| log.message(rows, *number).as_ref().and_then(origin) < Some(sequence);
     let (before, after) = numbers.split_at(numbers.partition_point(is_before));
@@ -38,7 +39,7 @@ fn find_letter(rows: &dyn Rows, stream: &StreamRow, sequence: u64) -> Option<Mes
         .find(|letter| origin(letter) == Some(sequence))
 }
 
-/// Returns the message that a letter was, with the time of the letter.
+/// Converts a dead letter back to the original message, keeping the dead letter's timestamp.
 fn restore(letter: Message) -> Option<Message> {
     let lines = letter.headers.split_inclusive(|byte| *byte == b'\n');
     let own = lines.skip(1 + ADDED_HEADERS).collect::<Vec<_>>().concat();
@@ -50,7 +51,8 @@ fn restore(letter: Message) -> Option<Message> {
 impl Stream {
     async fn letter(&self, sequence: u64) -> Result<Option<Message>, Error> {
         self.scan(move |rows, stream, log| {
-            // Under limits, a message stays in its stream, and the letter is a copy.
+            // With `Retention::Limits`, the message stays in its stream, and the dead letter is
+            // only a copy.
             let may_have_left =
                 stream.config.retention != Retention::Limits && sequence <= log.last;
             Ok(may_have_left.then(|| find_letter(rows, &stream, sequence)).flatten())
@@ -63,7 +65,7 @@ impl Stream {
         Ok(self.letter(sequence).await?.and_then(restore))
     }
 
-    /// Removes such a message from the dead letters.
+    /// Removes a message that has moved from this stream to the dead letters.
     pub(crate) async fn remove_buried(&self, sequence: u64) -> Result<(), Error> {
         let letter =
             self.letter(sequence).await?.ok_or_else(|| missing(Kind::Message, &sequence))?;

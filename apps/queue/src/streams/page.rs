@@ -1,14 +1,15 @@
-//! Looking through a stream's messages, a page at a time.
+//! Browses a stream's messages, one page at a time.
 
 use super::{Message, Stream, passes};
 use crate::{error::Error, model::stream::check_patterns};
 
-/// The bytes after which a page takes no further message.
+/// The size at which a page takes no more messages.
 const FULL_PAGE_BYTES: u64 = 4 << 20;
 
 impl Stream {
-    /// Returns the first `most` messages from a sequence number on that match a pattern, or fewer
-    /// that have 4 MiB. It waits for none, and no consumer notices.
+    /// Returns up to `most` messages that match a pattern, starting at sequence number `from`. The
+    /// page ends early once it reaches 4 MiB. This doesn't wait for new messages, and doesn't
+    /// affect consumers.
     pub async fn messages(
         &self,
         pattern: &str,

@@ -12,26 +12,28 @@ use crate::{
     model::stream::check_patterns,
 };
 
-/// The work of one step, in rows. It bounds the time for which a reader blocks its thread.
+/// The number of rows that one step may read. This bounds how long a reader blocks its thread.
 const BUDGET: u64 = 1024;
 
-/// A place in a stream that only this value knows. It writes nothing, and costs others nothing.
+/// An in-memory position in a stream. A reader writes nothing, and adds no load on other members.
 ///
-/// **Consistency.** It starts from the stream as it is, and then gets each message once and in
-/// order from this member's copy, except those that are removed before it reaches them.
+/// **Consistency.** A reader starts from the stream's current state. It then returns each message
+/// once and in order from this member's copy, except for messages that are removed before it
+/// reaches them.
 #[derive(Debug)]
 pub struct Reader {
     stream: Stream,
-    /// The stream's id, which tells it from a later one of its name.
+    /// The stream's id, to distinguish it from a later stream with the same name.
     id: u64,
     filters: Vec<String>,
     pub(crate) cursor: Cursor,
-    /// The number of the last delivery, and its sequence number.
+    /// The delivery number and the stream sequence number of the last delivery.
     pub(crate) delivered: (u64, u64),
 }
 
 impl Stream {
-    /// Returns a reader of the messages that match one of some patterns, or of all without any.
+    /// Returns a reader of the messages that match any of `filters`, or of all messages if
+    /// `filters` is empty.
     pub async fn read(&self, filters: Vec<String>, start: Start) -> Result<Reader, Error> {
         check_patterns(&filters, "")?;
         let stream = self.clone();
@@ -68,7 +70,7 @@ impl Reader {
         }
     }
 
-    /// Returns the key that is raised when there may be more.
+    /// Returns the key that is signalled when there may be new messages.
     pub(crate) fn key(&self) -> Key {
         Log::key(&self.id)
     }

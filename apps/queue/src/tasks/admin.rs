@@ -1,4 +1,4 @@
-//! What operators see of queues, workers and schedules, and what they do to them.
+//! Operator calls that inspect and manage queues, workers and schedules.
 
 use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
@@ -20,10 +20,10 @@ use crate::{
     },
 };
 
-/// The bytes after which a list of tasks ends.
+/// The maximum size of a task listing, in bytes.
 const MAX_LISTED: usize = 16 << 20;
 
-/// Returns the names of the queues that workers ask for.
+/// Returns the names of the queues that running workers poll.
 fn wanted(rows: &dyn Rows) -> BTreeSet<String> {
     let running = rows.all::<WorkerStatus>(b'w').filter(|worker| worker.signal == Signal::Run);
     running.flat_map(|worker| worker.queues).collect()
@@ -56,8 +56,8 @@ fn load(rows: &dyn Rows, queue: &String) -> Result<QueueRow, Error> {
 
 /// Queues.
 impl Broker {
-    /// Returns all queues, ordered by name. One that is empty and has no settings of its own is
-    /// forgotten a day after its last push.
+    /// Returns all queues, ordered by name. An empty queue with default settings is deleted a day
+    /// after its last push.
     pub async fn queues(&self) -> Result<Vec<QueueStatus>, Error> {
         self.scan(|rows| {
             let wanted = wanted(rows);
@@ -76,18 +76,18 @@ impl Broker {
         self.scan(status).await
     }
 
-    /// Sets a queue's settings, and creates it if it is missing.
+    /// Sets a queue's settings, creating the queue if necessary.
     pub async fn configure(&self, queue: &str, config: QueueConfig) -> Result<(), Error> {
         self.run(TaskOp::Configure(queue.to_owned(), config)).await.map(drop)
     }
 
-    /// Starts none of a queue's tasks for some time. Zero resumes it.
+    /// Pauses a queue: none of its tasks start for `duration`. A duration of zero resumes it.
     pub async fn pause(&self, queue: &str, duration: Duration) -> Result<(), Error> {
         self.run(TaskOp::Pause(queue.to_owned(), duration)).await.map(drop)
     }
 
-    /// Returns the first `most` of a queue's tasks in a state, or fewer that have 16 MiB. Completed
-    /// and cancelled tasks aren't listed.
+    /// Returns the first `most` of a queue's tasks in a state, up to 16 MiB in total. Completed and
+    /// cancelled tasks aren't listed.
     pub async fn tasks_in(
         &self,
         queue: &str,
@@ -103,7 +103,7 @@ impl Broker {
                 bytes < MAX_LISTED
             };
             let mut memory = Reservation::default();
-            // The caller is likely to encode them.
+            // Reserve extra memory, since the caller is likely to encode the tasks.
             let reserve = |task: Task| memory.grow(4 * task.len() + 1024).map(|()| task);
             let tasks = all.take(most).take_while(fits).map(reserve).collect::<Result<_, _>>()?;
             Ok((tasks, memory))
@@ -111,7 +111,7 @@ impl Broker {
         Ok(self.scan(list).await?.0)
     }
 
-    /// Makes a dead task ready, with all its attempts; or a delayed one.
+    /// Makes a dead or delayed task ready. A dead task's attempt count is reset.
     pub async fn redrive(&self, id: u64) -> Result<(), Error> {
         self.run(TaskOp::Act(id, None, Action::Redrive)).await.map(drop)
     }
@@ -121,17 +121,18 @@ impl Broker {
         self.run(TaskOp::Act(id, None, Action::Discard)).await.map(drop)
     }
 
-    /// Redrives the tasks of a queue that are dead now, in steps. Returns how many.
+    /// Redrives all currently dead tasks of a queue, in batches, and returns their number.
     pub async fn redrive_all(&self, queue: &str) -> Result<u64, Error> {
         self.act_on(Some(queue), TaskState::Dead, |_| true, Action::Redrive).await
     }
 
-    /// Deletes the tasks of a queue that are in a state now, in steps. Returns how many.
+    /// Deletes all tasks of a queue that are currently in `state`, in batches, and returns their
+    /// number.
     pub async fn discard_all(&self, queue: &str, state: TaskState) -> Result<u64, Error> {
         self.act_on(Some(queue), state, |_| true, Action::Discard).await
     }
 
-    /// Does something to the tasks in a state that are chosen, of one queue or of all.
+    /// Applies an action to the tasks in `state` that `is_chosen` accepts, in one queue or in all.
     pub(crate) async fn act_on(
         &self,
         queue: Option<&str>,
@@ -148,12 +149,13 @@ impl Broker {
             let all = queues.into_iter().flat_map(|queue| listed(rows, queue, state));
             Ok(all.filter(|row| is_chosen(&row.task)).map(|row| row.task.id).collect())
         };
-        // One that waits for its key becomes ready when the one before it is gone.
+        // A `Waiting` task becomes ready when the task ahead of it is removed, so its state can't
+        // be required.
         let only_if = Some(state).filter(|state| *state != TaskState::Waiting);
         self.act_on_each(self.scan(choose).await?, only_if, action).await
     }
 
-    /// Does something to those of some tasks that allow it, and returns how many did.
+    /// Applies an action to each task whose state allows it, and returns how many were changed.
     pub(crate) async fn act_on_each(
         &self,
         ids: Vec<u64>,
@@ -177,18 +179,18 @@ impl Broker {
 
 /// Workers and schedules.
 impl Broker {
-    /// Returns the workers that were heard of within a minute, ordered by name.
+    /// Returns the workers seen within the last minute, ordered by name.
     pub async fn workers(&self) -> Result<Vec<WorkerStatus>, Error> {
         self.scan(|rows| Ok(rows.all(b'w').collect())).await
     }
 
-    /// Sets what a worker is told at its next heartbeat.
+    /// Sets the signal that a worker receives with its next heartbeat.
     pub async fn signal(&self, worker: &str, signal: Signal) -> Result<(), Error> {
         self.run(TaskOp::Signal(worker.to_owned(), signal)).await.map(drop)
     }
 
-    /// Creates or replaces a schedule. Setting the same times again, as at each start of a program,
-    /// neither skips nor repeats one.
+    /// Creates or replaces a schedule. Setting the same cron expression and zone again, for example
+    /// on every program start, neither skips nor repeats a run.
     pub async fn set_schedule(&self, name: &str, schedule: Schedule) -> Result<(), Error> {
         schedule.next(Clock::wall_millis())?;
         for warning in schedule.warnings() {
@@ -197,7 +199,7 @@ impl Broker {
         self.run(TaskOp::Schedule(name.to_owned(), Some(Box::new(schedule)))).await.map(drop)
     }
 
-    /// Deletes a schedule. The tasks that it has pushed stay.
+    /// Deletes a schedule. Tasks that it has already pushed are kept.
     pub async fn delete_schedule(&self, name: &str) -> Result<(), Error> {
         self.run(TaskOp::Schedule(name.to_owned(), None)).await.map(drop)
     }

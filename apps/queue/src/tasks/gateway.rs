@@ -1,4 +1,4 @@
-//! The service through which nodes that aren't members push and work on tasks.
+//! The service that lets non-member nodes push and work on tasks.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ use crate::{
 };
 
 const ENDPOINT: &str = "v1";
-/// The maximum calls at a member, of which most wait for tasks.
+/// The maximum number of concurrent calls on a member. Most of them are waiting for tasks.
 const MAX_CALLS: u32 = 16_384;
-/// The time that a call has beyond its own wait.
+/// The time added to a call's own wait to get its deadline.
 const GRACE: Duration = Duration::from_secs(10);
-/// The longest wait of a call.
+/// The maximum wait of a call.
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Encode, Decode)]
@@ -33,12 +33,12 @@ pub(super) enum Request {
     #[n(2)] Get(#[n(0)] u64, #[n(1)] Duration),
 }
 
-/// A member's service for nodes outside the broker. Dropping it ends that.
+/// A member's service for nodes outside the broker. Dropping it stops the service.
 #[derive(Debug)]
 #[must_use]
 pub struct Gateway {
     _task: JoinSet<()>,
-    /// The member's count of its gateways, which its NATS door follows.
+    /// The number of gateways on this member, which its NATS listener watches.
     count: watch::Sender<usize>,
 }
 
@@ -59,10 +59,10 @@ pub(super) fn undecodable() -> Error {
 }
 
 impl Broker {
-    /// Lets **every node of the mesh** push, read, cancel and work on this broker's tasks, by
+    /// Lets **every node of the mesh** push, read, cancel and work on this broker's tasks, through
     /// [`Tasks::connect`], until the gateway is dropped or this member stops. If this member has a
-    /// [NATS door](crate::nats), the clients of all other doors can push tasks too. In a closed
-    /// mesh, a node with the role reader can only read tasks.
+    /// [NATS listener](crate::nats), clients of all other nodes' NATS listeners can push tasks too.
+    /// In a closed mesh, a node with the role reader can only read tasks.
     ///
     /// # Errors
     /// The node has stopped, or serves too many services.
@@ -86,7 +86,8 @@ impl Broker {
         let served = node.serve(&service(self.name()), gateway).await?;
         let broker = self.clone();
         let mut _task = JoinSet::new();
-        // A member that has stopped refuses at once, and would draw the calls for being quickest.
+        // Withdraw the service when the member stops. It would reject calls instantly, and so
+        // attract them as the fastest provider.
         let withdraw = async move { drop((broker.wait_for(|_| false).await, served)) };
         _task.spawn_on(withdraw, node.runtime());
         self.0.gateways.send_modify(|count| *count += 1);
@@ -95,8 +96,8 @@ impl Broker {
 }
 
 impl Tasks {
-    /// Returns a handle that calls whichever members of a broker [serve](Broker::serve_gateway) its
-    /// gateway. This node keeps no copy, and may come and go.
+    /// Returns a handle that calls any member that [serves](Broker::serve_gateway) the broker's
+    /// gateway. This node stores no copy of the broker, and may go offline at any time.
     pub fn connect(node: &Node, broker: &str) -> Self {
         Self(Link::Gateway(node.client(&service(broker))))
     }

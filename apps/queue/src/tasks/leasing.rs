@@ -1,5 +1,5 @@
-//! Waiting for tasks. A worker that waits writes nothing, and of many only as many ask as there are
-//! tasks.
+//! Waiting for tasks. A waiting worker writes nothing to the log. If many are waiting, only enough
+//! of them to take the ready tasks send a lease request.
 
 use std::{ops::ControlFlow, pin::pin, time::Duration};
 
@@ -16,7 +16,8 @@ use crate::{
     },
 };
 
-/// Finds the queues that may start a task, each with how many it may have.
+/// Finds the queues that can start a task, each with an upper bound on its available tasks. If
+/// there are none, returns the keys to wait for.
 fn ready(rows: &dyn Rows, queues: &[String]) -> ControlFlow<Vec<(String, u64)>, Vec<Key>> {
     let startable = queues.iter().filter_map(|name| rows.load::<QueueRow>(name));
     let startable = startable.filter(|queue| queue.startable().is_some());
@@ -29,7 +30,8 @@ fn ready(rows: &dyn Rows, queues: &[String]) -> ControlFlow<Vec<(String, u64)>, 
 }
 
 impl Broker {
-    /// Leases tasks. It returns none only if none could start at some time after the wait.
+    /// Leases tasks, waiting up to `wait`. The result is empty only if no task could start at some
+    /// moment after the wait ended.
     pub(crate) async fn lease(&self, demand: &Demand, wait: Duration) -> Result<Vec<Task>, Error> {
         demand.check()?;
         let mut over = pin!(sleep(wait));

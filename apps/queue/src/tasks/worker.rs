@@ -1,4 +1,4 @@
-//! A worker: it leases tasks, runs a handler for each, renews their leases and reports.
+//! A worker leases tasks, runs a handler for each, renews their leases and reports their outcomes.
 
 use std::{fmt, pin::pin, time::Duration};
 
@@ -19,31 +19,32 @@ use tokio::{
 use super::{Lease, Retry, Signal, Task, Tasks};
 use crate::{error::Error, limits::MAX_PAYLOAD};
 
-/// The pause before a call that got no answer is repeated.
+/// The delay before retrying a call that failed with a transient error.
 pub(super) const RETRY: Duration = Duration::from_millis(200);
-/// The wait of one call for tasks, which bounds the time that an idle worker takes to stop.
+/// How long one lease call waits for tasks. This bounds how long an idle worker takes to stop.
 const POLL: Duration = Duration::from_secs(1);
 /// The interval of heartbeats.
 const BEAT: Duration = Duration::from_secs(5);
-/// The time for which a worker that stops still tries to report.
+/// The timeout for one attempt to report an outcome. Once the grace period is over, a stopping
+/// worker doesn't retry.
 const LAST_REPORT: Duration = Duration::from_secs(10);
 
-/// The reason for which an attempt has failed. Any error converts into one, so `?` works.
+/// Why an attempt failed. Any error converts into a `Failure`, so `?` works in handlers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What operators are shown.
+    /// The error message shown to operators.
     pub message: String,
-    /// When the task is tried again.
+    /// When to retry the task.
     pub retry: Retry,
 }
 
 impl Failure {
-    /// Returns a failure after which the task is tried again, with its queue's back-off.
+    /// Returns a failure that is retried with the queue's backoff.
     pub fn new(message: impl fmt::Display) -> Self {
         Self { message: message.to_string(), retry: Retry::Backoff }
     }
 
-    /// Returns a failure that no further attempt would mend.
+    /// Returns a failure that is never retried.
     pub fn permanent(message: impl fmt::Display) -> Self {
         Self { message: message.to_string(), retry: Retry::Never }
     }
@@ -55,15 +56,15 @@ impl<E: std::error::Error> From<E> for Failure {
     }
 }
 
-/// What is to be reported of a task.
+/// The outcome to report for a task.
 enum Outcome {
     Ended(Result<Vec<u8>, Failure>),
     Interrupted,
-    /// The lease has ended, so nothing.
+    /// The lease has ended, so there is nothing to report.
     Lost,
 }
 
-/// The threads of the handlers, which are not waited for.
+/// The runtime for handlers. Dropping it doesn't wait for them.
 struct Threads(Option<Runtime>);
 
 impl Drop for Threads {
@@ -83,7 +84,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Returns a worker that takes one task at a time, from the first of some queues that has any.
+    /// Returns a worker that runs one task at a time, and polls `queues` in priority order.
     pub fn new(tasks: &Tasks, queues: impl IntoIterator<Item = impl Into<String>>) -> Self {
         #[expect(clippy::disallowed_methods, reason = "a worker is a driver")]
         let number = rand::random::<u64>();
@@ -92,29 +93,30 @@ impl Worker {
         Self { tasks: tasks.clone(), name, queues, concurrency: 1, grace: Duration::from_secs(25) }
     }
 
-    /// Sets its name in the registry. Default: a random one.
+    /// Sets the worker's name in the registry. Default: a random name.
     #[must_use]
     pub fn name(self, name: impl Into<String>) -> Self {
         Self { name: name.into(), ..self }
     }
 
-    /// Sets the number of tasks that it works on at a time, from 1 to 16,384.
+    /// Sets how many tasks run concurrently, from 1 to 16,384.
     #[must_use]
     pub fn concurrency(self, tasks: usize) -> Self {
         Self { concurrency: tasks.clamp(1, 1 << 14), ..self }
     }
 
-    /// Sets the time that tasks have to finish once it stops. Default: 25 seconds.
+    /// Sets how long running tasks may take to finish when the worker stops. Default: 25 seconds.
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace, ..self }
     }
 
-    /// Works until `stop` completes or an operator terminates it. It then takes no more tasks, and
-    /// gives back those that outlast the grace. While the broker doesn't answer, it keeps trying.
+    /// Runs until `stop` completes or an operator terminates the worker. It then leases no more
+    /// tasks, and releases any that are still running after the grace period. While the broker is
+    /// unavailable, it keeps retrying.
     ///
-    /// Handlers run on threads of their own, so one that blocks doesn't lose its lease. One is
-    /// dropped if its task is cancelled or its lease ends; one that panics has failed.
+    /// Handlers run on separate threads, so a handler that blocks doesn't lose its lease. A handler
+    /// is dropped if its task is cancelled or its lease ends. A panic counts as a failed attempt.
     ///
     /// # Errors
     /// A name is invalid, or no thread can be started.
@@ -140,7 +142,7 @@ impl Worker {
         let mut is_stopping = false;
         let mut signals = signal.subscribe();
         while !(is_stopping && leasing.is_terminated() && working.len() + reporting.len() == 0) {
-            // Unsent reports beyond one per slot take up slots, which bounds their backlog.
+            // A backlog of unsent reports slows down leasing, so that it stays bounded.
             let late_reports = reporting.len().saturating_sub(self.concurrency);
             let room = self.concurrency.saturating_sub(working.len() + late_reports);
             let may_lease = !is_stopping && *signal.borrow() == Signal::Run && room > 0;
@@ -149,27 +151,27 @@ impl Worker {
             }
             let mut should_stop = false;
             tokio::select! {
-                            () = &mut stop => should_stop = true,
-                            () = &mut beats => {}
-                            _ = signals.changed() => should_stop = *signals.borrow() == Signal::Terminate,
-                            () = &mut grace => late.send_modify(|is_late| *is_late = true),
-                            leased = &mut leasing => for task in leased? {
-            let lease = task.lease();
-            let length = task.due.saturating_sub(task.since);
-            let mut run = JoinSet::new();
-            let handler = handler.clone();
-                                run.spawn_on(async move { handler(task).await }, &runtime);
-                                working.push(self.attend(run, lease, Duration::from_millis(length), &late));
-                            },
-                            Some(first) = working.next() => {
-                                // All that have ended make room for one request.
-                                let more = std::iter::from_fn(|| working.next().now_or_never().flatten());
-                                for (lease, outcome) in [first].into_iter().chain(more) {
-                                    reporting.push(self.report(lease, outcome, &late));
-                                }
-                            }
-                            Some(()) = reporting.next() => {}
-                        }
+                () = &mut stop => should_stop = true,
+                () = &mut beats => {}
+                _ = signals.changed() => should_stop = *signals.borrow() == Signal::Terminate,
+                () = &mut grace => late.send_modify(|is_late| *is_late = true),
+                leased = &mut leasing => for task in leased? {
+                    let lease = task.lease();
+                    let length = task.due.saturating_sub(task.since);
+                    let mut run = JoinSet::new();
+                    let handler = handler.clone();
+                    run.spawn_on(async move { handler(task).await }, &runtime);
+                    working.push(self.attend(run, lease, Duration::from_millis(length), &late));
+                },
+                Some(first) = working.next() => {
+                    // Collect all finished handlers, so that one lease request refills their slots.
+                    let more = std::iter::from_fn(|| working.next().now_or_never().flatten());
+                    for (lease, outcome) in [first].into_iter().chain(more) {
+                        reporting.push(self.report(lease, outcome, &late));
+                    }
+                }
+                Some(()) = reporting.next() => {}
+            }
             if should_stop && !std::mem::replace(&mut is_stopping, true) {
                 grace.set(sleep(self.grace).fuse());
             }
@@ -217,7 +219,7 @@ impl Worker {
                     Ok(()) => length / 3,
                     Err(error) if error.is_transient() => RETRY,
                     Err(error) => {
-                        break tracing::warn!(%error, "failed to renew a lease, abandoning the task");
+                        break tracing::warn!(%error, "failed to renew a lease, dropping its task");
                     }
                 };
             }

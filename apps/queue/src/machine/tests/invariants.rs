@@ -1,4 +1,4 @@
-//! What holds between any two commands: every count is what a scan finds.
+//! Invariants that hold between commands: every stored count matches a full scan.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ impl World {
         }
     }
 
-    /// Returns the bytes of its messages.
+    /// Checks a stream, and returns the total size of its messages.
     fn check_stream(&self, stream: &StreamRow) -> u64 {
         let rows = self.view();
         let log = self.view().load::<Log>(&stream.id).unwrap();

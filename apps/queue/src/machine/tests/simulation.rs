@@ -1,5 +1,5 @@
-//! Random commands from seeds. After each all invariants hold; in the end all work gets done, and
-//! no row is left behind.
+//! Runs seeded random commands. Checks the invariants after each command, and at the end that all
+//! work completes and no rows leak.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ use crate::{
 };
 
 const NAMES: [&str; 2] = ["a", "b"];
-/// A consumer of all messages of a stream, which nothing changes.
+/// The name of a consumer without filters that is never changed or deleted.
 const STEADY: &str = "steady";
 
 struct Simulation {
@@ -34,7 +34,8 @@ struct Simulation {
     /// The token whose result was accepted, for each task.
     results: BTreeMap<u64, u64>,
     deliveries: Vec<(String, String, Delivery)>,
-    /// The sequence numbers that the steady consumer has delivered, with their last count.
+    /// The sequence numbers that the steady consumer has delivered, with their latest delivery
+    /// count.
     seen: BTreeMap<(String, u64), u64>,
 }
 
@@ -208,7 +209,7 @@ impl Simulation {
         Some(Op::Stream(stream.into(), op))
     }
 
-    /// Applies a command, and checks its replies. Returns whether it handed anything out.
+    /// Applies a command, and checks its replies. Returns whether it leased or delivered anything.
     fn apply(&mut self, ops: Vec<Op>) -> bool {
         let before = self.leases.len() + self.deliveries.len();
         for (op, reply) in ops.clone().into_iter().zip(self.world.apply(ops)) {
@@ -250,7 +251,7 @@ impl Simulation {
         self.leases.len() + self.deliveries.len() > before
     }
 
-    /// Has diligent workers take all that there is.
+    /// Completes all tasks and acknowledges all deliveries until none are left.
     fn drain(&mut self) {
         let fetch =
             |stream| on_consumer(stream, STEADY, ConsumerOp::Fetch { most: 99, max_bytes: !0 });

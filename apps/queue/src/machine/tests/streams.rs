@@ -1,4 +1,4 @@
-//! The promises of streams and consumers, one at a time.
+//! One test per guarantee of streams and consumers.
 
 use super::{DAY, World, ms};
 use crate::{
