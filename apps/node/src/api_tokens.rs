@@ -32,7 +32,7 @@ const MAX_FILE: u64 = 2 * 1024 * 1024;
 
 /// Returns the genesis of a node's API tokens.
 pub(crate) fn genesis(node: PublicKey) -> Genesis {
-    Genesis::closed(NAME, [node]).expect("a node's key is a sound one, and the name is short")
+    Genesis::closed(NAME, [node]).expect("the node's key is valid and the name is within the limit")
 }
 
 /// Returns the path of the revocations file.
@@ -65,22 +65,22 @@ pub(crate) fn token(
 /// An error revoking a token or loading the revocations.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RevokeError {
-    #[error("can't read or write {}", path.display())]
+    #[error("failed to read or write {}", path.display())]
     Io { path: PathBuf, source: io::Error },
     #[error(
-        "line {line} of {} is no revocation; move the file away, and revoke anew what is to stay \
-         revoked with `aether api revoke`",
+        "malformed revocation on line {line} of {}: move the file away, then revoke the tokens \
+         again with `aether api revoke`",
         path.display()
     )]
     Line { path: PathBuf, line: usize, source: TokenError },
-    #[error("line {line} of {} revokes nothing", path.display())]
+    #[error("invalid revocation on line {line} of {}", path.display())]
     Invalid { path: PathBuf, line: usize, source: RevocationError },
     #[error(
-        "there is no room for another revocation: {count} tokens are revoked; stop the node and \
-         move identity.key away to start with a new identity, under which no old token is good"
+        "too many revoked tokens: {count}; to invalidate all tokens, stop the node and move \
+         identity.key away, which gives the node a new identity"
     )]
     Full { count: usize },
-    #[error("the revocation is too old to matter")]
+    #[error("the revocation has expired, and so have the tokens it covers")]
     Expired,
 }
 
@@ -116,7 +116,7 @@ impl ApiTokens {
         }
         // A command that can't reach the node writes to the file directly.
         if let Err(error) = self.reload(now) {
-            tracing::error!(%error, "tokens that were revoked of late may still be taken");
+            tracing::error!(%error, "failed to reload revocations: revoked tokens may be accepted");
         }
         // The token's own key stands in for a peer's.
         let joined = token.join(token.id(), now)?;
@@ -249,7 +249,7 @@ mod tests {
         command.revoke(revocation(one.id()), NOW).unwrap();
         node.revoke(revocation(two.id()), NOW).unwrap();
         node.revoke(revocation(two.id()), NOW).unwrap();
-        assert!(node.role(&one, NOW).is_err(), "it saw the other's");
+        assert!(node.role(&one, NOW).is_err(), "a revocation by another process applies");
         for tokens in [&node, &command, &opened(data.path())] {
             assert!(tokens.role(&one, NOW).is_err() && tokens.role(&two, NOW).is_err());
         }

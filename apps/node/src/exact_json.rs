@@ -51,8 +51,8 @@ impl Numbers<'_> {
         let text = from_utf8(&rest[..length]).unwrap_or_default();
         number(text).map(Value::Number).ok_or_else(|| {
             E::custom(format_args!(
-                "the number {text} can't be kept as it is: whole ones go from {} to {}, and others \
-                 are 64-bit floats; in quotes it is text, which can",
+                "number {text} cannot be stored exactly: use an integer from {} to {}, a 64-bit \
+                 float, or a quoted string",
                 i64::MIN,
                 u64::MAX
             ))
@@ -114,7 +114,7 @@ impl<'de> Visitor<'de> for ExactVisitor<'_, '_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("any JSON")
+        f.write_str("any JSON value")
     }
 
     fn visit_unit<E>(self) -> Result<Value, E> {
@@ -154,7 +154,7 @@ impl<'de> Visitor<'de> for ExactVisitor<'_, '_> {
         while let Some(name) = from.next_key::<String>()? {
             let value = from.next_value_seed(ExactVisitor(self.0))?;
             if values.contains_key(&name) {
-                return Err(A::Error::custom(format_args!("the name {name:?} is there twice")));
+                return Err(A::Error::custom(format_args!("duplicate key {name:?}")));
             }
             values.insert(name, value);
         }
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn no_value_is_lost_to_another_of_its_name() {
         let wrong = value(br#"{"a": 1, "a": 2}"#).unwrap_err().to_string();
-        assert!(wrong.contains("\"a\" is there twice"), "{wrong}");
+        assert!(wrong.contains("duplicate key \"a\""), "{wrong}");
         for wrong in [r#""\ud800""#, "\"\u{0}\"", "1 2", "", "{", "\"a"] {
             assert!(value(wrong.as_bytes()).is_err(), "{wrong}");
         }

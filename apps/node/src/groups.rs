@@ -185,8 +185,12 @@ impl Groups {
         GroupEntry::new(record, &*self.members().await)
     }
 
-    /// Locks the members, after opening the groups that have started and dropping those left.
-    #[expect(clippy::disallowed_methods, reason = "`shutdown` waits for the lock that it holds")]
+    /// Opens the groups that have started, drops those that the node has left, and returns the
+    /// locked map.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "`shutdown` waits for the lock that the task holds"
+    )]
     async fn members(&self) -> OwnedMutexGuard<BTreeMap<Hash, Member>> {
         let mut members = Arc::clone(&self.0.members).lock_owned().await;
         let records = self.0.memberships.list();
@@ -200,7 +204,7 @@ impl Groups {
             let opening = tokio::spawn(async move {
                 let opened = Box::pin(initial_state::open(&node, &genesis, options)).await;
                 let member = opened.unwrap_or_else(|why| {
-                    tracing::error!(name = genesis.name, why, "a group can't be opened");
+                    tracing::error!(name = genesis.name, why, "failed to open group");
                     Member::Failed(why)
                 });
                 members.insert(key, member);

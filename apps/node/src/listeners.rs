@@ -14,12 +14,13 @@ use tokio::{
 
 use crate::{api::Shutdown, tls::Certificates};
 
-/// The doors, the sites and the API. Dropping this closes all their connections.
+/// The listeners of the stores, the broker, the sites and the API. Dropping this closes all their
+/// connections.
 pub(crate) struct Listeners {
     tasks: JoinSet<()>,
     shutdown: Shutdown,
     pub(crate) certificates: Certificates,
-    /// Tells access logs to open their files again.
+    /// Tells access logs to reopen their files.
     pub(crate) reopen_logs: watch::Sender<()>,
 }
 
@@ -50,7 +51,7 @@ impl Listeners {
     }
 }
 
-/// Answers a connection's requests by HTTP/1.1, until it ends or its listener has stopped.
+/// Serves HTTP/1.1 on a connection, until the connection closes or its listener stops.
 pub(crate) async fn serve_http<F>(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     accepted: &Accepted,
@@ -67,6 +68,6 @@ pub(crate) async fn serve_http<F>(
     let stop = accepted.stopping();
     let served = aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
     if let Err(error) = served.await {
-        tracing::debug!(peer = %accepted.peer(), %error, "a connection broke");
+        tracing::debug!(peer = %accepted.peer(), %error, "connection failed");
     }
 }

@@ -371,7 +371,7 @@ mod octets {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
         let value = ciborium::Value::deserialize(from)?;
-        value.into_bytes().map_err(|_| D::Error::custom("a part is bytes"))
+        value.into_bytes().map_err(|_| D::Error::custom("expected a byte string"))
     }
 }
 

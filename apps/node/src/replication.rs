@@ -1,7 +1,7 @@
-//! The health of stores, sharded maps, the broker, groups and ledgers, in words and with advice.
+//! Health summaries and advice for stores, sharded maps, the broker, groups and ledgers.
 //!
-//! Status, the doctor and the commands that wait all read this one account. The functions here are
-//! pure: the API asks the members, and passes their answers in.
+//! The status commands, the doctor and the commands that wait all use these summaries. The
+//! functions here are pure: the API queries the members and passes their responses in.
 
 pub(crate) mod groups;
 pub(crate) mod maps;
@@ -44,11 +44,11 @@ impl Verdict {
 }
 
 impl Subject<'_> {
-    /// Returns a command on the subject, in backticks.
+    /// Formats a CLI command for the subject, in backticks.
     pub(crate) fn command(&self, verb: &str, arguments: &str) -> String {
         let Self { kind, name, .. } = *self;
         let selector = match kind {
-            // These find the name in the ticket.
+            // `join` takes the name from the ticket.
             _ if verb == "join" => String::new(),
             ReplicationKind::Broker => String::new(),
             ReplicationKind::Store if name == DEFAULT_STORE => String::new(),
@@ -58,7 +58,7 @@ impl Subject<'_> {
         format!("`{}`", format!("{} {verb}{selector} {arguments}", kind.command()).trim_end())
     }
 
-    /// Returns the command that deletes this node's copy without telling the others.
+    /// Returns the command that deletes this node's replica without notifying the other members.
     pub(crate) fn forget_command(&self) -> String {
         match self.kind {
             ReplicationKind::Shardmap => self.command("forget", ""),
@@ -89,8 +89,8 @@ impl Subject<'_> {
             Verdict::new(ReplicationState::Stopped, format!("stopped on this node: {why}"));
         let Some(successor) = successor else { return verdict };
         verdict.advise(format!(
-            "get the new ticket with {} at {successor}, and run {} here; that deletes this node's \
-             old copy, which {} saves",
+            "get the new ticket by running {} on {successor}, then run {} on this node; joining \
+             deletes this node's old data, which you can save first with {}",
             self.command("ticket", ""),
             self.command("join", "TICKET"),
             self.command("backup", "FILE"),
@@ -99,18 +99,19 @@ impl Subject<'_> {
 
     /// Returns the verdict while no member has answered this node.
     fn unanswered(&self) -> Verdict {
-        Verdict::new(ReplicationState::Joining, "joining: no member has answered yet").advise(
-            format!("check that a member runs, and that `aether peers` lists it; {} gives up", {
-                self.forget_command()
-            }),
+        Verdict::new(ReplicationState::Joining, "joining: no member has responded yet").advise(
+            format!(
+                "check that a member is running and listed by `aether peers`; to cancel, run {}",
+                { self.forget_command() }
+            ),
         )
     }
 
     /// Returns the advice for a lost majority.
     fn lost_majority(&self) -> String {
         format!(
-            "start the nodes that are down; if their data is gone for good, save this copy with {} \
-             and go on with {}",
+            "start the nodes that are down; if their data is permanently lost, back up this \
+             node's replica with {}, then run {}",
             self.command("backup", "FILE"),
             self.command("recover", ""),
         )
@@ -126,14 +127,21 @@ impl Subject<'_> {
             ),
         };
         match state {
-            ReplicaState::Down => format!("start {peer}; if it is gone for good, run {replace}"),
+            ReplicaState::Down => format!("start {peer}; if it is permanently lost, run {replace}"),
             ReplicaState::NoCopy => {
-                format!("{peer} has lost its copy: run {} there", self.command("join", "TICKET"))
+                format!(
+                    "{peer} has lost its data: run {} on that node",
+                    self.command("join", "TICKET")
+                )
             }
-            ReplicaState::Stopped => format!("see why at {peer}: {}", self.command("status", "")),
-            ReplicaState::DiskFull => format!("free space on the disk of {peer}"),
-            ReplicaState::NoLeader => format!("check the link from {peer} to the leader"),
-            ReplicaState::Unknown => "upgrade all members: older releases don't report".to_owned(),
+            ReplicaState::Stopped => {
+                format!("run {} on {peer} to see why it stopped", self.command("status", ""))
+            }
+            ReplicaState::DiskFull => format!("free up disk space on {peer}"),
+            ReplicaState::NoLeader => format!("check the connection from {peer} to the leader"),
+            ReplicaState::Unknown => {
+                "upgrade all members: older releases don't report health".to_owned()
+            }
             ReplicaState::Behind | ReplicaState::Current => {
                 format!("wait for {peer} to catch up before you stop another node")
             }
@@ -175,11 +183,11 @@ const fn replica_state(state: MemberState) -> ReplicaState {
     }
 }
 
-/// Says how many more members may fail.
+/// Describes how many more member failures can be tolerated.
 fn spare_text(spare: usize) -> String {
     match spare {
-        0 => "none may fail".to_owned(),
-        spare => format!("{spare} may fail"),
+        0 => "cannot lose any".to_owned(),
+        spare => format!("can lose {spare}"),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The sites that the node serves, if configured to.
 //!
-//! - `hosting.rs`: which sites those are. `listening.rs`: the servers in front of them.
+//! - `hosting.rs`: selects the sites to serve. `listening.rs`: the servers in front of them.
 //! - `https.rs`, `acme.rs`, `challenges.rs`, `expiry.rs`: their certificates.
 
 mod access_log;
@@ -36,21 +36,21 @@ use crate::{
     listeners::Listeners,
 };
 
-/// The default time for requests to finish at a stop. With the lingering before it, a stop takes
-/// less than the 30 seconds that Kubernetes allows.
+/// Default time for requests to finish at shutdown. Together with the preceding linger time, it
+/// stays below Kubernetes' 30-second grace period.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time until no resolver has an edge's address any more.
+/// The time until an edge's address has expired from all resolvers' caches.
 pub(crate) const DNS_DELAY: Duration = NameServer::TTL.saturating_add(Duration::from_secs(1));
 
 /// The additional sites, by host name.
 type ByHost = BTreeMap<String, Arc<HostedSite>>;
 
-/// The hosted sites, of which the node is an edge until this is dropped.
+/// The hosted sites. The node is an edge for them until this is dropped.
 pub(crate) struct SiteHost {
     pub(crate) url: String,
     hosting: Hosting,
     sites: Sites,
-    /// The domains for which certificates are ordered, if any were at the start.
+    /// The domains to order certificates for; `None` if none were configured at startup.
     domains: Option<watch::Sender<Domains>>,
     expiry: Arc<Expiry>,
     is_draining: watch::Sender<bool>,
@@ -61,7 +61,7 @@ pub(crate) struct SiteHost {
     _access_log: Option<WorkerGuard>,
 }
 
-/// The sites, in the forms in which the listeners follow them.
+/// The sites, and the views of them that the listeners watch.
 struct Sites {
     first: Arc<HostedSite>,
     by_host: watch::Sender<ByHost>,
@@ -130,7 +130,7 @@ impl SiteHost {
     /// Returns the site for a host name, or the first site for `None`.
     pub(crate) fn site(&self, host: Option<&str>) -> Result<Arc<HostedSite>, String> {
         let Some(host) = host else { return Ok(Arc::clone(&self.sites.first)) };
-        let none = || format!("the node serves no site of its own for {host}: set cdn.hosts");
+        let none = || format!("no site is configured for host {host}: add it to cdn.hosts");
         self.sites.by_host.borrow().get(&host.to_ascii_lowercase()).cloned().ok_or_else(none)
     }
 
@@ -143,7 +143,7 @@ impl SiteHost {
         self.expiry.list()
     }
 
-    /// Tells the other edges of each site where this one is, and whether it takes clients.
+    /// Announces this edge's location and draining state to the other edges of each site.
     async fn announce(&self, settings: &EdgeSettings) {
         let tell = async |site: Arc<HostedSite>| {
             if self.is_draining() {
@@ -154,7 +154,7 @@ impl SiteHost {
         join_all(self.sites.all().into_iter().map(tell)).await;
     }
 
-    /// Whether a key takes effect at a [reload](Self::reload).
+    /// Whether a change to a setting takes effect on [reload](Self::reload).
     pub(crate) fn reloads(&self, key: &str) -> bool {
         let always = ["cdn.origin", "cdn.health", "cdn.hosts", "edge.dns_names"];
         let location = ["edge.addresses", "edge.networks", "edge.place"];
@@ -163,7 +163,8 @@ impl SiteHost {
             || key == "cdn.domains" && self.domains.is_some()
     }
 
-    /// Takes new sites, origins, domains and addresses. Requests under way go on as they began.
+    /// Applies changed sites, origins, domains and addresses. Requests in flight keep the old
+    /// settings.
     pub(crate) async fn reload(&self, loaded: &Loaded) -> anyhow::Result<()> {
         let cdn = &loaded.settings.cdn;
         let domains = Domains::of(cdn)?;
@@ -180,21 +181,21 @@ impl SiteHost {
         *self.is_draining.borrow()
     }
 
-    /// Makes the node unready and takes it out of DNS, or undoes that. Reports on the site in which
-    /// the most edges didn't confirm.
+    /// Starts or stops draining: a draining node reports that it is not ready and is removed from
+    /// DNS. Returns the receipt of the site with the most unconfirmed edges.
     pub(crate) async fn set_draining(&self, is_draining: bool) -> Receipt {
         self.is_draining.send_replace(is_draining);
         let sites = self.sites.all();
         let receipts = join_all(sites.iter().map(|site| site.edge.set_draining(is_draining))).await;
         let mut since = self.drained_at.lock().unwrap_or_else(PoisonError::into_inner);
-        #[expect(clippy::disallowed_methods, reason = "it times a stop")]
+        #[expect(clippy::disallowed_methods, reason = "shutdown is timed by the real clock")]
         let now = Instant::now();
         *since = is_draining.then(|| since.unwrap_or(now));
         let worst = receipts.into_iter().rev().max_by_key(|receipt| receipt.edges - receipt.done);
-        worst.expect("there is a first site")
+        worst.expect("the first site always exists")
     }
 
-    /// Drains, and serves on until clients have had the time to go elsewhere.
+    /// Starts draining, and keeps serving until clients have had time to move to other edges.
     pub(crate) async fn leave(&self) {
         self.set_draining(true).await;
         let since = *self.drained_at.lock().unwrap_or_else(PoisonError::into_inner);
@@ -202,7 +203,7 @@ impl SiteHost {
             .await;
     }
 
-    /// Finishes the bodies that other edges are reading, for as long as requests get to finish.
+    /// Finishes sending the bodies that other edges are reading, for at most the drain timeout.
     pub(crate) async fn stop(&self) {
         let sites = self.sites.all();
         let _ = timeout(self.drain_timeout, join_all(sites.iter().map(|site| site.stop()))).await;
@@ -214,7 +215,7 @@ fn options(settings: &Cdn) -> Options {
     options.memory = settings.memory.unwrap_or(options.memory);
     options.disk = settings.disk.unwrap_or(options.disk);
     options.eviction = settings.eviction.into();
-    // What is missing now may be uploaded in a moment.
+    // Don't cache errors: a missing file may be uploaded at any moment.
     options.defaults.errors = Duration::ZERO;
     options
 }

@@ -1,5 +1,5 @@
-//! Certificates and keys: PEM files, and the API's self-signed certificate. `reload` keeps those of
-//! the listeners current.
+//! Certificates and keys: PEM files, and the API's self-signed certificate. The `reload` module
+//! keeps the listeners' certificates up to date.
 //!
 //! The self-signed certificate is stored in `api-tls.pem` in the data folder, after one line with
 //! its names and one with its creation time. It can be given to clients to trust. Its key is in the
@@ -57,7 +57,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 #[non_exhaustive]
 pub enum TlsFileError {
     /// The file can't be read.
-    #[error("can't read {}", path.display())]
+    #[error("failed to read {}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
@@ -65,13 +65,13 @@ pub enum TlsFileError {
         source: io::Error,
     },
     /// The file isn't PEM.
-    #[error("{} is no whole PEM file; is it DER, or cut short?", path.display())]
+    #[error("malformed PEM file {}: it may be DER-encoded or truncated", path.display())]
     Pem {
         /// The file.
         path: PathBuf,
     },
     /// The file doesn't contain the expected item.
-    #[error("{} holds no {what} in PEM, -----BEGIN {begins}-----", path.display())]
+    #[error("no {what} found in {}: expected -----BEGIN {begins}-----", path.display())]
     Lacking {
         /// The file.
         path: PathBuf,
@@ -81,7 +81,7 @@ pub enum TlsFileError {
         begins: &'static str,
     },
     /// The file's content can't be used.
-    #[error("{} can't be used: {why}", path.display())]
+    #[error("cannot use {}: {why}", path.display())]
     Unusable {
         /// The file.
         path: PathBuf,
@@ -164,7 +164,7 @@ impl Identity {
         identity.check().map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
                 let other = certificate.display();
-                unusable(key, format!("it isn't the key of the certificate in {other}"))
+                unusable(key, format!("the key does not match the certificate in {other}"))
             }
             error @ rustls::Error::InvalidCertificate(_) => unusable(certificate, error),
             error => unusable(key, error),
@@ -192,10 +192,12 @@ impl Identity {
         match read(&path) {
             Ok(stored) if stored.starts_with(title.as_bytes()) => match Self::read(&path, &key) {
                 Ok(identity) if !is_due(&stored[title.len()..], now) => return Ok(identity),
-                Ok(_) => tracing::info!("the interface gets a new certificate, of the same key"),
-                Err(error) => tracing::warn!(%error, "the interface gets a new certificate"),
+                Ok(_) => tracing::info!("renewing the API certificate with the same key"),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to load the API certificate: regenerating")
+                }
             },
-            Ok(_) => tracing::info!("the interface gets a new certificate, as its names changed"),
+            Ok(_) => tracing::info!("the API's host names changed: regenerating its certificate"),
             Err(TlsFileError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
@@ -206,7 +208,8 @@ impl Identity {
         let files = [(&key, made.key, Readers::Owner), (&path, certificate, Readers::Default)];
         for (file, text, readers) in files {
             let written = replace(file, text.as_bytes(), readers);
-            written.map_err(|error| unusable(file, format!("it can't be written: {error}")))?;
+            written
+                .map_err(|error| unusable(file, format!("failed to write the file: {error}")))?;
         }
         Self::read(&path, &key)
     }
@@ -333,7 +336,7 @@ mod tests {
         for file in [&certificate, &key] {
             let (before, whole) = (own(data.path(), &many), fs::read(file).unwrap());
             fs::write(file, &whole[..whole.len() / 2]).unwrap();
-            assert_ne!(own(data.path(), &many), before, "a new one takes a torn one's place");
+            assert_ne!(own(data.path(), &many), before, "a truncated file is replaced");
         }
         assert_eq!(fs::read_dir(data.path()).unwrap().count(), 2);
     }
@@ -396,7 +399,7 @@ mod tests {
         assert_eq!(
             accepted(&renewed, &trusted, late).unwrap(),
             second.to_vec(),
-            "the old one vouches"
+            "the old certificate verifies the new one"
         );
         // The clock was wrong, or an earlier release created the certificate without an expiry.
         assert_ne!(of(NOW), second);
@@ -441,9 +444,9 @@ mod tests {
         error(junk);
         let error =
             Identity::read(&good, &self_signed_paths(other.path()).1).unwrap_err().to_string();
-        assert!(error.contains("isn't the key of the certificate in"), "{error}");
+        assert!(error.contains("does not match the certificate in"), "{error}");
         fs::write(&file, junk).unwrap();
-        assert!(roots(&file).unwrap_err().to_string().contains("can't be used"));
+        assert!(roots(&file).unwrap_err().to_string().contains("cannot use"));
         let error = certificates(&data.path().join("nowhere")).unwrap_err();
         assert!(matches!(error, TlsFileError::Read { .. }));
         let secret = fs::read_to_string(&good_key).unwrap();

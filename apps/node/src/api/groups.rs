@@ -42,7 +42,7 @@ pub(super) async fn list(State(api): State<Api>) -> Json<Groups> {
 #[utoipa::path(post, path = "/v1/groups", request_body = NewGroup, responses(
     (status = 201, body = Group),
     (status = 409, description = "The node is in too many groups.", body = Problem),
-    (status = 422, description = "The name or the number of validators is out of bounds.", body = Problem),
+    (status = 422, description = "Invalid name or number of validators.", body = Problem),
     (status = 507, description = "The change can't be stored.", body = Problem),
 ))]
 pub(super) async fn create(

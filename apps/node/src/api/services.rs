@@ -98,7 +98,7 @@ pub(super) fn deadline(seconds: f64) -> Duration {
         (status = 422, description = "The service rejected the call, or can't decode the \
              arguments.",
             body = Problem),
-        (status = 502, description = "The instance failed, or the connection to it was lost.", body = Problem),
+        (status = 502, description = "The instance failed or is unreachable.", body = Problem),
         (status = 503, description = "All instances are busy or failed recently.", body = Problem),
         (status = 504, description = "The deadline passed.", body = Problem),
     ))]

@@ -146,7 +146,7 @@ pub(super) async fn create(
 /// Joins a sharded map. Responds immediately; the node fetches its shards in the background.
 #[utoipa::path(post, path = "/v1/shardmaps/join", request_body = KvTicket, responses(
     (status = 200, body = Shardmap),
-    (status = 409, description = "The node already has a different map with that name.", body = Problem),
+    (status = 409, description = "The name belongs to a different map.", body = Problem),
 ))]
 pub(super) async fn join(
     State(api): State<Api>,
@@ -195,7 +195,7 @@ pub(super) async fn ticket(
     params(("map" = String, Path), ("peer" = String, Path)),
     responses(
         (status = 202),
-        (status = 409, description = "No such node, or too few nodes would remain.", body = Problem),
+        (status = 409, description = "No such node, or too few would remain.", body = Problem),
         (status = 422, description = "Invalid peer id.", body = Problem),
         (status = 504, description = "Too few nodes are up.", body = Problem),
     ))]

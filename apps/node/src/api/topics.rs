@@ -245,8 +245,9 @@ async fn publish_within(
             // There are neighbours, only slow ones: keep waiting.
             Err(_) if topic.neighbours() > 0 => {}
             Err(_) => {
-                let detail = "the topic's outbox is full and the topic has no subscribers: subscribe on \
-                     this node or another, then publish the remaining messages";
+                let detail = "the topic's outbox is full and the topic has no subscribers: \
+                     subscribe on this node or another, then publish the remaining \
+                     messages";
                 return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, detail).published(0));
             }
         }

@@ -15,7 +15,7 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Returns what each edge has stored of a path, or why it has nothing.
+    /// Returns each edge's cached responses for a path, or the reason why the path isn't cached.
     pub async fn explain_path(
         &self,
         host: Option<&str>,
@@ -76,7 +76,8 @@ impl Client {
         self.json(self.http.post(url).json(paths)).await
     }
 
-    /// Returns a site's edges, this edge's figures, all rules, the partners and the certificates.
+    /// Returns a site's edges, this edge's statistics, all rules, the partners and the
+    /// certificates.
     pub async fn site_details(&self, host: Option<&str>) -> Result<SiteDetails, ClientError> {
         let url = self.site_url(Some("details"), host)?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
@@ -92,13 +93,14 @@ impl Client {
         self.json(self.http.put(url).json(rule).timeout(TIMEOUT)).await
     }
 
-    /// Makes the node's edge unready and takes it out of all DNS answers, or undoes that.
+    /// Starts or stops draining the node's edge. A draining edge reports that it is not ready and
+    /// is removed from all DNS answers.
     pub async fn drain_edge(&self, draining: bool) -> Result<SiteReceipt, ClientError> {
         let url = self.site_url(Some("drain"), None)?;
         self.json(self.http.put(url).json(&SiteDrain { draining }).timeout(TIMEOUT)).await
     }
 
-    /// Returns the ticket of a partner, which is invited unless it is already.
+    /// Invites a partner, unless it is already invited, and returns its ticket.
     pub async fn invite_partner(
         &self,
         host: Option<&str>,

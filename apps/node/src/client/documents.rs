@@ -37,7 +37,7 @@ impl Client {
         let response = self.send(self.http.get(url)).await?;
         let bytes = response.bytes().await.map_err(|source| self.broken(source))?;
         let text = String::from_utf8(bytes.into());
-        text.map_err(|_| self.foreign("a text that is no UTF-8".to_owned()))
+        text.map_err(|_| self.foreign("the document's text is not valid UTF-8".to_owned()))
     }
 
     /// Durably replaces a document's text. Given `base`, the version that the new text was derived
@@ -110,7 +110,8 @@ impl Client {
         self.json(self.http.get(self.document_url(space, document, Some("history"))?)).await
     }
 
-    /// Subscribes to a document's changes. Once this returns, none is lost without notice.
+    /// Subscribes to a document's changes. After this returns, any lost change is reported as a
+    /// `Missed` event.
     pub async fn watch_document(
         &self,
         space: &str,

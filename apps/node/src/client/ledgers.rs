@@ -181,8 +181,9 @@ impl Client {
         self.submit(ledger, transaction, deadline, false).await
     }
 
-    /// Submits a [request](Transaction::request) and waits likewise. If the account has already
-    /// made the request, even with another nonce, returns that transaction instead.
+    /// Submits a [request](Transaction::request), and waits up to `deadline` for it to become
+    /// final. If the account has already made the request, even with another nonce, returns that
+    /// transaction instead.
     pub async fn submit_request(
         &self,
         ledger: &str,

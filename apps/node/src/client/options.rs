@@ -106,7 +106,7 @@ impl ClientOptions {
         let provider = tls::provider();
         let config = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
-            .expect("the provider has what the versions need");
+            .expect("the provider supports the default TLS versions");
         if !is_used {
             return Ok(config.with_root_certificates(RootCertStore::empty()).with_no_client_auth());
         }
@@ -234,7 +234,7 @@ impl TlsFailure {
         match error {
             rustls::Error::InvalidCertificate(why) => Some(Self::Untrusted(why.to_string())),
             rustls::Error::AlertReceived(Alert::CertificateRequired) => {
-                Some(Self::Certificate("none was shown"))
+                Some(Self::Certificate("none was provided"))
             }
             rustls::Error::AlertReceived(
                 Alert::UnknownCA
@@ -245,7 +245,7 @@ impl TlsFailure {
                 | Alert::UnsupportedCertificate
                 | Alert::DecryptError
                 | Alert::AccessDenied,
-            ) => Some(Self::Certificate("the one that was shown is not trusted there")),
+            ) => Some(Self::Certificate("the provided one is not trusted")),
             rustls::Error::InvalidMessage(_) => Some(Self::NotTls),
             _ => None,
         }

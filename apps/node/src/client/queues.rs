@@ -20,8 +20,8 @@ fn word(state: TaskState) -> String {
 }
 
 impl Client {
-    /// Lets the node answer for queues, lists of tasks, workers, schedules and streams from its own
-    /// copy of the broker. That needs no majority, but the answer may be of any age.
+    /// Serves reads of queues, task lists, workers, schedules and streams from the node's own
+    /// replica of the broker. Such reads need no majority, but may be arbitrarily stale.
     #[must_use]
     pub const fn with_stale_broker_reads(mut self) -> Self {
         self.allows_stale = true;
@@ -68,7 +68,7 @@ impl Client {
         self.of_broker(&["broker"]).await
     }
 
-    /// Creates a broker that is to have this many voters.
+    /// Creates a broker with this target number of voters.
     pub async fn create_broker(&self, members: u8) -> Answer<Broker> {
         self.ask_broker(&["broker"], &NewBroker { members }).await
     }
@@ -89,13 +89,15 @@ impl Client {
             .await
     }
 
-    /// Leaves the broker. With `force`, deletes the node's copy without telling the others.
+    /// Leaves the broker. With `force`, deletes the node's replica without notifying the other
+    /// members.
     pub async fn leave_broker(&self, force: bool) -> Answer {
         self.done(self.to_broker(Method::DELETE, &["broker"], &[("force", force.to_string())])?)
             .await
     }
 
-    /// Makes a new broker of the node's copy of one that has lost its majority.
+    /// Recovers a broker that has lost its majority, by creating a new broker from the node's
+    /// replica.
     pub async fn recover_broker(&self) -> Answer<Broker> {
         self.json(self.to_broker(Method::POST, &["broker", "recover"], &[])?.timeout(TIMEOUT)).await
     }
@@ -120,13 +122,13 @@ impl Client {
         self.tell_broker(Method::PUT, &["queues", queue], settings).await
     }
 
-    /// Pauses a queue for some time, or until it is resumed by a pause of 0.
+    /// Pauses a queue for `time`, or indefinitely if `None`. A zero duration resumes the queue.
     pub async fn pause_queue(&self, queue: &str, time: Option<Duration>) -> Answer {
         let pause = QueuePause { seconds: time.map(|it| it.as_secs_f64()) };
         self.tell_broker(Method::POST, &["queues", queue, "pause"], &pause).await
     }
 
-    /// Lists the first of a queue's tasks in a state.
+    /// Lists up to `limit` of a queue's tasks in the given state.
     pub async fn tasks(&self, queue: &str, state: TaskState, limit: u32) -> Answer<Vec<Task>> {
         let query = [("state", word(state)), ("limit", limit.to_string())];
         let request = self.to_broker(Method::GET, &["queues", queue, "tasks"], &query)?;
@@ -149,7 +151,7 @@ impl Client {
         self.ask_broker(&["tasks"], task).await
     }
 
-    /// Returns a task when it is finished, or else after a wait of up to 25 seconds.
+    /// Returns a task once it has finished or `wait` has elapsed. `wait` is at most 25 seconds.
     pub async fn task(&self, task: u64, wait: Duration) -> Answer<Task> {
         let query = [("wait_seconds", wait.as_secs_f64().to_string())];
         let request = self.to_broker(Method::GET, &["tasks", &task.to_string()], &query)?;
@@ -192,7 +194,7 @@ impl Client {
         self.ask_broker(&["workers", worker, "beat"], beat).await
     }
 
-    /// Sets what a worker is told.
+    /// Sets the signal that a worker receives at its next heartbeat.
     pub async fn signal_worker(&self, worker: &str, signal: WorkerSignal) -> Answer {
         self.tell_broker(Method::PUT, &["workers", worker, "signal"], &WorkerOrder { signal }).await
     }

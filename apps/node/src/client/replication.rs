@@ -15,20 +15,20 @@ use crate::api::{
 /// The value of a query parameter.
 type Value<'a> = &'a (dyn ToString + Sync);
 
-/// The copies that a backup is read from.
+/// The replicas that a backup is read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BackupSource {
-    /// Those that have every acknowledged write. It takes a majority.
+    /// Replicas that have every acknowledged write. Requires a majority.
     Current,
-    /// Any that are there. They may lack the latest writes.
+    /// Any available replicas. They may lack the latest writes.
     Local,
-    /// Likewise, and a map's shards of which no copy is found are left out.
+    /// Like `Local`, but skips a map's shards that have no available replica.
     Partial,
 }
 
 impl Client {
-    /// Begins a request under `/v1`.
+    /// Builds a request for a path under `/v1`.
     fn to(
         &self,
         method: Method,
@@ -47,8 +47,9 @@ impl Client {
         self.json(self.to(Method::GET, &["replication"], &[])?.timeout(TIMEOUT)).await
     }
 
-    /// Returns the health of one of them, unless the node isn't in it. Here and below, the name of
-    /// the broker plays no part: a node has one at most.
+    /// Returns the health of one store, sharded map, broker, group or ledger; `None` if the node
+    /// isn't a member. Here and below, `name` is ignored for the broker, since a node has at most
+    /// one.
     pub async fn replication_of(
         &self,
         kind: ReplicationKind,
@@ -60,7 +61,7 @@ impl Client {
         Ok(self.json::<Vec<Replication>>(request.timeout(TIMEOUT)).await?.pop())
     }
 
-    /// Returns the other nodes that are in a store, sharded map or broker of a name.
+    /// Returns the other nodes that run a store, sharded map or broker with this name.
     pub async fn namesakes(
         &self,
         kind: ReplicationKind,
@@ -71,8 +72,8 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Writes the backup of a store, a sharded map or the broker. The outer error is the node's,
-    /// and the inner one the writer's.
+    /// Writes a backup of a store, a sharded map or the broker. The outer error comes from the
+    /// node, and the inner one from the writer.
     pub async fn back_up(
         &self,
         (kind, name): (ReplicationKind, &str),
@@ -94,7 +95,7 @@ impl Client {
         Ok(to.flush().await)
     }
 
-    /// Hands the leadership of a store or the broker to a voter.
+    /// Transfers the leadership of a store or the broker to a voter.
     pub async fn move_leader(
         &self,
         (kind, name): (ReplicationKind, &str),
@@ -105,7 +106,8 @@ impl Client {
         self.done(self.to(Method::POST, &path, &[])?).await
     }
 
-    /// Like [`restore_store`](Self::restore_store); with `replace`, in place of the node's store.
+    /// Like [`restore_store`](Self::restore_store); with `replace`, replaces the node's existing
+    /// store.
     pub async fn restore_store_over(
         &self,
         restore: &KvRestore,
@@ -115,8 +117,8 @@ impl Client {
         self.json(request.json(restore)).await
     }
 
-    /// Creates a sharded map from a backup on the node's machine; with `replace`, in place of the
-    /// node's map. The request has no timeout.
+    /// Creates a sharded map from a backup on the node's machine; with `replace`, replaces the
+    /// node's existing map. The request has no timeout.
     pub async fn restore_shardmap(
         &self,
         map: &str,
@@ -128,8 +130,8 @@ impl Client {
         self.json(request.json(&BackupFile { path: path.to_owned() })).await
     }
 
-    /// Creates the broker from a backup on the node's machine; with `replace`, in place of the
-    /// node's broker or beside another in the mesh. The request has no timeout.
+    /// Creates the broker from a backup on the node's machine. With `replace`, replaces the node's
+    /// existing broker, and proceeds even if the mesh has another. The request has no timeout.
     pub async fn restore_broker(
         &self,
         path: &Path,
@@ -141,7 +143,8 @@ impl Client {
         self.json(request.json(&BackupFile { path: path.to_owned() })).await
     }
 
-    /// Like [`create_broker`](Self::create_broker); with `force`, although the mesh has one.
+    /// Like [`create_broker`](Self::create_broker); with `force`, proceeds even if the mesh already
+    /// has a broker.
     pub async fn create_another_broker(
         &self,
         members: u8,
@@ -151,7 +154,8 @@ impl Client {
         self.json(request.json(&NewBroker { members }).timeout(TIMEOUT)).await
     }
 
-    /// Recovers a store or the broker; with `force`, although another survivor has more of it.
+    /// Recovers a store or the broker; with `force`, even if another surviving member is more up to
+    /// date.
     pub async fn recover(
         &self,
         (kind, name): (ReplicationKind, &str),
@@ -161,7 +165,8 @@ impl Client {
         self.done(self.to(Method::POST, &path, &[("force", &force)])?).await
     }
 
-    /// Recovers a sharded map; with `force`, although shards of which no copy is found start empty.
+    /// Recovers a sharded map; with `force`, even if shards with no surviving replica must start
+    /// empty.
     pub async fn recover_shardmap(
         &self,
         map: &str,

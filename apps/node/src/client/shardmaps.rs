@@ -28,7 +28,7 @@ impl Client {
         self.json(self.to_shardmaps(Method::POST, &[])?.json(new)).await
     }
 
-    /// Joins a sharded map, without waiting until the node has its share.
+    /// Joins a sharded map, without waiting until the node has fetched its shards.
     pub async fn join_shardmap(&self, ticket: &str) -> Result<Shardmap, ClientError> {
         let body = KvTicket { ticket: ticket.to_owned() };
         self.json(self.to_shardmaps(Method::POST, &["join"])?.json(&body)).await
@@ -51,7 +51,7 @@ impl Client {
         self.done(self.to_shardmaps(Method::POST, &path)?).await
     }
 
-    /// Deletes the node's part of a sharded map without telling the others.
+    /// Deletes the node's data for a sharded map without notifying the other nodes.
     pub async fn forget_shardmap(&self, map: &str) -> Result<(), ClientError> {
         self.done(self.to_shardmaps(Method::DELETE, &[map])?).await
     }
@@ -66,11 +66,11 @@ impl Client {
         let mut url = self.path(["v1", "shardmaps", map, "keys"])?;
         let after = after.map(|key| ("after", key));
         url.query_pairs_mut().append_pair("prefix", prefix).extend_pairs(after);
-        // A rare prefix takes a pass over the whole map.
+        // No timeout: a prefix with few matches may scan the whole map.
         self.json(self.http.get(url)).await
     }
 
-    /// Returns the value of a key. A missing key is refused with status 404.
+    /// Returns the value of a key. A missing key fails with status 404.
     pub async fn shardmap_value(&self, map: &str, key: &str) -> Result<Bytes, ClientError> {
         let request = self.to_shardmaps(Method::GET, &[map, "keys", key])?;
         self.send(request).await?.bytes().await.map_err(|error| self.broken(error))

@@ -53,14 +53,16 @@ impl Client {
         self.done(self.to_stores(Method::DELETE, &[store, "members", &peer.to_string()])?).await
     }
 
-    /// Leaves a store. With `force`, deletes the node's copy without telling the others.
+    /// Leaves a store. With `force`, deletes the node's replica without notifying the other
+    /// members.
     pub async fn leave_store(&self, store: &str, force: bool) -> Result<(), ClientError> {
         let mut url = self.path(["v1", "stores", store])?;
         url.query_pairs_mut().append_pair("force", &force.to_string());
         self.done(self.http.delete(url)).await
     }
 
-    /// Makes a new store of the node's copy of one that has lost its majority.
+    /// Recovers a store that has lost its majority, by creating a new store from the node's
+    /// replica.
     pub async fn recover_store(&self, store: &str) -> Result<KvStore, ClientError> {
         self.json(self.to_stores(Method::POST, &[store, "recover"])?.timeout(TIMEOUT)).await
     }
@@ -70,7 +72,7 @@ impl Client {
         self.done(self.to_stores(Method::PUT, &[store, "quota"])?.json(&KvQuota { bytes })).await
     }
 
-    /// Returns the value of a key. A missing key is refused with status 404.
+    /// Returns the value of a key. A missing key fails with status 404.
     pub async fn store_value(&self, store: &str, key: &str) -> Result<Bytes, ClientError> {
         let request = self.to_stores(Method::GET, &[store, "keys", key])?.timeout(TIMEOUT);
         self.send(request).await?.bytes().await.map_err(|error| self.broken(error))
@@ -91,7 +93,8 @@ impl Client {
         self.done(self.to_stores(Method::DELETE, &[store, "keys", key])?).await
     }
 
-    /// Writes a store's backup. The outer error is the node's, and the inner one the writer's.
+    /// Writes a store's backup. The outer error comes from the node, and the inner one from the
+    /// writer.
     pub async fn back_up_store(
         &self,
         store: &str,

@@ -16,8 +16,8 @@ impl Client {
         self.of_broker(&["streams", stream]).await
     }
 
-    /// Lists up to `limit` messages from a sequence number on whose subjects match a pattern, or
-    /// fewer that have 4 MiB.
+    /// Lists the messages whose subjects match a pattern, starting at sequence number `from`: up to
+    /// `limit` messages or about 4 MiB.
     pub async fn stream_messages(
         &self,
         stream: &str,

@@ -8,7 +8,11 @@ use serde_json::{Number, Value, json};
 pub(crate) fn each(mut test: impl FnMut(&mut Cases)) {
     let number = |name: &str| {
         let given = env::var(name).ok()?;
-        Some(given.parse::<u64>().unwrap_or_else(|_| panic!("{name} is {given}: say a number")))
+        Some(
+            given
+                .parse::<u64>()
+                .unwrap_or_else(|_| panic!("invalid {name} {given:?}: expected a number")),
+        )
     };
     let seeds = match number("AETHER_SEED") {
         Some(seed) => seed..seed + 1,
@@ -26,7 +30,7 @@ struct SeedGuard(u64);
 impl Drop for SeedGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("AETHER_SEED={} repeats it", self.0);
+            eprintln!("rerun with AETHER_SEED={} to reproduce", self.0);
         }
     }
 }

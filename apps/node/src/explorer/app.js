@@ -1,7 +1,7 @@
-// The explorer: pages about the ledgers of the node that serves it.
+// The explorer: web pages that show the ledgers of the node that serves them.
 //
-// An address names a ledger by its id, which is the hash of all that it begins with. So whoever
-// follows a link checks proofs against the link, and not against the word of this node.
+// A URL identifies a ledger by its id, which is the hash of its genesis. Proofs are therefore
+// verified against the id in the link, without trusting this node.
 
 import { follow, json, octets, useToken } from "./ask.js";
 import {
@@ -32,7 +32,7 @@ import {
   verdict,
 } from "./parts.js";
 
-// Blocks that are listed, and those by which validators are judged.
+// Number of blocks listed, and number of blocks used for validator statistics.
 const SHOWN = 12;
 const LOOKED_AT = 100;
 
@@ -45,7 +45,7 @@ async function home(_, { signal }) {
   const [list] = table(["Name", "Id", "Newest block"], rows);
   const none = make(
     "p.soft",
-    "This node takes part in no ledger yet. `aether ledger dev` starts one to play with.",
+    "This node has no ledgers yet. Run `aether ledger dev` to start a test ledger.",
   );
   return [make("h1", "Ledgers"), ledgers.length > 0 ? make("section.card", list) : none];
 }
@@ -102,14 +102,14 @@ async function overview({ ledger, base }, { signal }) {
       tile(height, "blocks"),
       tile(newest, "newest block"),
       tile(rate, `transactions in the last ${LOOKED_AT} blocks`),
-      tile(coins(ledger.fee_text), "least fee"),
+      tile(coins(ledger.fee_text), "minimum fee"),
     ),
     make(
       ".columns",
       card("Newest blocks", list),
       card(
         "Validators",
-        make("p.soft", `How often a turn led to a block, of the last ${LOOKED_AT} blocks`),
+        make("p.soft", `Share of leader turns that produced a block (last ${LOOKED_AT} blocks)`),
         turns,
       ),
     ),
@@ -117,9 +117,9 @@ async function overview({ ledger, base }, { signal }) {
   ];
 }
 
-// What a call asks for, in a few words. Its amounts are text.
+// Summarizes a call in a few words. The call's amounts are strings.
 function gist(call) {
-  if (!call) return "something that this release doesn't know";
+  if (!call) return "unknown call";
   const [[name, about]] = Object.entries(call);
   if (name !== "pay") return name.replace("_", " ");
   const sum = about.to.reduce((all, [, paid]) => all + BigInt(paid), 0n);
@@ -129,14 +129,14 @@ function gist(call) {
 async function block({ ledger, base, what }, { signal }) {
   const found = await json(`ledgers/${ledger.id}/blocks/${what}`, { signal });
   const [list] = table(
-    ["Transaction", "From", "What", ">Fee", ""],
+    ["Transaction", "From", "Call", ">Fee", ""],
     found.calls.map((it) =>
       row(
         named(it.id, `${base}/tx/${it.id}`),
         named(it.sender, `${base}/account/${it.sender}`),
         gist(it.call_text),
         make(".number", amount(it.fee_text)),
-        make(it.done ? "span.mark" : "span.mark.no", it.done ? "took effect" : "refused"),
+        make(it.done ? "span.mark" : "span.mark.no", it.done ? "applied" : "rejected"),
       ),
     ),
   );
@@ -145,11 +145,11 @@ async function block({ ledger, base, what }, { signal }) {
     ["Proposed by", make("span.mono", found.proposer)],
     ["Id", make("span.mono", found.id)],
     [
-      "Neighbours",
+      "Go to",
       [
-        found.height > 1 ? link(`${base}/block/${found.height - 1}`, "before") : "",
+        found.height > 1 ? link(`${base}/block/${found.height - 1}`, "previous") : "",
         " ",
-        link(`${base}/block/${found.height + 1}`, "after"),
+        link(`${base}/block/${found.height + 1}`, "next"),
       ],
     ],
   ];
@@ -158,7 +158,7 @@ async function block({ ledger, base, what }, { signal }) {
   const content =
     found.calls.length > 0
       ? list
-      : make("p.soft", "It holds none: it names the state after those before it.");
+      : make("p.soft", "No transactions. This block commits to the state after earlier blocks.");
   return [
     make("h1", `Block ${count(found.height)}`),
     make("section.card", facts(about)),
@@ -166,13 +166,13 @@ async function block({ ledger, base, what }, { signal }) {
   ];
 }
 
-// For JSON: an integer as a number, or as text if a number would change it.
+// JSON replacer: an integer becomes a number, or a string if a number would lose precision.
 function exactly(_, value) {
   if (typeof value !== "bigint") return value;
   return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
 }
 
-// What a call asks for: whom it pays, or all of it.
+// Describes a call: the payees of a payment, otherwise the whole call as JSON.
 function asked(call, base) {
   if (!call.pay) return ["Call", make("pre", JSON.stringify(call, exactly, 2))];
   const payees = call.pay.to.map(([address, paid]) =>
@@ -200,8 +200,8 @@ async function transaction({ ledger, base, what }, { signal }) {
         "section.card",
         facts([
           ["Id", make("span.mono", what)],
-          ["Standing", found.standing],
-          ["Why", found.why ?? "it waits to be agreed on"],
+          ["Status", found.standing],
+          ["Reason", found.why ?? "waiting for consensus"],
         ]),
       ),
     ];
@@ -218,17 +218,17 @@ async function transaction({ ledger, base, what }, { signal }) {
       await octets(`${path}/proof`, { signal }),
       receiptRow(unhex(what)),
     );
-    if (!proof.value) throw new Unproved("the validators know nothing of this transaction");
+    if (!proof.value) throw new Unproved("the proof shows no receipt for this transaction");
     const receipt = readReceipt(proof.value);
     const isSame =
       Number(receipt.height) === found.height && Number(receipt.time) === found.time_ms;
-    if (!isSame) throw new Unproved("the node tells another block or time than the validators");
-    return [`It took effect in block ${count(receipt.height)}, for ever`, signedBy(proof)];
+    if (!isSame) throw new Unproved("the reported block or time does not match the proof");
+    return [`Final in block ${count(receipt.height)}`, signedBy(proof)];
   };
   const sender = addressOf(signed.sender);
   return [
     title,
-    verdict("The node says that it took effect", checked()),
+    verdict("The node reports this transaction as final", checked()),
     make(
       "section.card",
       facts([
@@ -260,7 +260,7 @@ async function account({ ledger, base, what }, { signal }) {
       accountRow(address),
     );
     return [
-      `It had ${coins(readAccount(proof.value).coins)} after block ${count(proof.height)}`,
+      `Balance: ${coins(readAccount(proof.value).coins)} after block ${count(proof.height)}`,
       signedBy(proof),
     ];
   };
@@ -269,13 +269,13 @@ async function account({ ledger, base, what }, { signal }) {
     const other = it.from === what ? it.to : it.from;
     return row(
       link(`${base}/block/${it.height}`, count(it.height)),
-      make(it.from === what ? "span.mark.out" : "span.mark", it.from === what ? "paid" : "got"),
+      make(it.from === what ? "span.mark.out" : "span.mark", it.from === what ? "out" : "in"),
       make(".number", coins(it.amount_text, it.token)),
       named(other, `${base}/account/${other}`),
       named(it.id, `${base}/tx/${it.id}`),
     );
   };
-  const [list, rows] = table(["Block", "", ">Amount", "Whom", "Transaction"], payments.map(shown));
+  const [list, rows] = table(["Block", "", ">Amount", "Party", "Transaction"], payments.map(shown));
   follow(`${path}/events`, String(found.height), signal, async (payment) => {
     if (payments.some((it) => it.id === payment.id && it.height === payment.height)) return;
     const fresh = shown(payment);
@@ -288,7 +288,7 @@ async function account({ ledger, base, what }, { signal }) {
   return [
     make("h1", "Account"),
     make("p.mono.whole", what),
-    verdict(`The node says that it has ${coins(found.coins_text)}`, checked()),
+    verdict(`The node reports a balance of ${coins(found.coins_text)}`, checked()),
     make(".tiles", tile(has, "coins"), tile(sent, "transactions"), tokens),
     card("Payments, newest first", list),
   ];
@@ -305,7 +305,7 @@ function askForToken(detail) {
       show();
     },
   });
-  return [make("h1", "Who are you?"), make("p.soft", detail), form];
+  return [make("h1", "API token required"), make("p.soft", detail), form];
 }
 
 let shownNow = new AbortController();
@@ -326,9 +326,10 @@ async function show() {
       const ledger = await json(`ledgers/${encodeURIComponent(id)}`, page);
       const isId = /^[0-9a-f]{64}$/.test(id);
       if (!isId) return location.replace(`#/${[ledger.id, kind, what].filter(Boolean).join("/")}`);
-      // All proofs are checked by it, so it can't be the node's word.
+      // All proofs are verified against this id, so it must come from the URL and not from the
+      // node.
       if (ledger.id !== id)
-        throw new Unproved("The node tells of another ledger: don't believe it");
+        throw new Unproved("The node returned a different ledger than requested: do not trust it");
       const base = `#/${id}`;
       where.replaceChildren("/ ", link(base, ledger.name));
       content = await (PAGES[kind] ?? overview)({ ledger, base, what }, page);
@@ -337,7 +338,7 @@ async function show() {
     content =
       error.status === 401
         ? askForToken(error.message)
-        : [make("h1", "That can't be shown"), make("p", error.message)];
+        : [make("h1", "Failed to load this page"), make("p", error.message)];
   }
   if (page.signal.aborted || !content) return;
   main.replaceChildren(...content.flat());

@@ -1,8 +1,8 @@
-// Asks the node that serves these pages.
+// API requests to the node that serves these pages.
 
 const TOKEN = "aether token";
 
-/** The node has refused, and says why. */
+/** An error response from the node. */
 export class Refused extends Error {
   constructor(status, detail) {
     super(detail);
@@ -10,14 +10,14 @@ export class Refused extends Error {
   }
 }
 
-/** Sends the token that was given last, if there is one. */
+/** Sends a request, with the most recently entered token if there is one. */
 export async function ask(path, { signal, headers = {} } = {}) {
   const token = sessionStorage.getItem(TOKEN);
   const shown = token ? { ...headers, authorization: `Bearer ${token}` } : headers;
   const answer = await fetch(`/v1/${path}`, { signal, headers: shown });
   if (answer.ok) return answer;
   const problem = await answer.json().catch(() => ({}));
-  throw new Refused(answer.status, problem.detail ?? `the node answered ${answer.status}`);
+  throw new Refused(answer.status, problem.detail ?? `HTTP status ${answer.status}`);
 }
 
 export const json = async (path, options) => (await ask(path, options)).json();
@@ -25,7 +25,7 @@ export const json = async (path, options) => (await ask(path, options)).json();
 export const octets = async (path, options) =>
   new Uint8Array(await (await ask(path, options)).arrayBuffer());
 
-// Server-sent events, for as long as the page is shown. (An EventSource can't send a token.)
+// Follows server-sent events while the page is shown. (An EventSource can't send a token.)
 export async function follow(path, last, signal, hear) {
   while (!signal.aborted) {
     try {
@@ -54,5 +54,5 @@ export async function follow(path, last, signal, hear) {
   }
 }
 
-/** Takes a token for all that is asked from now on, until the tab is closed. */
+/** Sets the token for all further requests, until the tab is closed. */
 export const useToken = (token) => sessionStorage.setItem(TOKEN, token);

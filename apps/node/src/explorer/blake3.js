@@ -1,4 +1,4 @@
-// BLAKE3's key derivation (BLAKE3 paper, section 2.3), which is how the mesh hashes everything.
+// BLAKE3 in key derivation mode (BLAKE3 paper, section 2.3), which the mesh uses for all hashes.
 
 const IV = Uint32Array.of(
   0x6a09e667,
@@ -59,7 +59,7 @@ function words(bytes) {
   return Uint32Array.from({ length: 16 }, (_, place) => view.getUint32(4 * place, true));
 }
 
-// What a part of the input hashes to, whose first chunk has this number.
+// Hashes a subtree of the input. `first` is the index of its first chunk.
 function part(key, input, first, flags, root) {
   if (input.length > CHUNK) {
     const chunks = Math.ceil(input.length / CHUNK);
@@ -81,7 +81,7 @@ function part(key, input, first, flags, root) {
 
 const keys = new Map();
 
-/** The hash of some pieces of bytes, one after the other, in a domain: 32 bytes. */
+/** Returns the 32-byte hash of the concatenated pieces, in a domain. */
 export function hash(domain, ...pieces) {
   if (!keys.has(domain)) {
     keys.set(domain, part(IV, new TextEncoder().encode(domain), 0, CONTEXT, ROOT));
@@ -93,7 +93,7 @@ export function hash(domain, ...pieces) {
   return bytes;
 }
 
-/** Bytes, one after the other. */
+/** Concatenates byte arrays. */
 export function join(...pieces) {
   const all = new Uint8Array(pieces.reduce((length, piece) => length + piece.length, 0));
   let at = 0;

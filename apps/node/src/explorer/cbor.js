@@ -1,9 +1,10 @@
-// Reads CBOR (RFC 8949) as the ledger does: with `ciborium`, into types that serde derives.
+// Decodes CBOR (RFC 8949) the way the ledger does: with `ciborium`, into serde-derived types.
 //
-// That takes more than canonical CBOR, even some that isn't well formed, and what the bytes mean
-// depends on the type that is expected. A general decoder would find other payees in some calls
-// than the ledger has paid. So a type is here a function that takes its value from a `Reader`.
-// Whatever the ledger takes is read alike; not all that it refuses is refused.
+// `ciborium` accepts non-canonical and even some malformed CBOR, and the meaning of the bytes
+// depends on the expected type. For some calls, a generic decoder would show different payees than
+// the ledger paid. Each type here is therefore a function that reads its value from a `Reader`.
+// Input that the ledger accepts is decoded identically; some input that it rejects is accepted
+// here.
 
 import { join } from "./blake3.js";
 import { check, hex } from "./light.js";
@@ -15,12 +16,12 @@ const INDEFINITE = 31;
 const BREAK = 0xff;
 const MAX_DEPTH = 256;
 
-const expect = (is) => check(is, "a call has no such value");
+const expect = (is) => check(is, "unexpected CBOR value in call");
 const bigEndian = (bytes) => bytes.reduce((value, byte) => value * 256n + BigInt(byte), 0n);
-// A byte order mark makes another name of a name.
+// Keep a byte order mark: a name that starts with one is a different name.
 const utf8 = (bytes) => new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes);
 
-// How an item begins: its kind, and its value or length, which is null if a break ends it.
+// Reads an item's head: its major type, and its value or length (null for indefinite length).
 function head(reader) {
   const first = reader.number(1);
   const [kind, info] = [first >> 5, first & 31];
@@ -30,7 +31,7 @@ function head(reader) {
   return { kind, value, isFloat: kind === SIMPLE && info > 24 };
 }
 
-// The head after any tags, which has to be of one of these kinds if any are given.
+// Reads a head, skipping tags. If `kinds` are given, the head must be of one of them.
 function untagged(reader, ...kinds) {
   let found = head(reader);
   while (found.kind === TAG) found = head(reader);
@@ -44,14 +45,14 @@ function takeBreak(reader) {
   return isBreak;
 }
 
-// What `read` makes of each item of an array, or of each entry of a map.
+// Calls `read` for each item of an array or entry of a map, and returns the results.
 function each(reader, length, read) {
   const all = [];
   while (length === null ? !takeBreak(reader) : all.length < length) all.push(read(reader));
   return all;
 }
 
-// The content of a string. It may come in chunks, and so may each chunk.
+// Reads a string's content. It may be split into chunks, which may be nested.
 function content(reader, { kind, value }) {
   if (value !== null) return reader.array(Number(value));
   let all = new Uint8Array();
@@ -80,7 +81,7 @@ export function boolean(reader) {
   return value === TRUE;
 }
 
-/** An integer, as a BigInt. Only here does the tag of a bignum mean anything. */
+/** An integer, as a BigInt. This is the only place where the bignum tag is interpreted. */
 export function unsigned(reader) {
   for (;;) {
     const { kind, value } = head(reader);
@@ -103,7 +104,7 @@ export const optional = (type) =>
     { isOptional: true },
   );
 
-/** A list of what isn't numbers. An empty string of bytes passes for an empty list. */
+/** A list of non-numeric items. An empty byte string is accepted as an empty list. */
 export const list = (type) => (reader) => {
   const found = untagged(reader, ARRAY, BYTES);
   if (found.kind === ARRAY) return each(reader, found.value, type);
@@ -111,14 +112,14 @@ export const list = (type) => (reader) => {
   return [];
 };
 
-/** The first items of an array. Further ones, and a break, are left to whatever is read next. */
+/** The first items of an array. Further items, and a break, are left for the next read. */
 export const tuple = (types) => (reader) => {
   const { value } = untagged(reader, ARRAY);
   expect(value === null || value >= types.length);
   return types.map((type) => type(reader));
 };
 
-/** Fields, from a map that may have others too, or from an array in the order given. */
+/** A struct: from a map, ignoring unknown keys, or from an array in field order. */
 export const record = (fields) => (reader) => {
   const [from, names] = [reader.at, Object.keys(fields)];
   const { kind, value } = untagged(reader, MAP, ARRAY);
@@ -136,7 +137,7 @@ export const record = (fields) => (reader) => {
   return Object.fromEntries(names.map((key) => [key, found.get(key) ?? null]));
 };
 
-/** One of some variants, or an unknown one: a name and then a value, with a map around or not. */
+/** An enum variant, possibly unknown: a name and then a value, optionally wrapped in a map. */
 export const oneOf = (variants) => (reader) => {
   const found = untagged(reader, MAP, TEXT);
   expect(found.kind === TEXT || found.value === 1n);
@@ -144,10 +145,10 @@ export const oneOf = (variants) => (reader) => {
   return { [key]: Object.keys(variants).includes(key) ? variants[key](reader) : any(reader) };
 };
 
-// A value of no known type, to pass over or to show. Bytes and floats are given in hexadecimal,
-// and maps as lists of pairs.
+// Reads a value of unknown type, to skip or display it. Bytes and floats are returned in
+// hexadecimal, and maps as lists of pairs.
 function any(reader, depth = 0) {
-  check(depth <= MAX_DEPTH, "it is nested too deep");
+  check(depth <= MAX_DEPTH, "CBOR is nested too deeply");
   const found = untagged(reader);
   const inner = () => any(reader, depth + 1);
   switch (found.kind) {

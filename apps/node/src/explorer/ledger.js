@@ -1,4 +1,4 @@
-// What a ledger's rows and transactions mean: the formats of the crate `aether-ledger`.
+// Decoders for a ledger's rows and transactions, in the formats of the crate `aether-ledger`.
 
 import { hash, join } from "./blake3.js";
 import * as cbor from "./cbor.js";
@@ -23,7 +23,7 @@ function checksum(values) {
   }, 1);
 }
 
-// Takes numbers of so many bits apart, and makes others of them.
+// Regroups `from`-bit values into `to`-bit values.
 function regroup(values, from, to) {
   const made = [];
   let [held, bits] = [0, 0];
@@ -38,7 +38,7 @@ function regroup(values, from, to) {
   return { made, left: bits, rest: (held << (to - bits)) & (2 ** to - 1) };
 }
 
-/** An account's address, as people write it. */
+/** Encodes an account's address as text. */
 export function addressOf(bytes) {
   const { made, left, rest } = regroup(bytes, 8, 5);
   const values = left > 0 ? [...made, rest] : made;
@@ -47,13 +47,13 @@ export function addressOf(bytes) {
   return `${PREFIX}1${[...values, ...check].map((value) => LETTERS[value]).join("")}`;
 }
 
-/** The bytes of an address; an error if it was mistyped. */
+/** Decodes an address. Throws if it is malformed or its checksum is wrong. */
 export function readAddress(text) {
   const values = Array.from(text.slice(PREFIX.length + 1), (letter) => LETTERS.indexOf(letter));
   const isWhole = text.startsWith(`${PREFIX}1`) && !values.includes(-1);
-  check(isWhole && checksum(values) === 0x2bc830a3, "that address was mistyped");
+  check(isWhole && checksum(values) === 0x2bc830a3, "invalid address: check for typos");
   const bytes = Uint8Array.from(regroup(values.slice(0, -6), 5, 8).made);
-  check(bytes.length === 32, "that is no account's address");
+  check(bytes.length === 32, "invalid address: expected 32 bytes");
   return bytes;
 }
 
@@ -61,7 +61,7 @@ export function readAddress(text) {
 export const accountRow = (address) => join(Uint8Array.of(0x61), address);
 export const receiptRow = (id) => join(Uint8Array.of(0x72), id);
 
-/** What an account has, by its row. */
+/** Decodes an account's nonce and balance from its row. */
 export function readAccount(value) {
   if (!value) return { nonce: 0n, coins: 0n };
   const reader = new Reader(value);
@@ -70,7 +70,7 @@ export function readAccount(value) {
   return account;
 }
 
-/** In which block a transaction took effect, and when, by its receipt. */
+/** Decodes a receipt: the height and time of the block in which a transaction took effect. */
 export function readReceipt(value) {
   const reader = new Reader(value);
   const receipt = { height: reader.u64(), time: reader.u64() };
@@ -78,7 +78,7 @@ export function readReceipt(value) {
   return receipt;
 }
 
-/** A transaction, if it has this name on this chain, and was signed by those who have to. */
+/** Decodes a transaction, and verifies its id on this chain and its signatures. */
 export async function readTransaction(bytes, chain, id) {
   const reader = new Reader(bytes);
   const [unsigned, raw] = reader.raw(() => {
@@ -93,18 +93,18 @@ export async function readTransaction(bytes, chain, id) {
     return { ...signers, sender, nonce, fee, expires, call };
   });
   const name = hash("aether 2026-12 ledger transaction v1", chain, raw);
-  check(same(name, id), "the node tells another transaction");
+  check(same(name, id), "the node returned a different transaction");
   const { needed, keys } = unsigned;
   const signatures = Array.from({ length: needed }, () => [reader.number(1), reader.array(64)]);
   reader.end();
   const ascends = signatures.every(([place], at) => at === 0 || signatures[at - 1][0] < place);
-  check(needed > 0 && ascends && signatures.every(([place]) => keys[place]), "a signer is nobody");
+  check(needed > 0 && ascends && signatures.every(([place]) => keys[place]), "invalid signers");
   const checks = signatures.map(([place, signature]) => isSigned(keys[place], signature, name));
-  check((await Promise.all(checks)).every(Boolean), "the sender hasn't signed it");
+  check((await Promise.all(checks)).every(Boolean), "invalid sender signature");
   return unsigned;
 }
 
-// The type `tokens::Call`. Fields have to be in the order that they have there.
+// Mirrors `tokens::Call`. Fields must be in the same order as in that type.
 const CALL = (() => {
   const { boolean, list, oneOf, optional, record, text, tuple, unsigned } = cbor;
   const address = (reader) => addressOf(cbor.bytes(reader));
@@ -133,5 +133,5 @@ const CALL = (() => {
   });
 })();
 
-/** A call, as `aether ledger call` takes it, with BigInts. The ledger ignores bytes after it. */
+/** Decodes a call as `aether ledger call` takes it, with BigInts. Trailing bytes are ignored. */
 export const readCall = (bytes) => CALL(new Reader(bytes));

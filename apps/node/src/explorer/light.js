@@ -1,8 +1,8 @@
-// Checks what a node says of a group, by the group's id alone: a light client in the browser.
+// A light client in the browser: verifies a node's claims about a group, given only the group's id.
 //
-// The formats, and the rules that are checked, are those of the crate `aether-light`, of
-// `aether_core::merkle`, and of the files that `aether ledger prove` writes. Whatever isn't as it
-// has to be is thrown as an error.
+// The formats and verification rules are those of the crate `aether-light`, of
+// `aether_core::merkle`, and of the files that `aether ledger prove` writes. Invalid input throws
+// an error.
 
 import { hash, join } from "./blake3.js";
 
@@ -14,7 +14,7 @@ const MAX_HEADERS = 8192,
 const EMPTY = new Uint8Array(32);
 const GROUP_ORDER = 2n ** 252n + 27742317777372353535851937790883648493n;
 
-/** Why something isn't believed. */
+/** A verification failure. */
 export class Unproved extends Error {}
 
 export function check(is, why) {
@@ -28,7 +28,7 @@ export const hex = (bytes) =>
   Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 
 export function unhex(text) {
-  check(/^([0-9a-f]{2})*$/.test(text), "those are no hexadecimal digits");
+  check(/^([0-9a-f]{2})*$/.test(text), "invalid hexadecimal string");
   return Uint8Array.from(text.match(/../g) ?? [], (pair) => parseInt(pair, 16));
 }
 
@@ -40,7 +40,7 @@ export class Reader {
   }
 
   array(length) {
-    check(this.at + length <= this.bytes.length, "it breaks off");
+    check(this.at + length <= this.bytes.length, "unexpected end of data");
     this.at += length;
     return this.bytes.subarray(this.at - length, this.at);
   }
@@ -58,10 +58,10 @@ export class Reader {
   }
 
   end() {
-    check(this.at === this.bytes.length, "there is more than there should be");
+    check(this.at === this.bytes.length, "unexpected trailing data");
   }
 
-  /** What `read` reads, and the bytes that it took. */
+  /** Returns the result of `read`, and the bytes that it consumed. */
   raw(read) {
     const from = this.at;
     return [read(this), this.bytes.subarray(from, this.at)];
@@ -70,20 +70,20 @@ export class Reader {
 
 function readValidators(reader) {
   const count = reader.number(2);
-  check(count > 0 && count <= MAX_VALIDATORS, "a group has 1 to 256 validators");
+  check(count > 0 && count <= MAX_VALIDATORS, "invalid validator count: expected 1 to 256");
   return Array.from({ length: count }, () => ({ key: reader.array(32), stake: reader.u64() }));
 }
 
 const hashOfValidators = (raw) => hash("aether 2026-11 consensus validators v1", raw);
 
-/** What a group begins with, if this is it. */
+/** Decodes a group's genesis, and verifies it against the group's id. */
 export function readGenesis(bytes, id) {
   check(
     same(hash("aether 2026-11 consensus group id v1", bytes), id),
-    "the node tells another beginning than the ledger's",
+    "the genesis from the node does not match the ledger's id",
   );
   const reader = new Reader(bytes);
-  check(reader.number(1) === 1, "the ledger is of a later release");
+  check(reader.number(1) === 1, "unsupported genesis format: it is from a newer release");
   reader.array(32);
   const name = new TextDecoder().decode(reader.array(reader.number(2)));
   const time = reader.u64();
@@ -100,7 +100,7 @@ function readHeader(reader, group) {
     reader.array(4 + 32);
     const applied = { height: reader.u64(), root: reader.array(32), snapshot: reader.array(32) };
     const mark = reader.number(1);
-    check(mark < 2, "a header is of a later release");
+    check(mark < 2, "unsupported header format: it is from a newer release");
     const next = mark === 1 ? reader.array(32) : null;
     return { height, epoch, parent, proposer, time, applied, next };
   });
@@ -110,11 +110,11 @@ function readHeader(reader, group) {
 function readCertificate(reader) {
   const [vote, raw] = reader.raw(() => {
     const choice = reader.number(1);
-    check(choice === CHOICE_FINALIZE, "the certificate finalizes nothing");
+    check(choice === CHOICE_FINALIZE, "the certificate is not a finalization");
     return { epoch: reader.u64(), view: reader.u64(), block: reader.array(32) };
   });
   const count = reader.number(2);
-  check(count <= MAX_VALIDATORS, "a certificate has at most 256 signatures");
+  check(count <= MAX_VALIDATORS, "too many signatures in certificate: the limit is 256");
   const signatures = Array.from({ length: count }, () => ({
     signer: reader.number(2),
     signature: reader.array(64),
@@ -124,78 +124,78 @@ function readCertificate(reader) {
 
 /** Whether a key signed a hash. */
 export async function isSigned(key, signature, digest) {
-  // Browsers keep `crypto.subtle` from pages that came by plain HTTP from another machine, and in
-  // older ones it knows no Ed25519.
+  // `crypto.subtle` is unavailable on pages loaded over plain HTTP from another machine, and lacks
+  // Ed25519 in older browsers.
   const usable = await crypto.subtle
     ?.importKey("raw", key, "Ed25519", false, ["verify"])
     .catch(() => null);
   if (usable) return crypto.subtle.verify("Ed25519", usable, signature, digest);
   await import("./nacl-fast.js");
-  // A proof may have hundreds of signatures: the page gets its turn between them.
+  // A proof may have hundreds of signatures: yield between them to keep the page responsive.
   await new Promise((done) => setTimeout(done));
-  // Unlike nodes and browsers, TweetNaCl takes a scalar that isn't reduced (RFC 8032, 5.1.7).
+  // Unlike nodes and browsers, TweetNaCl accepts an unreduced scalar (RFC 8032, 5.1.7).
   const scalar = signature.subarray(32).reduceRight((sum, byte) => sum * 256n + BigInt(byte), 0n);
   return scalar < GROUP_ORDER && globalThis.nacl.sign.detached.verify(digest, signature, key);
 }
 
-// Whether a quorum of an epoch's validators finalized a block.
+// Verifies that a quorum of an epoch's validators finalized a block.
 async function checkFinal(group, { epoch, validators }, header, certificate) {
   const { signatures } = certificate;
-  check(header.epoch === epoch && certificate.epoch === epoch, "the block is of another epoch");
-  check(same(certificate.block, header.hash), "the certificate finalizes another block");
+  check(header.epoch === epoch && certificate.epoch === epoch, "the block is from the wrong epoch");
+  check(same(certificate.block, header.hash), "the certificate is for a different block");
   const ascends = signatures.every(
     ({ signer }, at) => at === 0 || signatures[at - 1].signer < signer,
   );
-  check(ascends && signatures.every(({ signer }) => validators[signer]), "a signer is nobody");
+  check(ascends && signatures.every(({ signer }) => validators[signer]), "invalid signers");
   const total = validators.reduce((sum, { stake }) => sum + stake, 0n);
   const stake = signatures.reduce((sum, { signer }) => sum + validators[signer].stake, 0n);
-  check(stake * 3n > total * 2n, "those who signed are no quorum");
+  check(stake * 3n > total * 2n, "the signers do not form a quorum");
   const digest = hash("aether 2026-11 consensus vote v1", group, certificate.raw);
   const checks = signatures.map(({ signer, signature }) =>
     isSigned(validators[signer].key, signature, digest),
   );
-  check((await Promise.all(checks)).every(Boolean), "a signature is wrong");
+  check((await Promise.all(checks)).every(Boolean), "invalid validator signature");
 }
 
 /**
- * What a row of the ledger's state is, if this proves it: its value, or null if there is no such
- * row; the block after which it is so; and the stake of how many validators stands for it.
+ * Verifies a proof of a state row. Returns the row's value (null if the row doesn't exist), the
+ * block height that the value refers to, and how many of the validators signed.
  */
 export async function readProof(genesis, bytes, key) {
   const group = genesis.id;
   const reader = new Reader(bytes);
   const title = new TextEncoder().encode("aether proof\n");
-  check(same(reader.array(title.length), title), "that is no proof");
-  check(reader.number(1) === ROW, "it proves something else");
+  check(same(reader.array(title.length), title), "not a proof file");
+  check(reader.number(1) === ROW, "not a proof of a state row");
   let trusted = { epoch: 0n, validators: genesis.validators };
   for (let left = reader.u64(); left > 0n; left--) {
     const header = readHeader(reader, group);
     const certificate = readCertificate(reader);
     const [validators, raw] = reader.raw(readValidators);
     await checkFinal(group, trusted, header, certificate);
-    check(header.next && same(header.next, hashOfValidators(raw)), "others vote next");
+    check(header.next && same(header.next, hashOfValidators(raw)), "invalid validator handover");
     trusted = { epoch: trusted.epoch + 1n, validators };
   }
-  check(same(reader.array(reader.number(2)), key), "it proves another row");
+  check(same(reader.array(reader.number(2)), key), "the proof is for a different row");
   const count = reader.number(2);
-  check(count > 0 && count <= MAX_HEADERS, "a proof has 1 to 8,192 headers");
+  check(count > 0 && count <= MAX_HEADERS, "invalid header count: expected 1 to 8,192");
   const headers = Array.from({ length: count }, () => readHeader(reader, group));
   const follows = headers.every(
     (header, at) =>
       at === 0 ||
       (same(header.parent, headers[at - 1].hash) && header.epoch === headers[at - 1].epoch),
   );
-  check(follows, "its blocks don't follow on each other");
+  check(follows, "the proof's headers do not form a chain");
   const certificate = readCertificate(reader);
   await checkFinal(group, trusted, headers.at(-1), certificate);
   const history = reader.array(32);
   const presence = readPresence(reader);
   const mark = reader.number(1);
   const value = reader.rest();
-  check(mark === 1 || (mark === 0 && value.length === 0), "the row can't be read");
+  check(mark === 1 || (mark === 0 && value.length === 0), "malformed row in proof");
   const row = mark === 1 ? value : null;
   const root = hash("aether 2026-12 consensus state root v2", history, rootOf(presence, key, row));
-  check(same(root, headers[0].applied.root), "the row is another in the state that was agreed on");
+  check(same(root, headers[0].applied.root), "the row does not match the finalized state root");
   return {
     value: row,
     height: headers[0].applied.height,
@@ -206,17 +206,17 @@ export async function readProof(genesis, bytes, key) {
 
 function readPresence(reader) {
   const count = reader.number(2);
-  check(count <= MAX_SIBLINGS, "a place has 256 bits");
+  check(count <= MAX_SIBLINGS, "Merkle path too long: the limit is 256");
   const siblings = Array.from({ length: count }, () => reader.array(32));
   const mark = reader.number(1);
-  check(mark < 2, "the proof is of a later release");
+  check(mark < 2, "unsupported proof format: it is from a newer release");
   return {
     siblings,
     entry: mark === 1 ? { place: reader.array(32), value: reader.array(32) } : null,
   };
 }
 
-// The root of the sparse tree that has this value, or none, under a key.
+// Computes the root of the sparse Merkle tree that has this value, or no value, at a key.
 function rootOf({ siblings, entry }, key, value) {
   const place = hash("aether 2026-12 sparse key v2", key);
   place.set(key.subarray(0, 1));
@@ -224,10 +224,10 @@ function rootOf({ siblings, entry }, key, value) {
     const expected = hash("aether 2026-12 sparse value v1", value);
     check(
       entry && same(entry.place, place) && same(entry.value, expected),
-      "the row is another than the proof's",
+      "the row does not match the proof",
     );
   } else {
-    check(!entry || !same(entry.place, place), "there is such a row");
+    check(!entry || !same(entry.place, place), "the row is reported missing, but it exists");
   }
   const isRight = (depth) => (place[depth >> 3] >> (7 - (depth & 7))) & 1;
   const pair = (left, right) => hash("aether 2026-12 sparse node v1", left, right);

@@ -1,7 +1,7 @@
-// What pages are made of. Texts are never read as HTML.
+// Building blocks for pages. Text is never interpreted as HTML.
 //
-// `make("td.number", ...)` is an element with its classes; what follows are nodes and texts to put
-// into it, or objects with properties to set.
+// `make("td.number", ...)` creates an element with classes. The remaining arguments are child nodes
+// and strings, or objects with properties to set.
 
 import { hash } from "./blake3.js";
 import { Unproved } from "./light.js";
@@ -20,12 +20,12 @@ export function make(tag, ...children) {
 export const link = (to, ...children) => make("a", { href: to }, ...children);
 export const count = (number) => number.toLocaleString("en");
 export const short = (text) => (text.length > 20 ? `${text.slice(0, 10)}…${text.slice(-6)}` : text);
-// An amount comes as text or as a BigInt: JavaScript's numbers would change large ones.
+// Amounts are strings or BigInts, because JavaScript numbers would round large ones.
 export const amount = (exact) => count(BigInt(exact));
 export const coins = (exact, token) =>
   `${amount(exact)} ${token ?? (BigInt(exact) === 1n ? "coin" : "coins")}`;
 
-// A colour by which a name is known again.
+// Shows an id with a colour derived from it, so that it is easy to recognize.
 export function named(text, to) {
   const dot = make("i.dot");
   const [hue] = hash("aether 2026-12 explorer colour v1", new TextEncoder().encode(text));
@@ -76,10 +76,10 @@ export const facts = (entries) =>
     entries.flatMap(([name, value]) => [make("dt", name), make("dd", value)]),
   );
 
-// What is checked here, and what comes of it.
+// Shows a claim, then replaces it with the result of verifying it.
 export function verdict(claim, checked) {
   const line = make("b", claim);
-  const why = make("div", "checking the proof in this browser");
+  const why = make("div", "verifying the proof in this browser");
   const element = make(".verdict", { role: "status" }, make("div", line, why));
   checked.then(
     ([said, because]) => {
@@ -90,11 +90,11 @@ export function verdict(claim, checked) {
     (error) => {
       if (error.name === "AbortError") return;
       element.classList.add("bad");
-      line.textContent = error instanceof Unproved ? "Don't believe this page" : "Not checked";
+      line.textContent = error instanceof Unproved ? "Verification failed" : "Not verified";
       why.textContent = error.message;
     },
   );
   return element;
 }
 export const signedBy = ({ signed, validators }) =>
-  `${signed} of ${validators} validators signed it: checked by this browser, by the ledger's id`;
+  `Signed by ${signed} of ${validators} validators; verified in this browser against the ledger id`;

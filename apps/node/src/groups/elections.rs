@@ -99,9 +99,14 @@ impl Groups {
             };
             match agreed {
                 Ok(Ok(())) => {}
-                Ok(Err(refused)) => tracing::debug!(refused, "this node isn't wanted any more"),
+                Ok(Err(refused)) => {
+                    tracing::debug!(refused, "consent to become a validator was rejected")
+                }
                 Err(error) => {
-                    tracing::debug!(error = error_chain(&error), "this node can't agree to vote")
+                    tracing::debug!(
+                        error = error_chain(&error),
+                        "failed to consent to become a validator"
+                    )
                 }
             }
         });
@@ -144,7 +149,7 @@ impl Groups {
     }
 }
 
-/// Rebuilds the tally from a ledger's latest blocks, which were applied before this start.
+/// Rebuilds the tally from a ledger's latest blocks, which were applied before the node restarted.
 async fn replay_ballots(group: &Group<Ledger<Tokens>>, status: &Status) -> Result<(), SubmitError> {
     let (epoch, height) = (status.epoch, status.height);
     let after = height.saturating_sub(MAX_SCANNED).max(status.begins_after);

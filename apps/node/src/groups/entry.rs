@@ -138,22 +138,22 @@ impl GroupEntry {
         let mut next = match founding.stage() {
             Stage::Sealed => return None,
             Stage::Gathering { .. } if !founding.has_seen_founder() => {
-                "no member has answered yet: the founder's node has to run and to be connected, or \
-                 another's that is in the group"
+                "no member has responded yet: the founder's node, or another member, must be \
+                 running and connected"
                     .into()
             }
             Stage::Gathering { missing } => format!(
-                "{missing} more validators have to join: `aether group ticket {name}` prints the \
-                 ticket that they need"
+                "waiting for {missing} more validators to join: run `aether group ticket {name}` \
+                 to print the ticket for them"
             ),
             Stage::Signing { missing } => format!(
-                "the list of validators is complete, and these have yet to sign it: {}; they have \
-                 to run and to be connected",
+                "waiting for these validators to sign the validator list: {}; they must be \
+                 running and connected",
                 peers(&missing)
             ),
             Stage::Aborted { left } => format!(
-                "{} gave up before all had signed, so it will never begin: `aether group leave \
-                 {name}`, and found another with `aether group create`",
+                "{} left before all validators had signed, so the group will never start: run \
+                 `aether group leave {name}`, then create a new group with `aether group create`",
                 peers(&[left])
             ),
         };

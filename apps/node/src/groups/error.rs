@@ -7,28 +7,34 @@ use crate::registry::RegistryInitError;
 /// An error founding, joining, finding or leaving a group.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum GroupsError {
-    #[error("there is no group {name:?} here; `aether group list` shows those that there are")]
+    #[error("group {name:?} not found: run `aether group list` to see this node's groups")]
     Missing { name: String },
-    #[error("several groups are called {name:?}; say which by its id, as `aether group list` does")]
+    #[error("group name {name:?} is ambiguous: use the id shown by `aether group list`")]
     Ambiguous { name: String },
-    #[error("the group {name:?} hasn't begun: {next}")]
+    #[error("group {name:?} has not started: {next}")]
     NotStarted { name: String, next: String },
-    #[error("the group {name:?} can't be opened: {why}")]
+    #[error("failed to open group {name:?}: {why}")]
     Failed { name: String, why: String },
-    #[error("{name:?} is a ledger: `aether ledger` asks it")]
+    #[error("{name:?} is a ledger: use the `aether ledger` commands")]
     Ledger { name: String },
-    #[error("{name:?} is no ledger: `aether group` asks it, and `aether ledger init` founds one")]
+    #[error(
+        "{name:?} is not a ledger: use the `aether group` commands, or create a ledger with \
+         `aether ledger init`"
+    )]
     NoLedger { name: String },
-    #[error("{0}; `aether group leave --force` leaves all the same, and they do without its vote")]
+    #[error(
+        "{0}; to leave anyway, run `aether group leave --force`: the group then loses this \
+         node's vote"
+    )]
     Signed(#[from] AlreadySigned),
     #[error(
-        "the others count on this node's vote in {name:?}: have them expel it first, with `aether \
-         group expel`, or leave with --force"
+        "group {name:?} depends on this node's vote: have the validators remove it first with \
+         `aether group expel`, or leave with --force"
     )]
     Needed { name: String },
     #[error(
-        "the others count on this node's vote in the ledger {name:?}: have them expel it first, \
-         with `aether group expel`, or if coins say who votes `aether ledger unstake`; or leave \
+        "ledger {name:?} depends on this node's vote: have the validators remove it first with \
+         `aether group expel` (`aether ledger unstake` if the ledger uses staking), or leave \
          with --force"
     )]
     NeededInLedger { name: String },
@@ -38,6 +44,6 @@ pub(crate) enum GroupsError {
     Ticket(#[from] TicketError),
     #[error(transparent)]
     Beginning(#[from] RegistryInitError),
-    #[error("the state to restore can't be kept: {why}")]
+    #[error("failed to store the snapshot to restore: {why}")]
     Archive { why: String },
 }

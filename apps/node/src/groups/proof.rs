@@ -57,7 +57,7 @@ impl ProofFile {
     /// a quorum's keys can forge proofs (a long-range attack).
     pub(crate) fn verify(&self, genesis: &Genesis) -> Result<&Header, LightError> {
         let client = LightClient::new(genesis, Duration::MAX);
-        let mut client = client.expect("a genesis that was read is in bounds");
+        let mut client = client.expect("a decoded genesis is within the size limits");
         for handover in &self.handovers {
             client.follow(0, handover)?;
         }
@@ -84,7 +84,9 @@ impl ProofFile {
         let mut writer = Writer::default();
         let what = if matches!(self.proved, Proved::Item(_)) { ITEM } else { ROW };
         writer.array(MAGIC).u8(what);
-        writer.u64(u64::try_from(self.handovers.len()).expect("it is an epoch's number"));
+        writer.u64(
+            u64::try_from(self.handovers.len()).expect("the number of handovers fits in a u64"),
+        );
         self.handovers.iter().for_each(|handover| handover.write(&mut writer));
         match &self.proved {
             Proved::Item(proof) => writer.slice(&proof.encode()),
@@ -120,13 +122,13 @@ impl ProofFile {
 /// An error decoding a proof file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ProofFileError {
-    #[error("that is no file of `aether group prove` or `aether ledger prove`")]
+    #[error("not a proof file from `aether group prove` or `aether ledger prove`")]
     BadMagic,
-    #[error("it proves what this release doesn't know: upgrade")]
+    #[error("unsupported kind of proof: upgrade to a newer release")]
     UnknownKind,
-    #[error("the file is damaged: take another copy of it")]
+    #[error("the proof file is corrupt: get a new copy")]
     Damaged(#[from] ProofError),
-    #[error("the file breaks off: take another copy of it")]
+    #[error("the proof file is truncated: get a new copy")]
     Truncated(#[from] WireError),
 }
 

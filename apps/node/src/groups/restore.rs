@@ -31,7 +31,7 @@ impl Groups {
         let is_due = |id| records.iter().any(|record| record.archive == Some(id));
         for pin in blobs.pins().into_iter().filter(|pin| pin.name == PIN && !is_due(pin.id)) {
             if let Err(error) = blobs.unpin(pin.id, PIN).await {
-                tracing::warn!(error = error_chain(&error), "what was restored is still kept");
+                tracing::warn!(error = error_chain(&error), "failed to unpin a restored snapshot");
             }
         }
     }
@@ -44,13 +44,13 @@ impl Groups {
                 continue;
             };
             if let Err(why) = self.submit_parts(group, blob).await {
-                tracing::warn!(name = entry.name(), why, "a group isn't restored yet");
+                tracing::warn!(name = entry.name(), why, "failed to restore group, will retry");
                 continue;
             }
             if let Err(error) = self.0.memberships.clear_archive(entry.record.key()).await {
                 tracing::warn!(
                     error = error_chain(&error),
-                    "a restored group can't be written down"
+                    "failed to record that a group was restored"
                 );
                 continue;
             }
@@ -63,12 +63,13 @@ impl Groups {
         let Some(mut due) = next().await.map_err(|error| error_chain(&error))? else {
             return Ok(());
         };
-        let longest = u64::try_from(MAX_ARCHIVE).expect("it is small");
+        let longest = u64::try_from(MAX_ARCHIVE).expect("MAX_ARCHIVE fits in a u64");
         let bytes = self.0.node.blobs().read(blob, 0..longest).await;
         let bytes = bytes.map_err(|error| error_chain(&error))?;
         let archive = Archive::decode(&bytes).map_err(|error| error_chain(&error))?;
         loop {
-            let part = archive.part(&due).ok_or("the file isn't what the group begins with")?;
+            let part =
+                archive.part(&due).ok_or("the snapshot does not match the group's genesis")?;
             let command = Command::Restore { part: part.to_vec() };
             match group.submit(&command).await.map_err(|error| error_chain(&error))?.reply {
                 // If a different part is due, another node has submitted this one.

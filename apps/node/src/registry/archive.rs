@@ -108,7 +108,7 @@ impl Archive {
                 len = 0;
             }
             len += name.len() + entry.value.len() + 12;
-            let last = split.last_mut().expect("there is one");
+            let last = split.last_mut().expect("`split` starts with one part");
             last.push((name, entry.version, entry.value));
         }
         // Each part holds the hash of the next, so build them in reverse.
@@ -119,7 +119,7 @@ impl Archive {
             parts.push(part);
         }
         parts.reverse();
-        let first = Hash::from_bytes(next.expect("there is a part"));
+        let first = Hash::from_bytes(next.expect("an archive has at least one part"));
         Self { group, height, first, parts }
     }
 
@@ -189,12 +189,12 @@ impl Archive {
 /// An error decoding an archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ArchiveError {
-    #[error("that is no file of `aether group snapshot`")]
+    #[error("not a snapshot file from `aether group snapshot`")]
     BadMagic,
-    #[error("the file has format {version}, this release reads 1: upgrade")]
+    #[error("unsupported snapshot format {version}, expected 1: upgrade to a newer release")]
     Version { version: u8 },
-    #[error("the file is damaged: take another copy of it")]
+    #[error("the snapshot file is corrupt: get a new copy")]
     Damaged,
-    #[error("the file breaks off, or goes on too long: take another copy of it")]
+    #[error("the snapshot file is truncated or has trailing data: get a new copy")]
     Malformed(#[from] WireError),
 }

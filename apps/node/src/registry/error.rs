@@ -6,23 +6,23 @@ use aether_consensus::proto::ballots::BallotError;
 /// The reason a command was rejected without effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
-    #[error("a name has 1 to {MAX_NAME} bytes, not {len}")]
+    #[error("invalid name: {len} bytes, expected 1 to {MAX_NAME}")]
     Name { len: usize },
-    #[error("a value has at most {MAX_VALUE} bytes of JSON, not {len}")]
+    #[error("value too large: {len} bytes of JSON, the limit is {MAX_VALUE}")]
     Value { len: usize },
-    #[error("the value is no JSON")]
+    #[error("the value is not valid JSON")]
     Json,
-    #[error("the registry has at most {MAX_BYTES} bytes of names and values: remove some first")]
+    #[error("the registry is full (limit: {MAX_BYTES} bytes of names and values): remove entries")]
     Full,
     #[error("{}", differs(.found.as_ref()))]
     Differs { found: Option<Entry> },
-    #[error("{found} is no integer from -2^63 to 2^63-1, so nothing can be added to it")]
+    #[error("cannot add to {found}: not an integer from -2^63 to 2^63-1")]
     NoInteger { found: String },
-    #[error("{found} and {add} are together beyond 64 bits")]
+    #[error("adding {add} to {found} overflows a 64-bit integer")]
     Overflow { found: i64, add: i64 },
     #[error("the registry is still being restored: try again later")]
     Restoring,
-    #[error("it isn't the part that is to be restored next")]
+    #[error("unexpected snapshot part: not the next part to restore")]
     Part,
     #[error(transparent)]
     Ballot(#[from] BallotError),
@@ -30,9 +30,9 @@ pub(crate) enum Refused {
 
 fn differs(found: Option<&Entry>) -> String {
     match found {
-        None => "nothing is there, which isn't what was expected".to_owned(),
+        None => "swap condition not met: the entry does not exist".to_owned(),
         Some(Entry { version, value, .. }) => {
-            format!("{value} is there, of version {version}, which isn't what was expected")
+            format!("swap condition not met: found {value} at version {version}")
         }
     }
 }

@@ -55,10 +55,10 @@ impl RegistryInit {
 /// An error decoding a registry's genesis parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RegistryInitError {
-    #[error("the group isn't one of `aether group`: another program agrees in it")]
+    #[error("unsupported group: it belongs to an application other than `aether group`")]
     BadMagic,
-    #[error("the group's registry is of form {form}, this release knows 1: upgrade")]
+    #[error("unsupported registry format {form}, expected 1: upgrade to a newer release")]
     Format { form: u8 },
-    #[error("what the group's registry begins with is torn")]
+    #[error("malformed registry parameters in the group's genesis")]
     Malformed(#[from] WireError),
 }

@@ -48,7 +48,7 @@ fn members_come_to_the_same_rows() {
         vec![put("b", &"1".repeat(MAX_VALUE + 1)), put(&"n".repeat(MAX_NAME + 1), "1")],
     ];
     let registry = || Registry::new(GROUP, &RegistryInit::default());
-    conformance::check(registry, blocks).expect("it depends on its rows alone");
+    conformance::check(registry, blocks).expect("the registry is deterministic");
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn members_restore_the_same_whoever_submits_what() {
     let beginning = RegistryInit { first_part: Some(archive.first()) };
     let restore = |part: &Vec<u8>| Command::Restore { part: part.clone() };
     let parts: Vec<Command> = archive.parts().iter().map(restore).collect();
-    assert!(parts.len() > 2, "one is between others");
+    assert!(parts.len() > 2, "the archive has a middle part");
     let blocks = [
         vec![put("early", "1"), parts[1].clone()],
         parts[..2].to_vec(),
@@ -65,7 +65,7 @@ fn members_restore_the_same_whoever_submits_what() {
         vec![put("late", "1"), parts[0].clone()],
     ];
     conformance::check(|| Registry::new(GROUP, &beginning), blocks)
-        .expect("it depends on rows alone");
+        .expect("the registry is deterministic");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn members_elect_the_same() {
         vec![vote(1, 6, 2), put("a", "1")],
     ];
     let registry = || Registry::new(GROUP, &RegistryInit::default());
-    conformance::check(registry, blocks).expect("it depends on its rows alone");
+    conformance::check(registry, blocks).expect("the registry is deterministic");
 }
 
 #[test]

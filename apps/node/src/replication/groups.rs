@@ -1,4 +1,4 @@
-//! The health of a group or a ledger, by the validators that this node's member is linked to.
+//! The health of a group or a ledger, based on the validators that this node is connected to.
 
 use aether_consensus::Status;
 use aether_mesh::identity::peer_id;
@@ -6,26 +6,29 @@ use aether_mesh::identity::peer_id;
 use super::{Subject, Verdict, spare_text};
 use crate::api::{Replication, ReplicationState};
 
-/// Describes a group that has not started, given what it waits for.
+/// Describes a group that has not started, given the step that it is waiting for.
 pub(crate) fn founding(subject: Subject<'_>, next_step: String) -> Replication {
     subject.report(Verdict::new(ReplicationState::Joining, "not started yet").advise(next_step))
 }
 
-/// Describes a group that runs.
+/// Describes a running group.
 pub(crate) fn describe(subject: Subject<'_>, status: &Status) -> Replication {
     let validators = &status.validators;
     let is_linked = |index: u16| status.place == Some(index) || status.linked.contains(&index);
     let (linked, absent): (Vec<_>, Vec<_>) =
         (0..).zip(validators.iter()).partition(|(index, _)| is_linked(*index));
     let stakes: Vec<u64> = linked.iter().map(|(_, validator)| validator.stake).collect();
-    let links = format!("linked to {} of {} validators", linked.len(), validators.len());
+    let links = format!("connected to {} of {} validators", linked.len(), validators.len());
     let absent: Vec<_> = absent.iter().map(|(_, it)| peer_id(&it.key).to_string()).collect();
-    let start = format!("start, or check the link to, {}", absent.join(" and "));
+    let start = format!(
+        "start these validators, or check the connection to them: {}",
+        absent.join(" and ")
+    );
     let spare = spare(stakes, validators.quorum());
     let verdict = match spare {
         // A follower needs only one validator, and can't tell how the others are doing.
         _ if status.place.is_none() && !linked.is_empty() => {
-            Verdict::new(ReplicationState::Healthy, format!("follows, {links}"))
+            Verdict::new(ReplicationState::Healthy, format!("follower, {links}"))
         }
         None => {
             Verdict::new(ReplicationState::Unavailable, format!("no quorum: {links}")).advise(start)
@@ -45,7 +48,7 @@ pub(crate) fn describe(subject: Subject<'_>, status: &Status) -> Replication {
     Replication { spare: spare.unwrap_or(0), has_joined, ..subject.report(verdict) }
 }
 
-/// Returns how many validators may fail, whichever they are, or `None` if there is no quorum.
+/// Returns how many validators can fail in the worst case, or `None` if there is no quorum.
 fn spare(mut stakes: Vec<u64>, quorum: u64) -> Option<usize> {
     stakes.sort_unstable();
     let mut sum = 0;

@@ -7,7 +7,7 @@ use aether_mesh::{PeerId, identity::peer_id};
 use super::{Stopped, Subject, Verdict, replica_state};
 use crate::api::{Replica, ReplicaState, Replication, ReplicationState};
 
-/// Describes a map, given why it has stopped on this node, if it has, and its nodes' reports.
+/// Describes a map from its nodes' reports. `stopped` is the reason if it has stopped on this node.
 pub(crate) fn describe(
     subject: Subject<'_>,
     stopped: Option<Stopped>,
@@ -28,7 +28,7 @@ pub(crate) fn describe(
     Replication { spare: health.spare(), has_joined, members, ..subject.report(verdict) }
 }
 
-/// Describes a node by the worst of its copies.
+/// Describes a node by the state of its least healthy replica.
 fn node(subject: Subject<'_>, health: &Health, peer: &PeerId) -> Replica {
     let is_it = |member: &&raft::Member| peer_id(&member.id.node) == *peer;
     let in_directory = || health.directory.members.iter().filter(is_it);
@@ -63,7 +63,7 @@ fn outage(subject: Subject<'_>, health: &Health) -> Verdict {
     let lost = lost.count();
     let mut recovering = health.table.shards.iter().filter_map(|shard| shard.recovering);
     if !health.directory.has_majority() {
-        unavailable(format!("no majority for the table, nor for {lost} of {all} shards"))
+        unavailable(format!("no majority for the shard table, nor for {lost} of {all} shards"))
             .advise(subject.lost_majority())
     } else if lost > 0 {
         unavailable(format!("no majority for {lost} of {all} shards"))
@@ -71,11 +71,14 @@ fn outage(subject: Subject<'_>, health: &Health) -> Verdict {
     } else if let Some(node) = recovering.next() {
         let join = subject.command("join", "TICKET");
         unavailable(format!("{} of {all} shards are being recovered", 1 + recovering.count()))
-            .advise(format!("if this lasts, run {join} on {node}, which has a copy"))
+            .advise(format!("if this persists, run {join} on {node}, which has a replica"))
     } else {
         let leaderless = health.groups().filter(|group| !group.is_available()).count();
-        unavailable(format!("no leader in {leaderless} of the map's {} groups", all + 1))
-            .advise("an election takes seconds; if this lasts, check the nodes' links and disks")
+        unavailable(format!("no leader in {leaderless} of the map's {} Raft groups", all + 1))
+            .advise(
+                "an election takes a few seconds; if this persists, check the nodes' connections \
+                 and disks",
+            )
     }
 }
 
@@ -97,20 +100,20 @@ fn judge(subject: Subject<'_>, health: &Health, nodes: &[Replica]) -> Verdict {
     let me = peer_id(&subject.me);
     if let Some(node) = nodes.iter().find(is_ailing) {
         let up = nodes.iter().filter(|node| health.state_of(&node.peer).is_up()).count();
-        let copies = format!("{short} of {} shards lack a copy", health.shards.len());
+        let copies = format!("{short} of {} shards are missing a replica", health.shards.len());
         degraded(format!("works, {up} of {} nodes up; {copies}", nodes.len()))
             .advise(subject.remedy(node.peer, node.state))
     } else if !table.nodes.contains(&me) || health.missing(&me) > 0 {
         let summary = format!("this node is fetching {} shards; {work}", health.missing(&me));
         Verdict::new(ReplicationState::Joining, summary)
     } else if short > 0 {
-        degraded(format!("{short} of {} shards lack a copy; {work}", health.shards.len()))
-            .advise("wait until the map is settled before you stop a node")
+        degraded(format!("{short} of {} shards are missing a replica; {work}", health.shards.len()))
+            .advise("wait until shards have stopped moving before you stop a node")
     } else if !health.is_settled() {
         Verdict::new(ReplicationState::Healthy, work)
     } else if table.nodes.len() < table.replicas.into() {
-        let copies = format!("{} of {} copies", table.nodes.len(), table.replicas);
-        degraded(format!("settled, with {copies}: more should join"))
+        let copies = format!("{} of {} replicas", table.nodes.len(), table.replicas);
+        degraded(format!("settled, with {copies}: add more nodes"))
             .advise(format!("run {} on more nodes", subject.command("join", "TICKET")))
     } else {
         Verdict::new(ReplicationState::Healthy, "settled")

@@ -20,7 +20,7 @@ pub(crate) fn describe(
     health: &Health,
 ) -> Replication {
     let has_joined = own.is_ok() && health.has_joined(&subject.me);
-    // The members of a superseded group have gone on to its successor.
+    // The members of a superseded group have moved to its successor.
     let is_superseded = own.as_ref().is_err_and(|stopped| stopped.successor.is_some());
     let verdict = match own {
         Ok(fill) => with_fill(subject, judge(subject, health), fill),
@@ -42,19 +42,21 @@ fn judge(subject: Subject<'_>, health: &Health) -> Verdict {
     }
     if !health.has_majority() {
         let summary =
-            format!("no leader: {up} of {all} voters are up, and it takes {}", health.majority());
+            format!("no leader: {up} of {all} voters are up, but {} are needed", health.majority());
         return Verdict::new(ReplicationState::Unavailable, summary)
             .advise(subject.lost_majority());
     }
     if !health.is_available() {
-        let summary = "no leader that a majority follows, though a majority of the voters is up";
-        return Verdict::new(ReplicationState::Unavailable, summary)
-            .advise("an election takes seconds; if this lasts, check the voters' links and disks");
+        let summary = "a majority of the voters is up, but has not agreed on a leader";
+        return Verdict::new(ReplicationState::Unavailable, summary).advise(
+            "an election takes a few seconds; if this persists, check the voters' \
+                 connections and disks",
+        );
     }
     let spare = spare_text(health.spare());
     let summary = match usize::from(health.target) {
         target if all < target && up == all => {
-            format!("works, with {all} of {target} voters: more nodes should join")
+            format!("works, with {all} of {target} voters: add more nodes")
         }
         _ => format!("works, {up} of {all} voters up; {spare}"),
     };
@@ -72,7 +74,7 @@ fn judge(subject: Subject<'_>, health: &Health) -> Verdict {
     }
 }
 
-/// Adds a warning of the quota, which hides nothing about the members.
+/// Appends a warning if the quota is nearly used up, keeping the verdict on the members.
 fn with_fill(subject: Subject<'_>, verdict: Verdict, Fill { size, quota }: Fill) -> Verdict {
     let warning = match size {
         _ if size >= quota => "full",

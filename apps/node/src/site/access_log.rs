@@ -16,19 +16,23 @@ use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 
 use crate::config::AccessLogFormat;
 
-/// The lines that may wait for the disk. Further ones are dropped, so that no client waits.
+/// Maximum lines queued for writing. Further lines are dropped, so that logging never blocks a
+/// client.
 const MAX_LINES: usize = 32 << 10;
-/// How long a file stays open, so that a new one begins soon after it is rotated.
+/// Interval at which the file is reopened, so that log rotation takes effect quickly.
 const REOPEN_AFTER: Duration = Duration::from_secs(1);
 
-/// Opens a log, and again when `reopen` changes. Dropping the guard writes the remaining lines.
+/// Opens a log, and reopens it whenever `reopen` changes. Dropping the guard flushes the remaining
+/// lines.
 pub(super) fn open(
     path: &Path,
     format: AccessLogFormat,
     reopen: watch::Receiver<()>,
 ) -> anyhow::Result<(impl Fn(&Access) + use<>, WorkerGuard)> {
     let file = LogFile::open(path.to_owned(), reopen);
-    let file = file.with_context(|| format!("can't write cdn.access_log, {}", path.display()))?;
+    let file = file.with_context(|| {
+        format!("failed to open {} for writing (cdn.access_log)", path.display())
+    })?;
     let (writer, guard) =
         NonBlockingBuilder::default().buffered_lines_limit(MAX_LINES).finish(file);
     let log = move |access: &Access| {
@@ -36,13 +40,13 @@ pub(super) fn open(
             AccessLogFormat::Combined => combined(access),
             AccessLogFormat::Json => json(access),
         };
-        // It only queues the line.
+        // This only queues the line, so it doesn't block.
         let _ = writer.clone().write_all(line.as_bytes());
     };
     Ok((log, guard))
 }
 
-/// Returns the status, which is nginx's 499 if the client left before it.
+/// Returns the response status, or 499 as in nginx if the client disconnected before the response.
 fn status(access: &Access) -> u16 {
     access.status.map_or(499, |status| status.as_u16())
 }
@@ -85,7 +89,7 @@ fn json(access: &Access) -> String {
     format!("{line}\n")
 }
 
-/// A file that is appended to, and found again by its path.
+/// An append-only file that is periodically reopened by path.
 struct LogFile {
     path: PathBuf,
     file: File,
@@ -97,7 +101,7 @@ impl LogFile {
     fn open(path: PathBuf, mut reopen: watch::Receiver<()>) -> io::Result<Self> {
         reopen.mark_unchanged();
         let file = File::options().create(true).append(true).open(&path)?;
-        #[expect(clippy::disallowed_methods, reason = "the writer's own clock")]
+        #[expect(clippy::disallowed_methods, reason = "log rotation is timed by the real clock")]
         Ok(Self { path, file, opened: Instant::now(), reopen })
     }
 }

@@ -1,6 +1,8 @@
-//! Certificates from an ACME authority (RFC 8555), ordered and renewed while the node runs.
+//! Certificates from an ACME certificate authority (CA, RFC 8555), ordered and renewed while the
+//! node runs.
 //!
-//! Each domain has its own, so that one which no longer leads here holds up no other.
+//! Each domain has its own certificate, so a domain that no longer points to this node doesn't
+//! block the others.
 
 mod authority;
 mod folder;
@@ -26,15 +28,17 @@ use crate::{
     tls::{self, Identity},
 };
 
-/// The longest sleep: the machine may be suspended, its clock corrected, or its disk repaired.
+/// Maximum sleep, since the machine may be suspended, its clock corrected, or its disk repaired
+/// meanwhile.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
-/// The least age of a certificate that is renewed early: a wrong clock makes each one due at once.
+/// Minimum age for an early renewal. With a wrong clock, every new certificate would be due
+/// immediately.
 const MIN_AGE: Duration = Duration::from_secs(24 * 3600);
-/// The shortest and the longest interval at which the authority is asked when to renew.
+/// Bounds on the interval between requests for the CA's renewal window.
 const MIN_ADVICE_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_ADVICE_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 
-/// The domains that are to have certificates, in lower case.
+/// The domains that need certificates, in lower case.
 #[derive(Clone)]
 pub(super) struct Domains(BTreeSet<String>);
 
@@ -44,8 +48,9 @@ impl Domains {
         for domain in &domains {
             ensure!(
                 tls::is_name(domain) && domain.parse::<std::net::IpAddr>().is_err(),
-                "{domain} in cdn.domains is no domain: give one like www.example.org, without a \
-                 scheme, port or *, and in Punycode if it isn't ASCII"
+                "invalid domain {domain} in cdn.domains: expected a name such as \
+                 www.example.org, without a scheme, port or wildcard, and in Punycode if it \
+                 isn't ASCII"
             );
         }
         Ok(Self(domains))
@@ -54,12 +59,12 @@ impl Domains {
 
 struct Domain {
     name: String,
-    /// The certificate that is shown.
+    /// The validity of the certificate in use.
     validity: Option<Validity>,
-    /// The authority's window for renewing that, and when to ask for it next.
+    /// The CA's suggested renewal window. It is fetched again at `next_advice`.
     window: Option<Range<SystemTime>>,
     next_advice: SystemTime,
-    /// The time before which that isn't renewed, whatever its dates say.
+    /// The earliest time to renew, regardless of the certificate's dates.
     not_before: SystemTime,
     failures: Failures,
 }
@@ -87,7 +92,8 @@ impl Domain {
 pub(super) struct Acme {
     authority: Authority,
     folder: Folder,
-    /// Whether HTTP-01 can be answered. Failures then make it alternate with TLS-ALPN-01.
+    /// Whether HTTP-01 is available. If so, orders alternate between it and TLS-ALPN-01 after
+    /// failures.
     has_http: bool,
     shown: Shown,
     expiry: Arc<Expiry>,
@@ -107,8 +113,8 @@ impl Acme {
         Ok(Self { authority, folder, has_http: cdn.redirect.is_some(), shown, expiry })
     }
 
-    /// Shows the stored certificates, and returns the task that orders new ones when they are due.
-    /// Each message of `wanted` also ends the waits after failures.
+    /// Installs the stored certificates, and returns the task that orders new ones when they are
+    /// due. Any update of `wanted` also resets the backoff after failures.
     pub(super) fn start(
         mut self,
         mut wanted: watch::Receiver<Domains>,
@@ -138,7 +144,7 @@ impl Acme {
     /// Drops the domains that are no longer wanted, and loads the new ones.
     fn follow(&mut self, domains: &mut BTreeMap<String, Domain>, Domains(wanted): &Domains) {
         for name in domains.keys().filter(|name| !wanted.contains(*name)) {
-            // It fails only as the first configuration would have.
+            // This can only fail if building the initial TLS configuration had failed too.
             let _ = self.shown.remove(name);
         }
         domains.retain(|name, _| wanted.contains(name));
@@ -194,14 +200,14 @@ impl Acme {
                 tracing::info!(
                     domain = domain.name,
                     error,
-                    "can't ask the authority when to renew"
+                    "failed to fetch the ACME renewal window"
                 );
             }
         }
     }
 
     async fn renew(&mut self, domain: &mut Domain) {
-        // Every other try does without what the last one may have failed on.
+        // Every second attempt omits `replaces` and HTTP-01, in case they caused the last failure.
         let is_usual = domain.failures.count.is_multiple_of(2);
         let has_advice = domain.window.is_some() && is_usual;
         let replaces = domain.validity.as_ref().and_then(|it| it.id.clone()).filter(|_| has_advice);
@@ -211,9 +217,9 @@ impl Acme {
         let imposed = self.authority.take_imposed_wait();
         match ordered.and_then(|pem| Ok((self.show(&domain.name, &pem)?, pem))) {
             Ok((validity, pem)) => {
-                tracing::info!(domain = domain.name, "the site has a new certificate");
+                tracing::info!(domain = domain.name, "obtained a new certificate");
                 self.folder.write(&domain.certificate_file(), pem);
-                // Nothing may make it order without end.
+                // Guard against ordering in an endless loop.
                 let is_due = validity.renewal(None) <= now();
                 let usual = (now() + MIN_AGE).min(validity.renewal(None));
                 domain.not_before = if is_due { now() + MIN_AGE } else { usual };
@@ -229,11 +235,12 @@ impl Acme {
                 warn_of_failure(domain);
             }
         }
-        let json = serde_json::to_string(&domain.failures).expect("it is numbers and text");
+        let json =
+            serde_json::to_string(&domain.failures).expect("the failure record always serializes");
         self.folder.write(&domain.failures_file(), json);
     }
 
-    /// Shows a certificate with its key to new connections.
+    /// Installs a certificate and its key for new connections.
     fn show(&mut self, domain: &str, pem: &str) -> anyhow::Result<Validity> {
         let chain: Vec<_> =
             CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
@@ -260,8 +267,8 @@ fn warn_of_failure(domain: &Domain) {
     let next = humantime::format_rfc3339_seconds(domain.next_order().max(now()));
     tracing::warn!(
         error = domain.failures.last_error,
-        "no new certificate for {}: the next order is at {next}, or at SIGHUP if the authority \
-         allows",
+        "failed to obtain a certificate for {}: retrying at {next}, or on SIGHUP if the CA's \
+         rate limit allows",
         domain.name
     );
 }

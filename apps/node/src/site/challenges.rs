@@ -1,5 +1,5 @@
-//! The answers to an authority's challenges: HTTP-01 (RFC 8555, section 8.3) and TLS-ALPN-01 (RFC
-//! 8737). They are kept in the site's space, since the authority may come to any of its edges.
+//! Responses to ACME challenges: HTTP-01 (RFC 8555, section 8.3) and TLS-ALPN-01 (RFC 8737). They
+//! are stored in the site's space, since the CA may connect to any of the site's edges.
 
 use std::{fmt, time::Duration};
 
@@ -13,16 +13,18 @@ use tokio::sync::watch;
 use super::{ByHost, HostedSite};
 use crate::tls;
 
-/// The protocol that an authority asks for in TLS-ALPN-01.
+/// The ALPN protocol that a CA requests in TLS-ALPN-01.
 pub(super) const ACME_ALPN: &[u8] = b"acme-tls/1";
 const ACME_PATH: &str = "/.well-known/acme-challenge/";
-/// The time for an answer to reach the other edges. If it doesn't, the order is tried again.
+/// Time allowed for a challenge response to reach the other edges. If it takes longer, the order is
+/// retried.
 const SPREADING: Duration = Duration::from_secs(2);
 
 /// A site's key authorizations, by token for HTTP-01 and by domain for TLS-ALPN-01.
 type Answers = (Map<String, String>, Edge);
 
-/// The answers of the first site, and of the others by host. A site answers for its own hosts only.
+/// The challenge responses of the first site, and of the other sites by host. A site only responds
+/// for its own hosts.
 #[derive(Clone)]
 pub(super) struct Challenges {
     first: Answers,
@@ -48,7 +50,7 @@ impl Challenges {
         self.by_host.borrow().get(domain).map_or_else(|| self.first.clone(), |site| answers(site))
     }
 
-    /// Has all edges of a domain give an answer.
+    /// Publishes a challenge response on all edges of a domain.
     pub(super) async fn publish(
         &self,
         domain: &str,
@@ -64,7 +66,7 @@ impl Challenges {
     }
 
     pub(super) async fn withdraw(&self, domain: &str, key: &str) {
-        // An answer that stays is of no use to anyone.
+        // A leftover response is harmless.
         let _ = self.of(domain).0.remove(&key.to_owned()).await;
     }
 
@@ -72,12 +74,12 @@ impl Challenges {
         self.of(domain).0.get(&key.to_owned()).ok()?
     }
 
-    /// Returns the body for a request of HTTP-01.
+    /// Returns the response body for an HTTP-01 request.
     pub(super) fn answer(&self, domain: &str, path: &str) -> Option<String> {
         self.get(domain, path.strip_prefix(ACME_PATH)?)
     }
 
-    /// Returns the certificate for a handshake of TLS-ALPN-01.
+    /// Returns the certificate for a TLS-ALPN-01 handshake.
     pub(super) fn certificate(&self, domain: &str) -> Option<CertifiedKey> {
         let digest = Sha256::digest(self.get(domain, domain)?);
         let (key, mut params) =

@@ -17,9 +17,9 @@ use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use super::acme::{Validity, seconds};
 use crate::{api::SiteCertificate, tls::Certificates};
 
-/// The name under which a certificate from files is kept current.
+/// The listener name under which a certificate from files is reloaded.
 pub(super) const LISTENER: &str = "edge";
-/// What stands for the domain of such a certificate.
+/// The placeholder that is reported as the domain of a certificate from files.
 const FROM_FILES: &str = "cdn.certificate";
 
 /// The state of each certificate.
@@ -35,7 +35,7 @@ impl Expiry {
         expiry
     }
 
-    /// Returns the states of the certificates that are ordered, by domain.
+    /// Returns the states of the ACME certificates, by domain.
     pub(super) fn ordered(&self) -> MutexGuard<'_, BTreeMap<String, SiteCertificate>> {
         self.ordered.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -59,7 +59,7 @@ impl Collector for Metrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(expiry) = self.0.upgrade() else { return Ok(()) };
         let name = "aether_cdn_certificate_expiry_timestamp_seconds";
-        let help = "When a certificate expires, or 0 if a domain has none";
+        let help = "Expiry time of a certificate, or 0 if the domain has no certificate";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for SiteCertificate { domain, expires, .. } in expiry.list() {
             let expires = expires.and_then(|time| i64::try_from(time).ok()).unwrap_or(0);

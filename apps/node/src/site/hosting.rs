@@ -1,4 +1,4 @@
-//! The sites of which the node is an edge, as its settings name them.
+//! The sites that the node serves as an edge, according to its settings.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -18,7 +18,7 @@ use crate::config::Cdn;
 const TICKET_PREFIX: &str = "space-";
 /// Time to wait for another edge to supply the site's source, before serving clients.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time to wait for the other edges to tell of the writes that this one has missed.
+/// Time to wait for the other edges to report the writes that this edge has missed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The default site name.
 const DEFAULT_SITE: &str = "site";
@@ -27,13 +27,13 @@ const DEFAULT_SITE: &str = "site";
 pub(crate) struct HostedSite {
     pub(crate) edge: Edge,
     pub(super) space: Space,
-    /// The ticket or name by which the settings name it.
+    /// The ticket or name that identifies the site in the settings.
     wanted: String,
     guard: Mutex<Option<EdgeGuard>>,
 }
 
 impl HostedSite {
-    /// Returns the ticket by which another node becomes an edge like this one.
+    /// Returns a ticket that lets another node become an edge with the same rights as this one.
     pub(crate) async fn ticket(&self) -> Result<String, OpenError> {
         match self.edge.partner_ticket() {
             Some(ticket) => Ok(ticket.to_string()),
@@ -53,12 +53,12 @@ impl HostedSite {
     }
 }
 
-/// What it takes to become an edge of a site.
+/// The resources needed to become an edge of a site.
 pub(super) struct Hosting {
     node: Node,
     spaces: Spaces,
     cache: EdgeCache,
-    /// The source that the settings last gave each site, by the id of its space.
+    /// Each site's source as last seen in the settings, by space id.
     configured: Keyspace,
 }
 
@@ -78,19 +78,18 @@ impl Hosting {
 
     pub(super) async fn configure_first(&self, site: &HostedSite, cdn: &Cdn) -> anyhow::Result<()> {
         let (urls, health) = (cdn.origin.clone(), cdn.health.clone());
-        ensure!(
-            health.is_none() || !urls.is_empty(),
-            "cdn.health is for the servers of cdn.origin: set both"
-        );
+        ensure!(health.is_none() || !urls.is_empty(), "cdn.health requires cdn.origin: set both");
         self.configure(site, (!urls.is_empty()).then_some(Source::Servers { urls, health })).await
     }
 
-    /// Returns the other sites, and becomes an edge of those that aren't `known`.
+    /// Returns the additional sites, and becomes an edge of those that aren't in `known`.
     pub(super) async fn others(&self, cdn: &Cdn, known: &ByHost) -> anyhow::Result<ByHost> {
         let mut by_host = ByHost::new();
         for entry in &cdn.hosts {
             let (host, given) = entry.split_once('=').with_context(|| {
-                format!("{entry} in cdn.hosts is no site: say a host, =, and a URL, ticket or name")
+                format!(
+                    "invalid cdn.hosts entry {entry}: expected HOST=URL, HOST=TICKET or HOST=NAME"
+                )
             })?;
             let (host, is_url) = (host.to_ascii_lowercase(), given.contains("://"));
             let wanted = if is_url { &host } else { given };
@@ -106,8 +105,9 @@ impl Hosting {
         Ok(by_host)
     }
 
-    /// Gives a site the source in the settings if that has changed there, or the site has none. So
-    /// neither a restart nor a new edge undoes `aether cdn origin` or `aether cdn publish`.
+    /// Applies the source from the settings only if the setting has changed or the site has no
+    /// source, so that neither a restart nor a new edge undoes `aether cdn origin` or `aether cdn
+    /// publish`.
     async fn configure(&self, site: &HostedSite, source: Option<Source>) -> anyhow::Result<()> {
         let (key, text) = (site.space.id().to_string(), serde_json::to_vec(&source)?);
         let before = self.configured.get(key.as_bytes())?;
@@ -126,7 +126,7 @@ impl Hosting {
                 );
             }
             (Some(source), _) => {
-                site.edge.set_source(source).await.context("can't set the site's origin")?;
+                site.edge.set_source(source).await.context("failed to set the site's origin")?;
             }
             (None, _) => {}
         }
@@ -141,7 +141,7 @@ impl Hosting {
     /// Becomes an edge of a site, given by ticket or by local name.
     async fn host(&self, wanted: &str, may_create: bool) -> anyhow::Result<Arc<HostedSite>> {
         let is_ticket = |prefix| !may_create && wanted.starts_with(prefix);
-        let missing = || format!("there is no site {wanted}");
+        let missing = || format!("failed to open site {wanted}");
         let cache = self.cache.clone();
         let (space, (edge, guard)) = if is_ticket(PartnerTicket::PREFIX) {
             let ticket: PartnerTicket = wanted.parse()?;

@@ -23,7 +23,7 @@ use crate::{
     tls::{self, Certificates, Identity, Source},
 };
 
-/// Starts to keep a certificate current, if the settings ask for HTTPS.
+/// Loads or orders a certificate and keeps it up to date, if the settings enable HTTPS.
 pub(super) fn start(
     settings: &Settings,
     challenges: &Challenges,
@@ -34,7 +34,7 @@ pub(super) fn start(
     match (&cdn.certificate, &cdn.key, &cdn.domains[..]) {
         (None, None, []) => {
             let none =
-                "cdn.redirect leads to HTTPS: set cdn.domains, or cdn.certificate and cdn.key";
+                "cdn.redirect requires HTTPS: set cdn.domains, or cdn.certificate and cdn.key";
             ensure!(cdn.redirect.is_none(), none);
             Ok(None)
         }
@@ -53,15 +53,15 @@ pub(super) fn start(
             let adapt = move |config: &mut ServerConfig| answer_challenges(config, &challenges);
             certificates.add(LISTENER, source, None, adapt).map(Some)
         }
-        (_, _, []) => bail!("cdn.certificate and cdn.key go together: set both, or neither"),
-        _ => bail!("cdn.domains orders a certificate: leave out either it or cdn.certificate"),
+        (_, _, []) => bail!("cdn.certificate and cdn.key must be set together"),
+        _ => bail!("cdn.domains conflicts with cdn.certificate: use either ACME or files"),
     }
 }
 
-/// Certificates by domain. A client that names none of these gets the first.
+/// Certificates by domain. A client whose SNI matches none of them gets the first.
 type Keys = BTreeMap<String, Arc<CertifiedKey>>;
 
-/// The certificates that new connections get.
+/// The certificates that are presented to new connections.
 pub(super) struct Shown {
     sender: watch::Sender<Arc<ServerConfig>>,
     keys: Keys,
@@ -98,7 +98,8 @@ fn config(keys: Keys, challenges: &Challenges) -> Result<Arc<ServerConfig>, rust
     Ok(Arc::new(config))
 }
 
-/// Makes a configuration offer HTTP, and answer the challenges of any edge of the site.
+/// Sets a configuration's ALPN protocols, and makes it answer ACME challenges for any edge of the
+/// site.
 fn answer_challenges(config: &mut ServerConfig, challenges: &Challenges) {
     let site = Arc::clone(&config.cert_resolver);
     config.cert_resolver = Arc::new(WithChallenges { site, challenges: challenges.clone() });
@@ -130,7 +131,7 @@ impl ResolvesServerCert for WithChallenges {
     }
 }
 
-/// The origin behind plain HTTP: it answers challenges, and redirects all else to HTTPS.
+/// The handler for plain HTTP: answers ACME challenges, and redirects everything else to HTTPS.
 #[derive(Clone, Debug)]
 pub(super) struct Redirect {
     pub(super) https_port: u16,
@@ -146,7 +147,8 @@ impl Origin for Redirect {
         if let Some(answer) = self.challenges.answer(host.host(), request.uri().path()) {
             return Ok(Response::new(answer.into()));
         }
-        // A client that came to the default port finds HTTPS at its default, even behind a NAT.
+        // A client that used the default HTTP port is sent to the default HTTPS port, which also
+        // works behind a NAT.
         let port = host.port_u16().filter(|port| *port != 80 && self.https_port != 443);
         let port = port.map(|_| format!(":{}", self.https_port)).unwrap_or_default();
         let location = format!("https://{}{port}{}", host.host(), request.uri());

@@ -1,4 +1,4 @@
-//! The servers in front of the sites: HTTP or HTTPS, the redirect to that, and DNS.
+//! The servers in front of the sites: HTTP or HTTPS, the redirect to HTTPS, and DNS.
 
 use std::{
     io,
@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{config::Loaded, listeners::Listeners};
 
-/// What the servers are made from.
+/// The inputs for starting the servers.
 pub(super) struct Front<'a> {
     pub(super) loaded: &'a Loaded,
     pub(super) sites: &'a Sites,
@@ -34,7 +34,7 @@ pub(super) struct Front<'a> {
     pub(super) drain_timeout: Duration,
 }
 
-/// What must be kept while they run.
+/// State that must be kept alive while the servers run.
 pub(super) struct Started {
     pub(super) url: String,
     pub(super) domains: Option<watch::Sender<Domains>>,
@@ -53,7 +53,7 @@ fn explain<T>(
         _ => "",
     };
     bound.with_context(|| {
-        format!("can't {what} on {address}; {hint}choose another address with {flag}")
+        format!("failed to {what} on {address}; {hint}choose another address with {flag}")
     })
 }
 
@@ -120,21 +120,24 @@ impl Front<'_> {
         if let Some(rate) = edge.dns_rate {
             server = server.rate(rate);
         }
-        let udp = explain(UdpSocket::bind(address).await, "answer DNS", address, "--dns")?;
+        let udp = explain(UdpSocket::bind(address).await, "serve DNS", address, "--dns")?;
         let address = udp.local_addr()?;
-        let tcp = explain(TcpListener::bind(address).await, "answer DNS", address, "--dns")?;
-        tracing::info!(%address, names = ?self.sites.names.borrow().keys(), "answering DNS");
+        let tcp = explain(TcpListener::bind(address).await, "serve DNS", address, "--dns")?;
+        tracing::info!(%address, names = ?self.sites.names.borrow().keys(), "serving DNS");
         if edge.dns_servers.is_empty() {
-            tracing::warn!("the names have no NS records: set edge.dns_servers");
+            tracing::warn!("no NS records will be served: set edge.dns_servers");
         }
         if edge.addresses.is_empty() {
-            tracing::warn!("this edge is in no DNS answer: pass --address, or set edge.addresses");
+            tracing::warn!(
+                "this edge has no address to put in DNS answers: pass --address, or set \
+                 edge.addresses"
+            );
         }
         listeners.spawn(server.run_until(udp, tcp, listeners.stop()));
         Ok(())
     }
 
-    /// Tells a server who its clients are, how much each may ask, and how it stops.
+    /// Configures a server's trusted proxies, rate and connection limits, and draining.
     fn limit<O: Origin>(&self, server: Server<O>) -> anyhow::Result<Server<O>> {
         let cdn = &self.loaded.settings.cdn;
         let mut server =
@@ -143,12 +146,13 @@ impl Front<'_> {
             let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
             server = server.trusted_proxies([network.with_context(|| {
                 format!(
-                    "{text} in cdn.trusted_proxies is no address or network, such as 10.0.0.0/8"
+                    "invalid cdn.trusted_proxies entry {text}: expected an IP address or a \
+                     network such as 10.0.0.0/8"
                 )
             })?]);
         }
         if cdn.proxy_protocol {
-            let nobody = "cdn.proxy_protocol is for the addresses in cdn.trusted_proxies: set both";
+            let nobody = "cdn.proxy_protocol requires cdn.trusted_proxies: set both";
             ensure!(!cdn.trusted_proxies.is_empty(), nobody);
             server = server.proxy_protocol();
         }

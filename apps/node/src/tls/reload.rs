@@ -1,4 +1,4 @@
-//! The certificates, keys and client authorities of all listeners, which are read again on request.
+//! The certificates, keys and client CAs of all listeners, which are reloaded on request.
 
 use std::{
     collections::BTreeSet,
@@ -27,7 +27,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    /// Returns the files of a section of the settings, if it names both.
+    /// Returns a `Files` source if both paths are set.
     pub(crate) fn files(certificate: Option<&Path>, key: Option<&Path>) -> Option<Self> {
         Some(Self::Files { certificate: certificate?.to_owned(), key: key?.to_owned() })
     }
@@ -42,11 +42,12 @@ impl Source {
     }
 }
 
-/// The authorities of which a client's certificate must be.
+/// The CAs that a client certificate must be issued by.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientCa {
     pub(crate) file: PathBuf,
-    /// Whether a client that shows none passes the handshake, to be judged by its requests.
+    /// Whether a client without a certificate may complete the handshake. Its requests are then
+    /// checked individually.
     pub(crate) is_optional: bool,
 }
 
@@ -58,17 +59,17 @@ impl ClientCa {
     }
 }
 
-/// A listener's own changes to its configuration, such as its ALPN protocols.
+/// A listener's customization of its TLS configuration, such as its ALPN protocols.
 type Adapt = Box<dyn Fn(&mut ServerConfig) + Send>;
 
-/// How a listener's configuration is made.
+/// The inputs for building a listener's TLS configuration.
 struct Recipe {
     source: Source,
     client_ca: Option<ClientCa>,
     adapt: Adapt,
 }
 
-/// The public part of what was read, by which a change is noticed.
+/// The public parts of the loaded files, used to detect changes.
 #[derive(PartialEq)]
 struct Contents {
     chain: Vec<CertificateDer<'static>>,
@@ -102,7 +103,8 @@ impl Entry {
     fn reload(&mut self) {
         let listener = self.listener;
         match self.recipe.read() {
-            // A new configuration resumes no session, so it replaces the old only if it must.
+            // Replacing the configuration breaks session resumption, so only do it if the files
+            // changed.
             Ok((contents, _)) if contents == self.contents => {}
             Ok((contents, config)) => {
                 self.contents = contents;
@@ -111,7 +113,11 @@ impl Entry {
             }
             Err(error) => {
                 let error = format!("{error:#}");
-                tracing::warn!(listener, error, "can't reload certificates: the old ones stay");
+                tracing::warn!(
+                    listener,
+                    error,
+                    "failed to reload certificates: keeping the old ones"
+                );
             }
         }
     }
@@ -126,7 +132,7 @@ impl Certificates {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads a listener's files, and returns a configuration that follows them.
+    /// Loads a listener's files, and returns a configuration that is updated on reload.
     pub(crate) fn add(
         &self,
         listener: &'static str,
@@ -141,15 +147,15 @@ impl Certificates {
         Ok(tls)
     }
 
-    /// Reads all files again. A listener whose files can't be used keeps what it has.
+    /// Reloads all files. A listener whose files are unusable keeps its current configuration.
     pub(crate) async fn reload(&self) {
         let all = self.clone();
         let reload = move || all.entries().iter_mut().for_each(Entry::reload);
-        // It fails only if the program is exiting.
+        // This only fails if the process is exiting.
         let _ = tokio::task::spawn_blocking(reload).await;
     }
 
-    /// Returns the certificate that a listener shows, in PEM.
+    /// Returns the certificate that a listener presents, in PEM.
     pub(crate) fn shown_by(&self, listener: &str) -> Option<String> {
         let entries = self.entries();
         entries.iter().find(|entry| entry.listener == listener)?.contents.chain.first().map(to_pem)

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 
 import { withChain } from "./chain.mjs";
 
-// Each is odd, as are the balances below, so that no JavaScript number is any of them.
+// These and the balances below are odd, so no JavaScript number can represent them.
 const [BEGUN, PAID, ISSUED] = [2n ** 60n + 1n, 2n ** 53n + 1n, 2n ** 64n - 1n];
 const written = (amount) => amount.toLocaleString("en");
 
@@ -17,12 +17,12 @@ export const checkAmounts = (browser, aether) =>
     const reads = (where, text) => page.locator(where, { hasText: text }).first().waitFor();
     const get = async (path) => (await fetch(`${api}/v1/ledgers/${ledger}/${path}`)).json();
 
-    // The first block, without which there is nothing to prove by.
+    // Produce the first block: proofs need one.
     const issued = call({ issue: { token: "TEA", amount: `${ISSUED}` } });
     await open(`/account/${accounts[1].address}`);
     assert.equal(await page.evaluate(() => JSON.parse("1", (...given) => given.length)), 2);
     await reads(".tile", written(BEGUN));
-    await reads(".verdict.good", `It had ${written(BEGUN)} coins`);
+    await reads(".verdict.good", `Balance: ${written(BEGUN)} coins`);
     const paid = pay(`${PAID}`);
     await reads("tr.fresh", `${written(PAID)} coins`);
     pay("1");
@@ -42,7 +42,7 @@ export const checkAmounts = (browser, aether) =>
     console.log("explorer ok: large amounts are exact");
   });
 
-// In the page: does as older browsers do.
+// Runs in the page: imitates an older browser.
 function hideSourceText() {
   const { parse } = JSON;
   JSON.parse = (text, revive) => parse(text, revive && ((key, value) => revive(key, value)));

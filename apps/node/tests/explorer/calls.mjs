@@ -1,4 +1,4 @@
-// Calls in all the spellings that the ledger takes are shown as the ledger has read them.
+// Every encoding of a call that the ledger accepts is displayed as the ledger decoded it.
 
 import assert from "node:assert/strict";
 import { createPrivateKey, createPublicKey, sign } from "node:crypto";
@@ -132,12 +132,12 @@ export async function checkCalls(browser, { api, ledger, accounts }) {
       wrongly.push(`${how}: ${error.message}`);
     }
   }
-  assert.deepEqual(wrongly, [], "taken by the ledger, and not shown so");
+  assert.deepEqual(wrongly, [], "accepted by the ledger, but displayed differently");
   for (const [cbor, meant] of READ_ONLY) {
     assert.deepEqual(JSON.parse(await page.evaluate(read, unhex(cbor).toString("hex"))), meant);
   }
   await page.close();
-  console.log(`explorer ok: ${all.length} spellings of calls are read as the ledger reads them`);
+  console.log(`explorer ok: ${all.length} call encodings are decoded as the ledger does`);
 }
 
 // In the page: a transaction's id.

@@ -5,10 +5,10 @@ import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 
-/** A name for loopback that the browser takes for another machine's. */
+/** A host name for loopback that the browser treats as a remote machine. */
 export const HOST = "explorer.test";
 
-/** Runs a ledger with these options for as long as `use` takes. */
+/** Runs a ledger with these options until `use` completes. */
 export async function withChain(aether, options, use) {
   const chain = spawn(aether, ["ledger", "dev", "--api", "127.0.0.1:0", "-o", "json", ...options], {
     stdio: ["ignore", "pipe", "inherit"],
@@ -17,7 +17,7 @@ export async function withChain(aether, options, use) {
   const ended = once(chain, "exit");
   try {
     const line = once(createInterface({ input: chain.stdout }), "line");
-    const died = ended.then(() => assert.fail("the chain ended"));
+    const died = ended.then(() => assert.fail("the ledger process exited"));
     const [told] = await Promise.race([line, died]);
     const { api, data, ledger, accounts } = JSON.parse(told);
     const env = { ...process.env, AETHER_DATA: data, AETHER_PASSWORD: "dev" };

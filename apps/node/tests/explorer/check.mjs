@@ -34,25 +34,25 @@ async function checkPages({ api, ledger, accounts, pay }) {
   const reads = (text) => page.getByText(text).first().waitFor();
   const open = (what) => page.goto(`${api}/explorer#/${ledger}${what}`);
 
-  // Blocks come by themselves.
+  // New blocks appear without a reload.
   await page.goto(`${api}/explorer`);
   await page.waitForURL(`**#/${ledger}`);
   await reads("Newest blocks");
   const paid = pay("5");
   await page.locator("tr.fresh").first().waitFor();
 
-  // A search leads to an account, and there payments come by themselves.
+  // A search leads to an account, where new payments appear without a reload.
   await page.getByRole("searchbox").fill(accounts[1].address);
   await page.getByRole("searchbox").press("Enter");
-  await reads("It had 1,000,005 coins");
+  await reads("Balance: 1,000,005 coins");
   pay("2");
   await reads("1,000,007");
 
   await open(`/tx/${paid}`);
-  await reads("It took effect in block");
+  await reads("Final in block");
   await reads("5 coins to");
 
-  // A node that lies is found out.
+  // Forged responses are detected.
   await page.route("**/proof", async (route) => {
     const answer = await route.fetch();
     const body = await answer.body();
@@ -60,7 +60,7 @@ async function checkPages({ api, ledger, accounts, pay }) {
     await route.fulfill({ response: answer, body });
   });
   await page.reload();
-  await reads("Don't believe this page");
+  await reads("Verification failed");
   await page.unroute("**/proof");
   const lie = async (path, change) => {
     await page.route(path, async (route) => {
@@ -70,19 +70,19 @@ async function checkPages({ api, ledger, accounts, pay }) {
     await page.reload();
   };
   await lie(`**/transactions/${paid}`, (it) => ({ ...it, height: it.height + 1 }));
-  await reads("another block or time");
+  await reads("block or time does not match");
   await lie(`**/v1/ledgers/${ledger}`, (it) => ({ ...it, id: "0".repeat(64) }));
-  await reads("tells of another ledger");
+  await reads("returned a different ledger");
   await page.unrouteAll();
 
   const believed = await page.evaluate(alter, { ledger, paid, address: accounts[0].address });
-  assert.deepEqual(believed.wrongly, [], "altered, and believed");
+  assert.deepEqual(believed.wrongly, [], "tampered data was accepted");
   assert.deepEqual(errors, []);
-  console.log(`explorer ok: ${believed.tried} alterations were found out`);
+  console.log(`explorer ok: ${believed.tried} alterations were detected`);
   await page.close();
 }
 
-// Proofs are checked where the browser verifies no signatures for the page.
+// Proofs are also verified when the browser offers no Ed25519 to the page.
 async function checkWithoutWebCrypto({ api, ledger, accounts, pay }) {
   const [paid, { address }] = [pay("3"), accounts[0]];
   for (const isInsecure of [true, false]) {
@@ -96,13 +96,13 @@ async function checkWithoutWebCrypto({ api, ledger, accounts, pay }) {
     await page.goto(`${explorer}#/${ledger}/account/${address}`);
     assert.equal(await page.evaluate(() => crypto.subtle === undefined), isInsecure);
     const verdict = page.locator(".verdict.good, .verdict.bad");
-    assert.match(await verdict.innerText(), /^It had [\d,]+ coins/);
+    assert.match(await verdict.innerText(), /^Balance: [\d,]+ coins/);
     await page.goto(`${explorer}#/${ledger}/tx/${paid}`);
-    await page.getByText("It took effect in block").waitFor();
+    await page.getByText("Final in block").waitFor();
 
     if (isInsecure) {
       const believed = await page.evaluate(alter, { ledger, paid, address });
-      assert.deepEqual(believed.wrongly, [], "altered, and believed");
+      assert.deepEqual(believed.wrongly, [], "tampered data was accepted");
     }
     assert.deepEqual(errors, []);
     await page.close();
@@ -110,14 +110,14 @@ async function checkWithoutWebCrypto({ api, ledger, accounts, pay }) {
   console.log("explorer ok: by plain HTTP, and in a browser without Ed25519");
 }
 
-// In the page: does as older browsers do.
+// Runs in the page: imitates an older browser.
 function forgetEd25519() {
   crypto.subtle.importKey = async () => {
     throw new DOMException("no such algorithm", "NotSupportedError");
   };
 }
 
-// In the page: checks what it checks, with each byte altered in turn, and cut off at each.
+// Runs in the page: verifies each input with every byte altered in turn, and truncated there.
 async function alter({ ledger, paid, address }) {
   const light = await import("/explorer/light.js");
   const rows = await import("/explorer/ledger.js");
@@ -153,7 +153,7 @@ async function alter({ ledger, paid, address }) {
       }
     }
   }
-  // A signature's scalar, its last 32 bytes, means the same with the order of the group added.
+  // A signature's scalar, its last 32 bytes, is equivalent after adding the group order.
   const [signed, check] = checks.transaction;
   let carry = 2n ** 252n + 27742317777372353535851937790883648493n;
   const unreduced = signed.map((byte, at) => {

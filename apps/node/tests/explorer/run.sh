@@ -1,10 +1,10 @@
 #!/bin/sh
-# Looks at the explorer's pages in a headless Chromium, and alters each byte of what they check.
-# Also by plain HTTP, as in older browsers, and with calls in CBOR that isn't canonical.
+# Loads the explorer's pages in a headless Chromium, and alters each byte of the data they verify.
+# Also covers plain HTTP, older browsers, and calls in non-canonical CBOR.
 #
-# Needs Node.js 20 or later with npm, a `chromium` on the PATH, and cargo. Exits with 0 if all is as
-# it should be, 77 if something that it needs is missing. AETHER_BUILT names a folder with an
-# `aether` that is built already.
+# Needs Node.js 20 or later with npm, a `chromium` on the PATH, and cargo. Exits with 0 on success,
+# and with 77 if a prerequisite is missing. AETHER_BUILT names a folder with a prebuilt
+# `aether`.
 set -eu
 if ! command -v npm >/dev/null || ! command -v chromium >/dev/null; then
     echo "explorer not tested: npm and chromium are needed" >&2
@@ -15,6 +15,6 @@ built=$("$here/../../../../testnet/built.sh" -p aether-node)
 cd "$here"
 npm ci --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error >/dev/null
 
-# To the program it would be a setting.
+# `aether` would read this variable as a setting.
 unset AETHER_BUILT
 exec node check.mjs "$built/aether"

@@ -110,7 +110,7 @@ pub(in crate::api) async fn restore(
 #[utoipa::path(post, path = "/v1/shardmaps/{map}/recover", params(("map" = String, Path), Forcing),
     responses(
         (status = 200, body = ShardmapRecovery),
-        (status = 409, description = "The map needs no recovery, or recovery needs `force`.", body = Problem),
+        (status = 409, description = "Nothing to recover, or `force` is needed.", body = Problem),
     ))]
 pub(in crate::api) async fn recover(
     State(api): State<Api>,

@@ -49,13 +49,13 @@ pub struct Space {
 pub struct SpaceStatus {
     /// Number of accepted entries, including those evicted since.
     pub entries: u64,
-    /// Number of feeds: one per author and incarnation of its data folder.
+    /// Number of feeds. An author has one feed for each data folder it has written from.
     pub feeds: usize,
     /// Number of feeds whose author signed two entries with the same sequence number.
     pub forked: usize,
     /// Number of nodes that the space is being synced with.
     pub peers: usize,
-    /// Hash of all stored data, equal on two nodes if and only if they hold the same.
+    /// Hash of all stored data, equal on two nodes if and only if they hold the same data.
     pub digest: String,
     /// This node's role: `owner`, `admin`, `writer` or `reader`. Absent if it has none, in which
     /// case peers send it nothing.
@@ -80,8 +80,8 @@ pub struct SpaceImported {
     pub taken: u64,
     /// Number of records that the node already had.
     pub known: u64,
-    /// Number of records that couldn't be accepted, through no one's fault. Import the archive
-    /// again to retry them.
+    /// Number of valid records that couldn't be accepted yet. Import the archive again to retry
+    /// them.
     pub left: u64,
     /// Size of the archive, in bytes.
     pub bytes: u64,
@@ -154,7 +154,7 @@ pub struct SpaceMembers {
 /// A ticket for joining a space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceTicket {
-    /// The text.
+    /// The ticket, as text.
     #[schema(example = "space-...")]
     pub ticket: String,
 }

@@ -18,11 +18,11 @@ pub struct KvStores {
 pub struct KvStore {
     /// The store's name.
     pub name: String,
-    /// Why the store has stopped on this node, if it has. The numbers are 0 then.
+    /// Why the store has stopped on this node, if it has. All numbers are then 0.
     pub error: Option<String>,
-    /// The URLs at which this node serves it to etcd's clients.
+    /// The URLs of the store's etcd-compatible API on this node.
     pub doors: Vec<String>,
-    /// The number of voters that it is to have.
+    /// The target number of voters.
     pub wanted_voters: u8,
     /// The voters, then the learners. Empty until this node has caught up for the first time.
     pub members: Vec<KvMember>,
@@ -34,7 +34,7 @@ pub struct KvStore {
     pub compacted: i64,
     /// The bytes that count against the quota: keys and values with their history.
     pub size: u64,
-    /// The size at which puts are refused.
+    /// The size in bytes at which puts are rejected.
     pub quota: u64,
 }
 
@@ -44,22 +44,23 @@ pub struct KvMember {
     /// The node's peer id.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// Whether it votes. A learner has all data too, and takes the place of a removed voter.
+    /// Whether the member is a voter. A learner also holds all data, and is promoted when a voter
+    /// is removed.
     pub is_voter: bool,
-    /// Whether this node follows it as the leader.
+    /// Whether the member is the leader, as seen by this node.
     pub is_leader: bool,
-    /// Whether it is this node.
+    /// Whether the member is this node.
     pub is_self: bool,
-    /// Whether it answers, and runs its copy.
+    /// Whether the member responds and is running its replica.
     pub is_up: bool,
 }
 
 /// A request to create a store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NewKvStore {
-    /// The name: 1 to 48 of `a-z A-Z 0-9 . _ -`.
+    /// The name: 1 to 48 characters from `a-z A-Z 0-9 . _ -`.
     pub name: String,
-    /// The number of voters that it is to have, 1 to 9.
+    /// The target number of voters, 1 to 9.
     pub members: u8,
 }
 
@@ -73,7 +74,7 @@ pub struct KvRestore {
     pub path: PathBuf,
 }
 
-/// The right to join a store or a broker, and to read and change everything in it.
+/// A ticket for joining a store or a broker. It grants full read and write access.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KvTicket {
     /// The ticket, which begins with `raft-`.
@@ -83,6 +84,6 @@ pub struct KvTicket {
 /// The quota of a store or a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KvQuota {
-    /// The size at which puts are refused.
+    /// The size in bytes at which puts are rejected.
     pub bytes: u64,
 }

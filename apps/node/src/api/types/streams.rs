@@ -9,40 +9,40 @@ use super::{StreamConsumer, TaskContent};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct StreamDetails {
-    /// Its name.
+    /// The stream's name.
     pub name: String,
-    /// The patterns of its subjects.
+    /// The stream's subject patterns.
     pub subjects: Vec<String>,
-    /// What removes a message besides its limits: `limits` (nothing), `interest` or `workqueue`.
+    /// The retention policy: `limits` (only the limits remove messages), `interest` or `workqueue`.
     pub retention: String,
-    /// Whether it refuses new messages at its limits, instead of removing the oldest.
+    /// Whether a full stream rejects new messages instead of removing the oldest.
     pub refuses_when_full: bool,
-    /// Its limits.
+    /// The stream's limits.
     pub limits: StreamLimits,
-    /// The number of its messages.
+    /// Number of messages.
     pub messages: u64,
-    /// Their bytes.
+    /// Total size of the messages, in bytes.
     pub bytes: u64,
-    /// The sequence number of its first message, or else of the next to come.
+    /// The sequence number of the first message; if the stream is empty, that of the next message.
     pub first: u64,
-    /// The sequence number of the last message that was published, which may be gone.
+    /// The sequence number of the last published message, which may have been removed since.
     pub last: u64,
-    /// Its consumers, without those that only one door knows.
+    /// The stream's consumers, excluding those that are local to one NATS listener.
     pub consumers: Vec<StreamConsumer>,
 }
 
-/// A stream's limits. What is left out has none.
+/// A stream's limits. An omitted field means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct StreamLimits {
     /// The maximum number of messages.
     pub max_messages: Option<u64>,
-    /// The maximum bytes.
+    /// The maximum total size, in bytes.
     pub max_bytes: Option<u64>,
-    /// The maximum number of messages with one subject.
+    /// The maximum number of messages per subject.
     pub max_per_subject: Option<u64>,
-    /// The age at which a message is removed.
+    /// The age in seconds at which a message is removed.
     pub max_age_seconds: Option<f64>,
 }
 
@@ -50,15 +50,16 @@ pub struct StreamLimits {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct StreamMessage {
-    /// Its place in the stream.
+    /// The message's sequence number.
     pub sequence: u64,
-    /// The time at which it was stored.
+    /// When the message was stored, in milliseconds since 1970.
     pub time: u64,
-    /// Its subject.
+    /// The message's subject.
     pub subject: String,
-    /// Those of its headers that are text, in order. A dead letter's reason is `Aether-Reason`.
+    /// The headers that are valid text, in order. For a dead letter, `Aether-Reason` gives the
+    /// reason.
     pub headers: Vec<StreamHeader>,
-    /// Its content.
+    /// The message's payload.
     pub payload: TaskContent,
 }
 
@@ -66,9 +67,9 @@ pub struct StreamMessage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct StreamHeader {
-    /// Its name, which other headers may have too.
+    /// The header's name, which need not be unique.
     pub name: String,
-    /// Its value.
+    /// The header's value.
     pub value: String,
 }
 

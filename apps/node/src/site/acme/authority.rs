@@ -1,4 +1,4 @@
-//! The requests to an ACME authority.
+//! Requests to an ACME certificate authority (CA).
 
 use std::{
     ops::Range,
@@ -26,7 +26,7 @@ use crate::{config::Cdn, site::challenges::Challenges, tls};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const POLLING: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
 
-/// The authority's advice on when to renew a certificate (RFC 9773).
+/// The CA's suggestion for when to renew a certificate (RFC 9773).
 pub(super) struct Advice {
     pub(super) window: Range<SystemTime>,
     /// When to ask again.
@@ -50,7 +50,8 @@ impl Authority {
             http = http.tls_certs_only(roots.collect::<Result<Vec<_>, _>>()?);
         }
         let usual = LetsEncrypt::Production.url();
-        let client = http.build().context("can't reach any authority: install ca-certificates")?;
+        let client =
+            http.build().context("failed to create the ACME client: install ca-certificates")?;
         Ok(Self {
             http: Http { client, imposed: Arc::default() },
             directory: cdn.acme_directory.as_deref().unwrap_or(usual).to_owned(),
@@ -59,12 +60,12 @@ impl Authority {
         })
     }
 
-    /// Takes the `Retry-After` of the last refusal.
+    /// Takes the `Retry-After` of the last error response.
     pub(super) fn take_imposed_wait(&self) -> Option<Duration> {
         self.http.imposed.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Asks when to renew a certificate. Returns `None` if the authority doesn't tell.
+    /// Fetches a certificate's renewal window. Returns `None` if the CA doesn't support this.
     pub(super) async fn advice(
         &self,
         id: &CertificateIdentifier<'_>,
@@ -75,7 +76,9 @@ impl Authority {
         let response = get(&format!("{}/{id}", url.trim_end_matches('/'))).await?;
         let (again, info): (_, Value) = (retry_after(response.headers()), response.json().await?);
         let time = |name: &str| {
-            let text = info["suggestedWindow"][name].as_str().context("it names no window")?;
+            let text = info["suggestedWindow"][name]
+                .as_str()
+                .context("the CA's response has no renewal window")?;
             anyhow::Ok(humantime::parse_rfc3339(text)?)
         };
         Ok(Some(Advice { window: time("start")?..time("end")?, again }))
@@ -94,7 +97,7 @@ impl Authority {
         if let Err(instant_acme::Error::Api(Problem { r#type: Some(kind), .. })) = &order
             && (kind.ends_with(":accountDoesNotExist") || kind.ends_with(":unauthorized"))
         {
-            // The authority has lost or closed the account. The next order makes another.
+            // The CA has lost or closed the account. The next order creates a new one.
             folder.write(ACCOUNT, String::new());
         }
         let mut order = order?;
@@ -167,7 +170,7 @@ fn retry_after(fields: &HeaderMap) -> Option<Duration> {
     text.parse().map(Duration::from_secs).ok().or_else(until)
 }
 
-/// A client that notes how long a refusal tells it to wait (RFC 8555, section 6.6).
+/// An HTTP client that records the `Retry-After` of error responses (RFC 8555, section 6.6).
 #[derive(Clone)]
 struct Http {
     client: reqwest::Client,

@@ -1,8 +1,8 @@
 //! The folder `acme` in the data folder.
 //!
 //! It holds `account.json`, and for each domain `DOMAIN.pem` with the certificate and key, and
-//! `DOMAIN.failures`. The first line of each names the authority; if that changes, the file is made
-//! anew.
+//! `DOMAIN.failures`. The first line of each file names the CA; if the CA changes, the file is
+//! recreated.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -14,8 +14,8 @@ pub(super) struct Folder {
     path: PathBuf,
     authority: String,
     email: Option<String>,
-    /// The files that could not be written, with their texts and why not. Authorities issue few
-    /// certificates and accounts, so none is thrown away.
+    /// The files that could not be written, with their content and the error. They are kept in
+    /// memory because CAs rate-limit new certificates and accounts.
     unsaved: BTreeMap<String, (String, String)>,
 }
 
@@ -37,14 +37,17 @@ impl Folder {
         text.strip_prefix(&self.title(file)).map(str::to_owned)
     }
 
-    /// Writes a file, or keeps it in memory until [`save`](Self::save) can.
+    /// Writes a file. On failure, keeps it in memory for [`save`](Self::save) to retry.
     pub(super) fn write(&mut self, file: &str, text: String) {
         let (path, whole) = (self.path.join(file), self.title(file) + &text);
         let written = std::fs::create_dir_all(&self.path)
             .and_then(|()| replace(&path, whole.as_bytes(), Readers::Owner));
         let was_unsaved = self.unsaved.remove(file).is_some();
         if let Err(error) = written {
-            let why = format!("can't write {}, so a restart loses it: {error}", path.display());
+            let why = format!(
+                "failed to write {}, so it will be lost on restart: {error}",
+                path.display()
+            );
             if !was_unsaved {
                 tracing::warn!("{why}");
             }
@@ -52,7 +55,7 @@ impl Folder {
         }
     }
 
-    /// Tries again to write what is only in memory.
+    /// Retries writing the files that exist only in memory.
     pub(super) fn save(&mut self) {
         for (file, (text, _)) in self.unsaved.clone() {
             self.write(&file, text);

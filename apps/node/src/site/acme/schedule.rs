@@ -1,4 +1,5 @@
-//! When to order a certificate, as Let's Encrypt's integration guide asks. Pure.
+//! Pure functions that decide when to order a certificate, following Let's Encrypt's integration
+//! guide.
 
 use std::{
     ops::Range,
@@ -12,9 +13,9 @@ use x509_parser::{extensions::ParsedExtension, time::ASN1Time};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// The wait after a failed order. It grows fourfold up to a day.
+/// The backoff after the first failed order. It quadruples with each failure, up to a day.
 const FIRST_RETRY: Duration = Duration::from_secs(15);
-/// The longest wait that an authority can impose: its limits are by the week.
+/// The longest `Retry-After` that is honoured. CAs' rate limits are per week.
 const MAX_IMPOSED: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Returns a time in seconds since 1970.
@@ -22,14 +23,14 @@ pub(in crate::site) fn seconds(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// What the schedule needs of a certificate.
+/// The fields of a certificate that determine its renewal.
 #[derive(Clone, Debug)]
 pub(in crate::site) struct Validity {
     start: SystemTime,
     pub(in crate::site) end: SystemTime,
-    /// Its name at the authority (RFC 9773).
+    /// The certificate's identifier at the CA (RFC 9773).
     pub(super) id: Option<CertificateIdentifier<'static>>,
-    /// A number below 256 that spreads renewals over their window.
+    /// Jitter that spreads renewals over their window.
     lot: u8,
 }
 
@@ -54,8 +55,8 @@ impl Validity {
         })
     }
 
-    /// Returns when to renew: in the authority's window if it names one, else after two thirds of
-    /// the life, or half of one that is shorter than ten days.
+    /// Returns when to renew: within the CA's window if there is one, otherwise after two thirds of
+    /// the lifetime, or after half if the lifetime is under ten days.
     pub(super) fn renewal(&self, window: Option<&Range<SystemTime>>) -> SystemTime {
         let life = self.end.duration_since(self.start).unwrap_or_default();
         match window {
@@ -69,19 +70,19 @@ impl Validity {
     }
 }
 
-/// The orders for a domain that have failed in a row. It is kept over a restart.
+/// A domain's consecutive failed orders. Persisted across restarts.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Failures {
     pub(super) count: u32,
-    /// The times before which there is no new order, in seconds since 1970: by this node's own
-    /// choice, and as the authority demands.
+    /// The earliest times for the next order, in seconds since 1970: from this node's backoff, and
+    /// from the CA's `Retry-After`.
     retry_at: u64,
     imposed_until: u64,
     pub(super) last_error: Option<String>,
 }
 
 impl Failures {
-    /// Counts a failure, given the authority's `Retry-After` and the end of the certificate in use.
+    /// Records a failure, given the CA's `Retry-After` and the expiry of the certificate in use.
     pub(super) fn add(
         &mut self,
         now: SystemTime,
@@ -97,12 +98,12 @@ impl Failures {
         *self = Self { count, retry_at: seconds(now + wait), imposed_until, last_error };
     }
 
-    /// Ends the wait, as far as it is this node's own choice.
+    /// Clears this node's backoff. The CA's `Retry-After` still applies.
     pub(super) const fn retry_now(&mut self) {
         self.retry_at = 0;
     }
 
-    /// Shortens the waits that a clock which was ahead has left.
+    /// Caps waits that were recorded while the clock was ahead.
     pub(super) fn clamp(&mut self, now: SystemTime) {
         self.retry_at = self.retry_at.min(seconds(now + DAY));
         self.imposed_until = self.imposed_until.min(seconds(now + MAX_IMPOSED));
