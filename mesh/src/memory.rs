@@ -1,6 +1,6 @@
-//! The memory that this process has, and the budget that clients' requests and responses share.
+//! The process's memory limit, and the budget shared by client requests and responses.
 //!
-//! Whatever a client can make large is [reserved](Reservation::grow) before it is built, and
+//! Any buffer whose size a client controls is [reserved](Reservation::grow) before it is built, and
 //! released when it is sent. A request that doesn't fit is refused, so that the system never has to
 //! kill the process. The budget is local: no replicated state may depend on it.
 //!
@@ -66,11 +66,11 @@ pub fn parse_limit(text: &str) -> Result<usize, InvalidLimit> {
 )]
 pub struct InvalidLimit(String);
 
-/// The refusal of a reservation.
+/// An error reserving memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Exhausted {
-    /// It would not fit even if nothing else were reserved.
+    /// The reservation would not fit even if nothing else were reserved.
     #[error(
         "request too large: it needs more than this node's memory limit of {} MiB per request; ask \
          for less at a time, or give the node more memory",
@@ -78,25 +78,25 @@ pub enum Exhausted {
     )]
     #[non_exhaustive]
     TooLarge {
-        /// The bytes of the largest reservation.
+        /// The largest possible reservation, in bytes.
         max: usize,
     },
-    /// It may fit once others are released.
+    /// The reservation may fit once others are released.
     #[error(
         "this node's {} MiB of memory for requests is in use by other requests: try again",
         capacity / MIB
     )]
     #[non_exhaustive]
     Busy {
-        /// The bytes of the whole budget.
+        /// The budget's capacity, in bytes.
         capacity: usize,
     },
 }
 
-/// A number of bytes that reservations share. Clones refer to the same budget.
+/// A memory budget shared by reservations. Clones refer to the same budget.
 ///
-/// A reservation must leave as much free as it holds, up to a quarter of the budget. So the large
-/// ones are refused first, and small ones go on.
+/// A reservation must leave as many bytes free as it holds, up to a quarter of the budget. So large
+/// reservations are refused first, while small ones still succeed.
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Shared>);
 
@@ -107,20 +107,20 @@ struct Shared {
 }
 
 impl Budget {
-    /// Creates a budget of its own.
+    /// Creates a budget that is independent of the process's.
     pub fn new(capacity: usize) -> Self {
         Self(Arc::new(Shared { capacity, used: AtomicUsize::new(0) }))
     }
 
-    /// Returns the process's budget: half of what the [`limit`] has beyond 256 MiB, and at least a
-    /// quarter of the limit.
+    /// Returns the process's budget: half of the [`limit`] after subtracting 256 MiB, but at least
+    /// a quarter of the limit.
     pub fn global() -> &'static Self {
         static GLOBAL: LazyLock<Budget> =
             LazyLock::new(|| Budget::new((limit().saturating_sub(BASE) / 2).max(limit() / 4)));
         &GLOBAL
     }
 
-    /// Returns the bytes of the whole budget.
+    /// Returns the budget's capacity, in bytes.
     pub fn capacity(&self) -> usize {
         self.0.capacity
     }
@@ -138,7 +138,7 @@ impl Budget {
     /// Reserves bytes.
     ///
     /// # Errors
-    /// They don't fit.
+    /// The bytes don't fit in the budget.
     pub fn reserve(&self, bytes: usize) -> Result<Reservation, Exhausted> {
         let mut reservation = self.empty();
         reservation.grow(bytes).map(|()| reservation)
@@ -167,7 +167,7 @@ impl Reservation {
     /// Reserves more bytes.
     ///
     /// # Errors
-    /// They don't fit. The reservation stays as it was.
+    /// The bytes don't fit in the budget. The reservation is unchanged.
     pub fn grow(&mut self, bytes: usize) -> Result<(), Exhausted> {
         if bytes == 0 {
             return Ok(());
@@ -183,16 +183,16 @@ impl Reservation {
         added.map(|_| self.bytes = total).map_err(|_| Exhausted::Busy { capacity: *capacity })
     }
 
-    /// Grows or shrinks to a number of bytes.
+    /// Grows or shrinks the reservation to the given size.
     ///
     /// # Errors
-    /// They don't fit. The reservation stays as it was.
+    /// The bytes don't fit in the budget. The reservation is unchanged.
     pub fn resize(&mut self, bytes: usize) -> Result<(), Exhausted> {
         self.shrink_to(bytes);
         self.grow(bytes - self.bytes)
     }
 
-    /// Releases what exceeds a number of bytes.
+    /// Shrinks the reservation to at most the given size.
     pub fn shrink_to(&mut self, bytes: usize) {
         if let Some(surplus @ 1..) = self.bytes.checked_sub(bytes) {
             self.budget.0.used.fetch_sub(surplus, Relaxed);
@@ -200,7 +200,8 @@ impl Reservation {
         }
     }
 
-    /// Counts exactly the bytes of something that exists already, even if they exceed the budget.
+    /// Sets the reservation to the size of memory that is already allocated, even if that exceeds
+    /// the budget.
     pub fn settle(&mut self, bytes: usize) {
         self.shrink_to(bytes);
         self.budget.0.used.fetch_add(bytes - self.bytes, Relaxed);
@@ -212,8 +213,8 @@ impl Reservation {
         self.settle(self.bytes + other.bytes);
     }
 
-    /// [Settles](Self::settle) on the length of an encoded response, and lasts until the last clone
-    /// of that is dropped, which a server does when it has sent it.
+    /// [Settles](Self::settle) on the length of an encoded response, and holds the reservation
+    /// until the response's last clone is dropped, which happens once the server has sent it.
     pub fn attach(mut self, response: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         self.settle(response.as_ref().len());
         Bytes::from_owner(Attached { response, _reservation: self })

@@ -23,14 +23,14 @@ use crate::{
     throttle::Throttle,
 };
 
-/// The time for which a rejected client's input is discarded.
+/// How long a rejected client's input is read and discarded before closing.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// A TLS configuration that can be replaced at run time. Each connection uses the value that is
 /// current at its handshake.
 pub type Tls = watch::Receiver<Arc<ServerConfig>>;
 
-/// What a listener shares with its connections.
+/// State shared by a listener and its connections.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) name: &'static str,
@@ -62,7 +62,7 @@ impl Shared {
     }
 }
 
-/// A handle for an accepted connection, by which its protocol and the listener inform each other.
+/// A handle for an accepted connection, through which its protocol and the listener communicate.
 #[derive(Clone, Debug)]
 pub struct Accepted(Arc<Inner>);
 
@@ -83,9 +83,9 @@ impl Accepted {
         self.0.peer
     }
 
-    /// Notes that the client has sent its greeting or first request. Until then the connection is
-    /// closed at the [greeting timeout](crate::Listener::greeting_timeout), at a stop, and when a
-    /// new client needs its place.
+    /// Records that the client has sent its greeting or first request. Until then the connection is
+    /// closed at the [greeting timeout](crate::Listener::greeting_timeout), on shutdown, or when a
+    /// new client needs its slot.
     pub fn set_established(&self) {
         self.0.is_established.store(true, Relaxed);
     }
@@ -98,12 +98,12 @@ impl Accepted {
     /// requests in flight, and close the connection.
     pub async fn stopping(&self) {
         let mut is_stopping = self.0.listener.is_stopping.subscribe();
-        // It can't fail, as `self` holds the sender.
+        // Waiting can't fail, as `self` holds the sender.
         let _ = is_stopping.wait_for(|is_stopping| *is_stopping).await;
     }
 
-    /// Counts one more file that is opened for this client. If there is none to spare, this is
-    /// logged, and the protocol should refuse the request.
+    /// Reserves one more file descriptor for this client. If none is available, that is logged, and
+    /// the protocol should refuse the request.
     pub fn reserve_file(&self) -> Option<Files> {
         let file = self.0.listener.share.take(1);
         if file.is_none() {
@@ -130,7 +130,7 @@ impl Accepted {
     fn log_failed_handshake(&self, error: &io::Error) {
         let listener = self.0.listener.name;
         let peer = self.peer();
-        // Checks of a port connect and leave. Errors of TLS itself have this kind.
+        // Port probes just connect and disconnect. Real TLS errors have the kind `InvalidData`.
         if error.kind() != io::ErrorKind::InvalidData {
             tracing::debug!(
                 listener,
@@ -148,8 +148,8 @@ impl Accepted {
         }
     }
 
-    /// Sends last words and closes the connection. Discards input for a moment, since closing with
-    /// unread input resets the connection, and the client could miss the words.
+    /// Sends a final message and closes the connection. Discards input for a moment, since closing
+    /// with unread input resets the connection, and the client could miss the message.
     pub async fn reject(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin, words: &[u8]) {
         let closing = async {
             stream.write_all(words).await?;

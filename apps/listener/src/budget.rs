@@ -1,20 +1,20 @@
-//! The open files that clients may use, in sum over all listeners of the process.
+//! The budget of file descriptors for clients, shared by all listeners of the process.
 //!
-//! The budget is the limit of open files less a reserve, which is half of the limit and at most
-//! 2,048. Half of the budget is set aside in equal parts for the listeners, so that a flood at one
-//! doesn't lock out another. The other half goes to whoever asks first.
+//! The budget is the open file limit minus a reserve, which is half of the limit and at most 2,048.
+//! Half of the budget is set aside in equal shares for the listeners, so that a flood at one
+//! doesn't lock out another. The other half is first come, first served.
 
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-/// The most files that are kept from clients.
+/// Maximum size of the reserve that clients can't use.
 const MAX_RESERVE: usize = 2048;
 
 static USAGE: Mutex<Usage> = Mutex::new(Usage::new());
 
-/// Returns the process's current limit of open files, if it has one.
+/// Returns the process's current open file limit, if it has one.
 pub fn file_limit() -> Option<usize> {
     #[cfg(unix)]
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
@@ -23,7 +23,7 @@ pub fn file_limit() -> Option<usize> {
     limit.and_then(|limit| limit.try_into().ok())
 }
 
-/// Returns how many files clients leave for the disk, peers and the rest of the program.
+/// Returns the number of files reserved for storage, peers and the rest of the program.
 pub fn reserve() -> usize {
     reserve_of(file_limit().unwrap_or(usize::MAX))
 }
@@ -54,7 +54,8 @@ impl Usage {
         self.next_id
     }
 
-    /// Counts more files for a listener, unless they exceed the budget or the others' parts of it.
+    /// Reserves more files for a listener, unless that exceeds the budget or cuts into other
+    /// listeners' shares.
     fn take(&mut self, listener: u64, count: usize, limit: usize) -> bool {
         let budget = limit - reserve_of(limit);
         let part = budget / (2 * self.files.len());
@@ -74,7 +75,7 @@ impl Usage {
     }
 }
 
-/// A listener's place in the budget.
+/// A listener's share of the budget.
 #[derive(Debug)]
 pub(crate) struct Share(u64);
 
@@ -112,7 +113,7 @@ impl Drop for Files {
 mod tests {
     use super::*;
 
-    /// Takes all files that a listener gets, and returns their number.
+    /// Reserves every file available to a listener, and returns their number.
     fn flood(usage: &mut Usage, listener: u64, limit: usize) -> usize {
         (0..limit).take_while(|_| usage.take(listener, 1, limit)).count()
     }

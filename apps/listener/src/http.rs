@@ -1,4 +1,4 @@
-//! What servers of HTTP/1.1 and HTTP/2 share.
+//! Shared code for HTTP/1.1 and HTTP/2 servers.
 
 use std::{
     pin::{Pin, pin},
@@ -10,21 +10,22 @@ use hyper_util::{
     server::conn::auto::Builder,
 };
 
-/// The time limit for a request's head by HTTP/1.1, which includes idling before it.
+/// Timeout for reading an HTTP/1.1 request head, including idle time before the request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum size of a request's head by HTTP/1.1: twice that of the longest URL.
+/// Maximum size of an HTTP/1.1 request head: twice the longest URL.
 const MAX_HEAD: usize = 128 << 10;
-/// The interval at which a silent HTTP/2 client is pinged, and the time limit for its answer.
+/// Interval between pings to an idle HTTP/2 client, and the timeout for its reply.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-/// The bytes that an HTTP/2 client may send ahead on one stream.
+/// The HTTP/2 flow control window of one stream, in bytes.
 const STREAM_WINDOW: u32 = 256 << 10;
-/// The same on all streams. `h2` counts each unread frame as 256 bytes, and closes the connection
-/// when they exceed half of this. So that flow control holds a client back first, that half has
-/// room for a stream's window full of the smallest gRPC messages, which have 5 bytes.
+/// The HTTP/2 flow control window of a whole connection. `h2` counts each unread frame as 256
+/// bytes, and closes the connection when they exceed half of this. That half must hold a stream
+/// window full of the smallest gRPC messages (5 bytes), so that flow control blocks the client
+/// first.
 const CONNECTION_WINDOW: u32 = 128 * STREAM_WINDOW;
 
-/// Returns a builder of connections, with timeouts, HTTP/2's windows and its keepalive set.
+/// Returns a connection builder with timeouts, HTTP/2 windows and HTTP/2 keepalive configured.
 pub fn builder() -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     let mut http1 = builder.http1();
@@ -38,7 +39,7 @@ pub fn builder() -> Builder<TokioExecutor> {
 }
 
 /// Drives a connection to its end. When `stop` completes, calls `shut_down`, which is the
-/// connection's `graceful_shutdown`: it then takes no new requests.
+/// connection's `graceful_shutdown`: the connection then accepts no new requests.
 pub async fn drive<T, C: Future<Output = T>>(
     connection: C,
     stop: impl Future<Output = ()>,
@@ -52,7 +53,7 @@ pub async fn drive<T, C: Future<Output = T>>(
     connection.await
 }
 
-/// Returns a response of status 503, for [`Listener::refusal`](crate::Listener::refusal).
+/// Returns a 503 response, for [`Listener::refusal`](crate::Listener::refusal).
 pub fn refusal(content_type: &str, body: &str) -> String {
     format!(
         "HTTP/1.1 503 Service Unavailable\r\nContent-Type: {content_type}\r\n\

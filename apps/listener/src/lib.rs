@@ -1,17 +1,17 @@
-//! The listener behind all of Aether's doors and its API: it accepts TCP clients, and hands each to
-//! a protocol.
+//! The TCP listener behind all of Aether's client-facing servers, including the HTTP API. It
+//! accepts connections and hands each to a protocol handler.
 //!
-//! - **Clients can't use up the open files.** All listeners of a process share one [`budget`],
-//!   which leaves a reserve for the disk and peers, and a part for each listener. Past it, a new
-//!   client takes the place of one that has stayed silent, or is refused at once.
-//! - **One deadline covers all that precedes a client's first request**, such as a TLS handshake
-//!   and a greeting. TCP keepalive finds clients that vanish later.
+//! - **Clients can't exhaust file descriptors.** All listeners of a process share one [`budget`],
+//!   which leaves a reserve for storage and peers, and a share for each listener. When the budget
+//!   is used up, a new client replaces one that has sent no request yet, or is refused immediately.
+//! - **One deadline covers everything before a client's first request**, such as a TLS handshake
+//!   and a greeting. TCP keepalive detects clients that disappear later.
 //! - **The port stays open** whatever error `accept` returns.
-//! - **At a stop, requests in flight get five seconds** to finish.
+//! - **On shutdown, requests in flight get five seconds** to finish.
 //! - Refusals and failed handshakes are logged at a bounded rate.
 //!
 //! In reading order: [`Listener`] accepts; [`Accepted`] is a protocol's handle for one connection;
-//! `http`, with the feature of that name, has what servers of HTTP share.
+//! `http`, with the feature of that name, has shared code for HTTP servers.
 //!
 //! ```no_run
 //! use aether_listener::Listener;

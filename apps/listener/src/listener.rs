@@ -23,22 +23,22 @@ use crate::{
     throttle::Throttle,
 };
 
-/// The maximum connections of one listener, however many files the process may open.
+/// Maximum number of connections per listener, regardless of the open file limit.
 const MAX_CONNECTIONS: usize = 16_384;
-/// The default time limit for all that precedes a client's first request.
+/// The default timeout for everything before a client's first request.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time for which a silent client keeps its place when a new one needs it.
+/// The grace period before a silent client can be evicted for a new one.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
-/// The default time for requests to finish at a stop. Docker kills a program after twice that.
+/// The default time for requests to finish on shutdown. Docker kills a process after twice that.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed `accept`, which would probably fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// TCP probes a connection that has been silent for 30 seconds.
+/// TCP keepalive probes start after 30 idle seconds.
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10));
 
-/// A listening socket, and the rules for its clients. It has a part of the [budget](crate::budget)
-/// for as long as it exists.
+/// A listening socket, and the rules for its clients. It holds a share of the
+/// [budget](crate::budget) for as long as it exists.
 #[derive(Debug)]
 pub struct Listener {
     socket: TcpListener,
@@ -51,7 +51,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Wraps a socket, and raises its backlog. The log calls it by `name`.
+    /// Wraps a socket, and raises its backlog. `name` identifies the listener in logs.
     pub fn new(name: &'static str, socket: TcpListener) -> Self {
         // A burst overflows the default backlog of 128, and each dropped client waits a second. The
         // system lowers this to its own maximum.
@@ -67,13 +67,14 @@ impl Listener {
         }
     }
 
-    /// Sets what a client is sent, in the clear, if there is no room for it. Default: nothing.
+    /// Sets the plaintext response sent to a client that is refused for lack of capacity. Default:
+    /// nothing.
     #[must_use]
     pub fn refusal(self, words: impl Into<Vec<u8>>) -> Self {
         Self { refusal: words.into(), ..self }
     }
 
-    /// Sets the files that each connection counts for, with its socket. Default: 1.
+    /// Sets the number of file descriptors per connection, including its socket. Default: 1.
     #[must_use]
     pub fn files_per_connection(self, files_per_connection: usize) -> Self {
         Self { files_per_connection, ..self }
@@ -86,7 +87,7 @@ impl Listener {
         Self { greeting_timeout, ..self }
     }
 
-    /// Sets the time that connections get to end at a stop. Default: 5 seconds.
+    /// Sets the time that connections get to finish on shutdown. Default: 5 seconds.
     #[must_use]
     pub fn drain_timeout(self, drain_timeout: Duration) -> Self {
         Self { drain_timeout, ..self }
@@ -99,8 +100,8 @@ impl Listener {
     }
 
     /// Runs `protocol` for each client, in a task of its own, until `stop` completes. Then closes
-    /// the port, and returns when all connections have ended, or cuts them off after the
-    /// [time for that](Self::drain_timeout). Dropping the future cuts them off at once.
+    /// the port, and returns when all connections have ended, or aborts them after the [drain
+    /// timeout](Self::drain_timeout). Dropping the future aborts them immediately.
     pub async fn serve<F>(
         self,
         stop: impl Future<Output = ()>,
@@ -122,7 +123,7 @@ impl Listener {
                 refuse(stream, &self.refusal);
                 continue;
             };
-            // Both fail only if the client has left already, which the protocol finds out.
+            // Both calls fail only if the client has disconnected, which the protocol will notice.
             let _ = stream.set_nodelay(true);
             let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
             let accepted = Accepted::new(Arc::clone(&self.shared), peer);
@@ -134,7 +135,7 @@ impl Listener {
         connections.drain(self.shared.name, self.drain_timeout).await;
     }
 
-    /// Returns the files for a new connection, for which it closes silent ones if it must.
+    /// Reserves the files for a new connection, closing silent connections if necessary.
     async fn find_room(&self, connections: &mut Connections, peer: SocketAddr) -> Option<Files> {
         loop {
             let has_slot = connections.tasks.len() < self.max_connections;
@@ -152,7 +153,8 @@ impl Listener {
     }
 }
 
-/// Calls `accept` until it succeeds. Its errors are those of one client, or a shortage that passes.
+/// Calls `accept` until it succeeds. Its errors concern only one client, or a temporary lack of
+/// resources.
 async fn retry<T, F>(listener: &str, failures: &Throttle, mut accept: impl FnMut() -> F) -> T
 where
     F: Future<Output = io::Result<T>>,
@@ -177,7 +179,7 @@ where
     }
 }
 
-/// Sends a refusal and closes the connection without waiting, which would keep a file open.
+/// Sends a refusal and closes the connection immediately, since waiting would keep a file open.
 fn refuse(stream: TcpStream, words: &[u8]) {
     let Ok(mut stream) = stream.into_std() else { return };
     let _ = stream.write(words);
@@ -188,7 +190,7 @@ fn refuse(stream: TcpStream, words: &[u8]) {
 /// The tasks that serve a listener's connections.
 #[derive(Default)]
 struct Connections {
-    /// Each returns its number.
+    /// Each task returns its connection's number.
     tasks: JoinSet<u64>,
     /// The connections that may not be established yet, by number, so the oldest is first.
     newcomers: BTreeMap<u64, Newcomer>,

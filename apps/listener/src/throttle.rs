@@ -1,4 +1,4 @@
-//! A bound on the log lines that clients can cause.
+//! Rate limiting for log lines that clients can trigger.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -7,7 +7,7 @@ use std::{
 
 use tokio::time::Instant;
 
-/// The lines that may be logged in one window.
+/// Maximum number of lines logged per window.
 const MAX_LINES: u32 = 5;
 const WINDOW: Duration = Duration::from_secs(60);
 
@@ -23,7 +23,8 @@ struct State {
 }
 
 impl Throttle {
-    /// Returns the number of lines skipped since the last, or `None` if this one is skipped too.
+    /// Returns the number of lines skipped since the last logged one, or `None` if this one is
+    /// skipped too.
     pub(crate) fn admit(&self, now: Instant) -> Option<u64> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if state.window_end.is_none_or(|end| end <= now) {

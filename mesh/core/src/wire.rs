@@ -100,7 +100,7 @@ pub struct Writer {
 }
 
 impl From<Vec<u8>> for Writer {
-    /// Writes on after these bytes.
+    /// Creates a writer that appends to these bytes.
     fn from(bytes: Vec<u8>) -> Self {
         Self { bytes }
     }

@@ -1,4 +1,5 @@
-//! CBOR for the application's values. Errors are plain text; ciborium's display their `Debug` form.
+//! CBOR for the application's values. Errors are converted to plain text, since ciborium's own
+//! errors display as their `Debug` form.
 
 use ciborium::{de, ser};
 use serde::{Serialize, de::DeserializeOwned};

@@ -10,8 +10,8 @@ use std::{
 use aether_core::Time;
 use tokio::time::Sleep;
 
-/// The clock of a driver: it tells a [`Protocol`](aether_core::Protocol) the time, and waits for
-/// its timeouts.
+/// A driver's clock: supplies the time to a [`Protocol`](aether_core::Protocol), and waits for the
+/// protocol's timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     origin: Instant,

@@ -9,9 +9,10 @@
 //!    `isolated_wait`, and previously connected peers go first, as their path may be back.
 //! 3. Seeds and their configured addresses are never evicted. While no peer is connected, or only
 //!    local peers at a site that has lost the Internet, seeds are wanted and back off for at most
-//!    `isolated_wait`. A seed without a peer id is dialed then, until another node has answered
-//!    there, and while that node is missing for the target. The seeds that a name leads to last
-//!    until it leads to others.
+//!    `isolated_wait`. A seed without a peer id is dialed until another node answers at that
+//!    address. After that it is dialed only if that node is disconnected, and seeds are wanted or
+//!    connections are below the target. Seeds resolved from a DNS name are kept until the name
+//!    resolves to others.
 //! 4. A deferred peer isn't dialed before its deadline, whatever discovery reports.
 //! 5. Wanted peers are dialed even when the target is reached, and retried indefinitely.
 //! 6. The table is bounded; when it is full, the candidate with the most failures is evicted.
@@ -30,7 +31,7 @@ use rand_chacha::{
 
 const MAX_CANDIDATES: usize = 4096;
 const MAX_ADDRESSES: usize = 8;
-/// The maximum addresses of a peer that are seeds: all that one name can lead to.
+/// Maximum seed addresses per peer: as many as one DNS name can resolve to.
 const MAX_SEEDED: usize = super::dns::MAX_ADDRESSES;
 
 #[derive(Clone, Debug)]
@@ -70,7 +71,7 @@ pub(crate) struct Dialer {
     candidates: BTreeMap<PeerId, Candidate>,
     /// The seeds without a peer id.
     seeds: BTreeMap<Multiaddr, Seed>,
-    /// The seeds that were given as addresses, and those that each name leads to.
+    /// The seeds that were given as addresses, and those resolved from each DNS name.
     given: BTreeSet<Multiaddr>,
     resolved: BTreeMap<Multiaddr, Vec<Multiaddr>>,
     connected: BTreeSet<PeerId>,
@@ -83,7 +84,7 @@ pub(crate) struct Dialer {
 #[derive(Debug, Default)]
 struct Seed {
     backoff: Backoff,
-    /// The peer that last answered there.
+    /// The peer that last answered at this address.
     peer: Option<PeerId>,
 }
 
@@ -144,7 +145,8 @@ impl Dialer {
         self.insert_seed(address);
     }
 
-    /// Replaces the seeds that a name leads to. If it leads nowhere, they may still be right.
+    /// Replaces the seeds resolved from a DNS name. An empty result keeps the old ones, which may
+    /// still be valid.
     pub(crate) fn on_resolved(&mut self, name: Multiaddr, addresses: Vec<Multiaddr>) {
         if addresses.is_empty() {
             return;

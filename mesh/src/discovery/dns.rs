@@ -200,7 +200,7 @@ impl Dns {
         result.ok()
     }
 
-    /// Returns all addresses that a seed with a name leads to.
+    /// Resolves a seed with a DNS name to all of its addresses.
     pub(crate) async fn resolve_seed(&self, seed: &Multiaddr) -> Vec<Multiaddr> {
         let Some(Protocol::Dnsaddr(name)) = seed.iter().next() else {
             return self.resolve_host(seed).await;
@@ -214,8 +214,9 @@ impl Dns {
         found
     }
 
-    /// Replaces an address's host name by each of its IP addresses. An address that needs its name
-    /// is kept, and looked up only for the server's status: dials don't report why they fail.
+    /// Replaces an address's host name by each of its IP addresses. An address that must be dialed
+    /// by name is kept, and resolved only to update the DNS server's status: dials don't report why
+    /// they fail.
     async fn resolve_host(&self, address: &Multiaddr) -> Vec<Multiaddr> {
         let resolver = self.resolver();
         let ips = |lookup: Lookup| -> Vec<IpAddr> {
@@ -316,7 +317,8 @@ pub(crate) fn has_name(address: &Multiaddr) -> bool {
     matches!(address.iter().next(), Some(Dns(_) | Dns4(_) | Dns6(_) | Dnsaddr(_)))
 }
 
-/// Whether an address must be dialed by its name, which a web server is told and must prove.
+/// Whether an address must be dialed by name, because the web server needs the name and proves it
+/// with its certificate.
 pub(crate) fn needs_name(address: &Multiaddr) -> bool {
     address.iter().any(|part| matches!(part, Protocol::Ws(_) | Protocol::Wss(_)))
 }

@@ -1,13 +1,13 @@
 //! Detection of a firewall in front of a public address.
 //!
-//! AutoNAT tests an address once, by one peer, and only if a connection came from it. So a host is
-//! judged as a whole, and one failure has to be enough.
+//! AutoNAT tests an address only once, through one peer, and only if a connection originated from
+//! that address. So the verdict applies to the whole host, and rests on a single failure.
 //!
 //! Rules:
 //!
 //! 1. A host is *blocked* if a peer failed to reach one of its addresses, and none has reached any.
 //! 2. Its addresses stay advertised. A wrong verdict thus costs only a relay, and ends when a peer
-//!    gets in.
+//!    connects.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,10 +18,10 @@ use libp2p::Multiaddr;
 
 use super::ip;
 
-/// The number of reached hosts beyond which former ones are forgotten.
+/// The number of reached hosts above which those no longer advertised are forgotten.
 const MAX_REACHED: usize = 64;
 
-/// What is known of inbound connections to this node's advertised addresses.
+/// The known inbound reachability of this node's advertised addresses.
 #[derive(Debug, Default)]
 pub(crate) struct Inbound {
     /// The first address of each host that a peer failed to reach.

@@ -9,7 +9,7 @@ use sysinfo::{MemoryRefreshKind, RefreshKind, System};
 
 /// The limit assumed on a system that reports none.
 const FALLBACK: u64 = 1 << 30;
-/// The files that limit a cgroup's memory: two of version 2, and that of version 1.
+/// The files that limit a cgroup's memory: two for cgroup v2, one for v1.
 const CGROUP_FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 /// The lines of `/proc/self/limits` that limit memory.
 const RESOURCE_LIMITS: [&str; 2] = ["Max address space", "Max data size"];
@@ -22,20 +22,20 @@ pub(super) fn limit() -> usize {
     usize::try_from(limits.into_iter().flatten().min().unwrap_or(FALLBACK)).unwrap_or(usize::MAX)
 }
 
-/// Returns the lowest limit in Linux's files below `root`. Other systems have none of them.
+/// Returns the lowest limit in the Linux system files under `root`. Other systems lack these files.
 fn process_limit(root: &Path) -> Option<u64> {
     let read = |name| fs::read_to_string(root.join("proc/self").join(name)).unwrap_or_default();
     let cgroups = read("cgroup");
     let mounts = read("mountinfo");
     let folders = mounts.lines().filter_map(|mount| cgroup_folders(root, mount, &cgroups));
     let files = folders.flatten().flat_map(|folder| CGROUP_FILES.map(|name| folder.join(name)));
-    // A cgroup without a limit has `max` there.
+    // A cgroup without a limit has `max` in the file.
     let of_cgroups = files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
     of_cgroups.chain(read("limits").lines().filter_map(soft_limit)).min()
 }
 
-/// Returns the folders of the process's cgroup and its ancestors below one line of `mountinfo`, if
-/// that is a hierarchy which can limit memory. A container sees only a part of the hierarchy.
+/// Returns the folders of the process's cgroup and its ancestors under the mount in one `mountinfo`
+/// line, if that hierarchy can limit memory. A container sees only a part of the hierarchy.
 fn cgroup_folders(root: &Path, mount: &str, cgroups: &str) -> Option<Vec<PathBuf>> {
     let (place, kind) = mount.split_once(" - ")?;
     let has = |list: &str, name: &str| list.split(',').any(|item| item == name);

@@ -88,7 +88,7 @@ const MAX_NAMES: usize = 64;
 /// Time that shutdown waits for the last frames to be acknowledged.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A seed with a name, and the addresses that it leads to.
+/// A seed with a DNS name, and the addresses that it resolved to.
 type Resolved = (Multiaddr, Vec<Multiaddr>);
 
 pub(crate) struct Network {
@@ -101,7 +101,7 @@ pub(crate) struct Network {
     pub(crate) address_book: AddressBook,
     dialer: Dialer,
     dns: Dns,
-    /// The seeds that have a DNS name, which is looked up again and again.
+    /// The seeds that have a DNS name, which is resolved repeatedly.
     names: BTreeSet<Multiaddr>,
     resolved: (mpsc::Sender<Resolved>, mpsc::Receiver<Resolved>),
     budget: Budget,
@@ -147,7 +147,7 @@ struct Peer {
     agent: String,
     /// Number of failed hole punches, and the time of the last.
     failed_punches: Option<(u32, Time)>,
-    /// The next attempt at a direct connection, while all are relayed.
+    /// The next attempt at a direct connection, while all connections are relayed.
     upgrade: Option<Backoff>,
 }
 
@@ -293,7 +293,8 @@ impl Network {
             self.dialer.add_address(peer, address);
         }
         let points = self.config.rendezvous.clone();
-        // libp2p asks only the first host that answers to a relay's name, unless it is connected.
+        // For a relay's DNS name, libp2p tries only the first host that answers, unless the relay
+        // is already connected.
         let relays = self.config.relays.clone().into_iter().filter(dns::has_name);
         for address in self.config.seeds.clone().into_iter().chain(points).chain(relays) {
             self.add_seed(address);

@@ -69,7 +69,7 @@ impl Node {
     }
 
     /// Whether a connected peer, or this node, has the role writer or a wider one. In an open mesh
-    /// every node may write. It is cheap enough to ask for each request.
+    /// every node may write. Cheap enough to call on every request.
     pub fn may_write(&self, peer: &PeerId) -> bool {
         let Some(access) = &self.inner.access else { return true };
         let role = public_key(peer).and_then(|key| access.admission.role(&key));

@@ -23,7 +23,8 @@ use socket2::{Domain, Socket, Type};
 use super::SpawnError;
 use crate::net::behaviour::{Behaviour, BehaviourEvent};
 
-/// The time limits for a draining QUIC port: if it is only remembered, and if it is configured.
+/// Timeouts for a draining QUIC port: for a port remembered from the last run, and for a configured
+/// one.
 const RELEASE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
 /// Time that startup waits for the listeners to be ready.
@@ -111,7 +112,7 @@ fn own_ports() -> MutexGuard<'static, BTreeSet<u16>> {
     PORTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits until a stopped node of this process has let go of a UDP port. QUIC keeps the socket until
+/// Waits until a stopped node of this process has released a UDP port. QUIC keeps the socket until
 /// its last connection has drained, and offers no way to wait for that.
 async fn await_release(address: &Multiaddr, patience: Duration) {
     let is_own = |part| matches!(part, Protocol::Udp(port) if own_ports().contains(&port));

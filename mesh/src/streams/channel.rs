@@ -1,4 +1,4 @@
-//! A message channel over a stream, as spaces and groups keep one to each of their peers.
+//! A message channel over a stream, used by spaces and groups for each of their peers.
 
 use std::io;
 

@@ -117,8 +117,8 @@ impl Batch {
 
     /// Like [`rewrite`](Self::rewrite), and makes the log's new file a [segment](crate::Segments):
     /// these records and those appended to them can still be read after the next rewrite. The
-    /// number must be higher than any that exists. On a file system without hard links this is
-    /// only a rewrite, which [`Segments::contains`](crate::Segments::contains) shows.
+    /// number must be higher than any that exists. On a file system without hard links this is only
+    /// a rewrite; check with [`Segments::contains`](crate::Segments::contains).
     pub fn roll(&mut self, log: &Log, records: Vec<Vec<u8>>, segment: u64) -> &mut Self {
         self.log(log, LogWrite::Roll(records, segment))
     }

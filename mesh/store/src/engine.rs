@@ -29,7 +29,7 @@ const META_KEYSPACE: u64 = 0;
 /// The file in a keyspace's folder that begins with the number of its manifest.
 pub(crate) const CURRENT: &str = "current";
 
-/// The errors of a system or a process that has too many open files: `ENFILE` and `EMFILE`, or
+/// The OS error codes for too many open files: `ENFILE` and `EMFILE`, or
 /// `ERROR_TOO_MANY_OPEN_FILES`. They have no [`io::ErrorKind`].
 const TOO_MANY_FILES: &[i32] = if cfg!(windows) { &[4] } else { &[23, 24] };
 
@@ -92,7 +92,7 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
     Ok((db, trimmed))
 }
 
-/// Fails if an existing engine has lost its journals or a keyspace. The engine would take either
+/// Fails if an existing engine has lost its journals or a keyspace. The engine would mistake either
 /// for an interrupted creation, start without the rows, and delete the keyspace's tables.
 pub(crate) fn check_complete(folder: &Folder) -> Result<(), OpenError> {
     let engine = folder.engine();

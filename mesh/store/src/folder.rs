@@ -188,7 +188,7 @@ impl Folder {
         if let Some(path) = log::deleted(&folder.logs()).or_else(at(&folder.logs()))?.pop() {
             return Err(OpenError::Missing { path });
         }
-        // People delete lock files that they take for stale, and the engine needs its own.
+        // Users delete lock files that look stale, but the engine needs its lock file to exist.
         let lock = folder.engine().join(LOCK);
         if !unfinished && !lock.exists() {
             File::create(&lock).or_else(at(&lock))?;
@@ -362,7 +362,7 @@ fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
 
 fn lock(folder: &Path) -> Result<File, OpenError> {
     let path = folder.join(LOCK);
-    // A new lock file would exclude nobody, if the one that is locked has been deleted.
+    // If the locked file was deleted, locking a new one wouldn't detect the other process.
     if !path.exists() && folder.join(FORMAT).exists() && files::is_held(folder) {
         return Err(OpenError::Locked { path: folder.to_owned() });
     }

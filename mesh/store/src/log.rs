@@ -190,7 +190,7 @@ fn put_header(chain: Chain, out: &mut Vec<u8>) {
 fn put_record(chain: &mut Chain, parts: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; HEADER_LEN]);
-    // Joined, the parts hash faster too.
+    // Joining the parts first also makes hashing faster.
     parts.iter().for_each(|part| out.extend_from_slice(part.as_ref()));
     let (head, payload) = out[start..].split_at_mut(HEADER_LEN);
     let len = u32::try_from(payload.len()).expect("a batch limits the size of its records");
@@ -312,7 +312,7 @@ pub(crate) struct LogFile {
     chain: Chain,
     /// Number of bytes written to the file.
     len: u64,
-    /// Number of those that were dropped from the system's cache.
+    /// Number of bytes dropped from the system's cache.
     uncached: u64,
     /// Records that aren't written yet.
     pending: Vec<u8>,
@@ -323,8 +323,8 @@ pub(crate) struct LogFile {
 /// The extension of the empty file that shows that a log has existed.
 const MARKER: &str = "kept";
 
-/// Returns the logs that have been deleted, as jobs that clean up `*.log` files do. Opening one
-/// would create it empty.
+/// Returns the logs that have been deleted, for example by a job that cleans up `*.log` files.
+/// Opening such a log would recreate it empty.
 pub(crate) fn deleted(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut deleted = Vec::new();
     for entry in std::fs::read_dir(folder)? {

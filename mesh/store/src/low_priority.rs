@@ -1,7 +1,7 @@
-//! Bulk writes that give way to all others, like RocksDB's low-priority writes.
+//! Bulk writes that yield to all other writes, like RocksDB's low-priority writes.
 //!
-//! The [throttle](crate::throttle) delays every commit alike. A bulk load at full speed would make
-//! small, urgent commits pay for its rows, so it is slowed down first.
+//! The [throttle](crate::throttle) delays every commit alike. A bulk load at full speed would thus
+//! delay small, urgent commits, so the bulk load is slowed down first.
 
 use std::{sync::PoisonError, thread, time::Duration};
 
@@ -9,17 +9,17 @@ use crate::{Batch, CommitError, Durability, Store, queue::now, throttle};
 
 /// The pause after a commit, as a multiple of the time that it took.
 const REST: u32 = 3;
-/// The maximum pause, and the maximum wait for a compaction. Bulk work must end even if other
-/// writers never rest.
+/// The maximum pause, and the maximum wait for a compaction. Bulk work must finish even if other
+/// writers never pause.
 const MAX_WAIT: Duration = Duration::from_millis(250);
-/// The interval at which the wait checks on the compaction.
+/// The polling interval while waiting for a compaction.
 const POLL: Duration = Duration::from_millis(10);
 
 impl Store {
-    /// Writes a part of some bulk work as [`Durability::Buffered`], without holding up other
-    /// commits for long. Keep the batch to about a thousand rows. Blocks.
+    /// Commits one batch of bulk work as [`Durability::Buffered`], without holding up other commits
+    /// for long. Keep the batch to about a thousand rows. Blocks.
     ///
-    /// It waits while compaction is behind. While others sync, all such work together gets a
+    /// Waits while compaction is behind. While other writers sync, all bulk work together gets a
     /// quarter of the storage thread's time; otherwise it runs at full speed.
     ///
     /// # Errors

@@ -213,7 +213,7 @@ impl ScratchCopy {
         let failed = |source| OpenError::Io { path: engine.to_owned(), source };
         let ends = journal::ends(engine).or_else(ignore_missing).map_err(failed)?;
         if ends.is_empty() {
-            // Without any journal, the engine shows no rows of its tables either.
+            // Without any journal, the engine doesn't return the rows in its tables either.
             File::create(journal::path(&self.0.join(ENGINE), 0)).map_err(failed)?;
         }
         if let Some(store) = open()? {

@@ -1,8 +1,8 @@
-//! Segments: files of a log that stay when the log is rewritten.
+//! Segments: log files that are kept when the log is rewritten.
 //!
 //! A large record that is needed long after it was logged need not be written a second time: a row
-//! can hold its [`Position`] instead. A segment is a hard link to the log's file, made while that
-//! is new, so it also stays if somebody moves the log away.
+//! can hold its [`Position`] instead. A segment is a hard link to the log's file, created along
+//! with that file, so it also survives if the log is moved away.
 
 use std::{
     fs::{self, File},
@@ -20,7 +20,7 @@ use crate::{
 /// The extension of the folder with a log's segments, which are named by their numbers.
 const EXTENSION: &str = "segments";
 
-/// The place of a record in a segment.
+/// The position of a record in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The segment's number.
@@ -32,12 +32,12 @@ pub struct Position {
 }
 
 impl Position {
-    /// Returns the place before a segment's first record.
+    /// Returns the position before a segment's first record.
     pub const fn start(segment: u64) -> Self {
         Self { segment, offset: HEADER_LEN as u64, len: 0 }
     }
 
-    /// Returns the place of a record of `len` bytes that is written right after this one.
+    /// Returns the position of a record of `len` bytes that is written right after this one.
     #[must_use]
     pub fn next(self, len: usize) -> Self {
         let offset = self.offset + u64::from(self.len) + HEADER_LEN as u64;
@@ -79,8 +79,9 @@ impl Segments {
         self.path(segment).is_file()
     }
 
-    /// Reads a record, and has `verify` decode it. That must compare it with a hash from elsewhere,
-    /// and return `None` if it differs: the log's own checksums can only be checked from its start.
+    /// Reads a record and decodes it with `verify`, which must check it against a separately stored
+    /// hash and return `None` on a mismatch: the log's own checksums can only be checked from its
+    /// start.
     pub fn read<T>(
         &self,
         Position { segment, offset, len }: Position,
@@ -93,7 +94,7 @@ impl Segments {
         }
     }
 
-    /// Deletes the segments below a number. The newest stays, as the log may still be writing it.
+    /// Deletes the segments below a number. The newest is kept, as the log may still be writing it.
     pub fn remove_below(&self, segment: u64) -> Result<(), LogError> {
         let mut all = self.list()?;
         all.pop();
@@ -142,7 +143,8 @@ pub(crate) fn link(log: &Path, segment: u64) -> io::Result<()> {
     }
 }
 
-/// Gives the folder `to` the segments of all logs in the folder `from`, damaged or not.
+/// Carries the segments of all logs, damaged or not, from the folder `from` over to the folder
+/// `to`.
 pub(crate) fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;

@@ -103,7 +103,7 @@ pub(crate) struct Inner {
     /// Capacity of each writer thread's queue, in batches.
     queue: usize,
     pub(crate) shared: Arc<Shared>,
-    /// Held by the one low-priority commit at a time: the number of syncs after the last.
+    /// Serializes low-priority commits. Holds the sync count as of the end of the last one.
     pub(crate) low_priority: Mutex<u64>,
     trimmed: u64,
 }
@@ -131,7 +131,7 @@ impl Store {
         Self::start(Folder::open(&path, options.faults.clone(), Some(temporary))?, &options)
     }
 
-    /// Starts the store with whatever the folder has.
+    /// Starts the store on the folder's existing content.
     pub(crate) fn start(
         (folder, state): (Folder, State),
         options: &Options,

@@ -19,7 +19,7 @@ const NOWHERE: &str = "/nonexistent";
 /// The sequence number that selects the engine's oldest version.
 const OLDEST: SeqNo = 0;
 
-/// Some versions of a keyspace, which keep their tables' files. The engine's type is private.
+/// Versions of a keyspace, held to keep their table files on disk. The engine's type is private.
 pub(crate) type Versions = Box<dyn Any>;
 
 /// The state of all keyspaces as of some commit.
@@ -66,8 +66,9 @@ impl Views {
 
     /// Removes the versions of a keyspace that no view needs, and returns the others.
     ///
-    /// Keep them until the next call. Whoever drops a compacted table last deletes its file, which
-    /// can take long, and the engine would do so under the lock that every read and write takes.
+    /// Keep the returned versions until the next call. Dropping the last reference to a compacted
+    /// table deletes its file, which can be slow, and the engine would do so under the lock that
+    /// every read and write takes.
     #[must_use]
     pub(crate) fn prune_versions(&self, keyspace: &Keyspace) -> Versions {
         // Hold the lock throughout: a view opened meanwhile might need a pruned version.

@@ -89,11 +89,11 @@ async fn srv_records_lead_to_nodes() {
     }
 }
 
-/// Only Linux answers at all of 127.0.0.0/8.
+/// Only Linux has all of 127.0.0.0/8 on its loopback interface.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn all_addresses_of_a_host_name_are_dialed() {
-    // Nodes without a target dial no peer that they merely hear of.
+    // Nodes without a connection target don't dial peers that they only discover.
     let start = |host: u8, port: u16| {
         let node = builder("hosts").listen([format!("/ip4/127.0.77.{host}/tcp/{port}")]);
         node.configure(|config| config.limits.target_peers = 0)
@@ -106,7 +106,7 @@ async fn all_addresses_of_a_host_name_are_dialed() {
     let (_server, dns) = dns_server(records.collect()).await;
     let seed = format!("/dns4/all.mesh.example/tcp/{port}");
 
-    // The name leads to this node too.
+    // The name resolves to this node too.
     let third = start(3, port).dns_server(dns).seed(&seed).spawn().await.unwrap();
     finds(&third, &first).await;
     finds(&third, &second).await;

@@ -8,7 +8,7 @@ use super::*;
 /// A deadline that only a bug exceeds.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A server that echoes one byte, and says goodbye at a stop unless that byte was `!`.
+/// A server that echoes one byte, and says goodbye on shutdown unless that byte was `!`.
 struct Server {
     address: SocketAddr,
     stop: Option<oneshot::Sender<()>>,
@@ -56,7 +56,7 @@ impl Server {
     }
 }
 
-/// Returns what arrives until the connection is closed.
+/// Returns all data received until the connection is closed.
 async fn rest(mut stream: TcpStream) -> String {
     let mut text = String::new();
     timeout(DEADLINE, stream.read_to_string(&mut text)).await.unwrap().unwrap();

@@ -22,7 +22,7 @@ use crate::discovery::{
     nat::{self, PathKind},
 };
 
-/// The time after which a peer that tests addresses and hasn't got in counts as having failed.
+/// Time after which an address test counts as failed if the testing peer hasn't dialed back.
 /// AutoNAT reports nothing if a firewall drops TCP: the request times out with the dial.
 const TEST_TIMEOUT: Duration = Duration::from_secs(45);
 /// Number of advertised addresses beyond which peer observations add no more.
@@ -38,7 +38,7 @@ pub(super) struct ExternalState {
     nat: Reachability,
     /// The kinds of dials to public addresses that failed since the network last changed.
     failed: BTreeSet<PathKind>,
-    /// A forwarded public address that another node has too.
+    /// A forwarded public address that this node shares with another node.
     shared: Option<IpAddr>,
 }
 
@@ -96,8 +96,8 @@ impl Network {
         }
     }
 
-    /// Whether a peer has connected from the Internet. One from an address that this node knows
-    /// doesn't count: dials that cross get through a firewall.
+    /// Whether a peer has connected from the Internet. A connection from an address that this node
+    /// knows doesn't count, since simultaneous dials get through a firewall.
     fn has_inbound_link(&self) -> bool {
         self.peers.iter().any(|(peer, state)| {
             state.connections.values().any(|link| {
@@ -108,7 +108,7 @@ impl Network {
         })
     }
 
-    /// Counts the tests as failed that a peer has had the time for.
+    /// Marks address tests that have timed out as failed.
     pub(super) fn expire_tests(&mut self, now: Time) {
         let links = self.peers.values().flat_map(|peer| peer.connections.values());
         let overdue = links.filter(|link| link.tests_addresses && now >= link.since + TEST_TIMEOUT);
@@ -339,7 +339,7 @@ impl Network {
         config.roles.relay || by_itself && self.external.is_public
     }
 
-    /// Notes if a peer's address is on the router that forwards a port to this node too.
+    /// Records whether a peer is behind the same router that forwards a port to this node.
     pub(super) fn on_peer_address(&mut self, address: &Multiaddr) {
         let Some(theirs) = ip(address).filter(|_| !discovery::is_relayed(address)) else { return };
         let has_it = |own: &Multiaddr| !discovery::is_relayed(own) && ip(own) == Some(theirs);
@@ -348,7 +348,7 @@ impl Network {
         }
     }
 
-    /// Whether all peers can reach this node directly. That takes IPv4, since many hosts have no
+    /// Whether all peers can reach this node directly. That requires IPv4, since many hosts have no
     /// IPv6, and no peer behind the same router, since few routers support hairpinning.
     fn is_reached_by_all(&self) -> bool {
         let is_partial = |ip: IpAddr| ip.is_ipv6() || Some(ip) == self.external.shared;

@@ -97,7 +97,7 @@ impl Network {
         }
     }
 
-    /// Resolves a seed with a name in the background.
+    /// Resolves a seed's DNS name in the background.
     pub(super) fn look_up(&self, seed: Multiaddr) {
         let dns = self.dns.clone();
         let resolved = self.resolved.0.clone();

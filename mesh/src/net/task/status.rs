@@ -77,8 +77,8 @@ pub struct NetworkStatus {
     /// This node's reachability. `None` for the presets `Local` and `Lan`, which expect no NAT.
     #[serde(default)]
     pub reachability: Option<Reachability>,
-    /// Own addresses that a peer failed to reach, at hosts that none has reached. Unless they are
-    /// configured, the node doesn't count as public by them.
+    /// This node's addresses that a peer failed to reach, on hosts that no peer has reached. They
+    /// don't make the node public unless they are configured explicitly.
     #[serde(default)]
     pub doubtful: Vec<Multiaddr>,
     /// The outbound traffic that this node's network permits.

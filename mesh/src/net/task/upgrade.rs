@@ -1,13 +1,14 @@
 //! Repeated attempts to replace a relayed connection with a direct one.
 //!
-//! DCUtR punches only when a relayed connection is new, and only to observed addresses. Without
-//! more attempts, a peer would stay relayed after a passing fault, or despite a forwarded port.
+//! DCUtR attempts hole punching only when a relayed connection is new, and only to observed
+//! addresses. Without more attempts, a peer would stay relayed after a transient fault, or despite
+//! a forwarded port.
 
 use libp2p::swarm::dial_opts::PeerCondition;
 
 use super::*;
 
-/// The first and the longest wait between attempts.
+/// The initial and the maximum delay between attempts.
 const MIN_BACKOFF: Duration = Duration::from_secs(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
@@ -15,7 +16,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(600);
 /// another circuit with a [probe](super::probes), and close the connection if that took too long.
 const CONGESTED: Duration = Duration::from_secs(1);
 
-/// The time of the next attempt, and the wait that led to it.
+/// The time of the next attempt, and the current backoff.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backoff {
     due: Time,

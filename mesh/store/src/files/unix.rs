@@ -54,7 +54,7 @@ pub fn is_held(path: &Path) -> bool {
     !File::open(path).is_ok_and(|folder| folder.try_lock().is_ok())
 }
 
-/// Whether `path` now names another folder than the one that is [held](hold_dir).
+/// Whether `path` refers to a different folder from the one that is [held](hold_dir).
 pub(crate) fn is_replaced(held: &File, path: &Path) -> bool {
     let (Ok(held), Ok(named)) = (held.metadata(), path.metadata()) else { return false };
     (held.dev(), held.ino()) != (named.dev(), named.ino())

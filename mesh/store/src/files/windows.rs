@@ -121,8 +121,8 @@ pub fn is_held(path: &Path) -> bool {
     open_dir(path, 0).is_err()
 }
 
-/// Whether `path` now names another folder than the one that is [held](hold_dir). It never does, as
-/// a held folder can be neither renamed nor deleted.
+/// Whether `path` refers to a different folder from the one that is [held](hold_dir). It never
+/// does, as a held folder can be neither renamed nor deleted.
 pub(crate) const fn is_replaced(_held: &File, _path: &Path) -> bool {
     false
 }
@@ -152,5 +152,5 @@ pub(crate) fn first_hole(_: &File) -> Option<u64> {
     None
 }
 
-/// Does nothing: Windows takes no advice on the cached pages of an open file.
+/// Does nothing: Windows has no call to drop an open file's cached pages.
 pub(crate) fn uncache(_: &File, _: std::num::NonZeroU64) {}

@@ -107,7 +107,7 @@ async fn a_member_of_another_mesh_gets_nothing() {
     // A mesh of the same name, founded by another admin.
     let (admin, other, key) = (Admin::found("same"), Admin::found("same"), fresh());
     let membership = other.admit(&key, Role::Admin, wall_now());
-    is_refused(&admin, &key, membership, "no member").await;
+    is_refused(&admin, &key, membership, "not recognize this node as a member").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
