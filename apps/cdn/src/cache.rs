@@ -6,7 +6,10 @@ mod compression;
 mod derived;
 mod explain;
 mod handover;
+mod layer;
 mod lookup;
+#[cfg(feature = "mesh")]
+mod metrics;
 mod request;
 mod response;
 #[cfg(feature = "mesh")]
@@ -15,29 +18,31 @@ mod slices;
 
 use std::{
     fmt,
-    hash::{BuildHasher as _, RandomState},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant, SystemTime},
+    time::Duration,
 };
 
 use aether_mesh::proto::blob::Eviction;
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 
-pub use self::explain::{Explanation, Uncached, Variant};
-pub(crate) use self::response::{CACHE_STATUS, text_response};
+pub(crate) use self::response::text_response;
 use self::{explain::Reasons, request::KeyedRequest, response::with_cache_status};
+pub use self::{
+    explain::{Explanation, Uncached, Variant},
+    layer::{CacheLayer, Cached},
+};
 #[cfg(feature = "mesh")]
 pub(crate) use self::{request::Lookup, response::failure_of_another, sharing::Offer};
 use crate::{
     body::Body,
-    eviction::rows,
-    origin::{CacheLayer, Origin},
+    clock::clock,
+    origin::Origin,
     purge::Purge,
-    rules::{control::Control, freshness::Defaults, status::CacheStatus},
-    store::{DiskTier, ResponseStore},
+    rules::{freshness::Defaults, status::CacheStatus},
+    store::{DiskTier, ResponseStore, rows},
 };
 
 /// Size limits and default lifetimes of a cache.
@@ -142,21 +147,6 @@ impl Default for EdgeCache {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the clock for the pure rules")]
-pub(crate) fn clock() -> SystemTime {
-    SystemTime::now()
-}
-
-#[expect(clippy::disallowed_methods, reason = "the clock for ages that no other machine sees")]
-pub(crate) fn instant() -> Instant {
-    Instant::now()
-}
-
-/// Returns a number for a new body, which no earlier body at its URL had, even before a restart.
-pub(crate) fn generation() -> u64 {
-    RandomState::new().hash_one(())
-}
-
 impl EdgeCache {
     /// Creates an empty cache.
     pub fn new(options: Options) -> Self {
@@ -169,10 +159,10 @@ impl EdgeCache {
     /// # Errors
     /// Fails if the store can't be read.
     #[cfg(feature = "mesh")]
-    pub fn on(node: &aether_mesh::Node, options: Options) -> Result<Self, crate::DiskError> {
+    pub fn on(node: &aether_mesh::Node, options: Options) -> Result<Self, crate::disk::DiskError> {
         let disk = crate::disk::Disk::on(node, options.disk)?;
         let cache = Self::with_disk(options, Some(Box::new(disk)));
-        node.metrics().lock().register_collector(Box::new(crate::metrics::CacheCollector {
+        node.metrics().lock().register_collector(Box::new(metrics::CacheCollector {
             store: Arc::downgrade(&cache.store),
             counts: cache.counts.clone(),
             sites: cache.sites.clone(),
@@ -189,7 +179,7 @@ impl EdgeCache {
     pub fn in_folder(
         folder: impl AsRef<std::path::Path>,
         options: Options,
-    ) -> Result<Self, crate::DiskError> {
+    ) -> Result<Self, crate::disk::DiskError> {
         let disk = crate::disk::Disk::in_folder(folder.as_ref(), options.disk)?;
         Ok(Self::with_disk(options, Some(Box::new(disk))))
     }
@@ -284,9 +274,4 @@ impl EdgeCache {
         }
         with_cache_status(response, outcome, reason.flatten())
     }
-}
-
-/// Returns the directives that apply to this cache.
-pub(crate) fn control(fields: &HeaderMap) -> Control {
-    Control::targeted(fields).unwrap_or_else(|| Control::of(fields))
 }

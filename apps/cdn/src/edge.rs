@@ -52,7 +52,8 @@ use self::{
     state::{Record, State},
 };
 use crate::{
-    cache::{EdgeCache, Explanation, generation},
+    cache::{EdgeCache, Explanation},
+    clock::generation,
     figures::{Counters, Figures},
     upstreams::UpstreamStatus,
 };

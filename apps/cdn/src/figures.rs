@@ -10,7 +10,7 @@ use std::{
 
 use http::{Response, StatusCode};
 
-use crate::{body::Body, cache::CACHE_STATUS};
+use crate::{body::Body, rules::status::CACHE_STATUS};
 
 /// The status codes that are counted: 100 to 599. Others count as the last.
 const STATUSES: usize = 500;

@@ -26,24 +26,48 @@
 //! - [`Edge`], [`Source`], [`PathRule`]: a site served jointly by several edges of a mesh.
 //! - [`NameServer`]: sends each client to a near edge.
 //! - [`rules`]: the pure rules for storing and reusing responses.
+//!
+//! # Source layout
+//!
+//! A module imports only from the rows above its own.
+//!
+//! | module | job |
+//! |---|---|
+//! | `rules` | the pure rules of HTTP caching |
+//! | `clock` | time and randomness |
+//! | `body` | message bodies that are received once and read by many clients |
+//! | `wire` | the CBOR encoding of headers |
+//! | `purge` | invalidation of responses before they expire |
+//! | `store` | the in-memory store, eviction and request collapsing |
+//! | `disk` | the disk tier, which survives restarts |
+//! | `interim` | interim responses, such as `103 Early Hints` |
+//! | `forwarding` | the client's address, and the headers that pass it to the origin |
+//! | `uploads` | request bodies that the origin may reject early |
+//! | `origin` | the `Origin` trait, and the HTTP client for one origin server |
+//! | `upstreams` | load balancing and health checks across origin servers |
+//! | `files` | an origin that serves a published folder |
+//! | `figures` | request and byte counters for each site |
+//! | `cache` | lookup, admission, slices, compression, metrics and the `tower` layer |
+//! | `rate_limit` | limits on each client's requests and connections |
+//! | `server` | the public HTTP server |
+//! | `edge` | a site served jointly by several nodes |
+//! | `dns` | a name server that sends each client to a nearby edge |
 
 mod body;
 mod cache;
+mod clock;
 #[cfg(feature = "mesh")]
 mod disk;
 #[cfg(feature = "dns")]
 mod dns;
 #[cfg(feature = "mesh")]
 mod edge;
-mod eviction;
 #[cfg(feature = "mesh")]
 mod figures;
 #[cfg(feature = "mesh")]
 mod files;
 mod forwarding;
 mod interim;
-#[cfg(feature = "mesh")]
-mod metrics;
 mod origin;
 mod purge;
 mod rate_limit;
@@ -71,9 +95,9 @@ pub use ipnet::IpNet;
 
 pub use self::{
     body::{Body, Failure},
-    cache::{EdgeCache, Explanation, Options, Stats, Uncached, Variant},
+    cache::{CacheLayer, Cached, EdgeCache, Explanation, Options, Stats, Uncached, Variant},
     forwarding::{OriginHost, client_address},
-    origin::{CacheKey, CacheLayer, Cached, Local, Origin, Storable, Upstream, UpstreamError},
+    origin::{CacheKey, Local, Origin, Storable, Upstream, UpstreamError},
     purge::{Purge, Scope},
     server::{Access, Server, Tls, VirtualHosts, serve},
     upstreams::{UpstreamStatus, Upstreams},

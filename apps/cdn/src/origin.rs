@@ -4,22 +4,16 @@ mod pools;
 mod translation;
 mod upstream;
 
-use std::{
-    future::Future,
-    task::{Context, Poll},
-};
+use std::future::Future;
 
-use http::{HeaderMap, HeaderValue, Request, Response, header, request::Parts};
-use tower_layer::Layer;
+use http::{HeaderMap, HeaderValue, Request, Response, Version, header, request::Parts};
 use tower_service::Service;
 
 pub(crate) use self::upstream::{TimedOut, is_retryable};
 pub use self::upstream::{Upstream, UpstreamError};
 use crate::{
     body::{Body, Failure},
-    cache::EdgeCache,
-    forwarding::sanitize,
-    server::wanted_upgrade,
+    rules::fields::members,
 };
 
 /// A request extension marking the response as storable, so that it may be fetched from another
@@ -65,6 +59,14 @@ impl FileVersion {
 /// A request extension with the protocol that the client wants to switch to.
 #[derive(Clone, Debug)]
 pub(crate) struct Upgrade(pub(crate) HeaderValue);
+
+/// Returns the protocol that an HTTP/1.1 request asks to switch to.
+pub(crate) fn wanted_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
+    let protocol = request.headers().get(header::UPGRADE)?;
+    let mut options = members(request.headers(), &header::CONNECTION);
+    let is_meant = options.any(|option| option.eq_ignore_ascii_case(b"upgrade"));
+    (is_meant && request.version() == Version::HTTP_11).then(|| protocol.clone())
+}
 
 /// A response extension for content that the edge has itself. It is the same for all hosts, and
 /// cheap to get again.
@@ -122,53 +124,5 @@ where
         let mut service = self.0.clone();
         std::future::poll_fn(|cx| service.poll_ready(cx)).await.map_err(Into::into)?;
         Ok(service.call(request).await.map_err(Into::into)?.map(Body::new))
-    }
-}
-
-/// A layer that puts a cache in front of a service: see [`EdgeCache::layer`].
-#[derive(Clone, Debug)]
-pub struct CacheLayer(pub(crate) EdgeCache);
-
-impl<S> Layer<S> for CacheLayer {
-    type Service = Cached<Local<S>>;
-
-    fn layer(&self, service: S) -> Cached<Local<S>> {
-        Cached { cache: self.0.clone(), origin: Local(service), host: None }
-    }
-}
-
-/// A service consisting of a cache in front of an origin.
-#[derive(Clone, Debug)]
-pub struct Cached<O> {
-    pub(crate) cache: EdgeCache,
-    pub(crate) origin: O,
-    /// The host that replaces the one that clients name.
-    pub(crate) host: Option<HeaderValue>,
-}
-
-impl<O, B> Service<Request<B>> for Cached<O>
-where
-    O: Origin,
-    B: http_body::Body<Data = bytes::Bytes> + Send + 'static,
-    B::Error: Into<Failure>,
-{
-    type Response = Response<Body>;
-    type Error = std::convert::Infallible;
-    type Future = futures::future::BoxFuture<'static, Result<Response<Body>, Self::Error>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        let (Self { cache, origin, host }, mut request) = (self.clone(), request.map(Body::new));
-        request.extensions_mut().insert(UnknownClient);
-        if let Some(protocol) = wanted_upgrade(&request) {
-            request.extensions_mut().insert(Upgrade(protocol));
-        }
-        if let Some(host) = host {
-            request = sanitize(request, host);
-        }
-        Box::pin(async move { Ok(cache.answer(request, &origin).await) })
     }
 }

@@ -20,7 +20,6 @@ use ipnet::IpNet;
 use tokio::{net::TcpListener, sync::watch};
 
 pub use self::access_log::Access;
-pub(crate) use self::tunnel::wanted_upgrade;
 use self::{access_log::AccessLog, connection::Connection, tunnel::Tunnel};
 use crate::{
     body::Body,

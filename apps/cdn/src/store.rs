@@ -1,5 +1,6 @@
 //! The in-memory response store. `flights.rs` collapses the requests that fill it.
 
+mod eviction;
 mod flights;
 
 use std::{
@@ -10,11 +11,13 @@ use std::{
 use futures::future::BoxFuture;
 use http::{HeaderMap, StatusCode};
 
-use self::flights::InFlight;
-pub(crate) use self::flights::{Flight, FlightId, FlightOutcome, FlightRole, NO_FLIGHT};
+use self::{eviction::Rows, flights::InFlight};
+pub(crate) use self::{
+    eviction::rows,
+    flights::{Flight, FlightId, FlightOutcome, FlightRole, NO_FLIGHT},
+};
 use crate::{
     body::SharedBody,
-    eviction::Rows,
     purge::KeyPurge,
     rules::{freshness::Policy, storing::Audience, vary::Selection},
 };

@@ -258,7 +258,7 @@ fn finish(
             Err(Unavailable { after: *retry_after }.into())
         }
         Outcome::Busy => Err(Unavailable { after: Duration::from_secs(1) }.into()),
-        _ => Err(TimedOut { patience: timeout }.into()),
+        _ => Err(TimedOut { after: timeout }.into()),
     }
 }
 

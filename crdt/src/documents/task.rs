@@ -22,6 +22,7 @@ use tokio::sync::{
     },
     mpsc, oneshot,
 };
+use tracing::Instrument as _;
 
 use super::{
     ChangeError, DocumentError, Missed, PatchEvent,
@@ -87,7 +88,8 @@ pub(super) fn get_or_spawn(
     template: Template,
 ) -> (mpsc::Sender<Command>, EventSource<DocumentEvent>) {
     space.documents().get_or_spawn(space.runtime(), collection, |inbox, patches| {
-        DocumentTask::new(space.clone(), collection, template, patches).run(inbox)
+        let span = tracing::info_span!(parent: None, "document", space = %space.id());
+        DocumentTask::new(space.clone(), collection, template, patches).run(inbox).instrument(span)
     })
 }
 

@@ -16,6 +16,7 @@ use tokio::{
     sync::{mpsc, watch},
     task::AbortHandle,
 };
+use tracing::Instrument as _;
 
 use super::{
     error::PartitionError,
@@ -105,7 +106,8 @@ impl OpenMap {
             clock: Clock::start(),
         });
         let serving = serve(&shared, &name).await?;
-        let run = task::run(Arc::clone(&shared), hint_rx);
+        let span = tracing::info_span!(parent: None, "partitioned", space = %shared.control.id());
+        let run = task::run(Arc::clone(&shared), hint_rx).instrument(span);
         let task = shared.driver.runtime.spawn(run).abort_handle();
         Ok(Self { shared, task, serving: Mutex::new(Some(serving)) })
     }

@@ -8,6 +8,7 @@ use aether_core::{Domain, Protocol as _, PublicKey};
 use aether_mesh::{Clock, Event, Message, Subscription, Topic, identity};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use tokio::sync::{broadcast, mpsc, oneshot};
+use tracing::Instrument as _;
 
 use super::{
     PresenceError,
@@ -55,7 +56,10 @@ pub(super) struct ValueEvent {
 /// Returns the channels of a space's task, spawning the task if necessary. A new task publishes
 /// nothing until the previous one has sent its leave message.
 pub(super) fn get_or_spawn(space: &Space) -> (mpsc::Sender<Command>, EventSource<ValueEvent>) {
-    let run = |inbox, events| run_task(space.clone(), inbox, events);
+    let run = |inbox, events| {
+        let span = tracing::info_span!(parent: None, "presence", space = %space.id());
+        run_task(space.clone(), inbox, events).instrument(span)
+    };
     space.presences().get_or_spawn(space.runtime(), space.id(), run)
 }
 

@@ -4,6 +4,7 @@ use std::{sync::Arc, thread};
 
 use aether_mesh::Node;
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tracing::Instrument as _;
 
 use super::{
     OpenError, Request, StartError, TaskSet,
@@ -48,7 +49,10 @@ impl DriverHandle {
         let (store, key) = (node.store().clone(), node.secret_key().clone());
         let (started, opened) = oneshot::channel();
         let own = beside.clone();
+        let span = tracing::info_span!(parent: None, "node", peer = %node.id(), driver = "spaces");
+        let links_span = span.clone();
         let run = move || {
+            let _entered = span.enter();
             let driver = match Driver::open(store, key, faults) {
                 Ok(driver) => driver,
                 // The caller may be gone.
@@ -69,7 +73,7 @@ impl DriverHandle {
         let links = Links::new(beside, events);
         let runtime = node.runtime().clone();
         // The links end with the driver, and that with this handle.
-        runtime.spawn(links.run(incoming, fault_rx));
+        runtime.spawn(links.run(incoming, fault_rx).instrument(links_span));
         let (node, presences) = (node.clone(), TaskSet::default());
         let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
         Ok(Arc::new(Self { node, requests, runtime, presences, loading }))

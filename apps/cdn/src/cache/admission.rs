@@ -16,13 +16,14 @@ use http_body_util::BodyExt as _;
 use tokio::time::timeout;
 
 use super::{
-    EdgeCache, Uncached, control, generation,
+    EdgeCache, Uncached,
     request::KeyedRequest,
     response::{apply_conditions, respond},
     slices::{SLICE_SIZE, is_sliceable},
 };
 use crate::{
     body::{Body, NoReaders, SharedBody},
+    clock::generation,
     origin::{HeadOnly, OwnContent},
     purge,
     rules::{
@@ -132,7 +133,7 @@ impl EdgeCache {
             // nginx, for one, doesn't say so by default.
             vary_on_encoding(&mut fields);
         }
-        let control = control(&fields);
+        let control = Control::effective(&fields);
         let policy = Policy::new(status, &fields, &control, times, self.options.defaults);
         let selection = Selection::new(req.fields(), &fields);
         let question = (&req.parts.method, req.fields());
@@ -200,7 +201,7 @@ impl EdgeCache {
         if stored.fields.contains_key(header::CONTENT_ENCODING) {
             vary_on_encoding(&mut stored.fields);
         }
-        let control = control(&stored.fields);
+        let control = Control::effective(&stored.fields);
         let varied = |it: &Stored| Selection::new(&HeaderMap::new(), &it.fields);
         // The body may be one visitor's. Neither another `Vary` nor a lifetime that comes with a
         // cookie may hand it to others.

@@ -9,8 +9,9 @@ use std::{
 use http::{HeaderMap, StatusCode, header};
 use lru::LruCache;
 
-use super::{EdgeCache, clock, control};
+use super::EdgeCache;
 use crate::{
+    clock::clock,
     rules::{
         control::Control,
         storing::{Audience, Uncacheable},
@@ -161,7 +162,8 @@ pub struct Variant {
 
 impl Variant {
     fn of(stored: &Stored) -> Self {
-        let (fields, has_lifetime) = (&stored.fields, control(&stored.fields).lifetime().is_some());
+        let (fields, has_lifetime) =
+            (&stored.fields, Control::effective(&stored.fields).lifetime().is_some());
         let names: &[&str] = match Control::targeted(fields) {
             Some(_) if has_lifetime => &["cdn-cache-control", "surrogate-control"],
             None if has_lifetime => &["cache-control"],

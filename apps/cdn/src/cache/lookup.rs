@@ -8,7 +8,7 @@ use std::{
 use http::{Method, Response, StatusCode, header};
 
 use super::{
-    EdgeCache, clock,
+    EdgeCache,
     handover::Handover,
     request::{KeyedRequest, origin_request, shared_request},
     response::{
@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     body::{Body, Failure},
+    clock::clock,
     origin::{HeadOnly, Origin, OwnContent, TimedOut},
     purge::{Purge, Scope, normal_address},
     rules::{
@@ -350,5 +351,5 @@ async fn unless_late(
         return answer.await;
     }
     let answer = tokio::time::timeout(STALE_TIMEOUT, answer).await;
-    answer.unwrap_or_else(|_| Err(TimedOut { patience: STALE_TIMEOUT }.into()))
+    answer.unwrap_or_else(|_| Err(TimedOut { after: STALE_TIMEOUT }.into()))
 }

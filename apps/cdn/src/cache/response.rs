@@ -3,18 +3,19 @@
 
 use std::{ops::Range, sync::Arc, time::SystemTime};
 
-use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
+use http::{HeaderValue, Method, Response, StatusCode, header};
 
 use super::{Uncached, request::KeyedRequest};
 use crate::{
     body::{Body, Failure},
     origin::TimedOut,
-    rules::{conditions, ranges, status::CacheStatus},
+    rules::{
+        conditions, ranges,
+        status::{CACHE_STATUS, CacheStatus},
+    },
     store::{FlightOutcome, Stored},
     upstreams::Unavailable,
 };
-
-pub(crate) const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 
 /// A response extension: the stored response that it is from, and the part of its body. If that is
 /// sliced, the body has yet to be added.

@@ -8,13 +8,13 @@ use http::{Response, StatusCode, header, request::Parts};
 use super::{
     EdgeCache,
     admission::BYPASS_TTL,
-    clock,
     derived::derived_key,
     request::{KeyedRequest, Lookup},
     response::{respond, with_cache_status},
 };
 use crate::{
     body::Body,
+    clock::clock,
     rules::{
         freshness::{State, is_reload},
         status::CacheStatus,

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::{MAX_INLINE, bodies::Bodies};
 use crate::{
     body::{Failure, SharedBody},
-    cache::{control, generation},
-    rules::{freshness::Policy, storing::Audience},
+    clock::generation,
+    rules::{control::Control, freshness::Policy, storing::Audience},
     store::{Slices, Stored},
     wire::{decode_fields, encode_fields},
 };
@@ -120,7 +120,7 @@ impl Record {
 /// Returns the audience of a response stored by an earlier release, if its headers state one. Those
 /// releases served one user's responses to everyone.
 fn legacy_audience(fields: &HeaderMap, policy: &Policy) -> Option<Audience> {
-    let audience = Audience::of(fields, &control(fields), policy);
+    let audience = Audience::of(fields, &Control::effective(fields), policy);
     let is_explicit = audience > Audience::Strangers && !fields.contains_key(header::SET_COOKIE);
     is_explicit.then_some(audience)
 }

@@ -13,8 +13,9 @@ use super::{
 };
 use crate::{
     body::{Body, Failure},
+    cache::Cached,
     files::Files,
-    origin::{CacheKey, Cached, Local, Origin, OwnContent},
+    origin::{CacheKey, Local, Origin, OwnContent},
     rules::control::Control,
     upstreams::Upstreams,
 };

@@ -20,13 +20,14 @@ use super::{
     writes::Write,
 };
 use crate::{
-    cache::instant,
+    cache::Explanation,
+    clock::instant,
     purge::{Purge, Scope},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that a client's request waits for an edge that turns out to be silent.
-const CLIENT_PATIENCE: Duration = Duration::from_secs(3);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum calls that an edge serves at a time.
 const MAX_CALLS: u32 = 1024;
 
@@ -97,7 +98,7 @@ impl Edge {
         Ok(self.prefetch_all(call.value).await)
     }
 
-    async fn on_explain(self, call: Call<String>) -> Result<crate::Explanation, Refusal> {
+    async fn on_explain(self, call: Call<String>) -> Result<Explanation, Refusal> {
         self.require_member(&call.caller)?;
         Ok(self.explain_here(&call.value).await)
     }
@@ -124,7 +125,7 @@ impl Edge {
         let Some(owner) = owner.filter(|owner| *owner != me) else {
             return self.on_claim(me, claim).unwrap_or_default();
         };
-        let call = self.inner.client.call("claim", &claim).peer(&owner).deadline(CLIENT_PATIENCE);
+        let call = self.inner.client.call("claim", &claim).peer(&owner).deadline(CLIENT_TIMEOUT);
         call.await.inspect_err(|error| self.on_failure(&owner, error)).unwrap_or_default()
     }
 
@@ -203,9 +204,9 @@ impl Edge {
     }
 
     /// Exchanges reports with an edge. Returns its digest if it has answered as one of the site's.
-    async fn exchange(&self, peer: PeerId, writes: Vec<Write>, patience: Duration) -> Option<u64> {
+    async fn exchange(&self, peer: PeerId, writes: Vec<Write>, deadline: Duration) -> Option<u64> {
         let call = self.inner.client.call::<Report>("report", &self.report(&peer, writes));
-        let reply = call.peer(&peer).deadline(patience).await;
+        let reply = call.peer(&peer).deadline(deadline).await;
         let reply = reply.inspect_err(|error| self.on_failure(&peer, error)).ok()?;
         let (cursor, digest) = ((reply.incarnation, reply.last_write), reply.digest);
         self.take_report(peer, reply).then_some(())?;
@@ -251,7 +252,7 @@ impl Edge {
             let state = self.state();
             state.roster.cooperating().filter(|peer| state.is_member(peer)).collect()
         };
-        let told = peers.iter().map(|peer| self.exchange(*peer, writes.clone(), CLIENT_PATIENCE));
+        let told = peers.iter().map(|peer| self.exchange(*peer, writes.clone(), CLIENT_TIMEOUT));
         let done = join_all(told).await.into_iter().flatten().count();
         let took = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         Receipt { edges: 1 + peers.len(), done: 1 + done, responses: 0, took }

@@ -160,9 +160,9 @@ impl Roster {
     }
 
     /// Takes edges that the mesh doesn't list for silent, and forgets those that have long been.
-    pub(super) fn sweep(&mut self, now: Instant, patience: Duration, listed: &[PeerId]) {
+    pub(super) fn sweep(&mut self, now: Instant, timeout: Duration, listed: &[PeerId]) {
         self.0.retain(|id, peer| {
-            peer.answers &= listed.contains(id) || now < peer.heard + patience;
+            peer.answers &= listed.contains(id) || now < peer.heard + timeout;
             now < peer.heard + RETENTION
         });
     }
@@ -219,7 +219,7 @@ impl Roster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cache::instant;
+    use crate::clock::instant;
 
     #[test]
     fn a_late_message_undoes_nothing_and_a_restart_starts_over() {

@@ -14,7 +14,7 @@ use super::{
     state::{MAINTENANCE, RULE, Record, SOURCE},
 };
 use crate::{
-    cache::{clock, instant},
+    clock::{clock, instant},
     purge::{Purge, Scope},
     rules::addresses::normal,
 };

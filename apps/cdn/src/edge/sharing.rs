@@ -31,7 +31,8 @@ use super::{
 };
 use crate::{
     body::{Body, Failure},
-    cache::{Lookup, Offer, failure_of_another, instant},
+    cache::{Lookup, Offer, failure_of_another},
+    clock::instant,
     origin::{FileVersion, HeadOnly},
 };
 

@@ -14,9 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::Edge;
 use crate::{
     body::{Body, Failure},
-    cache::CACHE_STATUS,
     forwarding::sanitize,
-    rules::addresses::normal,
+    rules::{addresses::normal, status::CACHE_STATUS},
 };
 
 /// Timeout for another edge to warm its cache.

@@ -101,7 +101,7 @@ impl Writes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cache::instant;
+    use crate::clock::instant;
 
     #[test]
     fn a_write_replaces_only_its_authors_earlier_ones() {

@@ -14,7 +14,7 @@ use hyper_util::{
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::sync::Semaphore;
 
-use crate::{body::Body, cache::instant, uploads::OriginConnector};
+use crate::{body::Body, clock::instant, uploads::OriginConnector};
 
 pub(super) type Http = Client<HttpsConnector<OriginConnector>, Body>;
 

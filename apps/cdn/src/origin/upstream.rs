@@ -170,7 +170,7 @@ impl Upstream {
         let has_range = request.headers().contains_key(header::RANGE);
         let (request, progress) = Progress::track(request);
         let answer = progress.wait(self.timeout, client.request(request)).await;
-        let mut answer = answer.ok_or(TimedOut { patience: self.timeout })??;
+        let mut answer = answer.ok_or(TimedOut { after: self.timeout })??;
         repair(&mut answer, has_range);
         Ok(signal.attach(answer.map(Body::new)))
     }
@@ -222,9 +222,9 @@ pub(super) fn tls() -> Result<ClientConfig, rustls::Error> {
 
 /// The error for a server that didn't respond in time.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("timed out: the origin did not respond within {} s", patience.as_secs_f32())]
+#[error("timed out: the origin did not respond within {} s", after.as_secs_f32())]
 pub(crate) struct TimedOut {
-    pub(crate) patience: Duration,
+    pub(crate) after: Duration,
 }
 
 /// Whether a request is idempotent (RFC 9110, section 9.2.2) and has no body.

@@ -81,6 +81,11 @@ impl Control {
         control.filter(|it| it.no_store || it.max_age.is_some())
     }
 
+    /// Parses the directives that apply to this cache: the targeted ones, or else `Cache-Control`.
+    pub(crate) fn effective(fields: &HeaderMap) -> Self {
+        Self::targeted(fields).unwrap_or_else(|| Self::of(fields))
+    }
+
     /// Returns the explicit freshness lifetime for this cache, if any.
     pub fn lifetime(&self) -> Option<Duration> {
         self.shared_max_age.or(self.max_age)

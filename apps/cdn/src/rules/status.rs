@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use http::StatusCode;
+use http::{HeaderName, StatusCode};
+
+pub(crate) const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 
 /// The reason why a request was forwarded to the origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,11 +11,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version, header};
 use http_body::Frame;
 
-use crate::{
-    body::Body,
-    cache::{CACHE_STATUS, clock},
-    forwarding::authority,
-};
+use crate::{body::Body, clock::clock, forwarding::authority, rules::status::CACHE_STATUS};
 
 /// A request and its outcome, for an access log. Headers are as the client sent them, so a log has
 /// to escape them.

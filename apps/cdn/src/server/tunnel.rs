@@ -8,15 +8,15 @@ use std::{
 };
 
 use futures::future::{Either, select};
-use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::{ext::Protocol, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, copy, split};
 
 use crate::{
     body::Body,
-    origin::Upgrade,
-    rules::fields::{members, remove_hops},
+    origin::{Upgrade, wanted_upgrade},
+    rules::fields::remove_hops,
 };
 
 /// How long one side may go on sending after the other has finished.
@@ -79,14 +79,6 @@ impl Tunnel {
             let _ = tokio::time::timeout(HALF_CLOSE_TIMEOUT, rest).await;
         })
     }
-}
-
-/// Returns the protocol that a request by HTTP/1.1 asks to switch to.
-pub(crate) fn wanted_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
-    let protocol = request.headers().get(header::UPGRADE)?;
-    let mut options = members(request.headers(), &header::CONNECTION);
-    let is_meant = options.any(|option| option.eq_ignore_ascii_case(b"upgrade"));
-    (is_meant && request.version() == Version::HTTP_11).then(|| protocol.clone())
 }
 
 /// Returns a `Sec-WebSocket-Key`, which HTTP/2 does without (RFC 8441, section 5).

@@ -10,7 +10,7 @@ use http::StatusCode;
 use tokio::sync::watch;
 
 use super::{ResponseStore, Row, Stored};
-use crate::{cache::generation, purge::KeyPurge};
+use crate::{clock::generation, purge::KeyPurge};
 
 /// Number of recent purges retained to check in-flight responses against. Overflow is safe: a
 /// response requested before the oldest retained purge isn't stored.

@@ -20,8 +20,8 @@ use prometheus_client::{
     registry::Unit,
 };
 
+use super::{Counts, Stats};
 use crate::{
-    cache::{Counts, Stats},
     figures::{Figures, SiteLabel, Sites},
     store::ResponseStore,
 };

@@ -9,7 +9,7 @@ use aether_mesh::proto::blob::Eviction;
 use lru::LruCache;
 use quick_cache::{OptionsBuilder, Weighter, sync::Cache};
 
-use crate::store::Row;
+use super::Row;
 
 /// Creates a map with a capacity of `bytes`.
 pub(crate) fn rows(eviction: Eviction, bytes: u64) -> Box<dyn Rows> {

@@ -1,0 +1,21 @@
+//! The sources of time and randomness, which the pure rules must not read themselves.
+
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    time::{Instant, SystemTime},
+};
+
+#[expect(clippy::disallowed_methods, reason = "the clock for the pure rules")]
+pub(crate) fn clock() -> SystemTime {
+    SystemTime::now()
+}
+
+#[expect(clippy::disallowed_methods, reason = "the clock for ages that no other machine sees")]
+pub(crate) fn instant() -> Instant {
+    Instant::now()
+}
+
+/// Returns a number for a new body, which no earlier body at its URL had, even before a restart.
+pub(crate) fn generation() -> u64 {
+    RandomState::new().hash_one(())
+}
