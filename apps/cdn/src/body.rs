@@ -57,12 +57,12 @@ impl Body {
         Self::new(Inspected { body: Self::new(StreamBody::new(frames)), left: Some(len), see: nop })
     }
 
-    /// Shows each frame to `see` as it is read.
+    /// Calls `see` on each frame as it is read.
     pub(crate) fn inspect(self, see: impl FnMut(&Frame<Bytes>) + Send + Unpin + 'static) -> Self {
         Self::new(Inspected { body: self, left: None, see })
     }
 
-    /// Returns a part of this body, which must be at least that long.
+    /// Returns a byte range of this body. The body must not end before the range does.
     pub(crate) fn part(self, part: Range<u64>) -> Self {
         let (start, end) = (part.start, part.end);
         let frames = stream::try_unfold((self, 0), move |(mut body, mut at)| async move {
@@ -81,7 +81,7 @@ impl Body {
         Self::sized(frames, end - start)
     }
 
-    /// Keeps `guard` for as long as the body lives.
+    /// Keeps `guard` alive until the body is dropped.
     pub(crate) fn guard(self, guard: impl Send + Unpin + 'static) -> Self {
         self.inspect(move |_| {
             let _held = &guard;
@@ -91,10 +91,11 @@ impl Body {
 
 const fn nop(_: &Frame<Bytes>) {}
 
-/// A body whose frames pass a function. Unlike the adapters of `http_body_util`, it keeps its size.
+/// A body that calls a function on each frame. Unlike the adapters of `http_body_util`, it
+/// preserves the size hint.
 struct Inspected<F> {
     body: Body,
-    /// The bytes still to come, if `body` doesn't know.
+    /// The number of bytes remaining, if `body` doesn't report it.
     left: Option<u64>,
     see: F,
 }

@@ -50,8 +50,9 @@ use crate::{
 pub struct Options {
     /// Memory budget for responses, in bytes.
     pub memory: u64,
-    /// Maximum size of a response that is stored whole, in bytes, and at most an eighth of
-    /// `memory`. A larger one is stored in slices if the origin serves ranges, and else passes.
+    /// Maximum size of a response that is stored whole, in bytes, capped at an eighth of `memory`.
+    /// A larger response is stored in slices if the origin supports range requests, and is
+    /// otherwise passed through uncached.
     pub largest: u64,
     /// Maximum responses per URL, for requests that differ in the headers named by `Vary`.
     pub variants: usize,
@@ -170,8 +171,8 @@ impl EdgeCache {
         Ok(cache)
     }
 
-    /// Like [`on`](Self::on), without a node: in a folder of its own, which is created if it is
-    /// missing. Blocks.
+    /// Like [`on`](Self::on), but without a node: the cache uses its own folder, which is created
+    /// if it is missing. This call blocks.
     ///
     /// # Errors
     /// Fails if the folder can't be used, or is in use.
@@ -228,7 +229,7 @@ impl EdgeCache {
         self.purge_within("", purge)
     }
 
-    /// Like [`purge`](Self::purge), among the addresses with a prefix.
+    /// Like [`purge`](Self::purge), but limited to the addresses that start with `prefix`.
     pub(crate) fn purge_within(&self, prefix: &str, purge: &Purge) -> usize {
         self.store.purge(&purge.clone().within(prefix), clock())
     }

@@ -15,7 +15,8 @@ pub(crate) fn instant() -> Instant {
     Instant::now()
 }
 
-/// Returns a number for a new body, which no earlier body at its URL had, even before a restart.
+/// Returns a random id that distinguishes a new body from earlier ones at its URL, even across
+/// restarts.
 pub(crate) fn generation() -> u64 {
     RandomState::new().hash_one(())
 }

@@ -1,8 +1,8 @@
 //! The disk tier, which preserves responses across restarts.
 //!
 //! A row holds the responses for one URL, with bodies of up to 64 KiB inline. Larger bodies are
-//! blobs in a store of the cache's own. One limit counts both. Rows aren't synced: a crash may lose
-//! the last few, but never tears one. Blobs are synced, and verified on read.
+//! blobs in the cache's own blob store. One size limit covers both. Rows aren't synced: a crash may
+//! lose the last few, but never leaves one partly written. Blobs are synced, and verified on read.
 
 mod bodies;
 mod record;
@@ -28,8 +28,8 @@ use crate::{
 /// Maximum size of a body stored inline in its row, in bytes.
 const MAX_INLINE: u64 = 64 << 10;
 
-/// Maximum bodies on their way to the disk. Further ones stay in memory only, so that an origin
-/// that is faster than the disk can't fill the memory.
+/// Maximum concurrent body writes. Further bodies stay in memory only, so that an origin that is
+/// faster than the disk can't fill the memory.
 const MAX_WRITES: usize = 16;
 
 /// The folder of the large bodies, in a node's data folder or the cache's own.
@@ -53,7 +53,7 @@ pub enum DiskError {
 /// In-memory metadata of a row.
 #[derive(Clone)]
 struct RowMeta {
-    /// The bytes of the row and of its large bodies.
+    /// The size of the row and its large bodies, in bytes.
     size: u64,
     /// The tags of all responses in the row.
     tags: Arc<[String]>,
@@ -105,7 +105,7 @@ pub(crate) struct Disk {
     writes: Semaphore,
 }
 
-/// Opens the store of large bodies, in a temporary folder if there is no other.
+/// Opens the blob store for large bodies, in a temporary folder if none is given.
 fn open_bodies(folder: Option<&Path>) -> Option<BlobStore> {
     let opened = match folder {
         Some(folder) => BlobStore::open(&folder.join(BODIES), Default::default()),
@@ -148,7 +148,7 @@ impl Disk {
         let index =
             Cache::with_options(options, SizeWeighter, RandomState::new(), EvictionListener);
         let disk = Self { bodies, store, rows, index, writes: Semaphore::new(MAX_WRITES) };
-        // Nothing is deleted before all rows are counted: a later one may name the same body.
+        // Delete nothing until all rows are counted: a later row may reference the same body.
         let mut evicted = Vec::new();
         for item in disk.rows.prefix(&[]) {
             let (key, value) = item?;
@@ -170,7 +170,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Deletes what entries that have left the index stood for, but for rows that were replaced.
+    /// Deletes the data of entries that have left the index, except for rows that were replaced.
     fn remove(&self, entries: Vec<Entry>) {
         let mut batch = Batch::new();
         let mut gone = entries.iter().filter(|(key, _)| !self.index.contains_key(key)).peekable();

@@ -1,4 +1,4 @@
-//! A name server that sends each client to a near edge that is alive.
+//! A name server that sends each client to a nearby live edge.
 //!
 //! - `zone.rs`: the reply to a query. Pure.
 //! - `steering.rs`: the choice of edges. Pure.
@@ -33,12 +33,12 @@ use crate::{
     rate_limit::ClientLimiter,
 };
 
-/// The default limit of queries per second from one network by UDP.
+/// The default limit of UDP queries per second from one network.
 const RATE: NonZeroU32 = NonZeroU32::new(200).expect("the constant is nonzero");
-/// The time that a client by TCP has for each query.
+/// Timeout for a TCP client to send each query.
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CONNECTIONS: usize = 256;
-/// The longest query that is read.
+/// Maximum size of a query, in bytes.
 const MAX_QUERY: usize = 4096;
 
 /// The names that a [`NameServer`] answers for, in lower case, and the site of each.
@@ -51,23 +51,24 @@ pub enum DnsError {
     /// A name server's name is invalid.
     #[error("invalid name server name {0:?}: expected a host name such as ns1.example.org")]
     Name(String),
-    /// The file of places can't be used.
+    /// The geolocation database can't be read.
     #[error("failed to read {} as a MaxMind database: {reason}", path.display())]
     Places {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The reason for the failure.
         reason: String,
     },
 }
 
-/// An authoritative name server, to which a site's names are delegated. It never resolves for
-/// others.
+/// An authoritative name server, to which a site's names are delegated. It is not a recursive
+/// resolver.
 ///
 /// It answers with the [ready](crate::EdgeState::Ready) edges that are nearest to the client's
-/// subnet (RFC 7871) or else to its resolver: those that state the narrowest network that it is in;
-/// else those nearest to its [place](Self::places); else all. Farther edges are left out, because
-/// resolvers shuffle an answer. If no edge is ready, it answers with those that drain.
+/// subnet (RFC 7871), or else to its resolver. It prefers the edges that declare the narrowest
+/// network containing the client, then those nearest to the client's [location](Self::places), and
+/// otherwise returns all. Farther edges are omitted, because resolvers shuffle the records of an
+/// answer. If no edge is ready, it answers with the draining edges.
 #[derive(Clone)]
 pub struct NameServer {
     names: watch::Receiver<Names>,
@@ -83,7 +84,7 @@ impl fmt::Debug for NameServer {
 }
 
 impl NameServer {
-    /// How long resolvers may keep an answer.
+    /// How long resolvers may cache an answer.
     pub const TTL: Duration = Duration::from_secs(5);
 
     /// Creates a server for names that may change while it runs.
@@ -105,11 +106,11 @@ impl NameServer {
         Ok(self)
     }
 
-    /// Reads the places of clients from a file in MaxMind's format with coordinates, such as
-    /// GeoLite2 City. Blocks.
+    /// Loads client locations from a MaxMind database with coordinates, such as GeoLite2 City. This
+    /// call blocks.
     ///
     /// # Errors
-    /// Fails if the file can't be read, or is of another format.
+    /// Fails if the file can't be read, or has a different format.
     pub fn places(mut self, path: &Path) -> Result<Self, DnsError> {
         let failed = |error: MaxMindDbError| DnsError::Places {
             path: path.to_owned(),
@@ -119,14 +120,15 @@ impl NameServer {
         Ok(self)
     }
 
-    /// Limits the queries per second by UDP from one /24 or /56. Default: 200. Past it, every other
-    /// query is dropped, and the rest are told to use TCP, whose sender can't be forged.
+    /// Limits the UDP queries per second from one /24 or /56 network. Default: 200. Over the limit,
+    /// every second query is dropped, and the rest are told to retry over TCP, where the source
+    /// address can't be spoofed.
     pub fn rate(mut self, per_second: NonZeroU32) -> Self {
         self.limiter = Arc::new(ClientLimiter::new(per_second));
         self
     }
 
-    /// Serves by UDP and TCP until `stop` completes.
+    /// Serves over UDP and TCP until `stop` completes.
     pub async fn run_until(self, udp: UdpSocket, tcp: TcpListener, stop: impl Future<Output = ()>) {
         let listener = Listener::new("dns", tcp).max_connections(MAX_CONNECTIONS);
         let by_tcp =
@@ -140,7 +142,7 @@ impl NameServer {
     async fn serve_udp(&self, socket: UdpSocket) {
         let (mut query, mut is_dropped) = (vec![0; MAX_QUERY], false);
         loop {
-            // An error concerns one datagram.
+            // An error affects only one datagram.
             let Ok((len, from)) = socket.recv_from(&mut query).await else { continue };
             let mut transport = Transport::Udp;
             if self.limiter.throttle(network(from)).is_some() {
@@ -176,7 +178,7 @@ impl NameServer {
     }
 }
 
-/// Returns the network that a sender counts for.
+/// Returns the network under which a sender is rate-limited.
 fn network(sender: SocketAddr) -> IpAddr {
     let address = sender.ip().to_canonical();
     IpNet::new_assert(address, if address.is_ipv4() { 24 } else { 56 }).network()

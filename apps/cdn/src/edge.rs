@@ -1,11 +1,11 @@
 //! A site served jointly by several edges.
 //!
-//! - `state.rs`, `settings.rs`, `path_rules.rs`: what the edges replicate, and changes to it.
-//! - `origin.rs`: the way of a request past the cache.
-//! - `claims.rs`, `sharing.rs`: how an edge gets what another has fetched.
-//! - `peers.rs`, `roster.rs`, `writes.rs`: what edges tell each other each second.
-//! - `partners.rs`: edges that only serve.
-//! - `warming.rs`: fetching pages before clients ask.
+//! - `state.rs`, `settings.rs`, `path_rules.rs`: the replicated site settings, and changes to them.
+//! - `origin.rs`: request handling before and after the cache.
+//! - `claims.rs`, `sharing.rs`: fetching responses from other edges.
+//! - `peers.rs`, `roster.rs`, `writes.rs`: the reports that edges exchange every second.
+//! - `partners.rs`: read-only edges.
+//! - `warming.rs`: prefetching pages before clients request them.
 
 mod claims;
 mod error;
@@ -58,17 +58,17 @@ use crate::{
     upstreams::UpstreamStatus,
 };
 
-/// The time after which another edge that doesn't answer counts as silent.
+/// Timeout after which an unresponsive edge is marked as silent.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An edge of a site: a cache that takes what another edge has or is fetching, so that the origin
-/// sees one request for all edges.
+/// An edge of a site: a cache that reuses responses that other edges have stored or are fetching,
+/// so that the origin sees one request for all edges.
 ///
-/// **Promise.** Only the edge that a request came to ever sends it to the origin, so several edges
-/// send nothing twice that one wouldn't. A write makes all edges that answer forget its address
-/// before it is answered. The site's settings and purges are replicated in a [`Space`], so every
-/// edge receives them, even after a partition. An edge that has acknowledged a purge serves no
-/// matching response stored before it.
+/// **Promise.** Only the edge that received a request ever sends it to the origin, so several edges
+/// cause no duplicate requests that a single edge wouldn't. A write invalidates its URL on all
+/// responsive edges before the client gets the response. The site's settings and purges are
+/// replicated in a [`Space`], so every edge receives them, even after a partition. An edge that has
+/// acknowledged a purge serves no matching response stored before it.
 ///
 /// **Trust.** Edges trust each other to relay the origin's responses, and trust no node without
 /// write access to their space: share its ticket accordingly. A [partner](Self::invite) is trusted
@@ -79,7 +79,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Edge {
     inner: Arc<Inner>,
-    /// The origin that this handle has in place of the site's source.
+    /// This handle's own origin, which overrides the site's source.
     own: Option<OwnOrigin>,
 }
 
@@ -88,13 +88,13 @@ pub struct Edge {
 pub struct EdgeGuard {
     _service: ServiceHandle,
     _tasks: JoinSet<()>,
-    /// The task that sends responses to other edges, and its signal to stop.
+    /// The task that sends responses to other edges, and its stop signal.
     sharing: (JoinSet<()>, watch::Sender<bool>),
 }
 
 impl EdgeGuard {
-    /// Stops the edge once the bodies that other edges are reading from it have been sent. That
-    /// takes as long as the origin does, so give it a timeout.
+    /// Stops the edge after finishing the bodies that other edges are reading from it. That can
+    /// take as long as the origin takes to send them, so apply a timeout.
     pub async fn stop(self) {
         let (task, is_stopping) = self.sharing;
         is_stopping.send_replace(true);
@@ -109,18 +109,18 @@ struct Inner {
     /// keys, whichever host clients name.
     service: String,
     client: Client,
-    /// A number that tells this run of the edge from its others.
+    /// A random id that distinguishes this run of the edge from earlier ones.
     incarnation: u64,
-    /// The ticket by which the edge serves, if it is a partner's.
+    /// The partner ticket, if this is a partner's edge.
     partner: Option<PartnerTicket>,
     cache: EdgeCache,
     counters: Arc<Counters>,
     state: Mutex<State>,
-    /// Apart from the state, since each hit reads them.
+    /// Kept outside the state's lock, since every cache hit reads the rules.
     rules: RwLock<Arc<RuleSet>>,
-    /// Signals each change of the state that somebody may wait for.
+    /// Notifies waiters of state changes.
     updates: watch::Sender<()>,
-    /// Has the other edges polled at once.
+    /// Triggers an immediate poll of the other edges.
     poll_now: Notify,
     /// Held while this edge changes the site.
     publishing: tokio::sync::Mutex<()>,
@@ -217,7 +217,7 @@ impl Edge {
         self.inner.service.parse().expect("the service name is a valid header value")
     }
 
-    /// Returns what this edge has done for the site.
+    /// Returns this edge's traffic statistics for the site.
     pub fn figures(&self) -> Figures {
         self.inner.counters.read()
     }
@@ -237,7 +237,8 @@ impl Edge {
         all
     }
 
-    /// Returns the other nodes that offer the site's service. Any node can.
+    /// Returns the other nodes that advertise the site's service. Any node can, so they are
+    /// untrusted.
     async fn instances(&self) -> Vec<PeerId> {
         let all = self.inner.client.instances().await.unwrap_or_default();
         all.into_iter().map(|one| one.peer).filter(|peer| *peer != self.inner.node.id()).collect()
@@ -284,8 +285,8 @@ impl Edge {
         Arc::clone(&self.inner.rules.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Asks all edges what they have stored of a path, such as `/a?b`. This edge comes first, and
-    /// one that doesn't answer has `None`.
+    /// Asks all edges what they have cached for a path, such as `/a?b`. This edge is listed first.
+    /// The result for an edge that doesn't respond is `None`.
     ///
     /// # Errors
     /// Fails if the path is invalid.

@@ -12,10 +12,10 @@ use http::{Response, StatusCode};
 
 use crate::{body::Body, rules::status::CACHE_STATUS};
 
-/// The status codes that are counted: 100 to 599. Others count as the last.
+/// The number of status codes counted: 100 to 599. Higher codes count as 599.
 const STATUSES: usize = 500;
 
-/// What an edge has done for one site since it was opened.
+/// An edge's traffic statistics for one site, since the edge was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Figures {
@@ -31,13 +31,13 @@ pub struct Figures {
     pub origin_requests: u64,
     /// Bytes of bodies received from the origin.
     pub origin_bytes: u64,
-    /// Responses and slices that other edges gave in the origin's place.
+    /// Responses and slices fetched from other edges instead of the origin.
     pub peer_responses: u64,
     /// Bytes of bodies received from other edges.
     pub peer_bytes: u64,
 }
 
-/// The requests to one kind of party, and the bytes of their responses.
+/// Request and response byte counters for one kind of party: clients, the origin or other edges.
 #[derive(Default)]
 pub(crate) struct Traffic {
     requests: AtomicU64,
@@ -64,7 +64,7 @@ impl Traffic {
 pub(crate) struct Counters {
     hits: AtomicU64,
     statuses: Box<[AtomicU64]>,
-    /// Its requests are the misses.
+    /// Client traffic. Only misses are counted as requests here.
     clients: Traffic,
     pub(crate) origin: Traffic,
     pub(crate) peers: Traffic,
@@ -101,7 +101,7 @@ impl Counters {
     }
 }
 
-/// A site's name, and the beginning of its id.
+/// A site's name, and a prefix of its id.
 pub(crate) type SiteLabel = (String, String);
 
 /// The counters of the sites that share a cache, for as long as their edges exist.

@@ -47,8 +47,8 @@ impl Files {
         self.list.get_or_try_init(|| read).await
     }
 
-    /// Returns a file's media type. Text that isn't UTF-8 gets no charset, which would overrule the
-    /// one that a page declares.
+    /// Returns a file's media type. Text that isn't UTF-8 gets no charset, since that would
+    /// override the one that the page declares.
     async fn media_type(&self, name: &str, entry: Entry) -> Result<String, Failure> {
         let kind = mime_guess::from_path(name).first_or_octet_stream();
         if kind.type_() != mime_guess::mime::TEXT {
@@ -115,7 +115,7 @@ fn find(list: &Collection, path: &str) -> Found {
 impl Origin for Files {
     async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
         let response = Response::builder().extension(OwnContent);
-        // A rule's headers make this the answer to a browser's preflight.
+        // Together with headers set by a rule, this answers a CORS preflight request.
         if request.method() == Method::OPTIONS {
             let allowed = response.status(StatusCode::NO_CONTENT);
             return Ok(allowed.header(header::ALLOW, "GET, HEAD").body(Body::empty())?);

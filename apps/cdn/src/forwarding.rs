@@ -28,13 +28,13 @@ static UNKEYED: [HeaderName; 11] = [
     HeaderName::from_static("x-rewrite-url"),
     HeaderName::from_static("x-host"),
 ];
-/// Headers that turn a request into one of another method. Forms and REST clients need them.
+/// Headers that override a request's method. Forms and REST clients need them.
 static OVERRIDES: [HeaderName; 3] = [
     HeaderName::from_static("x-http-method-override"),
     HeaderName::from_static("x-http-method"),
     HeaderName::from_static("x-method-override"),
 ];
-/// Headers of other proxies that applications believe before `X-Forwarded-For`.
+/// Client address headers of other proxies, which applications prefer to `X-Forwarded-For`.
 const OTHER_ADDRESSES: [HeaderName; 4] = [
     HeaderName::from_static("cf-connecting-ip"),
     HeaderName::from_static("client-ip"),
@@ -48,13 +48,13 @@ const OTHER_ADDRESSES: [HeaderName; 4] = [
 #[cfg_attr(feature = "mesh", serde(rename_all = "lowercase"))]
 #[non_exhaustive]
 pub enum OriginHost {
-    /// Its own if it has a public name, such as `app.example.org`, by which a hoster may find it.
-    /// The client's if it is known by an IP address or a private name.
+    /// The origin's own host if it has a public name, such as `app.example.org`, by which a hosting
+    /// provider may route. The client's host if the origin has an IP address or a private name.
     #[default]
     Auto,
-    /// The one that the client named.
+    /// The host that the client requested.
     Client,
-    /// Its own. Redirects, cookies and the `Origin` of forms are translated.
+    /// The origin's own host. Redirects, cookies and the `Origin` header of forms are translated.
     Origin,
 }
 
@@ -62,10 +62,10 @@ pub enum OriginHost {
 #[derive(Clone, Debug, Default)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Visitor {
-    /// The client's address, then those of the proxies. Empty for requests of the edge itself.
+    /// The client's address, followed by those of the proxies. Empty for the edge's own requests.
     pub(crate) path: Vec<IpAddr>,
     pub(crate) is_secure: bool,
-    /// The host that the client named, in lower case, if the origin may learn it.
+    /// The host that the client requested, in lower case, if it is forwarded to the origin.
     pub(crate) host: Option<String>,
     pub(crate) origin_host: OriginHost,
     #[cfg_attr(feature = "mesh", serde(skip))]
@@ -81,9 +81,9 @@ impl Visitor {
         if self.is_secure { "https" } else { "http" }
     }
 
-    /// Returns the scheme and host that the origin learns. Its response may depend on them, so it
-    /// serves only requests with the same. The port of a loopback address doesn't count, so that
-    /// edges on one machine share their responses.
+    /// Returns the scheme and host forwarded to the origin. The response may depend on them, so it
+    /// is reused only for requests with the same values. The port of a loopback address is ignored,
+    /// so that edges on one machine share their responses.
     pub(crate) fn base(&self) -> Arc<str> {
         let host = self.host.as_deref().unwrap_or_default();
         let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
@@ -120,7 +120,7 @@ impl Visitor {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forwarding {
     pub(crate) proxies: Vec<IpNet>,
-    /// `None` if origins don't learn the client's host.
+    /// `None` if the client's host isn't forwarded to origins.
     pub(crate) origin_host: Option<OriginHost>,
 }
 
@@ -129,7 +129,8 @@ impl Forwarding {
         self.proxies.iter().any(|network| network.contains(&address))
     }
 
-    /// Identifies the client of a request that came from `peer`. Only proxies are believed.
+    /// Identifies the client of a request from `peer`. Forwarding headers are accepted only from
+    /// trusted proxies.
     pub(crate) fn identify<B>(
         &self,
         request: &mut Request<B>,
@@ -140,7 +141,8 @@ impl Forwarding {
         let mut host = None;
         if self.is_proxy(peer) {
             let fields = request.headers();
-            // Each proxy appends its peer, so all that is left of an unknown one may be forged.
+            // Each proxy appends its peer's address, so entries to the left of an untrusted address
+            // may be forged.
             let listed: Vec<&[u8]> = members(fields, &FOR).collect();
             for address in listed.into_iter().rev().map_while(parse_address) {
                 visitor.path.insert(0, address);
@@ -167,8 +169,8 @@ impl Forwarding {
     }
 }
 
-/// Returns the address of a request's client, as far as trusted proxies tell it, if a
-/// [`Server`](crate::Server) has received the request.
+/// Returns the address of a request's client, as reported by trusted proxies, if the request was
+/// received by a [`Server`](crate::Server).
 pub fn client_address(request: &Parts) -> Option<IpAddr> {
     request.extensions.get::<Visitor>()?.address()
 }

@@ -1,7 +1,7 @@
 //! Interim responses, such as `103 Early Hints`, for HTTP/1.1 clients.
 //!
-//! hyper has no way to send one. But it flushes its connection whenever its task is woken, and only
-//! after writing all that it has; [`InterimStream`] slips them in then.
+//! hyper can't send them. However, it flushes its connection whenever its task is woken, and only
+//! after writing all buffered data, so [`InterimStream`] inserts them during a flush.
 
 use std::{
     io,
@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::rules::fields::remove_hops;
 
-/// The number of queued bytes from which further interim responses are dropped.
+/// Maximum queued bytes. Further interim responses are dropped.
 const MAX_QUEUED: usize = 16 << 10;
 
 /// The interim responses that a connection has yet to write.
@@ -27,7 +27,7 @@ struct State {
     /// The number of requests that have had their final response.
     answered: u64,
     bytes: Vec<u8>,
-    /// Whether a response is partly written, so that nothing else may be.
+    /// Whether an interim response is partly written, which blocks all other writes.
     is_started: bool,
     connection: Option<Waker>,
 }
@@ -55,7 +55,7 @@ impl InterimQueue {
     }
 }
 
-/// A sender of interim responses to one request. It does nothing once that is answered.
+/// A sender of interim responses to one request. It does nothing after the final response.
 #[derive(Clone, Debug)]
 pub(crate) struct InterimSender {
     queue: InterimQueue,

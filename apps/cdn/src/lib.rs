@@ -22,9 +22,9 @@
 //!   around the cache.
 //! - [`Purge`], [`Scope`]: invalidation of responses before they expire.
 //! - [`serve`], [`Server`]: the public HTTP server, a reverse proxy.
-//! - [`Explanation`], [`Uncached`]: what is stored of a URL, or why nothing is.
+//! - [`Explanation`], [`Uncached`]: what is cached for a URL, or why it isn't cached.
 //! - [`Edge`], [`Source`], [`PathRule`]: a site served jointly by several edges of a mesh.
-//! - [`NameServer`]: sends each client to a near edge.
+//! - [`NameServer`]: sends each client to a nearby edge.
 //! - [`rules`]: the pure rules for storing and reusing responses.
 //!
 //! # Source layout

@@ -21,11 +21,12 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Storable;
 
-/// A request extension with the path and query under which the response is stored and purged, in
-/// place of the request's own. The origin still gets the request's own.
+/// A request extension that overrides the path and query under which the response is stored and
+/// purged. The origin still receives the original path and query.
 ///
-/// Set it in [`Origin::before_cache`], or in a layer outside the cache's. Requests with one key get
-/// one response, so it must hold all that the response depends on and `Vary` doesn't name.
+/// Set it in [`Origin::before_cache`], or in a layer outside the cache's. Requests with the same
+/// key get the same response, so the key must include everything that the response depends on,
+/// except the headers listed in `Vary`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CacheKey(pub(crate) String);
 
@@ -37,11 +38,12 @@ impl CacheKey {
     }
 }
 
-/// A request extension for a client whose address is unknown, so that it may be anyone.
+/// A request extension marking the client's address as unknown, so that requests can't be
+/// attributed to one client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnknownClient;
 
-/// A request extension with the version of a file that a slice must be of.
+/// A request extension with the file version that a slice must match.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileVersion([Option<HeaderValue>; 3]);
 
@@ -68,12 +70,13 @@ pub(crate) fn wanted_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
     (is_meant && request.version() == Version::HTTP_11).then(|| protocol.clone())
 }
 
-/// A response extension for content that the edge has itself. It is the same for all hosts, and
-/// cheap to get again.
+/// A response extension for content that the edge serves itself. Such content is the same for all
+/// hosts, and cheap to load again.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OwnContent;
 
-/// A response extension for a body that is left out, as another edge gives it slice by slice.
+/// A response extension marking the body as omitted, because it is fetched from another edge in
+/// slices.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeadOnly;
 
@@ -85,8 +88,8 @@ pub trait Origin: Clone + Send + Sync + 'static {
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Body>, Failure>> + Send;
 
-    /// Sees each request before the cache does. It may change the request, give it a [`CacheKey`],
-    /// or answer it. [`client_address`](crate::client_address) tells who asks.
+    /// Called for each request before the cache lookup. It may modify the request, give it a
+    /// [`CacheKey`], or answer it. [`client_address`](crate::client_address) identifies the client.
     fn before_cache(
         &self,
         request: &mut Parts,
@@ -95,13 +98,14 @@ pub trait Origin: Clone + Send + Sync + 'static {
         std::future::ready(None)
     }
 
-    /// Sees each response on its way to the client, whoever gave it. Changes aren't stored.
+    /// Called for each response, cached or not, before it is sent to the client. Changes aren't
+    /// stored.
     fn after_cache(&self, request: &Parts, response: &mut Response<Body>) {
         let _ = (request, response);
     }
 
-    /// Learns that a write has changed these addresses, each a host and a path with its query, and
-    /// that this cache has forgotten them. The write is answered when this returns.
+    /// Called after a write has changed these addresses and this cache has invalidated them. Each
+    /// address is a host and a path with its query. The client gets its response when this returns.
     fn after_write(&self, addresses: &[String]) -> impl Future<Output = ()> + Send {
         let _ = addresses;
         std::future::ready(())

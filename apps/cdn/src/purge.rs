@@ -58,7 +58,7 @@ impl Purge {
     }
 }
 
-/// A purge as it is held against cache keys.
+/// A purge in the form that is matched against cache keys.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyPurge {
     purge: Purge,

@@ -62,7 +62,7 @@ impl ConnectionLimiter {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a connection, unless the client has enough.
+    /// Counts a connection, unless the client has reached its limit.
     pub(crate) fn admit(self: Arc<Self>, client: IpAddr) -> Option<Slot> {
         let mut open = self.open();
         let count = open.entry(network(client)).or_default();

@@ -13,7 +13,7 @@ pub mod status;
 pub mod storing;
 pub mod vary;
 
-// The released name of `vary`.
+// The name under which `vary` was first released.
 #[doc(hidden)]
 pub use self::vary as choosing;
 

@@ -1,7 +1,7 @@
 //! The public HTTP server in front of a cache.
 //!
 //! - `connection.rs`: a connection, from its first byte until it is closed.
-//! - `fairness.rs`: turns for the connections that send much.
+//! - `fairness.rs`: makes high-throughput connections yield to others.
 //! - `proxy_protocol.rs`: the client's address, from a load balancer.
 //! - `tunnel.rs`: WebSockets and other upgrades.
 //! - `access_log.rs`: the record of each request.
@@ -32,14 +32,14 @@ use crate::{
 
 /// Default timeout for a client that has stopped reading its response.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Default time for requests to finish at a stop.
+/// Default time for requests to finish during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves an origin through a cache, over HTTP/1.1 and HTTP/2, until the future is dropped.
 /// Shorthand for a [`Server`] with default settings.
 ///
 /// # Errors
-/// None: whatever error `accept` returns, it is tried again.
+/// None: `accept` is retried after any error.
 pub async fn serve<O: Origin>(
     listener: TcpListener,
     cache: EdgeCache,
@@ -53,7 +53,8 @@ pub async fn serve<O: Origin>(
 /// certificate can be replaced at run time.
 pub type Tls = watch::Receiver<Arc<rustls::ServerConfig>>;
 
-/// Virtual hosts by their names in lower case: each one's origin, and the host that this sees.
+/// Virtual hosts by lower-case name. Each has an origin, and the `Host` that is sent to that
+/// origin.
 pub type VirtualHosts<O> = BTreeMap<String, (O, HeaderValue)>;
 
 /// An HTTP/1.1 and HTTP/2 reverse proxy that serves sites through a cache. Bodies stream in both
@@ -114,8 +115,9 @@ impl<O: Origin> Server<O> {
         self
     }
 
-    /// While the value is true, each connection by HTTP/1.1 is closed after its next response. Set
-    /// it some time before a stop, which would close a connection just as a client sends on it.
+    /// While the value is true, each HTTP/1.1 connection is closed after its next response. Set it
+    /// some time before shutdown, which could otherwise close a connection just as a client sends a
+    /// request on it.
     pub fn draining(mut self, is_draining: watch::Receiver<bool>) -> Self {
         self.is_draining = Some(is_draining);
         self
@@ -127,15 +129,15 @@ impl<O: Origin> Server<O> {
         self
     }
 
-    /// Tells origins the host that the client named, in `X-Forwarded-Host` and, by choice, in
-    /// `Host`. Redirects to an origin server's own address are rewritten. A response is then reused
-    /// only for clients that name the same host.
+    /// Forwards the host that the client requested to origins, in `X-Forwarded-Host` and optionally
+    /// in `Host`. Redirects to an origin server's own address are rewritten. A response is then
+    /// reused only for clients that request the same host.
     pub fn forward_host(mut self, origin_host: OriginHost) -> Self {
         self.forwarding.origin_host = Some(origin_host);
         self
     }
 
-    /// Believes the `X-Forwarded-For`, `-Proto` and `-Host` of proxies in these networks.
+    /// Trusts the `X-Forwarded-For`, `-Proto` and `-Host` headers from proxies in these networks.
     pub fn trusted_proxies(mut self, networks: impl IntoIterator<Item = IpNet>) -> Self {
         self.forwarding.proxies.extend(networks);
         self
@@ -154,8 +156,8 @@ impl<O: Origin> Server<O> {
         self
     }
 
-    /// Tells browsers that came by HTTPS to use nothing else for this long (RFC 6797), unless the
-    /// origin has a policy of its own.
+    /// Tells browsers that connected over HTTPS to use only HTTPS for this long (RFC 6797), unless
+    /// the origin sets its own policy.
     pub fn hsts(mut self, max_age: Duration) -> Self {
         self.hsts = format!("max-age={}", max_age.as_secs()).parse().ok();
         self
@@ -181,7 +183,7 @@ impl<O: Origin> Server<O> {
         self
     }
 
-    /// Calls `log` for each request, when its response has been sent or given up. It must not
+    /// Calls `log` for each request, once its response has been sent or aborted. `log` must not
     /// block.
     pub fn access_log(mut self, log: impl Fn(&Access) + Send + Sync + 'static) -> Self {
         self.access_log = Some(AccessLog(Arc::new(log)));
@@ -191,14 +193,14 @@ impl<O: Origin> Server<O> {
     /// Serves until the future is dropped.
     ///
     /// # Errors
-    /// None: whatever error `accept` returns, it is tried again.
+    /// None: `accept` is retried after any error.
     pub async fn run(self, listener: TcpListener) -> io::Result<()> {
         self.run_until(listener, pending()).await;
         Ok(())
     }
 
-    /// Serves until `stop` completes. WebSockets and event streams then end, so that clients move
-    /// on, and other requests get [time to finish](Self::drain_timeout).
+    /// Serves until `stop` completes. WebSockets and event streams are then closed, so that clients
+    /// reconnect elsewhere, and other requests get [time to finish](Self::drain_timeout).
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
         connection::accept_all(Arc::new(self), listener, stop).await;
     }

@@ -31,12 +31,14 @@ pub(crate) struct Stored {
     pub(crate) status: StatusCode,
     pub(crate) fields: HeaderMap,
     pub(crate) selection: Selection,
-    /// The path as requested, if it wasn't in normal form. The origin may tell spellings apart, so
+    /// The path as requested, if it wasn't in normal form. The origin may distinguish spellings, so
     /// the response matches only requests with the same spelling.
     pub(crate) spelling: Option<Arc<str>>,
-    /// The scheme and host that the origin was told, if any. It matches only requests with those.
+    /// The scheme and host forwarded to the origin, if any. The response matches only requests with
+    /// the same values.
     pub(crate) base: Option<Arc<str>>,
-    /// A number that tells this body from earlier ones at its URL, for rows derived from it.
+    /// An id that distinguishes this body from earlier ones at its URL, used in the keys of derived
+    /// rows.
     pub(crate) generation: u64,
     /// The layout of a body that is stored in slices. `content` is empty then.
     pub(crate) slices: Option<Slices>,
@@ -62,10 +64,10 @@ pub(crate) struct Slices {
 
 /// Persistent storage for responses. It may lose them, in which case they are refetched.
 pub(crate) trait DiskTier: Send + Sync {
-    /// Stores a body separately if it needs that, and returns its name.
+    /// Stores a body separately if it is too large to inline, and returns its name.
     fn hold(&self, body: Arc<SharedBody>) -> BoxFuture<'_, Option<Arc<str>>>;
 
-    /// Deletes a body that was held, unless a row has come to name it.
+    /// Deletes a body stored by `hold`, unless a row references it by now.
     fn settle(&self, name: &str);
 
     /// Replaces the responses stored under `key`. Doesn't wait for the disk.
@@ -253,7 +255,7 @@ impl ResponseStore {
             if matched == 0 {
                 continue;
             }
-            // Slices and compressed copies are no responses of their own.
+            // Slices and compressed copies don't count as separate responses.
             count += if key.contains('#') { 0 } else { matched };
             let left = known.iter().filter_map(|it| match (is_match(it), purge.is_soft()) {
                 (false, _) => Some(it.clone()),

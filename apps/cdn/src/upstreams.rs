@@ -37,7 +37,7 @@ const MAX_FAILURES: u32 = 2;
 const MAX_REQUESTS: usize = 16 << 10;
 /// Overall timeout for a request with a body.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// The longest wait for a server before another is asked too.
+/// Maximum delay before a hedged request is sent to another server.
 const MAX_HEDGE: Duration = Duration::from_millis(7500);
 /// Maximum balancer outputs queued for a request: a few attempts and the outcome.
 const MAX_OUTPUTS: usize = 16;
@@ -75,7 +75,7 @@ struct State {
     balancer: Balancer,
     requests: BTreeMap<CallId, mpsc::Sender<Output>>,
     next: u64,
-    /// The server that last gave a slice of each version of a file.
+    /// For each file version, the server that last returned a slice of it.
     holders: LruCache<FileVersion, usize>,
 }
 
@@ -128,7 +128,8 @@ impl Upstreams {
         Self::of(servers.collect::<Result<_, _>>()?, health)
     }
 
-    /// Like [`new`](Self::new), of servers that may have [TLS of their own](Upstream::with_tls).
+    /// Like [`new`](Self::new), but takes servers that may have [their own TLS
+    /// settings](Upstream::with_tls).
     ///
     /// # Errors
     /// Fails if there is no server, or `health` isn't a path.
@@ -216,8 +217,8 @@ impl Upstreams {
         }
     }
 
-    /// Fetches a slice from a server that has this version of the file, if any has. Copies of a
-    /// file differ in their times, and so in their validators.
+    /// Fetches a slice from a server that has this version of the file, if there is one. Copies of
+    /// a file on different servers have different modification times, and so different validators.
     async fn fetch_slice(
         &self,
         request: &Request<()>,

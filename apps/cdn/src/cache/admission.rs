@@ -1,5 +1,5 @@
-//! Admission: what becomes of the origin's response. It is stored whole or in slices, shared with
-//! the requests that wait for it, or only passed on.
+//! Admission: decides whether the origin's response is stored whole, stored in slices, shared with
+//! the waiting requests, or only passed through.
 
 use std::{
     sync::Arc,
@@ -40,25 +40,25 @@ use crate::{
 
 /// How long requests for a URL aren't collapsed after it returned an uncacheable response.
 pub(super) const BYPASS_TTL: Duration = Duration::from_secs(120);
-/// The silence after which a body is no longer stored, so that new requests go to the origin.
+/// A body that stalls for this long is no longer stored, so that new requests go to the origin.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The silence after which it is given up for the clients that are reading it.
+/// A body that stalls for this long is aborted, even for the clients that are reading it.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A response's head, judged as if it were that of the whole body.
+/// The caching decision for a response head, evaluated as if the response had the whole body.
 struct Verdict {
     /// The response as it would be stored.
     stored: Stored,
     /// The headers that only the requester gets.
     own: Vec<(HeaderName, HeaderValue)>,
     refusal: Option<Uncached>,
-    /// Whether the requests that wait may have it even if it is refused.
+    /// Whether waiting requests may share the response even if it can't be stored.
     is_shareable: bool,
 }
 
 impl EdgeCache {
-    /// Stores a response if allowed, and serves it. Also returns whether it was stored; why not is
-    /// an `Option<Uncached>` among the response's extensions.
+    /// Stores a response if allowed, and serves it. Also returns whether it was stored. If it
+    /// wasn't, the reason is in an `Option<Uncached>` response extension.
     pub(super) fn admit(
         &self,
         flight: &Flight,
@@ -114,12 +114,12 @@ impl EdgeCache {
         if !(is_stored || is_shared) {
             stored.content.release();
         }
-        // The edge's own content is on its disk already.
+        // The edge's own content is already on disk.
         self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored && !is_own));
         (response, is_stored)
     }
 
-    /// Judges a response whose whole body has `len` bytes.
+    /// Decides whether to store a response whose whole body has `len` bytes.
     fn judge(&self, req: &KeyedRequest, parts: &Parts, len: Option<u64>, times: Times) -> Verdict {
         let (mut status, mut fields) = (parts.status, parts.headers.clone());
         if matches!(status, StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED) {
@@ -130,7 +130,7 @@ impl EdgeCache {
         // Trailers aren't stored.
         fields.remove(header::TRAILER);
         if fields.contains_key(header::CONTENT_ENCODING) {
-            // nginx, for one, doesn't say so by default.
+            // Some servers, such as nginx, omit `Vary: Accept-Encoding` by default.
             vary_on_encoding(&mut fields);
         }
         let control = Control::effective(&fields);
@@ -203,8 +203,8 @@ impl EdgeCache {
         }
         let control = Control::effective(&stored.fields);
         let varied = |it: &Stored| Selection::new(&HeaderMap::new(), &it.fields);
-        // The body may be one visitor's. Neither another `Vary` nor a lifetime that comes with a
-        // cookie may hand it to others.
+        // The body may be private to one visitor. Neither a changed `Vary` nor a lifetime that
+        // arrives with a cookie may expose it to others.
         let is_widened = varied(before) != varied(&stored)
             || new.contains_key(header::SET_COOKIE) && !before.policy.is_of_use();
         let own = take_private(&mut stored.fields, &control);

@@ -1,7 +1,8 @@
 //! Compression of responses that the origin hasn't compressed.
 //!
-//! A stored response is compressed well, once for each coding, into a [derived](super::derived)
-//! row. Any other is compressed quickly as it passes, and flushed whenever the origin pauses.
+//! A stored response is compressed at a high level, once per coding, into a
+//! [derived](super::derived) row. Other responses are compressed at a fast level while they stream,
+//! and flushed whenever the origin pauses.
 
 mod encoder;
 
@@ -23,24 +24,24 @@ use crate::{
     store::Stored,
 };
 
-/// Smaller bodies fit a packet as they are.
+/// Minimum size to compress. Smaller bodies already fit in one packet.
 const MIN_LEN: u64 = 512;
 /// Maximum concurrent encoders, of a few MiB each. Further responses go uncompressed.
 const MAX_ENCODERS: usize = 64;
 
-/// The budget of encoders.
+/// The limit on concurrent encoders.
 #[derive(Clone)]
 pub(super) struct Compression(Arc<Semaphore>);
 
-/// The coding of the copy that a client has, as the suffix of its entity tag told.
+/// The coding of the client's cached copy, taken from the suffix of its entity tag.
 pub(super) struct ClientCopy(Option<Coding>);
 
 impl EdgeCache {
-    /// Returns a handle to the same cache that compresses text, and other media that gain by it,
-    /// with Brotli, Zstandard or gzip.
+    /// Returns a handle to the same cache that compresses text and other compressible media with
+    /// Brotli, Zstandard or gzip.
     ///
-    /// Left as they are: ranges, event streams, `no-transform`, and responses to another site's
-    /// requests with a visitor's cookies, whose size could betray secrets (BREACH).
+    /// These aren't compressed: ranges, event streams, `no-transform` responses, and responses to
+    /// cross-site requests with cookies, whose size could leak secrets (BREACH).
     pub fn compressing(mut self) -> Self {
         self.compression = Some(Compression(Arc::new(Semaphore::new(MAX_ENCODERS))));
         self
@@ -113,7 +114,7 @@ fn is_compressible(response: &Response<Body>) -> bool {
         && !members(fields, &header::CACHE_CONTROL).any(is_kept)
 }
 
-/// Returns the coding that a client likes best, if it may have one.
+/// Returns the client's preferred coding, if compression is allowed for the request.
 fn negotiate(req: &KeyedRequest) -> Option<Coding> {
     let is_foreign = req.fields().get("sec-fetch-site").is_some_and(|site| site == "cross-site");
     if req.parts.method == Method::HEAD || is_foreign && req.audience > Audience::Strangers {
@@ -127,7 +128,8 @@ fn negotiate(req: &KeyedRequest) -> Option<Coding> {
     Coding::ALL.into_iter().filter_map(rank).min().map(|(_, coding)| coding)
 }
 
-/// Gives a strong entity tag a suffix, as the bytes differ. Making it weak would fail `If-Match`.
+/// Adds a suffix to a strong entity tag, since compression changes the bytes. Making the tag weak
+/// would break `If-Match`.
 fn mark_tag(fields: &mut HeaderMap, coding: Coding) {
     let tag = fields.get(header::ETAG).and_then(|tag| tag.to_str().ok());
     let open = tag.filter(|tag| tag.starts_with('"')).and_then(|tag| tag.strip_suffix('"'));
@@ -136,7 +138,7 @@ fn mark_tag(fields: &mut HeaderMap, coding: Coding) {
     }
 }
 
-/// Turns the entity tags in a request's conditions back into the origin's.
+/// Restores the origin's entity tags in a request's conditional headers.
 pub(super) fn unmark_tags(fields: &mut HeaderMap) -> ClientCopy {
     let mut copy = None;
     for name in [header::IF_NONE_MATCH, header::IF_MATCH] {

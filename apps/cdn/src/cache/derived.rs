@@ -1,8 +1,8 @@
 //! Rows derived from a stored response: its slices, and its compressed copies.
 //!
-//! Their keys contain the response's generation after a `#`, which no URL has. So they need no
-//! freshness of their own: once the response is replaced or purged, nothing finds them, and they
-//! are evicted.
+//! Their keys contain the response's generation after a `#`, which never occurs in a request URL.
+//! So they need no expiry of their own: once the response is replaced or purged, they are
+//! unreachable and eventually evicted.
 
 use std::{fmt::Display, sync::Arc};
 
@@ -20,7 +20,8 @@ pub(super) fn derived_key(req: &KeyedRequest, parent: &Stored, name: impl Displa
 }
 
 impl EdgeCache {
-    /// Returns a derived row, and whether it existed. Of concurrent callers, one awaits `make`.
+    /// Returns a derived row, and whether it already existed. Only one of several concurrent
+    /// callers runs `make`.
     pub(super) async fn derive<F: Future<Output = Result<Body, Failure>>>(
         &self,
         key: Arc<str>,

@@ -1,4 +1,4 @@
-//! Explanations for operators: what is stored of a URL, or why nothing is.
+//! Explanations for operators: what is cached for a URL, or why it isn't cached.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,7 @@ use crate::{
     store::Stored,
 };
 
-/// The number of URLs whose reasons are remembered, and the longest of them.
+/// The maximum number of URLs whose reasons are recorded, and their maximum length.
 const MAX_URLS: NonZeroUsize = NonZeroUsize::new(1024).expect("the constant is nonzero");
 const MAX_URL_LEN: usize = 2048;
 
@@ -30,17 +30,17 @@ const MAX_URL_LEN: usize = 2048;
 pub enum Uncached {
     /// It has neither a lifetime nor a validator.
     NoLifetime,
-    /// The request had a cookie or credentials, and the response doesn't say that it is for all.
+    /// The request had a cookie or credentials, and the response isn't marked as shareable.
     Credentials,
     /// It sets a cookie.
     SetCookie,
     /// It is marked `private`.
     Private,
-    /// It, a rule or the request says `no-store`.
+    /// The response, a rule or the request specifies `no-store`.
     NoStore,
     /// It has `Vary: *`.
     Varies,
-    /// Its status can't be stored, or only with a lifetime.
+    /// Its status code is never cacheable, or only with an explicit lifetime.
     Status,
     /// It is too large to be stored whole, and can't be sliced.
     TooLarge,
@@ -61,7 +61,7 @@ impl Uncached {
         }
     }
 
-    /// Returns the cause in words, and what to change.
+    /// Returns a description of the cause, with advice on fixing it.
     pub const fn advice(self) -> &'static str {
         match self {
             Self::NoLifetime => {
@@ -126,7 +126,7 @@ impl Reasons {
     }
 }
 
-/// A cache's knowledge of one URL.
+/// The cache's state for one URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -148,15 +148,16 @@ pub struct Variant {
     pub len: Option<u64>,
     /// Whether the body is stored in slices, of which any may be missing.
     pub is_sliced: bool,
-    /// The seconds of freshness left, or if negative, since it must be revalidated.
+    /// Seconds of freshness left; negative if the response is stale.
     pub left: i64,
-    /// The header that its lifetime comes from.
+    /// The header that determines the response's lifetime.
     pub because: String,
     /// The requests that it may serve.
     pub audience: Audience,
     /// The scheme and host of those requests, if that matters.
     pub base: Option<String>,
-    /// The request headers that select it. Their values may be secrets.
+    /// The names of the request headers that select this variant. Values are omitted, as they may
+    /// be secret.
     pub varies: Vec<String>,
 }
 
@@ -193,8 +194,8 @@ impl EdgeCache {
         Explanation { stored: stored.iter().map(|it| Variant::of(it)).collect(), uncached }
     }
 
-    /// Groups the paths of a host among the last thousand URLs whose responses weren't stored, by
-    /// reason and latest first. Queries are left out, as they may hold secrets.
+    /// Returns a host's paths among the last thousand URLs that weren't cached, grouped by reason,
+    /// newest first. Queries are omitted, as they may contain secrets.
     pub fn uncached(&self, host: &str) -> BTreeMap<Uncached, Vec<String>> {
         let mut paths = BTreeMap::<_, Vec<String>>::new();
         for (key, reason) in self.reasons.lock().iter() {

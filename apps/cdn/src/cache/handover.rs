@@ -1,4 +1,4 @@
-//! A fetch that outlives the client that began it, for as long as others wait for it.
+//! A fetch that continues after its client disconnects, as long as other requests wait for it.
 
 use std::{
     pin::Pin,
@@ -9,12 +9,12 @@ use std::{
 use futures::future::BoxFuture;
 use tokio::{runtime::Handle, time::sleep};
 
-/// The interval at which a fetch without its client checks that it is still wanted.
+/// How often a detached fetch checks that requests are still waiting for it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type IsWanted = Box<dyn Fn() -> bool + Send>;
 
-/// A future that moves to a task of its own if it is dropped while it is wanted.
+/// A future that continues in its own task if it is dropped while others wait for it.
 pub(super) struct Handover<T: Send + 'static>(Option<(BoxFuture<'static, T>, IsWanted)>);
 
 impl<T: Send> Handover<T> {
@@ -41,7 +41,7 @@ impl<T: Send> Drop for Handover<T> {
     fn drop(&mut self) {
         let Some((work, is_wanted)) = self.0.take() else { return };
         let Ok(runtime) = Handle::try_current() else { return };
-        // Work that has panicked can't go on.
+        // A future that has panicked can't be resumed.
         if std::thread::panicking() || !is_wanted() {
             return;
         }

@@ -1,4 +1,4 @@
-//! The way of a request: to a stored response, behind another request, or to the origin.
+//! Request handling: serve a stored response, wait for another request, or fetch from the origin.
 
 use std::{
     sync::Arc,
@@ -32,7 +32,7 @@ use crate::{
     store::{Flight, FlightOutcome, FlightRole, NO_FLIGHT, Row, Stored},
 };
 
-/// The longest wait for the origin if a stale response can stand in for it.
+/// Timeout for the origin when a stale response is available as a fallback.
 const STALE_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Answer = (Response<Body>, CacheStatus);
@@ -106,7 +106,8 @@ impl EdgeCache {
                 match self.store.join_flight(&req.key, row.as_ref()) {
                     FlightRole::Leader(flight) => flight,
                     FlightRole::Changed => continue,
-                    // After a part that showed the whole to be storable, waiting again pays.
+                    // A partial response showed that the whole is storable, so waiting again is
+                    // worthwhile.
                     FlightRole::Follower(_) if has_waited && !is_small => {
                         self.store.solo_flight(&req.key)
                     }
@@ -124,7 +125,7 @@ impl EdgeCache {
         }
     }
 
-    /// Serves a miss. If the client leaves, the fetch goes on for the requests that wait for it.
+    /// Serves a miss. If the client disconnects, the fetch continues for the waiting requests.
     fn lead<O: Origin>(
         &self,
         flight: Flight,
@@ -149,7 +150,7 @@ impl EdgeCache {
         origin: &O,
         (now, has_waited): (SystemTime, bool),
     ) -> Option<Answer> {
-        // A reload that has waited for the origin has had its way.
+        // A reload that has already waited for the origin needs no further revalidation.
         let state = if has_waited { stored.policy.state(now) } else { state_for(req, stored, now) };
         let response = (state != State::Stale).then(|| respond(stored, req, Some(now)))??;
         if state == State::Renewable {
@@ -179,8 +180,8 @@ impl EdgeCache {
         fallback.unwrap_or((response, outcome))
     }
 
-    /// Serves a miss from the disk, or else from the origin. `is_small` says that the whole body is
-    /// known to fit a row.
+    /// Serves a miss from the disk, or else from the origin. `is_small` means that the whole body
+    /// is known to fit in one row.
     async fn load_or_fetch<O: Origin>(
         &self,
         flight: &Flight,
@@ -202,7 +203,7 @@ impl EdgeCache {
                 why = Forwarded::Stale;
             }
         }
-        // A body of unknown size may be a film, of which only the wanted part is to be fetched.
+        // A body of unknown size may be a large video, so fetch only the requested range.
         let keeps_range = found.as_ref().map_or(!is_small, |stored| stored.slices.is_some());
         let (response, outcome) = self.fetch(flight, req, (why, found), keeps_range, origin).await;
         let is_more_than_wanted = !(keeps_range || flight.is_solo())
@@ -225,7 +226,7 @@ impl EdgeCache {
         let request = match flight.id() {
             None => {
                 let mut request = origin_request(req, req.fields().clone(), Body::empty());
-                // Asking other caches takes a round trip, which a visitor's own pages must not pay.
+                // Asking other caches costs a round trip, which would be wasted on private pages.
                 if why == Forwarded::Missing && req.is_for_an_asset() {
                     request.extensions_mut().insert(req.lookup(NO_FLIGHT, None));
                 }
@@ -233,7 +234,7 @@ impl EdgeCache {
             }
             Some(id) => {
                 let mut request = shared_request(req, found.as_deref(), keeps_range);
-                // No other cache can help with what the origin must confirm each time.
+                // Other caches can't help with a response that must be revalidated on every use.
                 if found.as_ref().is_none_or(|stored| stored.policy.is_of_use()) {
                     request.extensions_mut().insert(req.lookup(id, None));
                 }
@@ -265,11 +266,12 @@ impl EdgeCache {
             }
             found => {
                 let admitted = self.admit(flight, req, response, times);
-                // A reload that finds the page gone must not leave it for the next visitor.
+                // If a reload finds the page gone, the cached copy must not be served to the next
+                // visitor.
                 if let Some(old) = found.filter(|_| !matches!(code.as_u16(), 416 | 429 | 500..)) {
                     self.store.finalize(flight.key(), &old.content, (false, None));
                 }
-                // Another edge gave a head that can't be used. The origin hasn't been asked yet.
+                // Another edge returned an unusable head, and the origin hasn't been tried yet.
                 if admitted.0.extensions().get::<HeadOnly>().is_some() {
                     return self.pass(req, Body::empty(), origin, (why, None)).await;
                 }
@@ -342,7 +344,7 @@ fn state_for(req: &KeyedRequest, stored: &Stored, now: SystemTime) -> State {
     if is_reload { State::Stale } else { stored.policy.state(now) }
 }
 
-/// Awaits the origin, but not for long if `found` can stand in for it.
+/// Awaits the origin, with a short timeout if `found` can be served stale instead.
 async fn unless_late(
     answer: impl Future<Output = Result<Response<Body>, Failure>>,
     found: Option<&Stored>,

@@ -18,7 +18,7 @@ use crate::{
     store::{FlightId, Stored},
 };
 
-/// A request extension with what the cache is looking for, by which another cache can find it.
+/// A request extension that describes a cache lookup, so that another cache can repeat it.
 #[derive(Clone, Debug)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(not(feature = "mesh"), expect(dead_code, reason = "only edges ask other caches"))]
@@ -28,13 +28,13 @@ pub(crate) struct Lookup {
     pub(super) base: Option<String>,
     /// The flight that will store the response.
     pub(crate) flight: FlightId,
-    /// The bytes of a slice, if the head is known already.
+    /// The byte range of a slice, if the head is already known.
     pub(crate) slice: Option<Range<u64>>,
 }
 
 #[cfg(feature = "mesh")]
 impl Lookup {
-    /// Returns the same lookup at a cache that is fetching it in this flight.
+    /// Returns this lookup, addressed to a cache that is fetching the response in `flight`.
     pub(crate) fn in_flight(&self, flight: FlightId) -> Self {
         let flight = if self.flight == crate::store::NO_FLIGHT { self.flight } else { flight };
         Self { flight, ..self.clone() }
@@ -48,7 +48,7 @@ pub(super) struct KeyedRequest {
     pub(super) key: Arc<str>,
     /// The path as the client spelled it, if that differs from the key.
     pub(super) spelling: Option<Arc<str>>,
-    /// The scheme and host that the origin learns, if a server has received the request.
+    /// The scheme and host forwarded to the origin, if the request was received by a server.
     pub(super) base: Option<Arc<str>>,
     pub(super) audience: Audience,
     takes_trailers: bool,
@@ -61,7 +61,7 @@ impl KeyedRequest {
             Some(authority) => Some(authority.as_str()),
             None => parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()),
         };
-        // Either would let one URL pass for another.
+        // A `/` or `#` in the host would let two URLs have the same cache key.
         let Some(host) = host.filter(|host| !host.contains(['/', '#'])) else {
             return Err(Box::new(parts));
         };
@@ -79,7 +79,7 @@ impl KeyedRequest {
         Ok(Self { parts, key, spelling, base, audience, takes_trailers })
     }
 
-    /// Returns the request for which another cache is looking.
+    /// Builds the request for another cache's lookup.
     #[cfg(feature = "mesh")]
     pub(super) fn of_lookup(parts: request::Parts, lookup: &Lookup) -> Self {
         Self {
@@ -98,14 +98,14 @@ impl KeyedRequest {
         Lookup { key: self.key.to_string(), spelling, base, flight, slice }
     }
 
-    /// Whether a browser says that it wants a part of a page, which is rarely one visitor's.
+    /// Whether a browser marks this as a subresource request, whose response is rarely private.
     pub(super) fn is_for_an_asset(&self) -> bool {
         let kind = self.fields().get("sec-fetch-dest");
         let assets = ["audio", "font", "image", "script", "style", "video"];
         kind.is_some_and(|kind| assets.iter().any(|asset| kind == asset))
     }
 
-    /// Whether the client can be told from others, or there is only one.
+    /// Whether the client can be distinguished from others, or is the only client.
     pub(super) fn is_client_known(&self) -> bool {
         self.client().is_some() || self.parts.extensions.get::<UnknownClient>().is_none()
     }
@@ -118,8 +118,8 @@ impl KeyedRequest {
         self.visitor()?.address()
     }
 
-    /// Whether a stored response could answer this. Only the origin can judge `If-Match` and
-    /// `If-Unmodified-Since`, by which downloads resume (RFC 9111, section 4.3.2).
+    /// Whether a stored response could answer this request. Only the origin can evaluate `If-Match`
+    /// and `If-Unmodified-Since`, which are used to resume downloads (RFC 9111, section 4.3.2).
     pub(super) fn is_plain_read(&self) -> bool {
         matches!(self.parts.method, Method::GET | Method::HEAD)
             && !self.fields().contains_key(header::IF_MATCH)
@@ -187,10 +187,10 @@ pub(super) fn origin_request(
     body: Body,
 ) -> Request<Body> {
     let mut request = Request::new(body);
-    // A router keeps its path parameters and the connection there.
+    // Routers keep path parameters and connection info in the extensions.
     let extensions = request.extensions_mut();
     extensions.clone_from(&req.parts.extensions);
-    // These are of another cache in front of this one.
+    // These extensions belong to another cache in front of this one.
     extensions.remove::<Storable>();
     extensions.remove::<Lookup>();
     extensions.remove::<FileVersion>();

@@ -17,8 +17,8 @@ use crate::{
     upstreams::Unavailable,
 };
 
-/// A response extension: the stored response that it is from, and the part of its body. If that is
-/// sliced, the body has yet to be added.
+/// A response extension with the stored response that it was built from, and the byte range. For a
+/// sliced response, the body must still be added.
 #[derive(Clone)]
 pub(super) struct Source(pub(super) Arc<Stored>, pub(super) Range<u64>);
 
@@ -48,8 +48,8 @@ pub(super) fn serve_collapsed(
     }
 }
 
-/// Returns the response for a request that has waited for one on which the origin failed. That
-/// one's body may be meant for its client alone.
+/// Returns the error response for a request that was collapsed into a failed origin request. The
+/// origin's error body isn't shared, since it may be private to the first client.
 pub(crate) fn failure_of_another(status: StatusCode) -> Response<Body> {
     text_response(status, "request to the origin failed")
 }
@@ -131,7 +131,7 @@ pub(crate) fn text_response(status: StatusCode, text: &str) -> Response<Body> {
 }
 
 pub(super) fn gateway_error(error: &Failure) -> Response<Body> {
-    // The HTTP client's own text says no more than that it couldn't connect.
+    // The HTTP client's error says only that it couldn't connect, so log the root cause too.
     let cause = std::iter::successors(error.source(), |it| it.source()).last();
     tracing::warn!(
         %error,

@@ -1,5 +1,5 @@
-//! The cache's answers to other caches. They come from what it has or is fetching anyway: it never
-//! asks the origin for another cache.
+//! Answers to other caches' lookups. They come only from responses that are stored or already in
+//! flight: this cache never contacts the origin on another cache's behalf.
 
 use std::{ops::Range, sync::Arc};
 
@@ -22,32 +22,32 @@ use crate::{
     store::{FlightId, FlightOutcome, Row, Stored},
 };
 
-/// What a cache has for another.
+/// A cache's answer to another cache's lookup.
 #[derive(Debug)]
 pub(crate) enum Offer {
     /// A fresh response, whose body may still be arriving.
     Copy(Response<Body>),
     /// The head of a fresh response that is stored in slices, and the length of its body.
     Head(Response<Body>, u64),
-    /// The flight that was waited for has failed with this status.
+    /// The awaited flight failed with this status.
     Failed(StatusCode),
     /// The URL's last response could not be stored.
     Uncacheable,
-    /// It has nothing fresh, so those that fetched before it have nothing either.
+    /// This cache has no fresh response, so caches that fetched it earlier have none either.
     Stale,
-    /// It lacks this variant or slice, which those that fetched before it may have.
+    /// This cache lacks the variant or slice, but caches that fetched the URL earlier may have it.
     Other,
 }
 
 impl EdgeCache {
-    /// Answers another cache's lookup, after waiting for the flight of this cache that it names.
+    /// Answers another cache's lookup, after waiting for the local flight that the lookup names.
     pub(crate) async fn offer(&self, parts: Parts, lookup: &Lookup) -> Offer {
         let mut req = KeyedRequest::of_lookup(parts, lookup);
         if let Some(slice) = &lookup.slice {
             let offered = self.offer_slice(&req, slice, lookup.flight).await;
             return offered.map_or(Offer::Other, Offer::Copy);
         }
-        // Joined first, so that a flight can't end unseen after the look into the store.
+        // Join before reading the store, so that the end of the flight can't be missed.
         let follower = self.store.follow(&req.key, lookup.flight);
         let offer = self.offer_stored(&mut req, false).await;
         let Some(follower) = follower.filter(|_| matches!(offer, Offer::Stale | Offer::Other))
@@ -86,7 +86,7 @@ impl EdgeCache {
         }
     }
 
-    /// Returns a slice of any version of the file. The other cache checks that it is its own.
+    /// Returns a slice of any version of the file. The requesting cache checks the version.
     async fn offer_slice(
         &self,
         req: &KeyedRequest,
@@ -107,8 +107,8 @@ impl EdgeCache {
         Some(response)
     }
 
-    /// Sends the requests that wait for a lookup to the origin, as another cache has found that its
-    /// URL can't be stored.
+    /// Sends the requests waiting for a lookup directly to the origin, because another cache found
+    /// the URL uncacheable.
     pub(crate) fn bypass(&self, lookup: &Lookup) {
         let key = lookup.key[..].into();
         self.store.set_hint(&key, Row::Bypass(clock() + BYPASS_TTL));

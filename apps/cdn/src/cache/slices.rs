@@ -1,4 +1,4 @@
-//! Large bodies, which are fetched and stored in slices as clients want them.
+//! Large bodies, which are fetched and stored in slices on demand.
 //!
 //! The URL's own row has the headers and no body. A slice is a [derived](super::derived) row, and
 //! is taken only from a response with the same validators and length, so versions never mix.
@@ -33,7 +33,7 @@ impl Slices {
     }
 }
 
-/// Whether parts of a response can be fetched later, and told from those of another version.
+/// Whether a response supports range requests, and has a validator to distinguish its versions.
 pub(super) fn is_sliceable(status: StatusCode, fields: &HeaderMap) -> bool {
     let has_ranges = status == StatusCode::PARTIAL_CONTENT
         || status == StatusCode::OK
@@ -45,8 +45,8 @@ pub(super) fn is_sliceable(status: StatusCode, fields: &HeaderMap) -> bool {
 }
 
 impl EdgeCache {
-    /// Returns a part of a sliced body, which must not be empty, and whether its beginning was
-    /// stored. Fails if that can't be had.
+    /// Returns a non-empty range of a sliced body, and whether its first slice was cached. Fails if
+    /// the first slice can't be fetched.
     pub(super) async fn read_slices<O: Origin>(
         &self,
         (head, slices): (Arc<Stored>, Slices),

@@ -1,4 +1,4 @@
-//! The large bodies on disk. Each is deleted when no row names it any more.
+//! The large bodies on disk. Each is deleted when no row references it any more.
 
 use std::{
     collections::BTreeMap,
@@ -18,9 +18,9 @@ use crate::body::Failure;
 pub(super) struct Bodies {
     /// The cache's own store. Without one, large bodies stay in memory.
     own: Option<BlobStore>,
-    /// The node's store, in which earlier releases kept them.
+    /// The node's blob store, where earlier releases kept the bodies.
     earlier: Option<BlobStore>,
-    /// The number of rows that name each body.
+    /// The number of rows that reference each body.
     uses: Mutex<BTreeMap<BlobId, usize>>,
     /// Whether the last attempt to add a body failed.
     has_failed: AtomicBool,
@@ -76,13 +76,13 @@ impl Bodies {
         spawn_blocking(read).await?
     }
 
-    /// Counts a row's uses of these bodies.
+    /// Increments the reference count of each body.
     pub(super) fn acquire(&self, ids: &[BlobId]) {
         let mut uses = self.uses();
         ids.iter().for_each(|id| *uses.entry(*id).or_default() += 1);
     }
 
-    /// Ends a use of each of these bodies.
+    /// Decrements the reference count of each body.
     pub(super) fn release(&self, ids: Vec<BlobId>) {
         for id in &ids {
             self.uses().entry(*id).and_modify(|count| *count = count.saturating_sub(1));
@@ -95,7 +95,7 @@ impl Bodies {
         self.delete_unused(self.own.iter().flat_map(BlobStore::list).map(|blob| blob.id).collect());
     }
 
-    /// Deletes those of these bodies that no row names. Doesn't wait for the disk.
+    /// Deletes the given bodies unless a row references them. Doesn't wait for the disk.
     pub(super) fn delete_unused(&self, mut ids: Vec<BlobId>) {
         let mut uses = self.uses();
         ids.retain(|id| uses.get(id).is_none_or(|count| *count == 0));
@@ -108,7 +108,7 @@ impl Bodies {
         }
         let delete = move || {
             for (store, id) in found {
-                // One that is being read stays until the next sweep.
+                // A body that is being read stays until the next sweep.
                 if let Err(error) = store.remove(&id) {
                     tracing::debug!(%id, %error, "failed to delete a cached body");
                 }

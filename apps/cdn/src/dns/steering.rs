@@ -7,10 +7,10 @@ use crate::edge::{EdgeState, EdgeStatus, Location, Place};
 /// Edges that are at most this much farther than the nearest count as equally near, in kilometres.
 const NEAR: f64 = 200.0;
 const EARTH_RADIUS: f64 = 6371.0;
-/// The most addresses in an answer, which then fits 512 bytes.
+/// Maximum addresses in an answer, so that it fits in 512 bytes.
 const MAX_ADDRESSES: usize = 6;
 
-/// Returns the distance along the earth in kilometres, by the haversine formula.
+/// Returns the great-circle distance in kilometres, using the haversine formula.
 fn distance(from: Place, to: Place) -> f64 {
     let half_sine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);
     let width = from.latitude.to_radians().cos() * to.latitude.to_radians().cos();
@@ -19,8 +19,8 @@ fn distance(from: Place, to: Place) -> f64 {
     2.0 * EARTH_RADIUS * chord.sqrt().min(1.0).asin()
 }
 
-/// Returns the addresses of one IP version of the edges that are nearest to a client. If there are
-/// too many, `turn` chooses which.
+/// Returns the IPv4 or IPv6 addresses of the edges nearest to a client. If there are too many,
+/// `turn` selects the subset.
 pub(super) fn choose(
     edges: &[EdgeStatus],
     wants_v6: bool,

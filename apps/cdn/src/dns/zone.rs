@@ -16,13 +16,13 @@ use hickory_proto::{
 use super::{NameServer, steering};
 use crate::edge::{EdgeStatus, Place};
 
-/// The largest reply by UDP that is offered, which no network fragments.
+/// The advertised maximum UDP payload size, small enough to avoid fragmentation.
 const MAX_PAYLOAD: u16 = 1232;
 /// The lifetime of the `NS` records, in seconds.
 const SERVERS_TTL: u32 = 3600;
 const TTL: u32 = NameServer::TTL.as_secs() as u32;
 
-/// What a name server knows.
+/// The zone data of a name server.
 pub(super) trait Zones {
     /// Returns the edges of the site with this name, if there is one.
     fn edges(&self, name: &str) -> Option<Vec<EdgeStatus>>;
@@ -30,16 +30,16 @@ pub(super) trait Zones {
     fn place(&self, client: IpAddr) -> Option<Place>;
 }
 
-/// The way that a query has come.
+/// The transport that a query arrived on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
     Tcp,
     Udp,
-    /// By UDP, from a sender that is past its limit.
+    /// UDP, from a sender that is over its rate limit.
     Throttled,
 }
 
-/// Returns the reply to a message, unless it is no query.
+/// Returns the reply to a message, or `None` if it isn't a query.
 pub(super) fn reply(
     zones: &impl Zones,
     bytes: &[u8],
@@ -78,7 +78,7 @@ pub(super) fn reply(
     }
 }
 
-/// Finds the longest of the sites' names that a name is, or is below.
+/// Finds the longest site name that equals the queried name or is a parent domain of it.
 fn find_zone(zones: &impl Zones, name: &Name) -> Option<(Name, Vec<EdgeStatus>)> {
     (1..=name.iter().count()).rev().map(|labels| name.trim_to(labels)).find_map(|zone| {
         let edges = zones.edges(zone.to_lowercase().to_ascii().trim_end_matches('.'))?;
@@ -122,7 +122,7 @@ fn answer(
             let servers = zones.servers().iter().map(|server| RData::NS(NS(server.clone())));
             reply.add_answers(servers.map(|server| record(SERVERS_TTL, server)));
         }
-        // One small record answers a query for all (RFC 8482).
+        // An `ANY` query gets one small record (RFC 8482).
         RecordType::SOA | RecordType::ANY => drop(reply.add_answer(soa.clone())),
         _ => {}
     }

@@ -1,8 +1,9 @@
-//! The order in which edges have wanted a URL, as its owner keeps it. Pure.
+//! The order in which edges requested a URL, as tracked by the URL's owner edge. Pure.
 //!
-//! An edge that misses a URL *claims* it at its owner, and learns who claimed it before. It asks
-//! those for their response, and the origin only if they have none. Each waits only for a fetch
-//! that claimed earlier, so none wait in a circle. Whatever is lost here costs one more fetch.
+//! An edge that misses a URL *claims* it at its owner, and learns which edges claimed it earlier.
+//! It asks those edges for the response, and asks the origin only if they have none. An edge waits
+//! only for fetches that were claimed earlier, so waits can't form a cycle. A lost claim only costs
+//! an extra fetch.
 
 use aether_core::Domain;
 use aether_mesh::PeerId;
@@ -14,10 +15,10 @@ use crate::store::FlightId;
 const RANK: Domain = Domain::new("aether 2026-12 cdn rank v2");
 /// The number of URLs and slices whose claims are remembered, at about 300 bytes each.
 const MAX_CLAIMED: usize = 100_000;
-/// The number of edges that are remembered for each, and so the most that one miss asks.
+/// Maximum edges recorded per claim, which is also the most that one miss queries.
 const MAX_HOLDERS: usize = 3;
 
-/// Returns a number for a text, the same at all edges.
+/// Returns a 64-bit hash that is the same on all edges.
 pub(super) fn short_hash(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(
         *RANK.hash(bytes).as_bytes().first_chunk().expect("a hash has at least 8 bytes"),
@@ -44,10 +45,10 @@ impl Claim {
     }
 }
 
-/// An edge that has claimed something, and the flight with which it did.
+/// An edge that has made a claim, and the id of its flight.
 pub(super) type Holder = (PeerId, FlightId);
 
-/// The latest holders of each URL and slice, the last one first.
+/// The latest holders of each URL and slice, newest first.
 pub(super) struct Claims(LruCache<(u64, Option<u64>), Vec<Holder>>);
 
 impl Default for Claims {
@@ -60,7 +61,7 @@ impl Claims {
     /// Returns the edges that `asker` should ask, in order.
     pub(super) fn holders(&self, asker: PeerId, claim: Claim) -> Vec<Holder> {
         let of = |slice| self.0.peek(&(claim.url, slice)).into_iter().flatten();
-        // The first to fetch a large file stores its slices without claiming them.
+        // The first edge to fetch a large file stores its slices without claiming them.
         let of_file = of(None).rev().filter(|_| claim.slice.is_some());
         let mut holders: Vec<Holder> = Vec::new();
         for holder in of(claim.slice).chain(of_file) {

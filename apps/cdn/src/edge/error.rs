@@ -69,7 +69,7 @@ pub enum EdgeError {
         /// What is wrong, and how to write it.
         reason: String,
     },
-    /// The edge is a partner's, and may only serve.
+    /// The edge is a partner's, and so is read-only.
     #[error(
         "this edge is a read-only partner: make changes on an edge that has the site's own ticket"
     )]

@@ -51,11 +51,11 @@ impl<O: Origin> AnyOrigin for O {
     }
 }
 
-/// An origin that the program has put behind an edge.
+/// An in-process origin that the application has put behind an edge.
 pub(super) type OwnOrigin = Arc<dyn AnyOrigin>;
 
-/// The origins that the program has put behind an edge. If there is just one, it also answers what
-/// came through no particular handle, such as the requests that warm the cache.
+/// The in-process origins behind an edge. If there is exactly one, it also serves requests that
+/// aren't tied to a handle, such as those that warm the cache.
 #[derive(Default)]
 pub(super) enum Given {
     #[default]
@@ -87,8 +87,8 @@ fn address_of(uri: &Uri) -> &str {
 }
 
 impl Edge {
-    /// Returns a handle to this edge with an origin of the program's own, and that origin's hooks,
-    /// in place of the site's source. All edges must give a URL the same response.
+    /// Returns a handle to this edge that uses the application's own origin and its hooks instead
+    /// of the site's source. All edges must return the same response for a URL.
     #[must_use]
     pub fn with_origin(&self, origin: impl Origin) -> Self {
         let own: OwnOrigin = Arc::new(origin);
@@ -103,8 +103,8 @@ impl Edge {
     /// Returns a layer that puts this edge in front of services that every edge runs, such as the
     /// routes of an `axum` router. Only one instance is called for each URL.
     ///
-    /// [`warm`](Self::warm) reaches a service only if it is the one that the layer was given. A
-    /// router gives it each route, so for that put the layer around the whole router.
+    /// [`warm`](Self::warm) reaches a service only if the layer wraps no other. A router applies a
+    /// layer to each route separately, so to use `warm`, put the layer around the whole router.
     pub fn layer(&self) -> EdgeLayer {
         EdgeLayer(self.clone())
     }
@@ -158,7 +158,7 @@ impl Edge {
         let control = control.and_then(|control| Some((CONTROL, control.parse().ok()?)));
         let rule: HeaderMap = control.into_iter().collect();
         let forbids = Control::targeted(&rule).is_some_and(|it| it.no_store || it.private);
-        // A rule's lifetime is meant for pages, not for a failure or what is missing just now.
+        // A rule's lifetime applies to pages, not to errors or temporarily missing resources.
         let is_page = matches!(response.status().as_u16(), ..400 | 410);
         if forbids || is_page && !leaves_its_folder(address) {
             response.headers_mut().extend(rule);
@@ -201,7 +201,7 @@ impl Origin for Edge {
             parts.path_and_query = Some(shorter.parse().ok()?);
             request.uri = Uri::from_parts(parts).ok()?;
         } else {
-            // A write keeps its parameters, but changes the page that is stored without them.
+            // A write keeps its query parameters, but invalidates the page cached without them.
             request.extensions.get_or_insert_with(|| CacheKey::new(&shorter));
         }
         None

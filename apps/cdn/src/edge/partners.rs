@@ -1,7 +1,8 @@
-//! Partners: edges that serve a site, but can change nothing and are believed in nothing.
+//! Partners: untrusted, read-only edges that serve a site.
 //!
-//! A partner isn't in the site's space. Its ticket has a secret that the space has too, by which it
-//! and the site's own edges know each other. It copies the site's rows into a space of its own.
+//! A partner isn't a member of the site's space. Its ticket contains a secret that is also stored
+//! in the space, which the partner and the site's own edges use to authenticate each other. The
+//! partner copies the site's rows into its own space.
 
 use std::{collections::BTreeMap, fmt, ops::Bound, str::FromStr};
 
@@ -36,7 +37,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Evidence that its sender knows a partner's secret. It is good for one sender and one receiver.
+/// Proof that the sender knows a partner's secret. It is valid for one sender and one receiver.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Proof {
     name: String,
@@ -50,7 +51,7 @@ impl Proof {
         Self { name: name.to_owned(), is_partner, hash: *PROOF.hash(&parts.concat()).as_bytes() }
     }
 
-    /// Compares in a time that says nothing of the right hash.
+    /// Compares without leaking the expected hash through timing.
     fn is(&self, expected: &Self) -> bool {
         self.is_partner == expected.is_partner
             && PROOF.hash(&self.hash) == PROOF.hash(&expected.hash)
@@ -60,17 +61,17 @@ impl Proof {
 /// A ticket with which a node serves a site, but can't change it. It begins with `serve-`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartnerTicket {
-    /// The first half of the id of the site's space, from which the space can't be joined.
+    /// The first half of the site's space id, which isn't enough to join the space.
     site: String,
     name: String,
     secret: Secret,
-    /// The id of the site's mesh, in short.
+    /// The short id of the site's mesh.
     mesh: String,
     seeds: Vec<Multiaddr>,
 }
 
 impl PartnerTicket {
-    /// The beginning of its text.
+    /// The prefix of an encoded ticket.
     pub const PREFIX: &str = "serve-";
 
     /// Returns the site's id.
@@ -114,11 +115,13 @@ impl FromStr for PartnerTicket {
 }
 
 impl Edge {
-    /// Starts serving a site as a partner. `space` must be this node's alone, and the same at each
-    /// start: it keeps the site's settings, so that the edge also starts while no other answers.
+    /// Starts serving a site as a partner. `space` must be private to this node, and the same at
+    /// each start: it stores the site's settings, so that the edge can start even if no other edge
+    /// is reachable.
     ///
     /// # Errors
-    /// Fails if the ticket is of another mesh, and as [`open`](Self::open).
+    /// Fails if the ticket is for a different mesh, or for the same reasons as
+    /// [`open`](Self::open).
     pub async fn open_as_partner(
         node: &Node,
         space: &Space,
@@ -135,7 +138,7 @@ impl Edge {
         Self::start(node, space, cache, Some(ticket)).await
     }
 
-    /// Returns the ticket by which this edge serves, if it is a partner's.
+    /// Returns this edge's partner ticket, if it is a partner's edge.
     pub fn partner_ticket(&self) -> Option<&PartnerTicket> {
         self.inner.partner.as_ref()
     }
@@ -148,9 +151,9 @@ impl Edge {
         if self.is_partner() { Err(EdgeError::OnlyServes) } else { Ok(()) }
     }
 
-    /// Returns the ticket of a partner, which is invited unless it is already. Its edges get the
-    /// site's settings and what the other edges have stored. No other edge takes a response or a
-    /// setting from them. The ticket works at any of the site's own edges.
+    /// Invites a partner, unless it is already invited, and returns its ticket. The partner's edges
+    /// receive the site's settings and the responses that other edges have cached. No other edge
+    /// accepts responses or settings from them. The ticket is valid at any of the site's own edges.
     ///
     /// # Errors
     /// Fails if the name is invalid, or this node may not write to the space.
@@ -177,7 +180,7 @@ impl Edge {
         Ok(PartnerTicket { site, name: name.to_owned(), secret, mesh, seeds })
     }
 
-    /// Revokes a partner's ticket. Each edge shuts the partner out when it learns of that.
+    /// Revokes a partner's ticket. Each edge rejects the partner once the revocation reaches it.
     ///
     /// # Errors
     /// Fails if there is no such partner, or this node may not write to the space.
@@ -201,7 +204,7 @@ impl Edge {
         Ok(())
     }
 
-    /// Returns the proof for a report, if it goes from a partner or to one.
+    /// Returns the proof to attach to a report from or to a partner.
     pub(super) fn proof_for(&self, state: &State, to: &PeerId) -> Option<Proof> {
         let parties = [&self.inner.node.id(), to];
         match &self.inner.partner {
@@ -213,8 +216,8 @@ impl Edge {
         }
     }
 
-    /// Checks a proof. A partner then trusts its sender as an edge of the site; such an edge gets
-    /// the name and secret of the partner that has sent it.
+    /// Verifies a proof. On success, a partner trusts the sender as an edge of the site, while one
+    /// of the site's own edges gets the sending partner's name and secret.
     pub(super) fn check_proof(
         &self,
         state: &mut State,
@@ -254,8 +257,8 @@ impl Edge {
         self.rows_after(call.value).map_err(|error| Refusal::new(1, error.to_string()))
     }
 
-    /// Copies an edge's rows if this is a partner and they differ. It follows only the first of the
-    /// edges that answer, since two that disagree would have it go back and forth.
+    /// On a partner, copies an edge's rows if they differ from the local ones. Only the first
+    /// responsive edge is followed, since two edges that disagree would make the settings flap.
     pub(super) async fn follow(&self, peer: PeerId, digest: u64) {
         let is_due = {
             let state = self.state();

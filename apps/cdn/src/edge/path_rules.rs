@@ -16,7 +16,7 @@ use crate::{
 /// The header for directives targeted at CDN caches (RFC 9213).
 pub(super) const CONTROL: HeaderName = HeaderName::from_static("cdn-cache-control");
 
-/// The headers without which a response can't be read.
+/// The headers that clients need to read a response.
 const FRAMING: [&str; 8] = [
     "connection",
     "content-encoding",
@@ -28,7 +28,7 @@ const FRAMING: [&str; 8] = [
     "upgrade",
 ];
 
-/// The directives that mean something in a response.
+/// The directives that are valid in a response.
 const DIRECTIVES: [&str; 13] = [
     "immutable",
     "max-age",
@@ -61,18 +61,18 @@ pub struct PathRule {
     pub pattern: String,
     /// Directives in `Cache-Control` syntax, which replace the origin's.
     pub control: Option<String>,
-    /// Query parameters that are taken off a `GET`, such as `utm_*`. The origin doesn't see them.
+    /// Query parameters to strip from a `GET`, such as `utm_*`. The origin doesn't see them.
     pub ignored_parameters: Vec<String>,
-    /// Headers that responses get, in place of any that they have.
+    /// Headers to set on responses, replacing any existing values.
     pub set_headers: Vec<(String, String)>,
-    /// Headers that responses lose.
+    /// Headers to remove from responses.
     pub removed_headers: Vec<String>,
     /// A path or URL to redirect to, with the query kept. `$1` stands for what the first `*` has
     /// matched, or for the rest after a prefix, and so on up to `$9`.
     pub redirect: Option<String>,
     /// Whether that redirect has status 307, not 308.
     pub is_temporary: bool,
-    /// The URL of a server that answers in place of the site's source.
+    /// The URL of a server to use instead of the site's source.
     pub origin: Option<String>,
 }
 
@@ -86,12 +86,13 @@ impl PathRule {
         *self == Self::new(&self.pattern)
     }
 
-    /// Whether it is no more than a [`Rule`](super::Rule), which all releases know.
+    /// Whether the rule can be stored as a plain [`Rule`](super::Rule), which all releases support.
     pub(super) fn is_plain(&self) -> bool {
         !self.pattern.contains('*') && Self { control: None, ..self.clone() }.is_empty()
     }
 
-    /// Refuses a new rule with a misspelt directive, which might share what it is to keep private.
+    /// Rejects a new rule with a misspelt directive, which could expose responses that it was meant
+    /// to keep private.
     pub(super) fn check_spelling(&self) -> Result<(), EdgeError> {
         let directives = split(self.control.as_deref().unwrap_or_default().as_bytes());
         let mut names = directives.filter_map(|it| std::str::from_utf8(it).ok()?.split('=').next());
@@ -114,8 +115,8 @@ pub(super) fn has_directive(control: &str) -> bool {
     parsed.is_some_and(|parsed| parsed != Control::default())
 }
 
-/// Whether a path has a segment that a server may take for `..`, however it is spelled. Where such
-/// a path leads is unknown, so it gets neither a rule's lifetime nor its origin.
+/// Whether a path has a segment that a server might interpret as `..`, in any encoding. The target
+/// of such a path is unknown, so neither a rule's lifetime nor its origin applies.
 pub(super) fn leaves_its_folder(address: &str) -> bool {
     let path = address.split('?').next().unwrap_or_default();
     // Some servers decode twice.
@@ -126,7 +127,7 @@ pub(super) fn leaves_its_folder(address: &str) -> bool {
         .any(|segment| segment.split(';').next().is_some_and(|it| it.trim() == ".."))
 }
 
-/// Returns what each `*` of a pattern stands for in a text, if the whole text matches.
+/// Returns the text matched by each `*` of a pattern, if the whole text matches.
 fn capture<'a>(pattern: &str, text: &'a str) -> Option<Vec<&'a str>> {
     let mut parts = pattern.split('*');
     let mut rest = text.strip_prefix(parts.next()?)?;
@@ -159,7 +160,7 @@ impl CompiledRule {
         Self::compile(rule).map_err(|reason| EdgeError::PathRule { pattern, reason })
     }
 
-    /// Like [`new`](Self::new), of a rule in whose pattern `*` stands for itself.
+    /// Like [`new`](Self::new), but `*` in the pattern is a literal character.
     pub(super) fn of_prefix(rule: PathRule) -> Result<Self, EdgeError> {
         Ok(Self { is_prefix: true, ..Self::new(rule)? })
     }
@@ -194,7 +195,7 @@ impl CompiledRule {
         })
     }
 
-    /// Refuses a new rule that would match nothing, or redirect without end.
+    /// Rejects a new rule that would match nothing, or cause a redirect loop.
     pub(super) fn check_effect(&self) -> Result<(), EdgeError> {
         let step =
             |address: &str| Some(expand(self.rule.redirect.as_ref()?, &self.capture(address)?));
@@ -210,7 +211,7 @@ impl CompiledRule {
         Err(EdgeError::PathRule { pattern: self.rule.pattern.clone(), reason: reason.to_owned() })
     }
 
-    /// Matches a path and query in normal form. Only a prefix may reach into the query.
+    /// Matches a normalized path and query. Only a prefix pattern can match part of the query.
     fn capture<'a>(&self, address: &'a str) -> Option<Vec<&'a str>> {
         let before_query = |text: &'a str| text.split_once('?').map_or(text, |(path, _)| path);
         match self.is_prefix {
@@ -277,7 +278,7 @@ impl RuleSet {
         Self(rules)
     }
 
-    /// Returns those of the rules that `has` chooses which match a path and query.
+    /// Returns the rules that satisfy `has` and match a path and query.
     fn matching(&self, address: &str, has: impl Fn(&CompiledRule) -> bool) -> Vec<&CompiledRule> {
         let mut rules: Vec<_> =
             self.0.iter().map(|rule| &**rule).filter(|rule| has(rule)).collect();
@@ -307,7 +308,7 @@ impl RuleSet {
             true => StatusCode::TEMPORARY_REDIRECT,
             false => StatusCode::PERMANENT_REDIRECT,
         };
-        // So that `/` to `/soon.html` doesn't go in circles.
+        // Prevents a redirect from `/` to `/soon.html` from looping.
         (location != address).then_some(())?;
         Response::builder()
             .status(status)

@@ -1,7 +1,7 @@
 //! The calls between the edges of a site.
 //!
-//! Each edge exchanges a [`Report`] with each other once a second, and at once after a write or a
-//! change of its own state. So each knows who answers, and learns the writes that it has missed.
+//! Each pair of edges exchanges a [`Report`] once a second, and immediately after a write or a
+//! state change. This tells each edge which others are responsive, and which writes it has missed.
 
 use std::{collections::BTreeSet, future::ready, time::Duration};
 
@@ -26,25 +26,25 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest that a client's request waits for an edge that turns out to be silent.
+/// Maximum time that a client's request waits for an unresponsive edge.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The maximum calls that an edge serves at a time.
+/// Maximum concurrent calls that an edge serves.
 const MAX_CALLS: u32 = 1024;
 
-/// What two edges tell each other.
+/// The status message that two edges exchange.
 #[derive(Debug, Serialize, Deserialize)]
 struct Report {
     incarnation: u64,
     presence: Presence,
     /// The digest of its settings and purges.
     digest: u64,
-    /// In a call the sender's new writes, and in a reply all since the caller's cursor.
+    /// In a call, the sender's new writes. In a reply, all writes since the caller's cursor.
     writes: Vec<Write>,
     /// In a reply, the last position in the sender's log of writes.
     last_write: u64,
-    /// How far the sender knows the receiver's writes.
+    /// The sender's position in the receiver's write log.
     cursor: Cursor,
-    /// Between a partner's edge and one of the site's own.
+    /// Set only between a partner's edge and one of the site's own edges.
     proof: Option<Proof>,
 }
 
@@ -107,7 +107,7 @@ impl Edge {
         self.require_member(&caller)?;
         let mut state = self.state();
         let holders = state.claims.holders(caller, claim);
-        // Nobody takes a response from a partner.
+        // Responses are never fetched from a partner.
         if state.is_trusted(&caller) {
             state.claims.record(caller, claim);
         }
@@ -179,7 +179,7 @@ impl Edge {
         Ok(Report { last_write, ..self.report(&caller, writes) })
     }
 
-    /// Acts on a report if it is from an edge of the site, and returns whether it is.
+    /// Applies a report if it is from an edge of the site, and returns whether it was.
     fn take_report(&self, peer: PeerId, report: Report) -> bool {
         let (mut state, now) = (self.state(), instant());
         let partner = report.proof.and_then(|proof| self.check_proof(&mut state, &peer, &proof));
@@ -203,7 +203,7 @@ impl Edge {
         true
     }
 
-    /// Exchanges reports with an edge. Returns its digest if it has answered as one of the site's.
+    /// Exchanges reports with a peer. Returns its digest if it responded as an edge of the site.
     async fn exchange(&self, peer: PeerId, writes: Vec<Write>, deadline: Duration) -> Option<u64> {
         let call = self.inner.client.call::<Report>("report", &self.report(&peer, writes));
         let reply = call.peer(&peer).deadline(deadline).await;
@@ -234,7 +234,7 @@ impl Edge {
                     continue;
                 }
             }
-            // A partner finds out by asking which nodes are edges of the site.
+            // A partner can only discover the site's edges by polling nodes.
             let listed =
                 if self.is_partner() { self.instances().await } else { self.peers().await };
             let mut state = self.state();
@@ -245,7 +245,7 @@ impl Edge {
         }
     }
 
-    /// Sends a report to all edges that answer, and waits for them.
+    /// Sends a report to all responsive edges, and waits for their replies.
     async fn announce(&self, writes: Vec<Write>) -> Receipt {
         let started = instant();
         let peers: Vec<PeerId> = {
@@ -258,7 +258,7 @@ impl Edge {
         Receipt { edges: 1 + peers.len(), done: 1 + done, responses: 0, took }
     }
 
-    /// Has the other edges forget the addresses that a write has changed.
+    /// Makes the other edges invalidate the addresses that a write has changed.
     pub(super) async fn announce_writes(&self, addresses: &[String]) {
         let log =
             |address: &String| self.state().writes.add(instant(), self.inner.incarnation, address);
@@ -274,13 +274,14 @@ impl Edge {
         self.announce(Vec::new()).await
     }
 
-    /// Tells the other edges where clients reach this one, and that it takes them from now on.
+    /// Announces to the other edges where clients can reach this edge, and that it is ready for
+    /// them.
     pub async fn set_location(&self, location: Location) -> Receipt {
         self.change_presence(|presence| presence.location = Some(location)).await
     }
 
-    /// Tells the other edges that this one wants no new clients, or wants them again. It goes on
-    /// serving those that come.
+    /// Announces to the other edges that this edge is draining, or no longer is. A draining edge
+    /// still serves the clients that connect.
     pub async fn set_draining(&self, is_draining: bool) -> Receipt {
         self.change_presence(|presence| presence.is_draining = is_draining).await
     }

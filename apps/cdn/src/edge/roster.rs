@@ -1,4 +1,4 @@
-//! What an edge knows of the others: whether they answer, and what they say of themselves. Pure.
+//! An edge's view of the other edges: whether they respond, and the status that they report. Pure.
 
 use std::{
     collections::BTreeMap,
@@ -40,34 +40,34 @@ impl FromStr for Place {
     }
 }
 
-/// Where clients reach an edge, and which of them it is near.
+/// The addresses at which clients reach an edge, and which clients it is near.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Location {
     /// Its public addresses.
     pub addresses: Vec<IpAddr>,
-    /// The networks whose clients should come to it.
+    /// The client networks that should be sent to this edge.
     pub networks: Vec<IpNet>,
-    /// Where it stands.
+    /// The edge's geographic position.
     pub place: Option<Place>,
 }
 
-/// Whether an edge takes clients.
+/// Whether an edge accepts clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EdgeState {
-    /// It does.
+    /// The edge accepts clients.
     Ready,
     /// It has no source or no location yet.
     Starting,
     /// It still serves, but wants no new clients.
     Draining,
-    /// It has drained, and doesn't answer any more.
+    /// The edge has drained, and no longer responds.
     Stopped,
-    /// It doesn't answer.
+    /// The edge doesn't respond.
     Silent,
-    /// It runs an earlier release, which doesn't say.
+    /// The edge runs an earlier release, which doesn't report its state.
     Unknown,
 }
 
@@ -75,21 +75,21 @@ pub enum EdgeState {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct EdgeStatus {
-    /// Its node.
+    /// The edge's node.
     pub peer: PeerId,
-    /// Whether it takes clients.
+    /// Whether the edge accepts clients.
     pub state: EdgeState,
-    /// Where it is.
+    /// The edge's location.
     pub location: Location,
-    /// The name of its partner, if it only serves.
+    /// The partner's name, if this is a partner's read-only edge.
     pub partner: Option<String>,
 }
 
-/// What an edge says of itself.
+/// The status that an edge reports about itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Presence {
-    /// The number of changes, by which a late message is told from a new one.
+    /// A change counter, used to detect stale messages.
     pub(super) version: u64,
     pub(super) location: Option<Location>,
     pub(super) has_origin: bool,
@@ -118,7 +118,7 @@ struct Peer {
     cursor: Cursor,
     /// Whether its writes have been fetched at least once.
     is_synced: bool,
-    /// The partner's name and secret, by which it was let in.
+    /// The name and secret of the partner that the edge authenticated as.
     partner: Option<(String, Secret)>,
 }
 
@@ -126,7 +126,7 @@ struct Peer {
 pub(super) struct Roster(BTreeMap<PeerId, Peer>);
 
 impl Roster {
-    /// Notes that an edge has answered or asked, with its incarnation and presence if it tells.
+    /// Records a call or reply from an edge, with its incarnation and presence if it sent them.
     pub(super) fn hear(&mut self, now: Instant, id: PeerId, told: Option<(u64, Presence)>) {
         let (cursor, presence, partner) = Default::default();
         let new = Peer { heard: now, answers: true, presence, cursor, is_synced: false, partner };
@@ -159,7 +159,8 @@ impl Roster {
         self.0.entry(*id).and_modify(|peer| peer.answers = false);
     }
 
-    /// Takes edges that the mesh doesn't list for silent, and forgets those that have long been.
+    /// Marks edges that the mesh doesn't list as silent, and forgets edges that have been silent
+    /// for long.
     pub(super) fn sweep(&mut self, now: Instant, timeout: Duration, listed: &[PeerId]) {
         self.0.retain(|id, peer| {
             peer.answers &= listed.contains(id) || now < peer.heard + timeout;
@@ -187,13 +188,13 @@ impl Roster {
         self.0.get(id)?.partner.as_ref()
     }
 
-    /// Returns the edges that answer, and know how to work with this one.
+    /// Returns the responsive edges whose release can cooperate with this edge.
     pub(super) fn cooperating(&self) -> impl Iterator<Item = PeerId> {
         let peers = self.0.iter().filter(|(_, peer)| peer.answers && peer.presence.is_some());
         peers.map(|(id, _)| *id)
     }
 
-    /// Returns the edges that are known, and haven't said that they would stop.
+    /// Returns the known edges that haven't announced that they are stopping.
     pub(super) fn missed(&self) -> impl Iterator<Item = PeerId> {
         let statuses = self.statuses();
         let is_leaving = |state| matches!(state, EdgeState::Draining | EdgeState::Stopped);

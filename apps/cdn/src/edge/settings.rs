@@ -21,7 +21,7 @@ use crate::{
 
 /// Maximum size of a maintenance page, in bytes.
 pub(super) const MAX_PAGE: usize = 48 << 10;
-/// Maximum number of a site's rules, each of which is held against each request.
+/// Maximum number of rules per site. Every request is matched against all of them.
 const MAX_RULES: usize = 1000;
 /// How long the record of a purge is retained.
 const PURGE_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -122,12 +122,12 @@ impl Edge {
         self.publish_rule(&prefix, Record::Rule(control.map(str::to_owned)), scope).await
     }
 
-    /// Sets the rule for a pattern in place of any earlier one, or removes that if the new one does
-    /// nothing. A change of lifetime or origin purges all paths that begin as the pattern does.
+    /// Sets the rule for a pattern, replacing any earlier one. An empty rule removes it. Changing
+    /// the lifetime or origin purges all paths that start with the pattern's fixed prefix.
     ///
     /// # Errors
-    /// Fails if the rule is invalid, the site has a thousand, or this node may not write to the
-    /// space.
+    /// Fails if the rule is invalid, the site already has 1,000 rules, or this node may not write
+    /// to the space.
     pub async fn set_path_rule(&self, mut rule: PathRule) -> Result<Receipt, EdgeError> {
         if rule.is_plain() {
             return self.set_rule(&rule.pattern, rule.control.as_deref()).await;
@@ -144,7 +144,8 @@ impl Edge {
         }
         let scope = match earlier.into_iter().chain([&rule]).any(PathRule::affects_the_store) {
             true => Scope::Prefix(rule.pattern.split('*').take(1).collect()),
-            // Edges confirm a change by its purge, and no response has this address.
+            // Edges acknowledge a change through its purge, so purge an address that matches
+            // nothing.
             false => Scope::Address("/#".to_owned()),
         };
         let pattern = rule.pattern.clone();
@@ -166,8 +167,8 @@ impl Edge {
         self.publish(records, Purge { scope, is_soft: false }).await
     }
 
-    /// Has all edges answer every request with this HTML page and status 503, or with `None` serve
-    /// the site again. Purges the whole site.
+    /// Makes all edges answer every request with this HTML page and status 503. `None` ends
+    /// maintenance. Purges the whole site.
     ///
     /// # Errors
     /// Fails if the page exceeds 48 KiB, or this node may not write to the space.
@@ -241,8 +242,8 @@ impl Edge {
     /// Writes records and a purge to the space, and applies them here. Returns the purge's row and
     /// number, and the number of responses purged.
     ///
-    /// No clock orders purges. Each edge has rows of its own, whose numbers only grow, and any new
-    /// number is a purge.
+    /// Purges aren't ordered by clocks. Each edge writes its own rows with increasing numbers, and
+    /// any new number triggers a purge.
     async fn write(
         &self,
         mut records: Vec<(String, Record)>,
@@ -266,14 +267,14 @@ impl Edge {
         Ok(((row, at), purged))
     }
 
-    /// Returns the ending of the rows of this edge's purges.
+    /// Returns the key suffix of this edge's purge rows.
     fn author_mark(&self) -> String {
         let id = self.inner.node.id().to_string();
         format!(" @{}", &id[id.len() - 8..])
     }
 
-    /// Removes this edge's old purges, and those of earlier releases, which name no author. Only
-    /// the clock that dated a purge can tell its age.
+    /// Removes this edge's old purges, and those of earlier releases, which name no author. A
+    /// purge's age can only be judged by the clock that timestamped it.
     async fn expire_purges(&self) -> Result<(), EdgeError> {
         let (oldest, mark) = (millis(clock() - PURGE_RETENTION), self.author_mark());
         let is_own =

@@ -1,8 +1,8 @@
-//! The responses that edges give each other, by HTTP/2 on one stream of the mesh.
+//! Response sharing between edges, using HTTP/2 over one mesh stream.
 //!
-//! A request is the client's own, with the header `aether-lookup`. The reply's `aether-offer` says
-//! what it is. No edge asks the origin for another, so an edge that gets no reply can always go on
-//! to the origin itself.
+//! A request is the client's original request plus the header `aether-lookup`. The `aether-offer`
+//! header gives the kind of reply. No edge contacts the origin on another's behalf, so an edge that
+//! gets no reply can always fall back to the origin itself.
 
 use std::{
     collections::BTreeMap,
@@ -41,16 +41,16 @@ const LOOKUP: HeaderName = HeaderName::from_static("aether-lookup");
 /// The kind of [`Offer`], and after `head` the length of the body.
 const OFFER: HeaderName = HeaderName::from_static("aether-offer");
 
-/// The maximum requests that one edge has open at another.
+/// Maximum concurrent requests from one edge to another.
 const MAX_STREAMS: u32 = 4096;
 const MAX_HEAD: u32 = 1 << 20;
-/// The bytes that an edge may send ahead in one response, and in all.
+/// The HTTP/2 flow control windows, per stream and per connection.
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 1 << 30;
-/// The silence after which a connection is pinged, and again after which it is given up.
+/// The idle time before a connection is pinged, and the timeout for the ping's reply.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A connection to another edge. Locked while it is made.
+/// A connection to another edge. Locked while connecting.
 type Link = Arc<tokio::sync::Mutex<Option<SendRequest<Body>>>>;
 
 /// The connections to the other edges.
@@ -151,7 +151,8 @@ impl Edge {
         None
     }
 
-    /// Asks one edge, and waits for as long as it is at work and not silent.
+    /// Asks one edge, and waits as long as that edge is responsive and still working on the
+    /// request.
     async fn ask(
         &self,
         (peer, flight): Holder,
@@ -197,12 +198,12 @@ impl Edge {
         builder.initial_stream_window_size(STREAM_WINDOW);
         builder.initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(256 << 10);
         let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
-        // It ends when its senders and responses are gone.
+        // The task ends when its senders and responses are dropped.
         self.inner.node.runtime().spawn(connection);
         Ok(link.insert(sender).clone())
     }
 
-    /// Answers other edges until it is told to stop, and then finishes the bodies under way.
+    /// Serves other edges until signalled to stop, and then finishes the bodies in flight.
     pub(super) async fn share(self, mut streams: Streams, mut is_stopping: watch::Receiver<bool>) {
         let (mut connections, stopping) = (JoinSet::new(), is_stopping.clone());
         loop {
@@ -245,7 +246,7 @@ impl Edge {
         let encoded = BASE64.decode(request.headers.remove(LOOKUP)?.as_bytes()).ok()?;
         let (digest, lookup): (u64, Lookup) = ciborium::from_reader(&encoded[..]).ok()?;
         let path = lookup.key.strip_prefix(&self.inner.service)?;
-        // With another digest, one of the two has missed a purge.
+        // If the digests differ, one of the two edges has missed a purge.
         let is_fit = super::is_path(path) && self.state().digest == digest;
         (is_fit && self.require_member(&peer).is_ok()).then_some(())?;
         Some(self.inner.cache.offer(request, &lookup).await)

@@ -43,16 +43,16 @@ pub(super) enum Record {
     Rule(Option<String>),
     /// Registers a node as an edge. Only writers of the space can; no other node is trusted.
     Edge,
-    /// Invalidates responses whenever `at` changes. That is the author's time in milliseconds since
-    /// the Unix epoch, or more if the row had as much before.
+    /// Invalidates responses whenever `at` changes. `at` is the author's time in milliseconds since
+    /// the Unix epoch, raised if necessary to exceed the row's previous value.
     Purged {
         scope: Scope,
         is_soft: bool,
         at: u64,
     },
-    /// The page that stands in for the whole site, or `None` if it is served again.
+    /// The maintenance page that replaces the whole site, or `None` if maintenance has ended.
     Maintenance(Option<String>),
-    /// A rule that does more than a `Rule`.
+    /// A rule that can't be expressed as a `Rule`.
     PathRule(PathRule),
     /// The secret of the partner in the row's key, or `None` if its ticket was revoked.
     Partner(Option<Secret>),
@@ -67,7 +67,7 @@ pub(super) struct State {
     /// The rules, by prefix or pattern.
     pub(super) rules: BTreeMap<String, Arc<CompiledRule>>,
     pub(super) maintenance: Option<Bytes>,
-    /// The scheme and host that most misses named, and their lead over all others.
+    /// The scheme and host of most misses, and their lead in the majority vote.
     pub(super) usual: (Option<Visitor>, u16),
     /// Row keys of the trusted edges.
     pub(super) edges: BTreeSet<String>,
@@ -77,7 +77,7 @@ pub(super) struct State {
     pub(super) digest: u64,
     /// The secrets of the invited partners, by name.
     pub(super) partners: BTreeMap<String, Secret>,
-    /// What this edge says of itself, and what the others have said.
+    /// This edge's own status, and the status reported by the others.
     pub(super) presence: Presence,
     pub(super) roster: Roster,
     pub(super) claims: Claims,
@@ -113,12 +113,12 @@ impl State {
         }
     }
 
-    /// Whether a node is an edge whose responses are believed.
+    /// Whether a node is an edge whose responses are trusted.
     pub(super) fn is_trusted(&self, peer: &PeerId) -> bool {
         self.edges.contains(&edge_row(peer))
     }
 
-    /// Whether a node is such an edge, or one of a partner whose ticket holds.
+    /// Whether a node is a trusted edge, or the edge of a partner with a valid ticket.
     pub(super) fn is_member(&self, peer: &PeerId) -> bool {
         let holds = |(name, secret): &(String, Secret)| self.partners.get(name) == Some(secret);
         self.is_trusted(peer) || self.roster.partner(peer).is_some_and(holds)
@@ -195,7 +195,7 @@ impl Edge {
         self.apply_each(self.inner.records.iter())
     }
 
-    /// Applies what must precede a purge, so that responses aren't fetched again the old way.
+    /// Applies settings ahead of a purge, so that responses aren't refetched under the old ones.
     fn apply_settings(&self) -> Result<(), LookupError> {
         let kinds = [SOURCE, MAINTENANCE, RULE].into_iter();
         self.apply_each(kinds.flat_map(|kind| self.inner.records.prefix(kind)))

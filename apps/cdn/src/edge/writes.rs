@@ -1,7 +1,7 @@
 //! The addresses that writes have changed, at this edge and at the others. Pure.
 //!
-//! Each edge logs every write that it learns of. So one that was away learns it from any other,
-//! also after the edge that took it has restarted.
+//! Each edge logs every write that it learns of. An edge that was offline can thus learn of a write
+//! from any other edge, even if the edge that received the write has restarted.
 
 use std::{
     collections::BTreeMap,
@@ -12,18 +12,18 @@ use serde::{Deserialize, Serialize};
 
 use super::claims::short_hash;
 
-/// The bytes of addresses that are kept for edges that have missed them. One reply holds them all.
+/// Maximum bytes of addresses retained for edges that missed them. They fit in one reply.
 const MAX_LOG: usize = 2 << 20;
-/// The bytes that an entry counts for besides its address.
+/// The size of an entry in addition to its address, in bytes.
 const OVERHEAD: usize = 48;
 /// The time after a write in which another edge may still have the old response.
 const SETTLING: Duration = Duration::from_secs(10);
 
-/// A change of an address. It stands for its author's earlier ones, but for no other edge's.
+/// A write to an address. It supersedes earlier writes by the same edge, but not those by others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Write {
     pub(super) address: String,
-    /// The incarnation of the edge that took it, and its number there.
+    /// The incarnation of the edge that received the write, and its sequence number there.
     author: u64,
     number: u64,
 }
@@ -40,23 +40,23 @@ impl Write {
 
 #[derive(Default)]
 pub(super) struct Writes {
-    /// Each author's latest write to each address, and when it was learned, in that order.
+    /// Each author's latest write to each address, with the time it was learned, oldest first.
     log: BTreeMap<u64, (Write, Instant)>,
-    /// The position of each in the log, by its key.
+    /// The position of each write in the log, by its key.
     positions: BTreeMap<(u64, u64), u64>,
     log_size: usize,
     last_position: u64,
 }
 
 impl Writes {
-    /// Logs a write that this edge has taken.
+    /// Logs a write that this edge received from a client.
     pub(super) fn add(&mut self, now: Instant, author: u64, address: &str) -> Write {
         let write = Write { address: address.to_owned(), author, number: self.last_position };
         self.note(now, &write);
         write
     }
 
-    /// Logs a write unless it is known, and returns whether it is news.
+    /// Logs a write unless it is known, and returns whether it was new.
     pub(super) fn note(&mut self, now: Instant, write: &Write) -> bool {
         let key = write.key();
         if let Some(&position) = self.positions.get(&key) {
@@ -90,7 +90,7 @@ impl Writes {
         (later.map(|(_, (write, _))| write.clone()).collect(), self.last_position)
     }
 
-    /// Whether an address was written so lately that no other edge's response can be believed.
+    /// Whether an address was written so recently that other edges' responses may be outdated.
     pub(super) fn is_settling(&self, now: Instant, address: &str) -> bool {
         let hash = short_hash(address.as_bytes());
         let mut writes = self.positions.range((hash, 0)..=(hash, u64::MAX));

@@ -18,23 +18,23 @@ use crate::{body::Body, clock::instant, uploads::OriginConnector};
 
 pub(super) type Http = Client<HttpsConnector<OriginConnector>, Body>;
 
-/// The longest wait for a connection.
+/// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long an idle connection stays in the pool, and when TCP probes a silent one.
+/// How long an idle connection stays in the pool, and the TCP keepalive time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Idle timeout of the pools for non-retryable requests: shorter than those of servers.
 const FRESH_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum concurrent requests by HTTP/2; further ones go by HTTP/1.1. They share a connection, on
-/// which most servers allow 100, so a hundred event streams would block the site.
+/// Maximum concurrent HTTP/2 requests; further ones use HTTP/1.1. They share one connection, on
+/// which most servers allow 100 streams, so 100 event streams would otherwise block the site.
 const MAX_STREAMS: usize = 64;
-/// The maximum number of headers in a response, and their size by HTTP/2.
+/// The maximum number of headers in a response, and their maximum size in HTTP/2.
 const MAX_FIELDS: usize = 500;
 const MAX_HEAD: u32 = 256 << 10;
-/// The bytes that a server may send ahead on one HTTP/2 stream, and on all: no number of paused
-/// downloads blocks the others.
+/// The HTTP/2 flow control windows, per stream and per connection. The connection's is large enough
+/// that paused downloads never block the others.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 1 << 30;
-/// How long pools take requests. New ones look up the server's name again.
+/// How long pools accept requests. Their replacements resolve the server's name again.
 const MAX_AGE: Duration = Duration::from_secs(30);
 
 /// The connections to a server.

@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri, header};
 use super::Upgrade;
 use crate::forwarding::{self, OriginHost, Visitor};
 
-/// Endings of names that no public hoster routes by.
+/// Suffixes of private host names, which no public hosting provider routes by.
 const PRIVATE_SUFFIXES: [&str; 6] =
     [".localhost", ".local", ".internal", ".lan", ".home.arpa", ".svc"];
 
@@ -18,7 +18,7 @@ struct Base {
 }
 
 impl Base {
-    /// Returns the path and query of a URL that names this host, by whichever scheme.
+    /// Returns the path and query of a URL with this host and any scheme.
     fn strip<'a>(&self, url: &'a str) -> Option<&'a str> {
         let (scheme, rest) = url.split_once("//")?;
         let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
@@ -53,7 +53,7 @@ fn is_public_name(host: &str) -> bool {
     host.contains('.') && !host.starts_with('[') && host.parse::<IpAddr>().is_err() && !is_private
 }
 
-/// The two addresses of one request.
+/// The public address and the origin server's address for one request.
 pub(super) struct Translation {
     public: Base,
     own: Base,
@@ -63,7 +63,7 @@ pub(super) struct Translation {
 }
 
 impl Translation {
-    /// Returns `None` unless the server is to learn the client's host.
+    /// Returns `None` unless the client's host is forwarded to the server.
     pub(super) fn new<B>(request: &Request<B>, server: &Uri) -> Option<Self> {
         let visitor: &Visitor = request.extensions().get()?;
         let public = Base { scheme: visitor.scheme().to_owned(), host: visitor.host.clone()? };
@@ -78,12 +78,12 @@ impl Translation {
         Some(Self { public, own, uses_own_host, path: path.map(ToString::to_string) })
     }
 
-    /// Returns the `Host` that the server is to see.
+    /// Returns the `Host` to send to the server.
     pub(super) fn host(&self) -> &str {
         if self.uses_own_host { &self.own.host } else { &self.public.host }
     }
 
-    /// Translates what servers compare with their `Host` before they change something.
+    /// Rewrites the headers that servers compare with their `Host` in CSRF checks.
     pub(super) fn inbound<B>(&self, request: &mut Request<B>) {
         let is_checked = self.path.is_none() || request.extensions().get::<Upgrade>().is_some();
         if !(self.uses_own_host && is_checked) {
@@ -92,7 +92,7 @@ impl Translation {
         let (fields, mut is_changed) = (request.headers_mut(), false);
         for name in [header::ORIGIN, header::REFERER, HeaderName::from_static("destination")] {
             let url = fields.get(&name).and_then(|url| url.to_str().ok());
-            // A page that came without TLS must not pass for one of the secure site.
+            // A page loaded without TLS must not be mistaken for a page of the HTTPS site.
             let url = url.filter(|url| self.public.scheme == "http" || url.starts_with("https:"));
             if let Some(own) = url.and_then(|url| self.own.join(self.public.strip(url)?)) {
                 fields.insert(name, own);
@@ -100,7 +100,7 @@ impl Translation {
             }
         }
         if is_changed {
-            // Other servers compare with these, which would now contradict.
+            // Some servers compare with these headers instead, which would no longer match.
             for name in [header::FORWARDED, forwarding::HOST, forwarding::PROTO] {
                 fields.remove(name);
             }
@@ -114,11 +114,11 @@ impl Translation {
         let fields = response.headers_mut();
         for name in [header::LOCATION, header::CONTENT_LOCATION] {
             let url = fields.get(&name).and_then(|url| url.to_str().ok());
-            // A server that ignores `X-Forwarded-Proto` would lead clients out of TLS.
+            // A server that ignores `X-Forwarded-Proto` would redirect clients to plain HTTP.
             let insecure = |url| self.public.strip(url).filter(|_| self.public.scheme == "https");
             let inner = |url| self.own.strip(url).or_else(|| self.public_at_own_port().strip(url));
             let path = url.and_then(|url| inner(url).or_else(|| insecure(url)));
-            // A server that insists on another address would redirect in circles.
+            // A server that insists on another address would cause a redirect loop.
             let path = path.filter(|path| !is_bare || self.path.as_deref() != Some(path));
             if let Some(public) = path.and_then(|path| self.public.join(path)) {
                 fields.insert(name, public);
@@ -127,7 +127,7 @@ impl Translation {
         self.translate_cookies(fields);
     }
 
-    /// Returns the client's name with the server's port, of which nginx makes its redirects.
+    /// Returns the public host name with the server's port, which nginx uses in its redirects.
     fn public_at_own_port(&self) -> Base {
         let ((name, _), (_, port)) = (split_port(&self.public.host), split_port(&self.own.host));
         let host = if port.is_empty() { self.own.host.clone() } else { format!("{name}{port}") };

@@ -19,9 +19,9 @@ use crate::{
     uploads::{Progress, expect_continue},
 };
 
-/// An origin server, with or without TLS. It is asked by HTTP/2 if it offers that with TLS, or if
-/// the request is gRPC, and else by HTTP/1.1. A connection takes requests for 30 seconds at most,
-/// so a new address of the server's name is followed.
+/// An origin server, with or without TLS. Requests use HTTP/2 if the server offers it over TLS or
+/// the request is gRPC, and HTTP/1.1 otherwise. A connection is used for new requests for at most
+/// 30 seconds, so DNS changes are picked up.
 #[derive(Clone)]
 pub struct Upstream {
     connections: Arc<Connections>,
@@ -112,11 +112,12 @@ impl Upstream {
         self.base.scheme_str() == Some("https")
     }
 
-    /// Addresses a request to `host`. Whatever that is, connections go to this server.
+    /// Sets a request's host to `host`. The connection still goes to this server.
     fn address_to(&self, request: &mut Request<Body>, host: HeaderValue) -> Result<(), Failure> {
         let mut parts = request.uri().clone().into_parts();
         parts.scheme = self.base.scheme().cloned();
-        // HTTP/2 takes the host from the URI. Pools do too, so it stays the same where possible.
+        // HTTP/2 takes the host from the URI. Pools are keyed by it too, so keep it unchanged where
+        // possible.
         if self.has_tls() || is_grpc(request) {
             parts.authority = Some(host.as_bytes().try_into()?);
             request.headers_mut().remove(header::HOST);
@@ -129,7 +130,7 @@ impl Upstream {
         Ok(())
     }
 
-    /// Sends a request by the pool that suits it, and again if that is safe and of use.
+    /// Sends a request through the appropriate pool, and retries it if that is safe and may help.
     async fn dispatch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
         let pools = self.connections.pools();
         let Pools { usual, fresh, http1, grpc, streams } = &*pools;
@@ -176,7 +177,7 @@ impl Upstream {
     }
 }
 
-/// Corrects what sloppy servers send and browsers forgive.
+/// Fixes common server mistakes that browsers tolerate.
 fn repair<B>(response: &mut Response<B>, has_range: bool) {
     // The client's connection would otherwise fall back to HTTP/1.0 too.
     if response.version() == Version::HTTP_10 {

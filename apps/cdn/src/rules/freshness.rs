@@ -10,8 +10,8 @@ use super::{
 };
 
 const OLDEST: SystemTime = SystemTime::UNIX_EPOCH;
-/// Maximum heuristic freshness lifetime. It spares the origin a crowd, and a new release or a
-/// deleted file shows without a purge.
+/// Maximum heuristic freshness lifetime. It is long enough to shield the origin from bursts, and
+/// short enough that a new release or a deleted file shows without a purge.
 const MAX_HEURISTIC: Duration = Duration::from_secs(10);
 
 /// The request time and response time of a fetch.
@@ -72,7 +72,7 @@ impl Policy {
             true => lifetime(status, fields, control, (times, defaults)),
             false => Duration::ZERO,
         };
-        // What must be asked for each time may be a page of the one who asked.
+        // A response that always needs revalidation may be private to the requester.
         let grace = if lifetime.is_zero() { Duration::ZERO } else { defaults.grace };
         Self {
             // No response predates HTTP; one that claims to is of unknown age.
@@ -125,9 +125,9 @@ impl Policy {
     }
 }
 
-/// Whether a request wants a stored response of this age revalidated, as a browser's reload does
-/// (RFC 9111, section 5.2.1). Anyone can ask for that, so directives targeted at this cache
-/// overrule it.
+/// Whether a request asks for a stored response of this age to be revalidated, as a browser's
+/// reload does (RFC 9111, section 5.2.1). Any client can ask for that, so directives targeted at
+/// this cache override it.
 pub fn is_reload(request: &HeaderMap, stored: &HeaderMap, age: Duration) -> bool {
     let is_wanted = if request.contains_key(header::CACHE_CONTROL) {
         let control = Control::of(request);

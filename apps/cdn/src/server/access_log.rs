@@ -18,9 +18,9 @@ use crate::{body::Body, clock::clock, forwarding::authority, rules::status::CACH
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Access {
-    /// When the request came.
+    /// When the request arrived.
     pub time: SystemTime,
-    /// The client's address, as far as trusted proxies tell it.
+    /// The client's address, as reported by trusted proxies.
     pub client: IpAddr,
     /// The host that the client named.
     pub host: Option<String>,
@@ -34,13 +34,13 @@ pub struct Access {
     pub referer: Option<HeaderValue>,
     /// The `User-Agent` header.
     pub user_agent: Option<HeaderValue>,
-    /// The response's status; `None` if the client left before it.
+    /// The response's status; `None` if the client disconnected first.
     pub status: Option<StatusCode>,
     /// This cache's `Cache-Status`.
     pub cache_status: Option<HeaderValue>,
     /// The bytes of the body that were sent.
     pub bytes: u64,
-    /// The time until the last of them.
+    /// The time until the last byte was sent.
     pub duration: Duration,
 }
 
@@ -102,7 +102,7 @@ fn cache_status(response: &Response<Body>) -> Option<&HeaderValue> {
     response.headers().get_all(CACHE_STATUS).iter().next_back()
 }
 
-/// Emits a request as an event of `tracing`.
+/// Emits a request as a `tracing` event.
 pub(super) fn trace(client: IpAddr, method: &Method, path: &Uri, response: &Response<Body>) {
     tracing::debug!(
         target: "aether_cdn::access",

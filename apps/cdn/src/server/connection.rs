@@ -38,7 +38,8 @@ use crate::{
 
 /// Timeout for a client to send a request head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// A connection without a new request for this long takes no more, and closes after its last.
+/// After this long without a new request, a connection stops accepting requests, and closes once
+/// the pending ones finish.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Maximum size of a request head, in bytes.
 const MAX_HEAD: usize = 64 << 10;
@@ -46,8 +47,8 @@ const MAX_HEAD: usize = 64 << 10;
 const MAX_FIELDS: usize = 100;
 /// Maximum concurrent requests on an HTTP/2 connection.
 const MAX_STREAMS: u32 = 128;
-/// The bytes that an HTTP/2 client may send ahead, on one stream and on all. A WebSocket or upload
-/// whose origin doesn't read must not block the others.
+/// The HTTP/2 flow control windows, per stream and per connection. A WebSocket or upload whose
+/// origin doesn't read must not block the others.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
 /// Maximum unsent bytes in the kernel for a slow client: enough to keep it busy. More would cost
@@ -62,21 +63,22 @@ pub(super) struct Connection {
     pub(super) peer: IpAddr,
     pub(super) interim: InterimQueue,
     accepted: Accepted,
-    /// The one file that the connection counts for besides its socket.
+    /// The one file descriptor reserved for the connection besides its socket.
     spare_file: Arc<Semaphore>,
     /// Whether a request has come since the last check for idleness.
     is_used: AtomicBool,
     tunnels: Mutex<JoinSet<()>>,
 }
 
-/// The right to open a file for one request: a stored body, or a connection to the origin.
+/// A permit to open one file descriptor for a request: a stored body, or a connection to the
+/// origin.
 pub(super) enum FilePermit {
     Spare { _permit: OwnedSemaphorePermit },
     Extra { _file: Files },
 }
 
 impl Connection {
-    /// Returns a request's permit, unless the process is short of files.
+    /// Returns a request's permit, unless the process is low on file descriptors.
     pub(super) fn reserve_file(&self) -> Option<FilePermit> {
         match Arc::clone(&self.spare_file).try_acquire_owned() {
             Ok(permit) => Some(FilePermit::Spare { _permit: permit }),
@@ -84,7 +86,7 @@ impl Connection {
         }
     }
 
-    /// Runs a tunnel until the server stops. The connection goes on counting as open for it.
+    /// Runs a tunnel until the server stops. The connection counts as open while the tunnel runs.
     pub(super) fn spawn(
         &self,
         tunnel: impl Future<Output = ()> + Send + 'static,
@@ -102,7 +104,7 @@ impl Connection {
         });
     }
 
-    /// Makes a response hold its permit until it is sent, and an event stream end at a stop.
+    /// Makes a response hold its permit until it is sent, and ends an event stream on shutdown.
     pub(super) fn attach(
         &self,
         response: Response<Body>,
@@ -166,7 +168,7 @@ fn protocols() -> Builder {
     builder
 }
 
-/// Reads what precedes HTTP, and then serves the connection.
+/// Handles the PROXY header and the TLS handshake, and then serves the connection.
 async fn shake_hands<O: Origin>(
     server: Arc<Server<O>>,
     builder: &Builder,

@@ -1,7 +1,7 @@
-//! Turns for the connections that send much.
+//! Fair scheduling for connections that send a lot of data.
 //!
-//! A client that reads as fast as it is sent to never makes a write wait, so its connection would
-//! keep the thread for response after response.
+//! Writes to a client that reads as fast as the server sends never block, so its connection would
+//! otherwise monopolize the thread.
 
 use std::{
     io::{self, IoSlice},
@@ -11,7 +11,7 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The bytes after which a connection lets the others write.
+/// Bytes that a connection may write before it yields to others.
 const TURN: usize = 512 << 10;
 
 /// A stream that yields to other tasks after each [`TURN`].

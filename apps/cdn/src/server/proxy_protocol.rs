@@ -1,4 +1,4 @@
-//! HAProxy's PROXY protocol, by which a TCP load balancer names its client.
+//! HAProxy's PROXY protocol, with which a TCP load balancer passes on the client's address.
 
 use std::net::IpAddr;
 
@@ -7,11 +7,11 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::body::Failure;
 
-/// The length of the shortest header, `PROXY UNKNOWN`, and of the longest in text.
+/// The length of the shortest header, `PROXY UNKNOWN`, and of the longest text header.
 const MIN_LEN: usize = 15;
 const MAX_TEXT: usize = 107;
 
-/// Reads a header, and not a byte more. Returns `None` for a connection of the balancer itself.
+/// Reads exactly one header. Returns `None` for the load balancer's own connections.
 pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<IpAddr>, Failure> {
     let mut header = vec![0; MIN_LEN];
     stream.read_exact(&mut header).await?;

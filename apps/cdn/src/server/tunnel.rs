@@ -1,5 +1,5 @@
 //! Tunnels between a client and the origin: `Upgrade` in HTTP/1.1, and extended `CONNECT` in HTTP/2
-//! (RFC 8441). The origin is always asked by `Upgrade`.
+//! (RFC 8441). The request to the origin always uses `Upgrade`.
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -36,7 +36,7 @@ impl Tunnel {
             true => request.extensions().get::<Protocol>()?.as_str().parse().ok()?,
             false => wanted_upgrade(request)?,
         };
-        // The requests in a tunnel of HTTP/2 could carry any `X-Forwarded-For`.
+        // Requests inside an h2c tunnel could carry a forged `X-Forwarded-For`.
         if protocol.to_str().ok()?.to_ascii_lowercase().contains("h2c") {
             return None;
         }
@@ -54,7 +54,7 @@ impl Tunnel {
         response: &mut Response<Body>,
     ) -> Option<impl Future<Output = ()> + use<>> {
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            // To `CONNECT`, any success would say that the tunnel is open.
+            // Any 2xx response to `CONNECT` would tell the client that the tunnel is open.
             if self.is_connect && response.status().is_success() {
                 *response.status_mut() = StatusCode::BAD_GATEWAY;
             }
@@ -81,13 +81,13 @@ impl Tunnel {
     }
 }
 
-/// Returns a `Sec-WebSocket-Key`, which HTTP/2 does without (RFC 8441, section 5).
+/// Returns a `Sec-WebSocket-Key`, which HTTP/2 clients don't send (RFC 8441, section 5).
 fn nonce() -> HeaderValue {
     let bytes = [0, 1].map(|half: u8| RandomState::new().hash_one(half).to_be_bytes()).concat();
     data_encoding::BASE64.encode(&bytes).parse().expect("base64 is a valid header value")
 }
 
-/// Copies until either side ends or fails, and passes the end on.
+/// Copies until either side closes or fails, and then propagates the close.
 async fn pipe(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) {
     let _ = copy(&mut from, &mut to).await;
     let _ = to.shutdown().await;

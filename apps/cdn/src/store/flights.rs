@@ -16,9 +16,9 @@ use crate::{clock::generation, purge::KeyPurge};
 /// response requested before the oldest retained purge isn't stored.
 const MAX_PURGES: usize = 1024;
 
-/// A number that tells a flight from the others at its URL, also after a restart.
+/// An id that distinguishes a flight from others for its URL, even across restarts.
 pub(crate) type FlightId = u64;
-/// The id that stands for a solo flight, which waits for none and which none can wait for.
+/// The id of a solo flight, which neither waits for other flights nor can be waited for.
 pub(crate) const NO_FLIGHT: FlightId = 0;
 
 /// The outcome of a flight, shared with the requests that wait for it.
@@ -28,8 +28,8 @@ pub(crate) enum FlightOutcome {
     Nothing,
     /// The origin failed.
     Failed(StatusCode),
-    /// A response for the waiting requests of the client at this address. Nothing says that it is
-    /// the same for others.
+    /// A response only for the waiting requests from this client address, since it may differ for
+    /// other clients.
     Shared(Arc<Stored>, Option<IpAddr>),
 }
 
@@ -115,7 +115,7 @@ impl ResponseStore {
         self.in_flight().sender(key, id).is_some_and(|sender| sender.receiver_count() > 0)
     }
 
-    /// Wakes the requests that wait for a flight, and lets no more wait for it.
+    /// Wakes the requests waiting for a flight, and prevents others from joining it.
     pub(crate) fn dismiss(&self, key: &str, id: FlightId) {
         let mut in_flight = self.in_flight();
         if in_flight.sender(key, id).is_some() {

@@ -12,7 +12,7 @@ use http_body::Frame;
 
 use crate::body::{Body, Failure};
 
-/// The most bytes of a stream that are compressed without giving other tasks a turn.
+/// Maximum bytes of a stream to compress before yielding to other tasks.
 const STEP: usize = 64 << 10;
 
 /// A content coding. Earlier ones are preferred.
@@ -34,7 +34,7 @@ impl Coding {
         }
     }
 
-    /// Returns the end of an entity tag for this coding.
+    /// Returns the entity tag suffix for this coding.
     pub(super) const fn suffix(self) -> &'static str {
         match self {
             Self::Brotli => "-aether-br\"",
@@ -108,7 +108,7 @@ pub(super) struct Encoded {
 }
 
 impl Encoded {
-    /// Takes the body, unless this fails.
+    /// Takes ownership of the body on success, and leaves it in place on failure.
     pub(super) fn new(body: &mut Body, coding: Coding) -> io::Result<Self> {
         let encoder = Some(Encoder::new(coding, true)?);
         let body = std::mem::replace(body, Body::empty());
