@@ -80,7 +80,7 @@ pub(crate) enum RevokeError {
          identity.key away, which gives the node a new identity"
     )]
     Full { count: usize },
-    #[error("the revocation has expired, and so have the tokens it covers")]
+    #[error("the revocation has expired")]
     Expired,
 }
 

@@ -110,8 +110,8 @@ impl Subject<'_> {
     /// Returns the advice for a lost majority.
     fn lost_majority(&self) -> String {
         format!(
-            "start the nodes that are down; if their data is permanently lost, back up this \
-             node's replica with {}, then run {}",
+            "start the nodes that are down; if their data is permanently lost, back up this node's \
+             replica with {}, then run {}",
             self.command("backup", "FILE"),
             self.command("recover", ""),
         )

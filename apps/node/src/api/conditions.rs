@@ -66,8 +66,8 @@ pub(super) async fn evaluate(request: Request, next: Next) -> Response {
         && !is_supported(request.uri().path())
     {
         let detail = "If-Match and If-None-Match are only supported for map keys and document \
-             texts, so nothing was changed: remove these headers; for a group entry, \
-             use the swap route";
+                      texts, so nothing was changed: remove these headers; for a group entry, use \
+                      the swap route";
         return Problem::new(StatusCode::BAD_REQUEST, detail).into_response();
     }
     let response = next.run(request).await;

@@ -421,9 +421,9 @@ async fn is_full(document: &Handle, more: usize) -> Result<bool, DocumentError> 
 
 fn full_problem(space: &str, document: &str) -> Problem {
     let detail = format!(
-        "document size limit reached, so nothing was written (the whole edit history counts \
-         toward the limit): run `aether doc copy {space} {document} NEW` to copy the current \
-         content to a new document"
+        "document size limit reached, so nothing was written (the whole edit history counts toward \
+         the limit): run `aether doc copy {space} {document} NEW` to copy the current content to a \
+         new document"
     );
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
 }

@@ -48,7 +48,7 @@ impl Form {
 /// Returns the error for a form without files.
 pub(super) fn no_file() -> Problem {
     let detail = "the form contains no file: attach one with a file name (`curl -F file=@NAME`), \
-         or send the content as the request body";
+                  or send the content as the request body";
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
 }
 

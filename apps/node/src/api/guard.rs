@@ -37,8 +37,8 @@ fn check(headers: &HeaderMap, uri: &Uri, allowed: &[String]) -> Result<(), &'sta
     let host = authority.or_else(|| text(header::HOST)).unwrap_or_default();
     if !is_allowed(host_name(host), allowed) && !is_probe(uri) {
         return Err(
-            "host not allowed: the Host header must be localhost, an IP address, or a name \
-             listed in api.hosts",
+            "host not allowed: the Host header must be localhost, an IP address, or a name listed \
+             in api.hosts",
         );
     }
     let is_explorer = uri.path() == "/explorer" || uri.path().starts_with("/explorer/");

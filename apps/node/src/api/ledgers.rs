@@ -293,8 +293,8 @@ pub(super) struct SubmitQuery {
         (status = 422, description = "The transaction was refused, with no effect.",
             body = Problem),
         (status = 503,
-            description = "Try again later: the mempool is full of transactions with higher \
-                 fees, or holds another transaction with the request's nonce.", body = Problem),
+            description = "Try again later: the mempool is full of transactions with higher fees, \
+                           or holds another transaction with the request's nonce.", body = Problem),
         (status = 504, description = "The outcome is unknown.", body = Problem),
     ))]
 pub(super) async fn submit(

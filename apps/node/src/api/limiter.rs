@@ -44,8 +44,8 @@ impl Limiter {
 
     async fn admit_within(&self, timeout: Duration) -> Result<OwnedSemaphorePermit, Problem> {
         let late = |_| {
-            let detail = "too many concurrent requests: timed out waiting in the queue; retry \
-                 with fewer requests at a time";
+            let detail = "too many concurrent requests: timed out waiting in the queue; retry with \
+                          fewer requests at a time";
             Problem::busy(detail)
         };
         tokio::time::timeout(timeout, self.acquire()).await.map_err(late)

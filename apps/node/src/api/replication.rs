@@ -238,8 +238,7 @@ pub(super) async fn find_namesakes(
         ReplicationKind::Broker => Broker::namesakes(api.node(), name).await?,
         kind => {
             let why = format!(
-                "unsupported kind {kind}, which is identified by id: use store, shardmap or \
-                 broker"
+                "unsupported kind {kind}, which is identified by id: use store, shardmap or broker"
             );
             return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
         }

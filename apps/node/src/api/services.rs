@@ -96,7 +96,7 @@ pub(super) fn deadline(seconds: f64) -> Duration {
         (status = 404, description = "No such service or endpoint was found.", body = Problem),
         (status = 413, description = "The arguments are too large.", body = Problem),
         (status = 422, description = "The service rejected the call, or can't decode the \
-             arguments.",
+                                      arguments.",
             body = Problem),
         (status = 502, description = "The instance failed or is unreachable.", body = Problem),
         (status = 503, description = "All instances are busy or failed recently.", body = Problem),

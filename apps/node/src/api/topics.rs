@@ -162,8 +162,8 @@ impl BodyKind {
             Some("application/x-ndjson") => Ok(Self::Lines),
             _ => Err(Problem::new(
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                "unsupported Content-Type: use text/plain for one message, or \
-                 application/x-ndjson for one JSON string per line",
+                "unsupported Content-Type: use text/plain for one message, or application/x-ndjson \
+                 for one JSON string per line",
             )),
         }
     }
@@ -246,8 +246,8 @@ async fn publish_within(
             Err(_) if topic.neighbours() > 0 => {}
             Err(_) => {
                 let detail = "the topic's outbox is full and the topic has no subscribers: \
-                     subscribe on this node or another, then publish the remaining \
-                     messages";
+                              subscribe on this node or another, then publish the remaining \
+                              messages";
                 return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, detail).published(0));
             }
         }

@@ -147,8 +147,8 @@ impl GroupEntry {
                  to print the ticket for them"
             ),
             Stage::Signing { missing } => format!(
-                "waiting for these validators to sign the validator list: {}; they must be \
-                 running and connected",
+                "waiting for these validators to sign the validator list: {}; they must be running \
+                 and connected",
                 peers(&missing)
             ),
             Stage::Aborted { left } => format!(

@@ -23,8 +23,8 @@ pub(crate) enum GroupsError {
     )]
     NoLedger { name: String },
     #[error(
-        "{0}; to leave anyway, run `aether group leave --force`: the group then loses this \
-         node's vote"
+        "{0}; to leave anyway, run `aether group leave --force`: the group then loses this node's \
+         vote"
     )]
     Signed(#[from] AlreadySigned),
     #[error(
@@ -34,8 +34,8 @@ pub(crate) enum GroupsError {
     Needed { name: String },
     #[error(
         "ledger {name:?} depends on this node's vote: have the validators remove it first with \
-         `aether group expel` (`aether ledger unstake` if the ledger uses staking), or leave \
-         with --force"
+         `aether group expel` (`aether ledger unstake` if the ledger uses staking), or leave with \
+         --force"
     )]
     NeededInLedger { name: String },
     #[error(transparent)]

@@ -49,8 +49,8 @@ fn judge(subject: Subject<'_>, health: &Health) -> Verdict {
     if !health.is_available() {
         let summary = "a majority of the voters is up, but has not agreed on a leader";
         return Verdict::new(ReplicationState::Unavailable, summary).advise(
-            "an election takes a few seconds; if this persists, check the voters' \
-                 connections and disks",
+            "an election takes a few seconds; if this persists, check the voters' connections and \
+             disks",
         );
     }
     let spare = spare_text(health.spare());

@@ -48,9 +48,8 @@ impl Domains {
         for domain in &domains {
             ensure!(
                 tls::is_name(domain) && domain.parse::<std::net::IpAddr>().is_err(),
-                "invalid domain {domain} in cdn.domains: expected a name such as \
-                 www.example.org, without a scheme, port or wildcard, and in Punycode if it \
-                 isn't ASCII"
+                "invalid domain {domain} in cdn.domains: expected a name such as www.example.org, \
+                 without a scheme, port or wildcard, and in Punycode if it isn't ASCII"
             );
         }
         Ok(Self(domains))
@@ -267,8 +266,8 @@ fn warn_of_failure(domain: &Domain) {
     let next = humantime::format_rfc3339_seconds(domain.next_order().max(now()));
     tracing::warn!(
         error = domain.failures.last_error,
-        "failed to obtain a certificate for {}: retrying at {next}, or on SIGHUP if the CA's \
-         rate limit allows",
+        "failed to obtain a certificate for {}: retrying at {next}, or on SIGHUP if the CA's rate \
+         limit allows",
         domain.name
     );
 }

@@ -146,8 +146,8 @@ impl Front<'_> {
             let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
             server = server.trusted_proxies([network.with_context(|| {
                 format!(
-                    "invalid cdn.trusted_proxies entry {text}: expected an IP address or a \
-                     network such as 10.0.0.0/8"
+                    "invalid cdn.trusted_proxies entry {text}: expected an IP address or a network \
+                     such as 10.0.0.0/8"
                 )
             })?]);
         }

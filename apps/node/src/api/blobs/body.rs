@@ -64,8 +64,8 @@ where
             }
             Err(_) => {
                 let detail = format!(
-                    "timed out reading the request body: received less than {CHUNK_SIZE} \
-                         bytes in {timeout:?}"
+                    "timed out reading the request body: received less than {CHUNK_SIZE} bytes in \
+                     {timeout:?}"
                 );
                 Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
             }

@@ -68,8 +68,8 @@ pub(in crate::api) async fn prove(
         wait_for_proof(group, ProofQuery { height, index }).await.map_err(submit_problem)?;
     let proof = proof.ok_or_else(|| {
         let detail = format!(
-            "item {index} of block {height} not found on this node; a node that joined late \
-             lacks early blocks, so try another node"
+            "item {index} of block {height} not found on this node; a node that joined late lacks \
+             early blocks, so try another node"
         );
         Problem::new(StatusCode::NOT_FOUND, detail)
     })?;
