@@ -57,17 +57,18 @@ impl Body {
         Self::new(Inspected { body: Self::new(StreamBody::new(frames)), left: Some(len), see: nop })
     }
 
-    /// Shows each frame to `see` as it is read.
+    /// Calls `see` on each frame as it is read.
     pub(crate) fn inspect(self, see: impl FnMut(&Frame<Bytes>) + Send + Unpin + 'static) -> Self {
         Self::new(Inspected { body: self, left: None, see })
     }
 
-    /// Returns a part of this body, which must be at least that long.
+    /// Returns a byte range of this body. The body must not end before the range does.
     pub(crate) fn part(self, part: Range<u64>) -> Self {
         let (start, end) = (part.start, part.end);
         let frames = stream::try_unfold((self, 0), move |(mut body, mut at)| async move {
             while at < end {
-                let frame = body.frame().await.ok_or("the body is shorter than its length")??;
+                let frame =
+                    body.frame().await.ok_or("the body is shorter than its declared length")??;
                 let Ok(chunk) = frame.into_data() else { continue };
                 let wanted = slice_chunk(&chunk, at, start.max(at)..end);
                 at += len(&chunk);
@@ -80,7 +81,7 @@ impl Body {
         Self::sized(frames, end - start)
     }
 
-    /// Keeps `guard` for as long as the body lives.
+    /// Keeps `guard` alive until the body is dropped.
     pub(crate) fn guard(self, guard: impl Send + Unpin + 'static) -> Self {
         self.inspect(move |_| {
             let _held = &guard;
@@ -90,10 +91,11 @@ impl Body {
 
 const fn nop(_: &Frame<Bytes>) {}
 
-/// A body whose frames pass a function. Unlike the adapters of `http_body_util`, it keeps its size.
+/// A body that calls a function on each frame. Unlike the adapters of `http_body_util`, it
+/// preserves the size hint.
 struct Inspected<F> {
     body: Body,
-    /// The bytes still to come, if `body` doesn't know.
+    /// The number of bytes remaining, if `body` doesn't report it.
     left: Option<u64>,
     see: F,
 }
@@ -412,7 +414,9 @@ impl Reader {
         let Some(chunk) = chunk else {
             return match &state.ended {
                 Some(Ok(())) if self.end.is_none() => Poll::Ready(None),
-                Some(Ok(())) => Poll::Ready(Some(Err("it is shorter than was said".into()))),
+                Some(Ok(())) => Poll::Ready(Some(Err(
+                    "the body ended before the end of the requested range".into(),
+                ))),
                 Some(Err(error)) => Poll::Ready(Some(Err(error.to_string().into()))),
                 None => {
                     let reader = state.readers.entry(self.id).or_default();

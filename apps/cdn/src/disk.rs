@@ -1,8 +1,8 @@
 //! The disk tier, which preserves responses across restarts.
 //!
 //! A row holds the responses for one URL, with bodies of up to 64 KiB inline. Larger bodies are
-//! blobs in a store of the cache's own. One limit counts both. Rows aren't synced: a crash may lose
-//! the last few, but never tears one. Blobs are synced, and verified on read.
+//! blobs in the cache's own blob store. One size limit covers both. Rows aren't synced: a crash may
+//! lose the last few, but never leaves one partly written. Blobs are synced, and verified on read.
 
 mod bodies;
 mod record;
@@ -28,8 +28,8 @@ use crate::{
 /// Maximum size of a body stored inline in its row, in bytes.
 const MAX_INLINE: u64 = 64 << 10;
 
-/// Maximum bodies on their way to the disk. Further ones stay in memory only, so that an origin
-/// that is faster than the disk can't fill the memory.
+/// Maximum concurrent body writes. Further bodies stay in memory only, so that an origin that is
+/// faster than the disk can't fill the memory.
 const MAX_WRITES: usize = 16;
 
 /// The folder of the large bodies, in a node's data folder or the cache's own.
@@ -43,17 +43,17 @@ pub enum DiskError {
     #[error(transparent)]
     Keyspace(#[from] KeyspaceError),
     /// The node's store can't be read.
-    #[error("what the cache had stored can't be read")]
+    #[error("failed to read the disk cache")]
     Read(#[from] ReadError),
     /// The cache's own folder can't be used.
-    #[error("can't open the cache's folder")]
+    #[error("failed to open the cache folder")]
     Open(#[from] aether_store::OpenError),
 }
 
 /// In-memory metadata of a row.
 #[derive(Clone)]
 struct RowMeta {
-    /// The bytes of the row and of its large bodies.
+    /// The size of the row and its large bodies, in bytes.
     size: u64,
     /// The tags of all responses in the row.
     tags: Arc<[String]>,
@@ -105,14 +105,19 @@ pub(crate) struct Disk {
     writes: Semaphore,
 }
 
-/// Opens the store of large bodies, in a temporary folder if there is no other.
+/// Opens the blob store for large bodies, in a temporary folder if none is given.
 fn open_bodies(folder: Option<&Path>) -> Option<BlobStore> {
     let opened = match folder {
         Some(folder) => BlobStore::open(&folder.join(BODIES), Default::default()),
         None => BlobStore::temporary(Default::default()),
     };
     opened
-        .inspect_err(|error| tracing::warn!(%error, "large responses are only kept in memory"))
+        .inspect_err(|error| {
+            tracing::warn!(
+                %error,
+                "failed to open the body store: caching large responses in memory only"
+            )
+        })
         .ok()
 }
 
@@ -143,7 +148,7 @@ impl Disk {
         let index =
             Cache::with_options(options, SizeWeighter, RandomState::new(), EvictionListener);
         let disk = Self { bodies, store, rows, index, writes: Semaphore::new(MAX_WRITES) };
-        // Nothing is deleted before all rows are counted: a later one may name the same body.
+        // Delete nothing until all rows are counted: a later row may reference the same body.
         let mut evicted = Vec::new();
         for item in disk.rows.prefix(&[]) {
             let (key, value) = item?;
@@ -165,7 +170,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Deletes what entries that have left the index stood for, but for rows that were replaced.
+    /// Deletes the data of entries that have left the index, except for rows that were replaced.
     fn remove(&self, entries: Vec<Entry>) {
         let mut batch = Batch::new();
         let mut gone = entries.iter().filter(|(key, _)| !self.index.contains_key(key)).peekable();
@@ -220,7 +225,7 @@ impl DiskTier for Disk {
         }
         let mut row = Vec::new();
         if let Err(error) = ciborium::into_writer(&records, &mut row) {
-            return tracing::warn!(%key, %error, "a response isn't kept on disk");
+            return tracing::warn!(%key, %error, "failed to encode response for the disk cache");
         }
         let mut batch = Batch::new();
         batch.put(&self.rows, key.as_bytes(), &row);
@@ -245,7 +250,9 @@ impl DiskTier for Disk {
             for record in self.decode(key.as_bytes()).into_iter().flatten() {
                 match record.read(&self.bodies).await {
                     Ok(stored) => found.push(Arc::new(stored)),
-                    Err(error) => tracing::debug!(%key, %error, "a response is kept no longer"),
+                    Err(error) => {
+                        tracing::debug!(%key, %error, "failed to load response from the disk cache")
+                    }
                 }
             }
             found

@@ -47,8 +47,8 @@ impl Files {
         self.list.get_or_try_init(|| read).await
     }
 
-    /// Returns a file's media type. Text that isn't UTF-8 gets no charset, which would overrule the
-    /// one that a page declares.
+    /// Returns a file's media type. Text that isn't UTF-8 gets no charset, since that would
+    /// override the one that the page declares.
     async fn media_type(&self, name: &str, entry: Entry) -> Result<String, Failure> {
         let kind = mime_guess::from_path(name).first_or_octet_stream();
         if kind.type_() != mime_guess::mime::TEXT {
@@ -75,7 +75,9 @@ fn body(blobs: Blobs, id: BlobId, part: Range<u64>) -> Body {
             }
             let bytes = blobs.read(id, at..end).await?;
             if bytes.is_empty() {
-                return Err(Failure::from("a file is shorter than its folder says"));
+                return Err(Failure::from(
+                    "the file is shorter than its size in the folder listing",
+                ));
             }
             let next = at + u64::try_from(bytes.len())?;
             Ok(Some((Frame::data(bytes), next)))
@@ -113,7 +115,7 @@ fn find(list: &Collection, path: &str) -> Found {
 impl Origin for Files {
     async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
         let response = Response::builder().extension(OwnContent);
-        // A rule's headers make this the answer to a browser's preflight.
+        // Together with headers set by a rule, this answers a CORS preflight request.
         if request.method() == Method::OPTIONS {
             let allowed = response.status(StatusCode::NO_CONTENT);
             return Ok(allowed.header(header::ALLOW, "GET, HEAD").body(Body::empty())?);
@@ -131,7 +133,7 @@ impl Origin for Files {
             Found::Missing(Some(entry)) => (StatusCode::NOT_FOUND, "404.html".to_owned(), entry),
             Found::Missing(None) => {
                 let response = response.status(StatusCode::NOT_FOUND);
-                return Ok(response.body("there is no such file\n".to_owned().into())?);
+                return Ok(response.body("file not found\n".to_owned().into())?);
             }
             Found::Folder => {
                 // Two leading slashes would name another host.

@@ -4,22 +4,16 @@ mod pools;
 mod translation;
 mod upstream;
 
-use std::{
-    future::Future,
-    task::{Context, Poll},
-};
+use std::future::Future;
 
-use http::{HeaderMap, HeaderValue, Request, Response, header, request::Parts};
-use tower_layer::Layer;
+use http::{HeaderMap, HeaderValue, Request, Response, Version, header, request::Parts};
 use tower_service::Service;
 
 pub(crate) use self::upstream::{TimedOut, is_retryable};
 pub use self::upstream::{Upstream, UpstreamError};
 use crate::{
     body::{Body, Failure},
-    cache::EdgeCache,
-    forwarding::sanitize,
-    server::wanted_upgrade,
+    rules::fields::members,
 };
 
 /// A request extension marking the response as storable, so that it may be fetched from another
@@ -27,11 +21,12 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Storable;
 
-/// A request extension with the path and query under which the response is stored and purged, in
-/// place of the request's own. The origin still gets the request's own.
+/// A request extension that overrides the path and query under which the response is stored and
+/// purged. The origin still receives the original path and query.
 ///
-/// Set it in [`Origin::before_cache`], or in a layer outside the cache's. Requests with one key get
-/// one response, so it must hold all that the response depends on and `Vary` doesn't name.
+/// Set it in [`Origin::before_cache`], or in a layer outside the cache's. Requests with the same
+/// key get the same response, so the key must include everything that the response depends on,
+/// except the headers listed in `Vary`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CacheKey(pub(crate) String);
 
@@ -43,11 +38,12 @@ impl CacheKey {
     }
 }
 
-/// A request extension for a client whose address is unknown, so that it may be anyone.
+/// A request extension marking the client's address as unknown, so that requests can't be
+/// attributed to one client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnknownClient;
 
-/// A request extension with the version of a file that a slice must be of.
+/// A request extension with the file version that a slice must match.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileVersion([Option<HeaderValue>; 3]);
 
@@ -66,12 +62,21 @@ impl FileVersion {
 #[derive(Clone, Debug)]
 pub(crate) struct Upgrade(pub(crate) HeaderValue);
 
-/// A response extension for content that the edge has itself. It is the same for all hosts, and
-/// cheap to get again.
+/// Returns the protocol that an HTTP/1.1 request asks to switch to.
+pub(crate) fn wanted_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
+    let protocol = request.headers().get(header::UPGRADE)?;
+    let mut options = members(request.headers(), &header::CONNECTION);
+    let is_meant = options.any(|option| option.eq_ignore_ascii_case(b"upgrade"));
+    (is_meant && request.version() == Version::HTTP_11).then(|| protocol.clone())
+}
+
+/// A response extension for content that the edge serves itself. Such content is the same for all
+/// hosts, and cheap to load again.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OwnContent;
 
-/// A response extension for a body that is left out, as another edge gives it slice by slice.
+/// A response extension marking the body as omitted, because it is fetched from another edge in
+/// slices.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeadOnly;
 
@@ -83,8 +88,8 @@ pub trait Origin: Clone + Send + Sync + 'static {
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Body>, Failure>> + Send;
 
-    /// Sees each request before the cache does. It may change the request, give it a [`CacheKey`],
-    /// or answer it. [`client_address`](crate::client_address) tells who asks.
+    /// Called for each request before the cache lookup. It may modify the request, give it a
+    /// [`CacheKey`], or answer it. [`client_address`](crate::client_address) identifies the client.
     fn before_cache(
         &self,
         request: &mut Parts,
@@ -93,13 +98,14 @@ pub trait Origin: Clone + Send + Sync + 'static {
         std::future::ready(None)
     }
 
-    /// Sees each response on its way to the client, whoever gave it. Changes aren't stored.
+    /// Called for each response, cached or not, before it is sent to the client. Changes aren't
+    /// stored.
     fn after_cache(&self, request: &Parts, response: &mut Response<Body>) {
         let _ = (request, response);
     }
 
-    /// Learns that a write has changed these addresses, each a host and a path with its query, and
-    /// that this cache has forgotten them. The write is answered when this returns.
+    /// Called after a write has changed these addresses and this cache has invalidated them. Each
+    /// address is a host and a path with its query. The client gets its response when this returns.
     fn after_write(&self, addresses: &[String]) -> impl Future<Output = ()> + Send {
         let _ = addresses;
         std::future::ready(())
@@ -122,53 +128,5 @@ where
         let mut service = self.0.clone();
         std::future::poll_fn(|cx| service.poll_ready(cx)).await.map_err(Into::into)?;
         Ok(service.call(request).await.map_err(Into::into)?.map(Body::new))
-    }
-}
-
-/// A layer that puts a cache in front of a service: see [`EdgeCache::layer`].
-#[derive(Clone, Debug)]
-pub struct CacheLayer(pub(crate) EdgeCache);
-
-impl<S> Layer<S> for CacheLayer {
-    type Service = Cached<Local<S>>;
-
-    fn layer(&self, service: S) -> Cached<Local<S>> {
-        Cached { cache: self.0.clone(), origin: Local(service), host: None }
-    }
-}
-
-/// A service consisting of a cache in front of an origin.
-#[derive(Clone, Debug)]
-pub struct Cached<O> {
-    pub(crate) cache: EdgeCache,
-    pub(crate) origin: O,
-    /// The host that replaces the one that clients name.
-    pub(crate) host: Option<HeaderValue>,
-}
-
-impl<O, B> Service<Request<B>> for Cached<O>
-where
-    O: Origin,
-    B: http_body::Body<Data = bytes::Bytes> + Send + 'static,
-    B::Error: Into<Failure>,
-{
-    type Response = Response<Body>;
-    type Error = std::convert::Infallible;
-    type Future = futures::future::BoxFuture<'static, Result<Response<Body>, Self::Error>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        let (Self { cache, origin, host }, mut request) = (self.clone(), request.map(Body::new));
-        request.extensions_mut().insert(UnknownClient);
-        if let Some(protocol) = wanted_upgrade(&request) {
-            request.extensions_mut().insert(Upgrade(protocol));
-        }
-        if let Some(host) = host {
-            request = sanitize(request, host);
-        }
-        Box::pin(async move { Ok(cache.answer(request, &origin).await) })
     }
 }

@@ -37,12 +37,12 @@ const MAX_FAILURES: u32 = 2;
 const MAX_REQUESTS: usize = 16 << 10;
 /// Overall timeout for a request with a body.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// The longest wait for a server before another is asked too.
+/// Maximum delay before a hedged request is sent to another server.
 const MAX_HEDGE: Duration = Duration::from_millis(7500);
 /// Maximum balancer outputs queued for a request: a few attempts and the outcome.
 const MAX_OUTPUTS: usize = 16;
 /// The number of sliced files whose server is remembered.
-const MAX_VERSIONS: NonZeroUsize = NonZeroUsize::new(256).expect("it isn't zero");
+const MAX_VERSIONS: NonZeroUsize = NonZeroUsize::new(256).expect("the constant is nonzero");
 
 /// A set of interchangeable servers, such as two instances of one application.
 ///
@@ -75,7 +75,7 @@ struct State {
     balancer: Balancer,
     requests: BTreeMap<CallId, mpsc::Sender<Output>>,
     next: u64,
-    /// The server that last gave a slice of each version of a file.
+    /// For each file version, the server that last returned a slice of it.
     holders: LruCache<FileVersion, usize>,
 }
 
@@ -93,19 +93,19 @@ pub struct UpstreamStatus {
 
 /// The error returned while no server is available.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("no server of the origin can be asked for the next {:.1} s", after.as_secs_f32())]
+#[error("all origin servers are unavailable for the next {:.1} s", after.as_secs_f32())]
 pub(crate) struct Unavailable {
     pub(crate) after: Duration,
 }
 
 /// Returns the balancer's id for the server at `index` in the list.
 fn instance(index: usize) -> InstanceId {
-    let number = u64::try_from(index).expect("it is in a list");
+    let number = u64::try_from(index).expect("a list index fits in a u64");
     InstanceId { peer: PublicKey::from_bytes([0; PublicKey::LEN]), number }
 }
 
 fn index_of(instance: &InstanceId) -> usize {
-    usize::try_from(instance.number).expect("it was a place")
+    usize::try_from(instance.number).expect("the instance number was made from a list index")
 }
 
 impl Upstreams {
@@ -128,7 +128,8 @@ impl Upstreams {
         Self::of(servers.collect::<Result<_, _>>()?, health)
     }
 
-    /// Like [`new`](Self::new), of servers that may have [TLS of their own](Upstream::with_tls).
+    /// Like [`new`](Self::new), but takes servers that may have [their own TLS
+    /// settings](Upstream::with_tls).
     ///
     /// # Errors
     /// Fails if there is no server, or `health` isn't a path.
@@ -216,8 +217,8 @@ impl Upstreams {
         }
     }
 
-    /// Fetches a slice from a server that has this version of the file, if any has. Copies of a
-    /// file differ in their times, and so in their validators.
+    /// Fetches a slice from a server that has this version of the file, if there is one. Copies of
+    /// a file on different servers have different modification times, and so different validators.
     async fn fetch_slice(
         &self,
         request: &Request<()>,
@@ -251,14 +252,14 @@ fn finish(
 ) -> Result<(HttpResponse, usize), Failure> {
     match outcome {
         Outcome::Attempted { attempt, .. } => {
-            let (answer, index) = answers.remove(attempt).expect("it has ended");
+            let (answer, index) = answers.remove(attempt).expect("a finished attempt has a result");
             Ok((answer?, index))
         }
         Outcome::Unavailable { retry_after } | Outcome::Overloaded { retry_after } => {
             Err(Unavailable { after: *retry_after }.into())
         }
         Outcome::Busy => Err(Unavailable { after: Duration::from_secs(1) }.into()),
-        _ => Err(TimedOut { patience: timeout }.into()),
+        _ => Err(TimedOut { after: timeout }.into()),
     }
 }
 
@@ -303,16 +304,22 @@ impl Inner {
             match output {
                 Output::Attempt { call, .. } | Output::Done { call, .. } => {
                     if let Some(request) = requests.get(&call) {
-                        request.try_send(output).expect("a request has few attempts");
+                        request
+                            .try_send(output)
+                            .expect("the queue has room for all of a request's attempts");
                     }
                 }
                 Output::Decision(Decision::BreakerOpened { instance, length }) => {
                     let server = self.servers[index_of(&instance)].address();
-                    tracing::warn!(%server, ?length, "a server fails too often, and gets nothing");
+                    tracing::warn!(
+                        %server,
+                        ?length,
+                        "upstream is failing too often: out of rotation"
+                    );
                 }
                 Output::Decision(Decision::BreakerClosed { instance }) => {
                     let server = self.servers[index_of(&instance)].address();
-                    tracing::info!(%server, "a server is back");
+                    tracing::info!(%server, "upstream recovered: back in rotation");
                 }
                 _ => {}
             }
@@ -404,7 +411,11 @@ async fn run_health_checks(inner: Weak<Inner>, path: Uri) {
                 *failed = if healthy { 0 } else { *failed + 1 };
                 if *failed == MAX_FAILURES {
                     let server = inner.servers[index].address();
-                    tracing::warn!(%server, %path, "a server isn't well, and gets nothing");
+                    tracing::warn!(
+                        %server,
+                        %path,
+                        "upstream failed its health checks: out of rotation"
+                    );
                 }
             }
             let nobody = failed.iter().all(|failed| *failed >= MAX_FAILURES);

@@ -1,4 +1,4 @@
-//! Errors of using a broker.
+//! Errors returned by broker calls.
 
 use std::fmt;
 
@@ -6,42 +6,42 @@ use aether_consensus::SubmitError;
 use aether_mesh::memory::Exhausted;
 use serde::{Deserialize, Serialize};
 
-/// An error of a call to a broker. Nothing has changed, except after [`Error::Unavailable`].
+/// An error from a broker call. The call had no effect, unless the error is [`Error::Unavailable`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Error {
-    /// Something of this kind and name is missing.
-    #[error("there is no {0} {1}")]
+    /// No object of this kind has this name.
+    #[error("{0} {1} not found")]
     NotFound(Kind, String),
-    /// Something of this kind and name exists with other settings.
-    #[error("{0} {1} exists with other settings: update it, or choose another name")]
+    /// An object of this kind and name already exists with different settings.
+    #[error("{0} {1} already exists with different settings: update it, or choose another name")]
     Exists(Kind, String),
-    /// The request is wrong, for this reason.
+    /// The request is invalid, for the given reason.
     #[error("{0}")]
     Invalid(String),
     /// A stream's settings forbid the request.
     #[error(transparent)]
     Stream(#[from] Rule),
-    /// The last message is not the expected one, but has this sequence number.
+    /// The expected last sequence number didn't match. Contains the actual number.
     #[error("wrong last sequence: {0}")]
     WrongLastSequence(u64),
-    /// The last message is not the expected one, but has this id.
+    /// The expected last message id didn't match. Contains the actual id.
     #[error("wrong last msg ID: {0}")]
     WrongLastId(String),
     /// The lease has ended, or the task is not in the state that the request needs.
     #[error("{0}")]
     Stale(String),
-    /// The queue of this name has as many tasks as it may.
+    /// The named queue has reached its `max_depth`.
     #[error("queue {0} is full: try again later, or raise its max_depth")]
     Full(String),
     /// The broker has reached its quota.
     #[error("the broker is full: delete messages or dead tasks, or raise its quota")]
     NoSpace,
-    /// Too many requests wait at this node.
-    #[error("too many requests wait for the broker: try again in a second")]
+    /// Too many requests are pending on this node.
+    #[error("the broker is busy, too many pending requests: try again in a second")]
     Busy,
-    /// No answer came, for this reason. **The outcome of a write is unknown.**
-    #[error("the broker has not answered: {0}")]
+    /// The broker didn't answer, for the given reason. **The outcome of a write is unknown.**
+    #[error("the broker is unavailable: {0}")]
     Unavailable(String),
 }
 
@@ -54,10 +54,10 @@ impl From<Exhausted> for Error {
     }
 }
 
-/// The kinds of things in a broker.
+/// The kinds of objects in a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum Kind {
     Stream,
     Consumer,
@@ -74,10 +74,10 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A rule of streams that a request breaks.
+/// A stream limit or setting that a request violates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum Rule {
     #[error("subjects overlap with an existing stream")]
     Overlap,
@@ -101,11 +101,11 @@ pub enum Rule {
     DenyRollup,
     #[error("per-message TTL is disabled")]
     DenyTtl,
-    #[error("a work queue's consumers must acknowledge each message")]
+    #[error("a consumer of a work queue stream must use the explicit ack policy")]
     WorkQueueAck,
-    #[error("a work queue's consumers must deliver all messages")]
+    #[error("a consumer of a work queue stream must use the deliver policy all")]
     WorkQueueStart,
-    #[error("a work queue has one consumer for a subject: share that among the workers")]
+    #[error("filters overlap with another consumer of this work queue stream: share that consumer")]
     WorkQueueOverlap,
 }
 
@@ -115,7 +115,8 @@ impl Error {
         matches!(self, Self::Busy | Self::Unavailable(_) | Self::Full(_))
     }
 
-    /// Adds, for a request that changes something, that it may have taken effect.
+    /// Marks the error as that of a write: if the broker didn't answer, the message adds that the
+    /// outcome is unknown.
     pub(crate) fn of_write(self) -> Self {
         match self {
             Self::Unavailable(why) => Self::Unavailable(format!("{why}; the outcome is unknown")),
@@ -129,7 +130,9 @@ impl From<SubmitError> for Error {
         match error {
             SubmitError::Busy => Self::Busy,
             SubmitError::Refused { reason } => Self::Invalid(reason),
-            SubmitError::Expired => Self::Unavailable("a majority of its voters must be up".into()),
+            SubmitError::Expired => {
+                Self::Unavailable("timed out waiting for a majority of its voters".into())
+            }
             SubmitError::Store(cause) => Self::Unavailable(cause.to_string()),
             error => Self::Unavailable(error.to_string()),
         }
@@ -139,6 +142,11 @@ impl From<SubmitError> for Error {
 /// Fails with [`Error::Invalid`] unless a condition holds.
 pub(crate) fn require(holds: bool, reason: &str) -> Result<(), Error> {
     if holds { Ok(()) } else { Err(Error::Invalid(reason.to_owned())) }
+}
+
+/// Like [`require`], but builds the message only on failure.
+pub(crate) fn require_with(holds: bool, reason: impl FnOnce() -> String) -> Result<(), Error> {
+    if holds { Ok(()) } else { Err(Error::Invalid(reason())) }
 }
 
 pub(crate) fn missing(kind: Kind, name: &(impl ToString + ?Sized)) -> Error {

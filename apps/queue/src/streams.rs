@@ -1,4 +1,4 @@
-//! Streams keep messages in order, and consumers hand them out until they are acknowledged.
+//! Streams store messages in order, and consumers deliver them until they are acknowledged.
 //!
 //! ```
 //! use std::time::Duration;
@@ -23,58 +23,53 @@
 //!
 //! Every call can fail because the request is invalid, or the broker doesn't answer.
 
-mod config;
 mod consumer;
-pub(crate) mod dead_letters;
-mod message;
+mod dead_letters;
 mod page;
 mod reader;
-mod status;
 
-pub use self::{
-    config::{AckPolicy, ConsumerConfig, Discard, Retention, Start, StreamConfig},
-    consumer::Consumer,
-    message::{Delivery, Message, NewMessage, Published, Rollup},
-    reader::Reader,
-    status::{ConsumerStall, ConsumerStatus, StreamStatus},
-};
-pub(crate) use self::{
-    config::{check_name, passes},
-    message::headers,
-};
+pub use self::{consumer::Consumer, reader::Reader};
 use crate::{
-    Broker,
-    broker::Pending,
-    error::{Error, Kind, missing, require},
+    broker::{self, Broker, Pending},
+    error::{Error, require_with},
     machine::{
         log::Log,
         op::{Mode, Op, Reply, StreamOp},
         rows::Rows,
         streams::StreamRow,
     },
+    model::stream::DEAD_SUBJECTS,
     subjects::{is_literal, is_storable},
 };
+pub(crate) use crate::{
+    machine::streams::find,
+    model::{
+        message::headers,
+        stream::{check_name, passes},
+    },
+};
+pub use crate::{
+    model::{
+        message::{Delivery, Message, NewMessage, Published, Rollup},
+        stream::{
+            AckPolicy, ConsumerConfig, DEAD_LETTERS, Discard, Retention, Start, StreamConfig,
+        },
+    },
+    status::{ConsumerStall, ConsumerStatus, StreamStatus},
+};
 
-/// The stream that gets each message whose deliveries are spent, as `$DEAD.STREAM.CONSUMER`. Its
-/// headers `Aether-Subject`, `-Sequence`, `-Deliveries` and `-Reason` say what happened. The stream
-/// is created with its first message. It keeps letters for 30 days and within a quarter of the
-/// broker's quota, and drops the oldest beyond that. An [update](Stream::update) can set another
-/// age, and a size of up to half the quota; one that names no size keeps the limits as they are.
-pub const DEAD_LETTERS: &str = "DEAD_LETTERS";
-pub(crate) const DEAD_SUBJECTS: &str = "$DEAD.>";
-
-/// The matching messages that a purge spares.
+/// Which of the matching messages a purge keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// None.
+    /// No messages.
     Nothing,
-    /// Those from this sequence number on.
+    /// Messages with at least this sequence number.
     From(u64),
-    /// This many of the newest.
+    /// This many of the newest messages.
     Last(u64),
 }
 
-/// A handle to the stream of a name. Cloning is cheap.
+/// A handle to a stream, identified by name. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Stream {
     pub(crate) broker: Broker,
@@ -105,15 +100,8 @@ impl Broker {
     }
 }
 
-/// Returns the rows of a stream.
-pub(crate) fn find(rows: &dyn Rows, name: &String) -> Result<(StreamRow, Log), Error> {
-    let stream: StreamRow = rows.load(name).ok_or_else(|| missing(Kind::Stream, name))?;
-    let log = rows.load(&stream.id).unwrap_or_default();
-    Ok((stream, log))
-}
-
 impl Stream {
-    /// Returns its name.
+    /// Returns the stream's name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -124,44 +112,48 @@ impl Stream {
 
     pub(crate) async fn put(&self, mut config: StreamConfig, mode: Mode) -> Result<(), Error> {
         if self.name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS] {
-            config = self.broker.read(|rows| dead_letters::complete(rows, config)).await?;
+            config = self.broker.read(|rows| broker::dead_letters::complete(rows, config)).await?;
         }
         self.submit(StreamOp::Put(Box::new(config), mode)).await.map(drop)
     }
 
-    /// Reads any number of its rows.
+    /// Reads any number of the stream's rows, on a blocking thread.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&dyn Rows, StreamRow, Log) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let name = self.name.clone();
-        self.broker.scan(move |rows| find(rows, &name).and_then(|it| ask(rows, it.0, it.1))).await
+        self.broker
+            .scan(move |rows| find(rows, &name).and_then(|(stream, log)| ask(rows, stream, log)))
+            .await
     }
 
-    /// Publishes a message. It is on its way when this returns, behind those of earlier calls, so
-    /// the acknowledgements of many can be awaited together.
+    /// Publishes a message. It is submitted when this function returns, after those of earlier
+    /// calls, so many acknowledgements can be awaited together.
     pub fn publish(
         &self,
         message: NewMessage,
     ) -> impl Future<Output = Result<Published, Error>> + use<> {
         let pending = self.submit(StreamOp::Publish(message));
         async {
-            let Reply::Published(published) = pending.await? else { unreachable!("a publish") };
+            let Reply::Published(published) = pending.await? else {
+                unreachable!("a publish gets a `Published` reply")
+            };
             Ok(published)
         }
     }
 
-    /// Returns its settings and counts.
+    /// Returns the stream's settings and counts.
     pub async fn status(&self) -> Result<StreamStatus, Error> {
         self.broker.read(|rows| Ok(StreamStatus::of(rows, find(rows, &self.name)?.0))).await
     }
 
-    /// Changes its settings. Messages beyond new limits are removed.
+    /// Changes the stream's settings. Messages that exceed the new limits are removed.
     pub async fn update(&self, config: StreamConfig) -> Result<(), Error> {
         self.put(config, Mode::Update).await
     }
 
-    /// Deletes it, with its messages and consumers.
+    /// Deletes the stream, with its messages and consumers.
     pub async fn delete(&self) -> Result<(), Error> {
         self.submit(StreamOp::Delete).await.map(drop)
     }
@@ -174,7 +166,7 @@ impl Stream {
     /// Returns the last message whose subject matches a pattern.
     pub async fn last(&self, pattern: &str) -> Result<Option<Message>, Error> {
         let last = |rows: &dyn Rows, log: Log, pattern: &str| {
-            Ok(log.last_matching(rows, pattern).and_then(|it| log.message(rows, it)))
+            Ok(log.last_matching(rows, pattern).and_then(|sequence| log.message(rows, sequence)))
         };
         if !is_storable(pattern) {
             return self.status().await.map(|_| None);
@@ -190,29 +182,40 @@ impl Stream {
         self.submit(StreamOp::Remove(sequence)).await.map(drop)
     }
 
-    /// Removes the messages that match a pattern, and returns how many. Unless that is all of them,
-    /// it takes steps: others may see a part done, and an error may leave it so.
+    /// Removes the messages that match a pattern, and returns their number. Unless it removes the
+    /// stream's entire contents, a purge runs in batches: others may see it partly done, and an
+    /// error may leave it incomplete.
     pub async fn purge(&self, pattern: &str, keep: Keep) -> Result<u64, Error> {
-        require(is_storable(pattern), "the pattern is no subject: write > for all")?;
+        require_with(is_storable(pattern), || {
+            format!("invalid subject pattern {pattern:?}: use > to match all subjects")
+        })?;
         let filters = Vec::from_iter((pattern != ">").then(|| pattern.to_owned()));
-        let (pattern, own) = (pattern.to_owned(), filters.clone());
+        let pattern = pattern.to_owned();
+        let own = filters.clone();
         let end = move |rows: &dyn Rows, _, log: Log| {
             let Keep::Last(kept) = keep else { return Ok(log.last + 1) };
-            let count: u64 = log.subjects(rows, &pattern).map(|(_, it)| it.count).sum();
-            let mut all =
-                log.scan(rows, &own, (0, u64::MAX)).filter(|it| passes(&own, &it.subject));
-            Ok(all.nth(count.saturating_sub(kept) as usize).map_or(log.last + 1, |it| it.sequence))
+            let count: u64 = log.subjects(rows, &pattern).map(|(_, row)| row.count).sum();
+            let mut all = log
+                .scan(rows, &own, (0, u64::MAX))
+                .filter(|message| passes(&own, &message.subject));
+            Ok(all
+                .nth(count.saturating_sub(kept) as usize)
+                .map_or(log.last + 1, |message| message.sequence))
         };
         let below = match keep {
             Keep::From(sequence) => sequence,
             Keep::Nothing if filters.is_empty() => u64::MAX,
             _ => self.scan(end).await?,
         };
-        let (mut total, mut rest) = (0, Some(0));
+        let mut total = 0;
+        let mut rest = Some(0);
         while let Some(from) = rest {
             let purge = self.submit(StreamOp::Purge { filters: filters.clone(), from, below });
-            let Reply::Purged(count, next) = purge.await? else { unreachable!("a purge") };
-            (total, rest) = (total + count, next);
+            let Reply::Purged(count, next) = purge.await? else {
+                unreachable!("a purge gets a `Purged` reply")
+            };
+            total += count;
+            rest = next;
         }
         Ok(total)
     }

@@ -106,7 +106,8 @@ fn or_hosts_file(read: io::Result<Settings>) -> Settings {
     read.unwrap_or_else(|error| {
         tracing::warn!(
             %error,
-            "no DNS server: only names in the hosts file lead to nodes, until the system names one"
+            "no DNS server found: resolving names from the hosts file only, until the system \
+             configures one"
         );
         (ResolverConfig::from_parts(None, Vec::new(), Vec::new()), ResolverOpts::default())
     })
@@ -157,12 +158,15 @@ impl Dns {
         if let Some(settings) = servers.source.as_mut().and_then(SystemConfig::reload) {
             match build(settings.clone()) {
                 Ok(resolver) => {
-                    tracing::info!("the DNS servers of this machine have changed");
+                    tracing::info!("system DNS configuration changed");
                     servers.version += 1;
                     (servers.settings, servers.resolver) = (settings, resolver);
                     servers.status = NameServer::Unasked;
                 }
-                Err(error) => tracing::warn!(%error, "can't use the DNS servers of this machine"),
+                Err(error) => tracing::warn!(
+                    %error,
+                    "failed to apply the system DNS configuration"
+                ),
             }
         }
         servers
@@ -196,7 +200,7 @@ impl Dns {
         result.ok()
     }
 
-    /// Returns all addresses that a seed with a name leads to.
+    /// Resolves a seed with a DNS name to all of its addresses.
     pub(crate) async fn resolve_seed(&self, seed: &Multiaddr) -> Vec<Multiaddr> {
         let Some(Protocol::Dnsaddr(name)) = seed.iter().next() else {
             return self.resolve_host(seed).await;
@@ -210,8 +214,9 @@ impl Dns {
         found
     }
 
-    /// Replaces an address's host name by each of its IP addresses. An address that needs its name
-    /// is kept, and looked up only for the server's status: dials don't report why they fail.
+    /// Replaces an address's host name by each of its IP addresses. An address that must be dialed
+    /// by name is kept, and resolved only to update the DNS server's status: dials don't report why
+    /// they fail.
     async fn resolve_host(&self, address: &Multiaddr) -> Vec<Multiaddr> {
         let resolver = self.resolver();
         let ips = |lookup: Lookup| -> Vec<IpAddr> {
@@ -279,7 +284,7 @@ impl Dns {
                 .and_then(|text| text.parse().ok());
             match address {
                 Some(address) => found.push(address),
-                None => tracing::warn!(name, "skipped a TXT record that is no dnsaddr"),
+                None => tracing::warn!(name, "skipped a TXT record that is not a valid dnsaddr"),
             }
         }
         found
@@ -312,7 +317,8 @@ pub(crate) fn has_name(address: &Multiaddr) -> bool {
     matches!(address.iter().next(), Some(Dns(_) | Dns4(_) | Dns6(_) | Dnsaddr(_)))
 }
 
-/// Whether an address must be dialed by its name, which a web server is told and must prove.
+/// Whether an address must be dialed by name, because the web server needs the name and proves it
+/// with its certificate.
 pub(crate) fn needs_name(address: &Multiaddr) -> bool {
     address.iter().any(|part| matches!(part, Protocol::Ws(_) | Protocol::Wss(_)))
 }

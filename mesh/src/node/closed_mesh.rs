@@ -33,7 +33,7 @@ impl AccessHandle {
 #[non_exhaustive]
 pub enum AccessError {
     /// The mesh is open, so it has no access control.
-    #[error("this node's mesh is open: there are no members to admit or revoke")]
+    #[error("this node's mesh is open: only a closed mesh can admit or revoke members")]
     Open,
     /// The revocation is invalid.
     #[error(transparent)]
@@ -42,7 +42,10 @@ pub enum AccessError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The change is in force, but the disk is full, busy or has failed. The node keeps trying.
-    #[error("it is in force, but a restart may forget it: look at the disk, then repeat this")]
+    #[error(
+        "the change is in effect but not saved, and may be lost on restart: check the disk, then \
+         try again"
+    )]
     NotDurable,
     /// The node has stopped.
     #[error(transparent)]
@@ -66,7 +69,7 @@ impl Node {
     }
 
     /// Whether a connected peer, or this node, has the role writer or a wider one. In an open mesh
-    /// every node may write. It is cheap enough to ask for each request.
+    /// every node may write. Cheap enough to call on every request.
     pub fn may_write(&self, peer: &PeerId) -> bool {
         let Some(access) = &self.inner.access else { return true };
         let role = public_key(peer).and_then(|key| access.admission.role(&key));

@@ -69,7 +69,7 @@ pub enum CopyError {
     #[error(transparent)]
     Commit(#[from] CommitError),
     /// The folder can't be read.
-    #[error("can't read {}", path.display())]
+    #[error("failed to read {}", path.display())]
     Io {
         /// The folder's path.
         path: PathBuf,
@@ -213,7 +213,7 @@ impl ScratchCopy {
         let failed = |source| OpenError::Io { path: engine.to_owned(), source };
         let ends = journal::ends(engine).or_else(ignore_missing).map_err(failed)?;
         if ends.is_empty() {
-            // Without any journal, the engine shows no rows of its tables either.
+            // Without any journal, the engine doesn't return the rows in its tables either.
             File::create(journal::path(&self.0.join(ENGINE), 0)).map_err(failed)?;
         }
         if let Some(store) = open()? {
@@ -238,7 +238,11 @@ impl ScratchCopy {
 impl Drop for ScratchCopy {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(%error, path = %self.0.display(), "a copy is left, and can be deleted");
+            tracing::warn!(
+                %error,
+                path = %self.0.display(),
+                "failed to remove a scratch copy: it is safe to delete"
+            );
         }
     }
 }

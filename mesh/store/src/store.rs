@@ -67,14 +67,15 @@ impl Default for Options {
 pub enum KeyspaceError {
     /// The name is invalid: it needs 1 to 128 of `a-z 0-9 . _ -`, and no leading dot.
     #[error(
-        "{name:?} can't name a keyspace: use 1 to 128 of a-z 0-9 . _ -, not beginning with a dot"
+        "invalid keyspace name {name:?}: expected 1 to 128 characters from a-z 0-9 . _ -, not \
+         starting with a dot"
     )]
     Name {
         /// The name.
         name: String,
     },
     /// The engine can't create the keyspace.
-    #[error("the engine can't make keyspace {name}")]
+    #[error("the storage engine failed to create keyspace {name}")]
     Engine {
         /// The name.
         name: String,
@@ -102,7 +103,7 @@ pub(crate) struct Inner {
     /// Capacity of each writer thread's queue, in batches.
     queue: usize,
     pub(crate) shared: Arc<Shared>,
-    /// Held by the one low-priority commit at a time: the number of syncs after the last.
+    /// Serializes low-priority commits. Holds the sync count as of the end of the last one.
     pub(crate) low_priority: Mutex<u64>,
     trimmed: u64,
 }
@@ -130,7 +131,7 @@ impl Store {
         Self::start(Folder::open(&path, options.faults.clone(), Some(temporary))?, &options)
     }
 
-    /// Starts the store with whatever the folder has.
+    /// Starts the store on the folder's existing content.
     pub(crate) fn start(
         (folder, state): (Folder, State),
         options: &Options,
@@ -311,7 +312,7 @@ impl Store {
     /// Creates a job and its ticket. If the batch can't be written, fails the ticket instead.
     fn job(&self, mut batch: Batch, durability: Durability) -> (Option<Job>, Ticket) {
         let own = batch.store.is_none_or(|store| store == self.inner.id);
-        assert!(own, "a batch is committed to the store of its keyspaces");
+        assert!(own, "the batch belongs to another store");
         let (done, ticket) = Ticket::new();
         match batch.refused.take().or_else(|| self.health().err()) {
             Some(error) => {
@@ -365,7 +366,7 @@ impl Store {
 
 impl Inner {
     fn running(&self) -> &(Worker, Watchdog) {
-        self.running.as_ref().expect("a store runs until it is dropped")
+        self.running.as_ref().expect("the store's threads run until it is dropped")
     }
 
     /// Returns the queue of the thread that writes `batch`.

@@ -1,5 +1,5 @@
-//! Admission: what becomes of the origin's response. It is stored whole or in slices, shared with
-//! the requests that wait for it, or only passed on.
+//! Admission: decides whether the origin's response is stored whole, stored in slices, shared with
+//! the waiting requests, or only passed through.
 
 use std::{
     sync::Arc,
@@ -16,13 +16,14 @@ use http_body_util::BodyExt as _;
 use tokio::time::timeout;
 
 use super::{
-    EdgeCache, Uncached, control, generation,
+    EdgeCache, Uncached,
     request::KeyedRequest,
     response::{apply_conditions, respond},
     slices::{SLICE_SIZE, is_sliceable},
 };
 use crate::{
     body::{Body, NoReaders, SharedBody},
+    clock::generation,
     origin::{HeadOnly, OwnContent},
     purge,
     rules::{
@@ -39,25 +40,25 @@ use crate::{
 
 /// How long requests for a URL aren't collapsed after it returned an uncacheable response.
 pub(super) const BYPASS_TTL: Duration = Duration::from_secs(120);
-/// The silence after which a body is no longer stored, so that new requests go to the origin.
+/// A body that stalls for this long is no longer stored, so that new requests go to the origin.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The silence after which it is given up for the clients that are reading it.
+/// A body that stalls for this long is aborted, even for the clients that are reading it.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A response's head, judged as if it were that of the whole body.
+/// The caching decision for a response head, evaluated as if the response had the whole body.
 struct Verdict {
     /// The response as it would be stored.
     stored: Stored,
     /// The headers that only the requester gets.
     own: Vec<(HeaderName, HeaderValue)>,
     refusal: Option<Uncached>,
-    /// Whether the requests that wait may have it even if it is refused.
+    /// Whether waiting requests may share the response even if it can't be stored.
     is_shareable: bool,
 }
 
 impl EdgeCache {
-    /// Stores a response if allowed, and serves it. Also returns whether it was stored; why not is
-    /// an `Option<Uncached>` among the response's extensions.
+    /// Stores a response if allowed, and serves it. Also returns whether it was stored. If it
+    /// wasn't, the reason is in an `Option<Uncached>` response extension.
     pub(super) fn admit(
         &self,
         flight: &Flight,
@@ -104,7 +105,8 @@ impl EdgeCache {
             );
         }
         let stored = Arc::new(verdict.stored);
-        let mut response = respond(&stored, req, None).expect("all of it is still to come");
+        let mut response =
+            respond(&stored, req, None).expect("no part of the body has been consumed yet");
         response.headers_mut().extend(verdict.own);
         response.extensions_mut().insert(verdict.refusal);
         let is_stored = verdict.refusal.is_none() && flight.store(stored.clone());
@@ -112,12 +114,12 @@ impl EdgeCache {
         if !(is_stored || is_shared) {
             stored.content.release();
         }
-        // The edge's own content is on its disk already.
+        // The edge's own content is already on disk.
         self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored && !is_own));
         (response, is_stored)
     }
 
-    /// Judges a response whose whole body has `len` bytes.
+    /// Decides whether to store a response whose whole body has `len` bytes.
     fn judge(&self, req: &KeyedRequest, parts: &Parts, len: Option<u64>, times: Times) -> Verdict {
         let (mut status, mut fields) = (parts.status, parts.headers.clone());
         if matches!(status, StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED) {
@@ -128,10 +130,10 @@ impl EdgeCache {
         // Trailers aren't stored.
         fields.remove(header::TRAILER);
         if fields.contains_key(header::CONTENT_ENCODING) {
-            // nginx, for one, doesn't say so by default.
+            // Some servers, such as nginx, omit `Vary: Accept-Encoding` by default.
             vary_on_encoding(&mut fields);
         }
-        let control = control(&fields);
+        let control = Control::effective(&fields);
         let policy = Policy::new(status, &fields, &control, times, self.options.defaults);
         let selection = Selection::new(req.fields(), &fields);
         let question = (&req.parts.method, req.fields());
@@ -174,7 +176,8 @@ impl EdgeCache {
         let head = Arc::new(Stored { slices: Some(slices), content, len: Some(0), ..stored });
         let is_stored = flight.store(head.clone());
         if parts.extensions.get::<HeadOnly>().is_some() {
-            let mut response = respond(&head, req, None).expect("no body is read yet");
+            let mut response =
+                respond(&head, req, None).expect("a response without a body can always be built");
             response.headers_mut().extend(own);
             return (response, is_stored);
         }
@@ -198,10 +201,10 @@ impl EdgeCache {
         if stored.fields.contains_key(header::CONTENT_ENCODING) {
             vary_on_encoding(&mut stored.fields);
         }
-        let control = control(&stored.fields);
+        let control = Control::effective(&stored.fields);
         let varied = |it: &Stored| Selection::new(&HeaderMap::new(), &it.fields);
-        // The body may be one visitor's. Neither another `Vary` nor a lifetime that comes with a
-        // cookie may hand it to others.
+        // The body may be private to one visitor. Neither a changed `Vary` nor a lifetime that
+        // arrives with a cookie may expose it to others.
         let is_widened = varied(before) != varied(&stored)
             || new.contains_key(header::SET_COOKIE) && !before.policy.is_of_use();
         let own = take_private(&mut stored.fields, &control);
@@ -234,7 +237,10 @@ impl EdgeCache {
         (body, is_for_disk): (Body, bool),
     ) {
         let (store, largest) = (self.store.clone(), self.options.largest);
-        #[expect(clippy::disallowed_methods, reason = "it ends with the body, or its last reader")]
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the task ends with the body or its last reader"
+        )]
         tokio::spawn(async move {
             let gone = || store.finalize(&key, &content, (false, None));
             let is_whole = pump(body, &content, (largest, gone)).await;
@@ -296,7 +302,11 @@ async fn pump(
             release(&mut is_retained);
             silence += STALL_TIMEOUT;
             if silence >= SILENCE_TIMEOUT || !content.has_readers() {
-                break Err(format!("the origin sent nothing for {} s", silence.as_secs()).into());
+                break Err(format!(
+                    "timed out: the origin sent no data for {} s",
+                    silence.as_secs()
+                )
+                .into());
             }
             continue;
         };

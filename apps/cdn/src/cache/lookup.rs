@@ -1,4 +1,4 @@
-//! The way of a request: to a stored response, behind another request, or to the origin.
+//! Request handling: serve a stored response, wait for another request, or fetch from the origin.
 
 use std::{
     sync::Arc,
@@ -8,7 +8,7 @@ use std::{
 use http::{Method, Response, StatusCode, header};
 
 use super::{
-    EdgeCache, clock,
+    EdgeCache,
     handover::Handover,
     request::{KeyedRequest, origin_request, shared_request},
     response::{
@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     body::{Body, Failure},
+    clock::clock,
     origin::{HeadOnly, Origin, OwnContent, TimedOut},
     purge::{Purge, Scope, normal_address},
     rules::{
@@ -31,7 +32,7 @@ use crate::{
     store::{Flight, FlightOutcome, FlightRole, NO_FLIGHT, Row, Stored},
 };
 
-/// The longest wait for the origin if a stale response can stand in for it.
+/// Timeout for the origin when a stale response is available as a fallback.
 const STALE_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Answer = (Response<Body>, CacheStatus);
@@ -84,7 +85,13 @@ impl EdgeCache {
             };
             if Control::of(req.fields()).only_if_cached {
                 let outcome = CacheStatus::Forwarded { why, status: None, is_stored: false };
-                return (text_response(StatusCode::GATEWAY_TIMEOUT, "it isn't stored"), outcome);
+                return (
+                    text_response(
+                        StatusCode::GATEWAY_TIMEOUT,
+                        "the response is not cached, and the request specifies only-if-cached",
+                    ),
+                    outcome,
+                );
             }
             // Responses to HEAD aren't stored, so these requests aren't collapsed.
             if req.parts.method == Method::HEAD {
@@ -99,7 +106,8 @@ impl EdgeCache {
                 match self.store.join_flight(&req.key, row.as_ref()) {
                     FlightRole::Leader(flight) => flight,
                     FlightRole::Changed => continue,
-                    // After a part that showed the whole to be storable, waiting again pays.
+                    // A partial response showed that the whole is storable, so waiting again is
+                    // worthwhile.
                     FlightRole::Follower(_) if has_waited && !is_small => {
                         self.store.solo_flight(&req.key)
                     }
@@ -117,7 +125,7 @@ impl EdgeCache {
         }
     }
 
-    /// Serves a miss. If the client leaves, the fetch goes on for the requests that wait for it.
+    /// Serves a miss. If the client disconnects, the fetch continues for the waiting requests.
     fn lead<O: Origin>(
         &self,
         flight: Flight,
@@ -142,7 +150,7 @@ impl EdgeCache {
         origin: &O,
         (now, has_waited): (SystemTime, bool),
     ) -> Option<Answer> {
-        // A reload that has waited for the origin has had its way.
+        // A reload that has already waited for the origin needs no further revalidation.
         let state = if has_waited { stored.policy.state(now) } else { state_for(req, stored, now) };
         let response = (state != State::Stale).then(|| respond(stored, req, Some(now)))??;
         if state == State::Renewable {
@@ -172,8 +180,8 @@ impl EdgeCache {
         fallback.unwrap_or((response, outcome))
     }
 
-    /// Serves a miss from the disk, or else from the origin. `is_small` says that the whole body is
-    /// known to fit a row.
+    /// Serves a miss from the disk, or else from the origin. `is_small` means that the whole body
+    /// is known to fit in one row.
     async fn load_or_fetch<O: Origin>(
         &self,
         flight: &Flight,
@@ -195,7 +203,7 @@ impl EdgeCache {
                 why = Forwarded::Stale;
             }
         }
-        // A body of unknown size may be a film, of which only the wanted part is to be fetched.
+        // A body of unknown size may be a large video, so fetch only the requested range.
         let keeps_range = found.as_ref().map_or(!is_small, |stored| stored.slices.is_some());
         let (response, outcome) = self.fetch(flight, req, (why, found), keeps_range, origin).await;
         let is_more_than_wanted = !(keeps_range || flight.is_solo())
@@ -218,7 +226,7 @@ impl EdgeCache {
         let request = match flight.id() {
             None => {
                 let mut request = origin_request(req, req.fields().clone(), Body::empty());
-                // Asking other caches takes a round trip, which a visitor's own pages must not pay.
+                // Asking other caches costs a round trip, which would be wasted on private pages.
                 if why == Forwarded::Missing && req.is_for_an_asset() {
                     request.extensions_mut().insert(req.lookup(NO_FLIGHT, None));
                 }
@@ -226,7 +234,7 @@ impl EdgeCache {
             }
             Some(id) => {
                 let mut request = shared_request(req, found.as_deref(), keeps_range);
-                // No other cache can help with what the origin must confirm each time.
+                // Other caches can't help with a response that must be revalidated on every use.
                 if found.as_ref().is_none_or(|stored| stored.policy.is_of_use()) {
                     request.extensions_mut().insert(req.lookup(id, None));
                 }
@@ -252,15 +260,18 @@ impl EdgeCache {
         let (response, is_stored) = match found.filter(|_| !flight.is_solo()) {
             Some(stored) if code == StatusCode::NOT_MODIFIED => {
                 let renewed = self.freshen(flight, req, &stored, response.headers(), times);
-                renewed.unwrap_or_else(|| (gateway_error(&"the stored body is gone".into()), false))
+                renewed.unwrap_or_else(|| {
+                    (gateway_error(&"the cached body is no longer available".into()), false)
+                })
             }
             found => {
                 let admitted = self.admit(flight, req, response, times);
-                // A reload that finds the page gone must not leave it for the next visitor.
+                // If a reload finds the page gone, the cached copy must not be served to the next
+                // visitor.
                 if let Some(old) = found.filter(|_| !matches!(code.as_u16(), 416 | 429 | 500..)) {
                     self.store.finalize(flight.key(), &old.content, (false, None));
                 }
-                // Another edge gave a head that can't be used. The origin hasn't been asked yet.
+                // Another edge returned an unusable head, and the origin hasn't been tried yet.
                 if admitted.0.extensions().get::<HeadOnly>().is_some() {
                     return self.pass(req, Body::empty(), origin, (why, None)).await;
                 }
@@ -281,7 +292,7 @@ impl EdgeCache {
         let mut req = req.clone();
         // The original request may have been a HEAD.
         req.parts.method = Method::GET;
-        #[expect(clippy::disallowed_methods, reason = "it ends with the origin's answer")]
+        #[expect(clippy::disallowed_methods, reason = "the task ends with the origin's response")]
         tokio::spawn(async move {
             drop(
                 cache.fetch(&flight, &req, (Forwarded::Stale, Some(stored)), false, &origin).await,
@@ -333,7 +344,7 @@ fn state_for(req: &KeyedRequest, stored: &Stored, now: SystemTime) -> State {
     if is_reload { State::Stale } else { stored.policy.state(now) }
 }
 
-/// Awaits the origin, but not for long if `found` can stand in for it.
+/// Awaits the origin, with a short timeout if `found` can be served stale instead.
 async fn unless_late(
     answer: impl Future<Output = Result<Response<Body>, Failure>>,
     found: Option<&Stored>,
@@ -342,5 +353,5 @@ async fn unless_late(
         return answer.await;
     }
     let answer = tokio::time::timeout(STALE_TIMEOUT, answer).await;
-    answer.unwrap_or_else(|_| Err(TimedOut { patience: STALE_TIMEOUT }.into()))
+    answer.unwrap_or_else(|_| Err(TimedOut { after: STALE_TIMEOUT }.into()))
 }

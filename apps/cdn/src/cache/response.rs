@@ -3,21 +3,22 @@
 
 use std::{ops::Range, sync::Arc, time::SystemTime};
 
-use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
+use http::{HeaderValue, Method, Response, StatusCode, header};
 
 use super::{Uncached, request::KeyedRequest};
 use crate::{
     body::{Body, Failure},
     origin::TimedOut,
-    rules::{conditions, ranges, status::CacheStatus},
+    rules::{
+        conditions, ranges,
+        status::{CACHE_STATUS, CacheStatus},
+    },
     store::{FlightOutcome, Stored},
     upstreams::Unavailable,
 };
 
-pub(crate) const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
-
-/// A response extension: the stored response that it is from, and the part of its body. If that is
-/// sliced, the body has yet to be added.
+/// A response extension with the stored response that it was built from, and the byte range. For a
+/// sliced response, the body must still be added.
 #[derive(Clone)]
 pub(super) struct Source(pub(super) Arc<Stored>, pub(super) Range<u64>);
 
@@ -47,10 +48,10 @@ pub(super) fn serve_collapsed(
     }
 }
 
-/// Returns the response for a request that has waited for one on which the origin failed. That
-/// one's body may be meant for its client alone.
+/// Returns the error response for a request that was collapsed into a failed origin request. The
+/// origin's error body isn't shared, since it may be private to the first client.
 pub(crate) fn failure_of_another(status: StatusCode) -> Response<Body> {
-    text_response(status, "the origin failed")
+    text_response(status, "request to the origin failed")
 }
 
 /// Serves a stale response after an origin failure, if allowed.
@@ -130,10 +131,14 @@ pub(crate) fn text_response(status: StatusCode, text: &str) -> Response<Body> {
 }
 
 pub(super) fn gateway_error(error: &Failure) -> Response<Body> {
-    // The HTTP client's own text says no more than that it couldn't connect.
+    // The HTTP client's error says only that it couldn't connect, so log the root cause too.
     let cause = std::iter::successors(error.source(), |it| it.source()).last();
-    tracing::warn!(%error, cause = cause.map(tracing::field::display), "the origin failed");
-    let text = "the origin can't be asked";
+    tracing::warn!(
+        %error,
+        cause = cause.map(tracing::field::display),
+        "request to the origin failed"
+    );
+    let text = "the origin server is unavailable";
     if let Some(Unavailable { after }) = error.downcast_ref() {
         let mut response = text_response(StatusCode::SERVICE_UNAVAILABLE, text);
         response.headers_mut().insert(header::RETRY_AFTER, (after.as_secs() + 1).into());
@@ -151,6 +156,8 @@ pub(super) fn with_cache_status(
 ) -> Response<Body> {
     let mut text = status.to_string();
     text.extend(reason.into_iter().flat_map(|reason| ["; detail=", reason.name()]));
-    response.headers_mut().append(CACHE_STATUS, text.try_into().expect("it is plain text"));
+    response
+        .headers_mut()
+        .append(CACHE_STATUS, text.try_into().expect("the cache status is a valid header value"));
     response
 }

@@ -1,4 +1,4 @@
-//! Large bodies, which are fetched and stored in slices as clients want them.
+//! Large bodies, which are fetched and stored in slices on demand.
 //!
 //! The URL's own row has the headers and no body. A slice is a [derived](super::derived) row, and
 //! is taken only from a response with the same validators and length, so versions never mix.
@@ -33,7 +33,7 @@ impl Slices {
     }
 }
 
-/// Whether parts of a response can be fetched later, and told from those of another version.
+/// Whether a response supports range requests, and has a validator to distinguish its versions.
 pub(super) fn is_sliceable(status: StatusCode, fields: &HeaderMap) -> bool {
     let has_ranges = status == StatusCode::PARTIAL_CONTENT
         || status == StatusCode::OK
@@ -45,8 +45,8 @@ pub(super) fn is_sliceable(status: StatusCode, fields: &HeaderMap) -> bool {
 }
 
 impl EdgeCache {
-    /// Returns a part of a sliced body, which must not be empty, and whether its beginning was
-    /// stored. Fails if that can't be had.
+    /// Returns a non-empty range of a sliced body, and whether its first slice was cached. Fails if
+    /// the first slice can't be fetched.
     pub(super) async fn read_slices<O: Origin>(
         &self,
         (head, slices): (Arc<Stored>, Slices),
@@ -60,21 +60,27 @@ impl EdgeCache {
             let from = part.start.max(slice.start) - slice.start;
             let to = part.end.min(slice.end) - slice.start;
             // Others may wait for the slice, so its fetch can't pause when this client does.
-            #[expect(clippy::disallowed_methods, reason = "it ends with the origin's answer")]
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "the task ends with the origin's response"
+            )]
             let task = tokio::spawn(async move {
                 let (cache, head, req, origin) = &*shared;
                 let fetch =
                     |flight| cache.fetch_slice((head, slices), (slice, flight), req, origin);
                 let (stored, is_hit) =
                     cache.derive(derived_key(req, head, number), head, fetch).await?;
-                let body = stored.content.read(from, Some(to)).ok_or("a slice is too long")?;
+                let body = stored
+                    .content
+                    .read(from, Some(to))
+                    .ok_or("the slice is too large to be cached")?;
                 Ok::<_, Failure>((body, is_hit))
             });
             async move { task.await? }
         };
         let numbers = part.start / slices.each..part.end.div_ceil(slices.each);
         let mut bodies = Box::pin(stream::iter(numbers).map(start).buffered(PIPELINE));
-        let first = bodies.next().await.ok_or("the part is empty")??;
+        let first = bodies.next().await.ok_or("the requested range is empty")??;
         let is_hit = first.1;
         let bodies = stream::once(ready(Ok(first))).chain(bodies);
         let frames = bodies.map_ok(|(body, _)| BodyStream::new(body)).try_flatten();
@@ -101,7 +107,7 @@ impl EdgeCache {
         let response = origin.fetch(request).await?;
         let (status, fields) = (response.status(), response.headers());
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
-            return Err(format!("the origin answers {status} for a slice").into());
+            return Err(format!("the origin returned {status} for a range request").into());
         }
         let is_same = version.matches(&response)
             && status == StatusCode::PARTIAL_CONTENT

@@ -1,4 +1,4 @@
-//! The large bodies on disk. Each is deleted when no row names it any more.
+//! The large bodies on disk. Each is deleted when no row references it any more.
 
 use std::{
     collections::BTreeMap,
@@ -18,9 +18,9 @@ use crate::body::Failure;
 pub(super) struct Bodies {
     /// The cache's own store. Without one, large bodies stay in memory.
     own: Option<BlobStore>,
-    /// The node's store, in which earlier releases kept them.
+    /// The node's blob store, where earlier releases kept the bodies.
     earlier: Option<BlobStore>,
-    /// The number of rows that name each body.
+    /// The number of rows that reference each body.
     uses: Mutex<BTreeMap<BlobId, usize>>,
     /// Whether the last attempt to add a body failed.
     has_failed: AtomicBool,
@@ -49,9 +49,14 @@ impl Bodies {
         let added = spawn_blocking(move || store.add_bytes(&bytes)).await.ok()?;
         match (&added, self.has_failed.swap(added.is_err(), Ordering::Relaxed)) {
             (Err(error), false) => {
-                tracing::warn!(%error, "large responses are only kept in memory")
+                tracing::warn!(
+                    %error,
+                    "failed to write a body to disk: caching large responses in memory only"
+                )
             }
-            (Ok(_), true) => tracing::info!("large responses are kept on disk again"),
+            (Ok(_), true) => {
+                tracing::info!("disk writes recovered: caching large responses on disk again")
+            }
             _ => {}
         }
         added.ok().map(|added| added.id())
@@ -59,7 +64,7 @@ impl Bodies {
 
     /// Reads a body, and verifies it.
     pub(super) async fn read(&self, id: BlobId) -> Result<Bytes, Failure> {
-        let store = self.store_of(&id).ok_or("its body was evicted")?.clone();
+        let store = self.store_of(&id).ok_or("the cached body was evicted")?.clone();
         let read = move || {
             let mut reader = store.reader(&id)?;
             let mut body = Vec::with_capacity(usize::try_from(reader.size())?);
@@ -71,13 +76,13 @@ impl Bodies {
         spawn_blocking(read).await?
     }
 
-    /// Counts a row's uses of these bodies.
+    /// Increments the reference count of each body.
     pub(super) fn acquire(&self, ids: &[BlobId]) {
         let mut uses = self.uses();
         ids.iter().for_each(|id| *uses.entry(*id).or_default() += 1);
     }
 
-    /// Ends a use of each of these bodies.
+    /// Decrements the reference count of each body.
     pub(super) fn release(&self, ids: Vec<BlobId>) {
         for id in &ids {
             self.uses().entry(*id).and_modify(|count| *count = count.saturating_sub(1));
@@ -90,7 +95,7 @@ impl Bodies {
         self.delete_unused(self.own.iter().flat_map(BlobStore::list).map(|blob| blob.id).collect());
     }
 
-    /// Deletes those of these bodies that no row names. Doesn't wait for the disk.
+    /// Deletes the given bodies unless a row references them. Doesn't wait for the disk.
     pub(super) fn delete_unused(&self, mut ids: Vec<BlobId>) {
         let mut uses = self.uses();
         ids.retain(|id| uses.get(id).is_none_or(|count| *count == 0));
@@ -103,9 +108,9 @@ impl Bodies {
         }
         let delete = move || {
             for (store, id) in found {
-                // One that is being read stays until the next sweep.
+                // A body that is being read stays until the next sweep.
                 if let Err(error) = store.remove(&id) {
-                    tracing::debug!(%id, %error, "can't delete a cached body");
+                    tracing::debug!(%id, %error, "failed to delete a cached body");
                 }
             }
         };

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::{MAX_INLINE, bodies::Bodies};
 use crate::{
     body::{Failure, SharedBody},
-    cache::{control, generation},
-    rules::{freshness::Policy, storing::Audience},
+    clock::generation,
+    rules::{control::Control, freshness::Policy, storing::Audience},
     store::{Slices, Stored},
     wire::{decode_fields, encode_fields},
 };
@@ -82,16 +82,21 @@ impl Record {
         let fields = decode_fields(self.fields)?;
         let audience = match self.audience {
             Some(audience) => audience,
-            None => legacy_audience(&fields, &self.policy).ok_or("it may be one user's")?,
+            None => legacy_audience(&fields, &self.policy)
+                .ok_or("the response was cached by an earlier release and may be private")?,
         };
         let (bytes, name) = match self.body {
             RecordBody::Here(Value::Bytes(bytes)) => (Bytes::from(bytes), None),
-            RecordBody::Here(_) => return Err("a body isn't bytes".into()),
+            RecordBody::Here(_) => {
+                return Err("malformed stored body: expected a byte string".into());
+            }
             RecordBody::Blob(name) => (bodies.read(name.parse()?).await?, Some(name.into())),
         };
         let mut selection = Vec::new();
         for (name, value) in self.selection {
-            let Value::Bytes(value) = value else { return Err("a field isn't bytes".into()) };
+            let Value::Bytes(value) = value else {
+                return Err("malformed stored header: expected a byte string".into());
+            };
             selection.push((HeaderName::try_from(name)?, value));
         }
         Ok(Stored {
@@ -115,7 +120,7 @@ impl Record {
 /// Returns the audience of a response stored by an earlier release, if its headers state one. Those
 /// releases served one user's responses to everyone.
 fn legacy_audience(fields: &HeaderMap, policy: &Policy) -> Option<Audience> {
-    let audience = Audience::of(fields, &control(fields), policy);
+    let audience = Audience::of(fields, &Control::effective(fields), policy);
     let is_explicit = audience > Audience::Strangers && !fields.contains_key(header::SET_COOKIE);
     is_explicit.then_some(audience)
 }

@@ -1,8 +1,8 @@
-//! The responses that edges give each other, by HTTP/2 on one stream of the mesh.
+//! Response sharing between edges, using HTTP/2 over one mesh stream.
 //!
-//! A request is the client's own, with the header `aether-lookup`. The reply's `aether-offer` says
-//! what it is. No edge asks the origin for another, so an edge that gets no reply can always go on
-//! to the origin itself.
+//! A request is the client's original request plus the header `aether-lookup`. The `aether-offer`
+//! header gives the kind of reply. No edge contacts the origin on another's behalf, so an edge that
+//! gets no reply can always fall back to the origin itself.
 
 use std::{
     collections::BTreeMap,
@@ -31,7 +31,8 @@ use super::{
 };
 use crate::{
     body::{Body, Failure},
-    cache::{Lookup, Offer, failure_of_another, instant},
+    cache::{Lookup, Offer, failure_of_another},
+    clock::instant,
     origin::{FileVersion, HeadOnly},
 };
 
@@ -40,16 +41,16 @@ const LOOKUP: HeaderName = HeaderName::from_static("aether-lookup");
 /// The kind of [`Offer`], and after `head` the length of the body.
 const OFFER: HeaderName = HeaderName::from_static("aether-offer");
 
-/// The maximum requests that one edge has open at another.
+/// Maximum concurrent requests from one edge to another.
 const MAX_STREAMS: u32 = 4096;
 const MAX_HEAD: u32 = 1 << 20;
-/// The bytes that an edge may send ahead in one response, and in all.
+/// The HTTP/2 flow control windows, per stream and per connection.
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 1 << 30;
-/// The silence after which a connection is pinged, and again after which it is given up.
+/// The idle time before a connection is pinged, and the timeout for the ping's reply.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A connection to another edge. Locked while it is made.
+/// A connection to another edge. Locked while connecting.
 type Link = Arc<tokio::sync::Mutex<Option<SendRequest<Body>>>>;
 
 /// The connections to the other edges.
@@ -79,13 +80,18 @@ fn encode(offer: Offer) -> Response<Body> {
         Offer::Stale => (empty(), "stale".to_owned()),
         Offer::Other => (empty(), "other".to_owned()),
     };
-    response.headers_mut().insert(OFFER, kind.try_into().expect("it is plain text"));
+    response
+        .headers_mut()
+        .insert(OFFER, kind.try_into().expect("the offer kind is a valid header value"));
     response
 }
 
 fn decode(response: Response<Incoming>) -> Result<Offer, Failure> {
     let (mut parts, body) = response.into_parts();
-    let kind = parts.headers.remove(OFFER).ok_or("the reply is no offer")?;
+    let kind = parts
+        .headers
+        .remove(OFFER)
+        .ok_or("malformed response from another edge: no offer header")?;
     let mut response = Response::new(Body::new(body));
     (*response.status_mut(), *response.headers_mut()) = (parts.status, parts.headers);
     Ok(match kind.to_str()? {
@@ -102,7 +108,10 @@ fn decode(response: Response<Incoming>) -> Result<Offer, Failure> {
 
 /// Makes a head into a response whose body the cache will fetch in slices.
 fn without_body(mut response: Response<Body>, len: u64) -> Response<Body> {
-    *response.body_mut() = Body::sized(stream::iter([Err("the body is left out".into())]), len);
+    *response.body_mut() = Body::sized(
+        stream::iter([Err("the body was omitted and must be fetched in slices".into())]),
+        len,
+    );
     response.headers_mut().insert(header::CONTENT_LENGTH, len.into());
     response.extensions_mut().insert(HeadOnly);
     response
@@ -134,13 +143,16 @@ impl Edge {
                 }
                 Ok(Offer::Stale) => return None,
                 Ok(_) => {}
-                Err(error) => tracing::debug!(peer = %holder.0, %error, "can't ask another edge"),
+                Err(error) => {
+                    tracing::debug!(peer = %holder.0, %error, "failed to fetch from another edge")
+                }
             }
         }
         None
     }
 
-    /// Asks one edge, and waits for as long as it is at work and not silent.
+    /// Asks one edge, and waits as long as that edge is responsive and still working on the
+    /// request.
     async fn ask(
         &self,
         (peer, flight): Holder,
@@ -149,7 +161,10 @@ impl Edge {
     ) -> Result<Offer, Failure> {
         let digest = {
             let state = self.state();
-            state.is_trusted(&peer).then_some(state.digest).ok_or("it is no edge of the site")?
+            state
+                .is_trusted(&peer)
+                .then_some(state.digest)
+                .ok_or("the peer is not an edge of this site")?
         };
         let mut encoded = Vec::new();
         ciborium::into_writer(&(digest, lookup.in_flight(flight)), &mut encoded)?;
@@ -165,7 +180,7 @@ impl Edge {
         let silent = self.wait_for(|state| (!state.roster.answers(&peer)).then_some(()));
         tokio::select! {
             biased;
-            () = silent => Err("it is silent".into()),
+            () = silent => Err("the edge stopped responding".into()),
             offer = reply => offer,
         }
     }
@@ -183,12 +198,12 @@ impl Edge {
         builder.initial_stream_window_size(STREAM_WINDOW);
         builder.initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(256 << 10);
         let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
-        // It ends when its senders and responses are gone.
+        // The task ends when its senders and responses are dropped.
         self.inner.node.runtime().spawn(connection);
         Ok(link.insert(sender).clone())
     }
 
-    /// Answers other edges until it is told to stop, and then finishes the bodies under way.
+    /// Serves other edges until signalled to stop, and then finishes the bodies in flight.
     pub(super) async fn share(self, mut streams: Streams, mut is_stopping: watch::Receiver<bool>) {
         let (mut connections, stopping) = (JoinSet::new(), is_stopping.clone());
         loop {
@@ -223,7 +238,7 @@ impl Edge {
         let served =
             aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
         if let Err(error) = served.await {
-            tracing::debug!(%peer, %error, "the connection from another edge broke");
+            tracing::debug!(%peer, %error, "connection from another edge failed");
         }
     }
 
@@ -231,7 +246,7 @@ impl Edge {
         let encoded = BASE64.decode(request.headers.remove(LOOKUP)?.as_bytes()).ok()?;
         let (digest, lookup): (u64, Lookup) = ciborium::from_reader(&encoded[..]).ok()?;
         let path = lookup.key.strip_prefix(&self.inner.service)?;
-        // With another digest, one of the two has missed a purge.
+        // If the digests differ, one of the two edges has missed a purge.
         let is_fit = super::is_path(path) && self.state().digest == digest;
         (is_fit && self.require_member(&peer).is_ok()).then_some(())?;
         Some(self.inner.cache.offer(request, &lookup).await)

@@ -43,16 +43,16 @@ pub(super) enum Record {
     Rule(Option<String>),
     /// Registers a node as an edge. Only writers of the space can; no other node is trusted.
     Edge,
-    /// Invalidates responses whenever `at` changes. That is the author's time in milliseconds since
-    /// the Unix epoch, or more if the row had as much before.
+    /// Invalidates responses whenever `at` changes. `at` is the author's time in milliseconds since
+    /// the Unix epoch, raised if necessary to exceed the row's previous value.
     Purged {
         scope: Scope,
         is_soft: bool,
         at: u64,
     },
-    /// The page that stands in for the whole site, or `None` if it is served again.
+    /// The maintenance page that replaces the whole site, or `None` if maintenance has ended.
     Maintenance(Option<String>),
-    /// A rule that does more than a `Rule`.
+    /// A rule that can't be expressed as a `Rule`.
     PathRule(PathRule),
     /// The secret of the partner in the row's key, or `None` if its ticket was revoked.
     Partner(Option<Secret>),
@@ -67,7 +67,7 @@ pub(super) struct State {
     /// The rules, by prefix or pattern.
     pub(super) rules: BTreeMap<String, Arc<CompiledRule>>,
     pub(super) maintenance: Option<Bytes>,
-    /// The scheme and host that most misses named, and their lead over all others.
+    /// The scheme and host of most misses, and their lead in the majority vote.
     pub(super) usual: (Option<Visitor>, u16),
     /// Row keys of the trusted edges.
     pub(super) edges: BTreeSet<String>,
@@ -77,7 +77,7 @@ pub(super) struct State {
     pub(super) digest: u64,
     /// The secrets of the invited partners, by name.
     pub(super) partners: BTreeMap<String, Secret>,
-    /// What this edge says of itself, and what the others have said.
+    /// This edge's own status, and the status reported by the others.
     pub(super) presence: Presence,
     pub(super) roster: Roster,
     pub(super) claims: Claims,
@@ -97,7 +97,7 @@ impl State {
     /// XORs an item into the digest. A second call removes it again.
     fn toggle_digest(&mut self, row: &str, at: u64) {
         let hash = PURGE.hash(&[&at.to_be_bytes(), row.as_bytes()].concat());
-        let first = hash.as_bytes().first_chunk().expect("a hash is longer");
+        let first = hash.as_bytes().first_chunk().expect("a hash has at least 8 bytes");
         self.digest ^= u64::from_be_bytes(*first);
     }
 
@@ -113,12 +113,12 @@ impl State {
         }
     }
 
-    /// Whether a node is an edge whose responses are believed.
+    /// Whether a node is an edge whose responses are trusted.
     pub(super) fn is_trusted(&self, peer: &PeerId) -> bool {
         self.edges.contains(&edge_row(peer))
     }
 
-    /// Whether a node is such an edge, or one of a partner whose ticket holds.
+    /// Whether a node is a trusted edge, or the edge of a partner with a valid ticket.
     pub(super) fn is_member(&self, peer: &PeerId) -> bool {
         let holds = |(name, secret): &(String, Secret)| self.partners.get(name) == Some(secret);
         self.is_trusted(peer) || self.roster.partner(peer).is_some_and(holds)
@@ -129,7 +129,8 @@ impl State {
 pub(super) fn readable<T>(read: Result<T, LookupError>) -> Result<Option<T>, LookupError> {
     match read {
         Err(error @ (LookupError::Decode { .. } | LookupError::Key)) => {
-            tracing::warn!(%error, "an edge of another release said something about the site");
+            tracing::warn!(%error, "ignoring a site setting that failed to decode, probably \
+                                    written by another release");
             Ok(None)
         }
         read => read.map(Some),
@@ -182,7 +183,8 @@ impl Edge {
                 Err(error) => Err(error),
             };
             if let Err(error) = applied {
-                tracing::error!(%error, "an edge doesn't know what changed of its site");
+                tracing::error!(%error, "failed to apply changes to the site's settings: this \
+                                         edge stops following them");
                 return;
             }
         }
@@ -193,7 +195,7 @@ impl Edge {
         self.apply_each(self.inner.records.iter())
     }
 
-    /// Applies what must precede a purge, so that responses aren't fetched again the old way.
+    /// Applies settings ahead of a purge, so that responses aren't refetched under the old ones.
     fn apply_settings(&self) -> Result<(), LookupError> {
         let kinds = [SOURCE, MAINTENANCE, RULE].into_iter();
         self.apply_each(kinds.flat_map(|kind| self.inner.records.prefix(kind)))
@@ -282,7 +284,7 @@ impl Edge {
         }
         match (!rule.is_empty()).then(|| compile(rule)) {
             None => {}
-            Some(Err(error)) => tracing::error!(%error, "a rule of the site can't be used"),
+            Some(Err(error)) => tracing::error!(%error, "ignoring invalid site rule"),
             Some(Ok(new)) => {
                 state.toggle_digest(&format!("{:?}", new.rule), 0);
                 state.rules.insert(new.rule.pattern.clone(), Arc::new(new));
@@ -298,7 +300,7 @@ impl Edge {
         }
         let origin = match self.build_origin(&source) {
             Ok(origin) => origin,
-            Err(error) => return tracing::error!(%error, "the site's source can't be used"),
+            Err(error) => return tracing::error!(%error, "failed to set up the site's source"),
         };
         state.toggle_digest(&format!("{source:?}"), 0);
         if let Some((before, _)) = state.source.replace((source, origin)) {

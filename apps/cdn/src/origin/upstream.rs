@@ -19,9 +19,9 @@ use crate::{
     uploads::{Progress, expect_continue},
 };
 
-/// An origin server, with or without TLS. It is asked by HTTP/2 if it offers that with TLS, or if
-/// the request is gRPC, and else by HTTP/1.1. A connection takes requests for 30 seconds at most,
-/// so a new address of the server's name is followed.
+/// An origin server, with or without TLS. Requests use HTTP/2 if the server offers it over TLS or
+/// the request is gRPC, and HTTP/1.1 otherwise. A connection is used for new requests for at most
+/// 30 seconds, so DNS changes are picked up.
 #[derive(Clone)]
 pub struct Upstream {
     connections: Arc<Connections>,
@@ -39,7 +39,7 @@ impl fmt::Debug for Upstream {
 #[derive(Debug, thiserror::Error)]
 pub enum UpstreamError {
     /// The address is invalid.
-    #[error("{address} is no address: give one like http://127.0.0.1:3000")]
+    #[error("invalid address {address}: expected a URL such as http://127.0.0.1:3000")]
     Address {
         /// The rejected address.
         address: String,
@@ -47,16 +47,16 @@ pub enum UpstreamError {
         source: Option<InvalidUri>,
     },
     /// No address was given.
-    #[error("no server is given: give at least one address, like http://127.0.0.1:3000")]
+    #[error("no origin server specified: give at least one URL, such as http://127.0.0.1:3000")]
     Nobody,
     /// The health check path is invalid.
-    #[error("{path} is no path: give one like /health")]
+    #[error("invalid health check path {path}: expected a path such as /health")]
     Health {
         /// The rejected path.
         path: String,
     },
     /// TLS can't be set up.
-    #[error("TLS can't be set up")]
+    #[error("failed to set up TLS")]
     Tls(#[from] rustls::Error),
 }
 
@@ -105,18 +105,19 @@ impl Upstream {
     /// Returns the server's host, with the port if the address has one.
     pub fn host(&self) -> HeaderValue {
         let host = self.base.authority().and_then(|host| host.as_str().parse().ok());
-        host.expect("an address has a host, which is plain text")
+        host.expect("the URL was checked to have a valid host")
     }
 
     fn has_tls(&self) -> bool {
         self.base.scheme_str() == Some("https")
     }
 
-    /// Addresses a request to `host`. Whatever that is, connections go to this server.
+    /// Sets a request's host to `host`. The connection still goes to this server.
     fn address_to(&self, request: &mut Request<Body>, host: HeaderValue) -> Result<(), Failure> {
         let mut parts = request.uri().clone().into_parts();
         parts.scheme = self.base.scheme().cloned();
-        // HTTP/2 takes the host from the URI. Pools do too, so it stays the same where possible.
+        // HTTP/2 takes the host from the URI. Pools are keyed by it too, so keep it unchanged where
+        // possible.
         if self.has_tls() || is_grpc(request) {
             parts.authority = Some(host.as_bytes().try_into()?);
             request.headers_mut().remove(header::HOST);
@@ -129,7 +130,7 @@ impl Upstream {
         Ok(())
     }
 
-    /// Sends a request by the pool that suits it, and again if that is safe and of use.
+    /// Sends a request through the appropriate pool, and retries it if that is safe and may help.
     async fn dispatch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
         let pools = self.connections.pools();
         let Pools { usual, fresh, http1, grpc, streams } = &*pools;
@@ -170,13 +171,13 @@ impl Upstream {
         let has_range = request.headers().contains_key(header::RANGE);
         let (request, progress) = Progress::track(request);
         let answer = progress.wait(self.timeout, client.request(request)).await;
-        let mut answer = answer.ok_or(TimedOut { patience: self.timeout })??;
+        let mut answer = answer.ok_or(TimedOut { after: self.timeout })??;
         repair(&mut answer, has_range);
         Ok(signal.attach(answer.map(Body::new)))
     }
 }
 
-/// Corrects what sloppy servers send and browsers forgive.
+/// Fixes common server mistakes that browsers tolerate.
 fn repair<B>(response: &mut Response<B>, has_range: bool) {
     // The client's connection would otherwise fall back to HTTP/1.0 too.
     if response.version() == Version::HTTP_10 {
@@ -214,7 +215,7 @@ pub(super) fn tls() -> Result<ClientConfig, rustls::Error> {
             config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()
         }
         Err(error) => {
-            tracing::debug!(%error, "this system has no certificates to trust");
+            tracing::debug!(%error, "failed to load the system's root certificates");
             config.with_root_certificates(RootCertStore::empty()).with_no_client_auth()
         }
     })
@@ -222,9 +223,9 @@ pub(super) fn tls() -> Result<ClientConfig, rustls::Error> {
 
 /// The error for a server that didn't respond in time.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the origin hasn't answered within {} s", patience.as_secs_f32())]
+#[error("timed out: the origin did not respond within {} s", after.as_secs_f32())]
 pub(crate) struct TimedOut {
-    pub(crate) patience: Duration,
+    pub(crate) after: Duration,
 }
 
 /// Whether a request is idempotent (RFC 9110, section 9.2.2) and has no body.

@@ -1,5 +1,5 @@
-//! This member's operations, in their order. Those that come while one command is on its way make
-//! up the next.
+//! Submits this member's operations in order. Operations that arrive while a command is in flight
+//! are batched into the next command.
 
 use std::{
     collections::VecDeque,
@@ -22,14 +22,18 @@ use crate::{
     },
 };
 
-/// The operations and the bytes at which a command is full.
-const FULL: (usize, usize) = (2048, 2 << 20);
-/// The maximum operations and bytes that wait. On a small node the bytes are fewer.
-const MAX_WAITING: (usize, usize) = (1 << 16, 64 << 20);
-/// The bytes that one fetch or lease returns at most.
+/// The maximum number of operations in a command.
+const MAX_COMMAND_OPS: usize = 2048;
+/// The size at which a command takes no more operations. Also the maximum size of one operation.
+const FULL_COMMAND_BYTES: usize = 2 << 20;
+/// The maximum number of queued operations.
+const MAX_QUEUED_OPS: usize = 1 << 16;
+/// The maximum total size of queued operations. A node with little memory uses a lower limit.
+const MAX_QUEUED_BYTES: usize = 64 << 20;
+/// The maximum size of the reply to one fetch or lease.
 const MAX_FETCHED: usize = 2 << 20;
 
-/// Returns the number of fetches and leases whose replies this node can hold at once.
+/// Returns how many fetch and lease replies fit in this node's memory at once.
 pub(crate) fn max_fetches() -> usize {
     Budget::global().capacity() / 2 / MAX_FETCHED
 }
@@ -43,7 +47,7 @@ const fn is_fetch(op: &Op) -> bool {
 
 type Answer = oneshot::Sender<Result<Reply, Error>>;
 
-/// The reply to an operation, which takes effect even if this is dropped.
+/// The future reply to an operation. Dropping it doesn't cancel the operation.
 #[derive(Debug)]
 pub(crate) struct Pending {
     reply: oneshot::Receiver<Result<Reply, Error>>,
@@ -62,10 +66,17 @@ impl Future for Pending {
     }
 }
 
+#[derive(Debug)]
+struct Item {
+    /// The encoded operation. Empty for a barrier.
+    bytes: Vec<u8>,
+    answer: Answer,
+    is_fetch: bool,
+}
+
 #[derive(Debug, Default)]
 struct Queue {
-    /// Encoded operations, and whether each is a fetch. An empty one is a barrier.
-    items: VecDeque<(Vec<u8>, Answer, bool)>,
+    items: VecDeque<Item>,
     bytes: usize,
     is_busy: bool,
     is_closed: bool,
@@ -77,7 +88,7 @@ pub(super) struct Batcher {
     filled: Notify,
 }
 
-/// Fails what waits, once nothing will submit it.
+/// Fails all queued operations when the batcher's task ends.
 struct Closer(Arc<Batcher>);
 
 impl Drop for Closer {
@@ -91,20 +102,24 @@ impl Batcher {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds an operation, or a barrier.
+    /// Queues an operation, or a barrier if `op` is `None`.
     pub(super) fn enqueue(&self, op: Option<&Op>) -> Pending {
-        let ((answer, reply), bytes) = (oneshot::channel(), op.map(encode).unwrap_or_default());
-        let max_bytes = MAX_WAITING.1.min(Budget::global().capacity() / 4);
+        let (answer, reply) = oneshot::channel();
+        let bytes = op.map(encode).unwrap_or_default();
+        let max_bytes = MAX_QUEUED_BYTES.min(Budget::global().capacity() / 4);
         let mut queue = self.lock();
         if op.is_none() && !queue.is_busy {
+            // Nothing is queued or in flight, so the barrier has nothing to wait for.
             let _ = answer.send(Ok(Reply::Done));
-        } else if bytes.len() > FULL.1 {
-            let _ = answer.send(Err(Error::Invalid("a message or task has at most 1 MiB".into())));
-        } else if queue.items.len() >= MAX_WAITING.0 || queue.bytes >= max_bytes {
+        } else if bytes.len() > FULL_COMMAND_BYTES {
+            let reason =
+                format!("message or task too large: {} bytes, the limit is 1 MiB", bytes.len());
+            let _ = answer.send(Err(Error::Invalid(reason)));
+        } else if queue.items.len() >= MAX_QUEUED_OPS || queue.bytes >= max_bytes {
             let _ = answer.send(Err(Error::Busy));
         } else if !queue.is_closed {
             queue.bytes += bytes.len();
-            queue.items.push_back((bytes, answer, op.is_some_and(is_fetch)));
+            queue.items.push_back(Item { bytes, answer, is_fetch: op.is_some_and(is_fetch) });
             if !std::mem::replace(&mut queue.is_busy, true) {
                 self.filled.notify_one();
             }
@@ -112,22 +127,24 @@ impl Batcher {
         Pending { reply, is_write: op.is_some() }
     }
 
-    /// Returns the next command, its answers with whether each is for an operation, and the number
-    /// of items that are left.
+    /// Takes the next batch. Returns the command, the reply channels (with `false` for barriers),
+    /// and the number of items still queued.
     fn take(&self) -> (Vec<u8>, Vec<(bool, Answer)>, usize) {
-        let (mut queue, mut answers) = (self.lock(), Vec::new());
-        let mut command = Vec::with_capacity(queue.bytes.min(FULL.1));
+        let mut queue = self.lock();
+        let mut answers = Vec::new();
+        let mut command = Vec::with_capacity(queue.bytes.min(FULL_COMMAND_BYTES));
         let mut fetches = 0;
-        while answers.len() < FULL.0
+        while answers.len() < MAX_COMMAND_OPS
             && fetches < max_fetches()
-            && command.len() < FULL.1
-            && let Some((bytes, answer, is_fetch)) = queue.items.pop_front()
+            && command.len() < FULL_COMMAND_BYTES
+            && let Some(Item { bytes, answer, is_fetch }) = queue.items.pop_front()
         {
             fetches += usize::from(is_fetch);
             command.extend_from_slice(&bytes);
             answers.push((!bytes.is_empty(), answer));
         }
-        (queue.bytes, queue.is_busy) = (queue.bytes - command.len(), !answers.is_empty());
+        queue.bytes -= command.len();
+        queue.is_busy = !answers.is_empty();
         (command, answers, queue.items.len())
     }
 
@@ -147,7 +164,7 @@ impl Batcher {
                 Ok(replies) => self.answer(answers, replies),
                 Err(error) => self.fail(answers, left, &error.into()),
             }
-            // Those who were answered often have more to submit.
+            // Callers that just got a reply often submit again, so let them join the next batch.
             tokio::task::yield_now().await;
         }
     }
@@ -156,7 +173,8 @@ impl Batcher {
         let mut replies = replies.into_iter();
         for (is_op, answer) in answers {
             let reply = is_op.then(|| replies.next()).flatten().unwrap_or(Ok(Reply::Done));
-            // Tasks that nobody waits for any more would lie idle until their leases end.
+            // The caller is gone. Release its tasks, or they would sit idle until their leases
+            // expire.
             if let Err(Ok(Reply::Task(TaskReply::Tasks(tasks)))) = answer.send(reply) {
                 for task in tasks {
                     let op = TaskOp::Report(task.id, task.token, Report::Release(Duration::ZERO));
@@ -166,11 +184,12 @@ impl Batcher {
         }
     }
 
-    /// Fails a command, and the items that have waited as long.
+    /// Fails a command, and the `older` items that were already queued when it was submitted.
     fn fail(&self, answers: Vec<(bool, Answer)>, older: usize, error: &Error) {
         let queue = &mut *self.lock();
-        let older = queue.items.drain(..older).inspect(|(bytes, ..)| queue.bytes -= bytes.len());
-        let all = answers.into_iter().map(|it| it.1).chain(older.map(|it| it.1));
+        let older = queue.items.drain(..older).inspect(|item| queue.bytes -= item.bytes.len());
+        let all =
+            answers.into_iter().map(|(_, answer)| answer).chain(older.map(|item| item.answer));
         all.for_each(|answer| _ = answer.send(Err(error.clone())));
     }
 }

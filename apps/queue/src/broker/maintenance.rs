@@ -1,5 +1,5 @@
-//! The leader's chores: moving the log's time on when a timer is due, planning schedules, and
-//! bounding the dead letters.
+//! The leader's maintenance: advancing the log's time when a timer is due, computing the next run
+//! of schedules, and limiting the dead-letter stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,23 +8,23 @@ use aether_mesh::Clock;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::{batcher::Batcher, signals::Signals};
+use super::{batcher::Batcher, dead_letters};
 use crate::{
     machine::{
-        CHORES, Machine,
+        MAINTENANCE, Machine,
         op::Op,
         rows::{Key, Rows},
+        signals::Signals,
         streams::CATALOG,
     },
-    streams::dead_letters,
-    tasks::ScheduleStatus,
+    model::schedule::ScheduleStatus,
 };
 
-/// The pause after a chore, so that timers which are close together share an entry.
+/// The pause after each round, so that timers which are close together share a log entry.
 const PAUSE: Duration = Duration::from_millis(5);
-/// The interval of ticks while the log's time is ahead of this clock, in milliseconds. Each moves
-/// it on by half of that: leases still end, and the clock catches up.
-const CRAWL: u64 = 250;
+/// The tick interval while the log's time is ahead of the local clock. Each tick advances the log's
+/// time by half the interval, so leases still expire while the clock catches up.
+const SLOW_TICK_MS: u64 = 250;
 
 pub(super) async fn run(group: RaftGroup<Machine>, signals: Arc<Signals>, batcher: Arc<Batcher>) {
     while round(&group, &signals, &batcher).await.is_ok() {}
@@ -36,19 +36,20 @@ async fn round(
     batcher: &Batcher,
 ) -> Result<(), SubmitError> {
     group.wait_for(|status| status.is_leader()).await?;
-    let (snapshot, now) = (group.local_snapshot()?, Clock::wall_millis());
+    let snapshot = group.local_snapshot()?;
+    let now = Clock::wall_millis();
     let (meta, mut ops) = snapshot.read(|view| ((view as &dyn Rows).meta(), plans(view)))?;
     ops.extend(snapshot.read(|view| dead_letters::bound(view))?);
     let index = snapshot.index();
     drop(snapshot);
     if meta.next_due <= now.max(meta.time) {
         ops.push(Op::Tick(now));
-    } else if meta.time > now + CRAWL && meta.next_due < u64::MAX && ops.is_empty() {
-        sleep(Duration::from_millis(CRAWL)).await;
-        ops.push(Op::Tick(meta.time + CRAWL / 2));
+    } else if meta.time > now + SLOW_TICK_MS && meta.next_due < u64::MAX && ops.is_empty() {
+        sleep(Duration::from_millis(SLOW_TICK_MS)).await;
+        ops.push(Op::Tick(meta.time + SLOW_TICK_MS / 2));
     }
     if ops.is_empty() {
-        let keys = [CHORES, CATALOG].map(|key| Key(key.to_vec()));
+        let keys = [MAINTENANCE, CATALOG].map(|key| Key(key.to_vec()));
         let due = Duration::from_millis(meta.next_due - now);
         let _ = timeout(due, signals.changed(group, &keys, index)).await;
     } else {
@@ -58,7 +59,7 @@ async fn round(
     Ok(())
 }
 
-/// Works out the next times of some schedules that lack one.
+/// Computes the next run time of up to 256 schedules that have none.
 fn plans(rows: &dyn Rows) -> Vec<Op> {
     let plan = |name: String| {
         let ScheduleStatus { schedule, plan: (after, number), .. } = rows.load(&name)?;

@@ -15,15 +15,16 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, Rule, missing, require},
-    streams::{AckPolicy, ConsumerConfig, Retention, Start, check_name},
+    model::stream::{AckPolicy, ConsumerConfig, Retention, Start, check_name},
     subjects::overlaps,
 };
 
-/// The maximum consumers of a stream. Each message is compared with each one's filters.
+/// The maximum number of consumers per stream. Every message is matched against every consumer's
+/// filters.
 const MAX_CONSUMERS: u64 = 4096;
-/// The maximum bytes of those filters, which are in the stream's row.
+/// The maximum total size of a stream's consumer filters, which are stored in the stream's row.
 const MAX_FILTERS: usize = 1 << 20;
-/// The maximum messages of a consumer that wait for an acknowledgement.
+/// The maximum number of unacknowledged messages per consumer.
 const MAX_ACK_PENDING: u64 = 1 << 16;
 
 /// The part of a consumer that deliveries don't change.
@@ -49,23 +50,25 @@ impl Row for ConsumerRow {
 #[rustfmt::skip]
 pub(crate) struct Progress {
     #[n(0)] pub(crate) cursor: Cursor,
-    /// The table of the deliveries that are not acknowledged.
+    /// The table that holds the unacknowledged deliveries.
     #[n(1)] pub(crate) table: u64,
-    /// The number of the last delivery, and the highest message delivered.
+    /// The number of the last delivery, and the highest sequence number delivered.
     #[n(2)] pub(crate) delivered: u64,
     #[n(3)] pub(crate) last: u64,
-    /// The lowest message that is not acknowledged, if any is. Within a command, a lower bound.
+    /// The lowest unacknowledged sequence number, if there is one. During a command, only a lower
+    /// bound.
     #[n(4)] pub(crate) floor: u64,
-    /// The messages that are not acknowledged; of those, the delayed, the due, and the repeated.
+    /// The number of unacknowledged messages. The next three fields count those that are delayed,
+    /// due for redelivery, and already redelivered.
     #[n(5)] pub(crate) unacked: u64,
     #[n(6)] pub(crate) delayed: u64,
     #[n(7)] pub(crate) due: u64,
     #[n(8)] pub(crate) redelivered: u64,
-    /// A lower bound on the positions of those that are due.
+    /// A lower bound on the first position in the redelivery queue.
     #[n(9)] pub(crate) first_due: u64,
-    /// The messages that have become dead letters.
+    /// The number of messages that have become dead letters.
     #[n(10)] pub(crate) dead: u64,
-    /// The time of its last use.
+    /// When the consumer was last used.
     #[n(11)] pub(crate) active: u64,
     #[n(12)] pub(crate) is_paused: bool,
     #[n(13)] pub(crate) alarm: Alarm,
@@ -80,13 +83,13 @@ impl Row for Progress {
 }
 
 impl Progress {
-    /// Returns how many more messages may wait for an acknowledgement.
+    /// Returns how many more messages can be delivered before `max_ack_pending` is reached.
     pub(crate) fn room(&self, config: &ConsumerConfig) -> u64 {
         let exempt = if config.max_ack_pending == 1 { 0 } else { self.delayed };
         config.max_ack_pending.min(MAX_ACK_PENDING).saturating_sub(self.unacked - exempt)
     }
 
-    /// Whether a fetch would get anywhere.
+    /// Whether a fetch could make progress.
     pub(crate) fn can_deliver(&self, config: &ConsumerConfig) -> bool {
         !self.is_paused && (self.due > 0 || (self.cursor.has_more() && self.room(config) > 0))
     }
@@ -95,7 +98,7 @@ impl Progress {
 fn check_work_queue(stream: &StreamRow, name: &str, config: &ConsumerConfig) -> Result<(), Rule> {
     let own = &config.filters;
     let clashes = |theirs: &Vec<String>| {
-        let is_shared = |it: &String| own.iter().any(|filter| overlaps(filter, it));
+        let is_shared = |other: &String| own.iter().any(|filter| overlaps(filter, other));
         own.is_empty() || theirs.is_empty() || theirs.iter().any(is_shared)
     };
     match stream.consumers.iter().any(|(other, (_, theirs))| other != name && clashes(theirs)) {
@@ -115,7 +118,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn progress(&mut self, id: u64) -> &mut Progress {
-        self.progress.edit(self.rows, &id).as_mut().expect("a consumer has its progress")
+        self.progress.edit(self.rows, &id).as_mut().expect("every consumer has progress")
     }
 
     pub(super) fn run_on_consumer(
@@ -139,12 +142,17 @@ impl Tx<'_> {
             (ConsumerOp::Put(_, _, Mode::Create), Some(_)) => {
                 return Err(Error::Exists(Kind::Consumer, name));
             }
-            (ConsumerOp::Put(new, ..), old) => self.put_consumer(stream, name, old, *new)?,
+            (ConsumerOp::Put(new, ..), old) => {
+                let (config, cursor) = *new;
+                self.put_consumer(stream, name, old, config, cursor)?;
+            }
             (_, None) => return Err(missing(Kind::Consumer, &name)),
             (ConsumerOp::Fetch { most, max_bytes }, Some(consumer)) => {
                 return Ok(self.fetch(stream, &consumer, most.into(), max_bytes));
             }
-            (ConsumerOp::Ack(receipt, ack), Some(it)) => self.ack(stream, &it, receipt, ack)?,
+            (ConsumerOp::Ack(receipt, ack), Some(consumer)) => {
+                self.ack(stream, &consumer, receipt, ack)?
+            }
             (ConsumerOp::Delete, Some(consumer)) => self.delete_consumer(stream, &consumer),
             (ConsumerOp::Touch, Some(_)) => {}
         }
@@ -156,7 +164,8 @@ impl Tx<'_> {
         stream: &StreamRow,
         name: String,
         old: Option<Rc<ConsumerRow>>,
-        (config, mut cursor): (ConsumerConfig, Cursor),
+        config: ConsumerConfig,
+        mut cursor: Cursor,
     ) -> Result<(), Error> {
         check_name(&name)?;
         config.check()?;
@@ -170,19 +179,22 @@ impl Tx<'_> {
         } else if stream.consumers.len() as u64 >= max {
             return Err(Rule::MaxConsumers.into());
         }
-        let others = stream.consumers.iter().filter(|it| *it.0 != name).flat_map(|it| &it.1.1);
+        let others = stream.consumers.iter().filter(|(other, _)| **other != name);
+        let others = others.flat_map(|(_, (_, filters))| filters);
         let fits = others.chain(&config.filters).map(String::len).sum::<usize>() <= MAX_FILTERS;
-        require(fits, "the filters of a stream's consumers have at most 1 MiB together")?;
-        let (log, now) = (self.log(stream).clone(), self.now());
+        require(fits, "consumer filters too large: the limit is 1 MiB per stream")?;
+        let log = self.log(stream).clone();
+        let now = self.now();
         let is_refiltered = old.as_ref().is_none_or(|old| old.config.filters != config.filters);
         if is_refiltered {
             let source = Source { rows: self.view(), log: &log, filters: &config.filters };
             cursor.catch_up(source, u64::MAX);
         }
         let (id, created) =
-            old.as_ref().map_or((self.next_serial(), now), |it| (it.id, it.created));
+            old.as_ref().map_or((self.next_serial(), now), |old| (old.id, old.created));
         if old.is_none() {
-            let (table, last) = (self.next_serial(), cursor.next.saturating_sub(1).min(log.last));
+            let table = self.next_serial();
+            let last = cursor.next.saturating_sub(1).min(log.last);
             let progress = Progress { cursor, table, last, active: now, ..Progress::default() };
             self.progress.set(id, Some(progress));
         } else if is_refiltered {
@@ -223,13 +235,17 @@ impl Tx<'_> {
         self.rows.set(&ConsumerRow::key(&id), None);
     }
 
-    /// Pauses or resumes a consumer, and sets its alarm for the next time that matters.
+    /// Pauses or resumes a consumer, and sets its alarm for the end of the pause or the inactivity
+    /// timeout.
     fn review(&mut self, consumer: &ConsumerRow) {
-        let (config, now) = (&consumer.config, self.now());
-        let (resumes, progress) =
-            (config.paused_until.filter(|it| *it > now), self.progress(consumer.id));
+        let config = &consumer.config;
+        let now = self.now();
+        let resumes = config.paused_until.filter(|until| *until > now);
+        let progress = self.progress(consumer.id);
         progress.is_paused = resumes.is_some();
-        let ends = config.inactive_threshold.map(|it| progress.active.saturating_add(millis(it)));
+        let ends = config
+            .inactive_threshold
+            .map(|threshold| progress.active.saturating_add(millis(threshold)));
         if let Some(due) = resumes.or(ends).filter(|due| progress.alarm.set(*due)) {
             self.set_timer(due, Timer::Consumer(consumer.id));
         }
@@ -237,7 +253,8 @@ impl Tx<'_> {
 
     pub(super) fn on_consumer_timer(&mut self, id: u64) {
         let Some(consumer) = self.consumer(id) else { return };
-        let (now, progress) = (self.now(), self.progress(id));
+        let now = self.now();
+        let progress = self.progress(id);
         let is_late = is_late(progress.alarm.time(), now);
         if !progress.alarm.rings(now) {
             return;

@@ -1,4 +1,4 @@
-//! A place in a stream: that of a consumer in the broker, or of a reader in memory.
+//! A position in a stream. A consumer's cursor is replicated, and a reader's is in memory.
 
 use minicbor::{Decode, Encode};
 
@@ -7,20 +7,24 @@ use super::{
     rows::Rows,
     tx::work,
 };
-use crate::streams::{Message, Start, passes};
+use crate::model::{
+    message::Message,
+    stream::{Start, passes},
+};
 
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Cursor {
-    /// No wanted message is left below this.
+    /// The next sequence number to look at. No matching message remains below it.
     #[n(0)] pub(crate) next: u64,
-    /// No wanted message has been counted at or above this.
+    /// An exclusive upper bound on the matching messages counted so far.
     #[n(1)] pub(crate) end: u64,
-    /// The last message that has been counted.
+    /// The sequence number up to which messages have been counted.
     #[n(2)] pub(crate) counted: u64,
-    /// The wanted messages in `next..end`. It is only shown: removals may be missed in it.
+    /// The number of matching messages in `next..end`. For display only, since it may miss
+    /// removals.
     #[n(3)] pub(crate) pending: u64,
-    /// The message up to which only the last of each subject is wanted.
+    /// Up to this sequence number, only the last message of each subject is delivered.
     #[n(4)] pub(crate) horizon: u64,
 }
 
@@ -39,11 +43,11 @@ impl Source<'_> {
 }
 
 impl Cursor {
-    /// Returns a cursor with all messages counted. That may read a row for each of them.
+    /// Returns a cursor with all messages counted. This may read one row per message.
     pub(crate) fn start(source: Source<'_>, start: Start) -> Self {
         let Source { rows, log, filters } = source;
-        let (end, last) =
-            (log.last + 1, || source.patterns().map(|it| log.last_matching(rows, it)));
+        let end = log.last + 1;
+        let last = || source.patterns().map(|pattern| log.last_matching(rows, pattern));
         let next = match start {
             Start::All | Start::LastPerSubject => log.first,
             Start::New => end,
@@ -53,7 +57,7 @@ impl Cursor {
         };
         let horizon = if start == Start::LastPerSubject { log.last } else { 0 };
         let mut cursor = Self { next, end, counted: log.last, pending: 0, horizon };
-        let is_all = horizon == 0 && filters.iter().all(|it| it == ">");
+        let is_all = horizon == 0 && filters.iter().all(|filter| filter == ">");
         match next {
             _ if next >= end => {}
             _ if is_all && next == log.first => cursor.pending = log.messages,
@@ -64,35 +68,40 @@ impl Cursor {
     }
 
     fn count_by_subject(&mut self, source: Source<'_>) {
-        let (Source { rows, log, .. }, mut first, mut end) = (source, self.end, 0);
+        let Source { rows, log, .. } = source;
+        let mut first = self.end;
+        let mut end = 0;
         let subjects = source.patterns().flat_map(|pattern| log.subjects(rows, pattern));
         for (subject, row) in subjects.filter(|(_, row)| row.last >= self.next) {
-            (first, end) = (first.min(row.first), end.max(row.last + 1));
+            first = first.min(row.first);
+            end = end.max(row.last + 1);
             self.pending += match row.first.max(log.first) < self.next {
                 _ if self.horizon > 0 => 1,
-                true => log.index(rows, &subject, (self.next, row.last + 1)).count() as u64,
+                true => log.index(rows, &subject, self.next..row.last + 1).count() as u64,
                 false => row.count,
             };
         }
-        (self.next, self.end) = (self.next.max(first), end);
+        self.next = self.next.max(first);
+        self.end = end;
     }
 
     pub(crate) const fn has_more(&self) -> bool {
         self.next < self.end
     }
 
-    /// Counts a new message that passes the filters.
+    /// Counts a new message that matches the filters.
     pub(crate) const fn count(&mut self, sequence: u64) {
         if sequence >= self.next {
             if !self.has_more() {
                 self.next = sequence;
             }
-            (self.end, self.pending) = (sequence + 1, self.pending + 1);
+            self.end = sequence + 1;
+            self.pending += 1;
         }
         self.counted = sequence;
     }
 
-    /// Counts the messages that are new, as far as a budget goes.
+    /// Counts newly published messages until the budget is spent.
     pub(crate) fn catch_up(&mut self, Source { rows, log, filters }: Source<'_>, mut budget: u64) {
         for message in log.scan(rows, filters, (self.counted + 1, u64::MAX)) {
             if budget == 0 {
@@ -111,15 +120,15 @@ impl Cursor {
         let Message { sequence, subject, .. } = message;
         let is_last = || {
             let row = source.rows.load::<SubjectRow>(&(source.log.table, subject.clone()));
-            let later = (sequence + 1, self.horizon + 1);
+            let later = sequence + 1..self.horizon + 1;
             row.is_some_and(|row| row.last == *sequence)
                 || source.log.index(source.rows, subject, later).next().is_none()
         };
         passes(source.filters, subject) && (*sequence > self.horizon || is_last())
     }
 
-    /// Offers the wanted messages in order, each with the count of those after it, until `accept`
-    /// declines one or the budget is spent.
+    /// Passes the matching messages to `accept` in order, each with the number of messages pending
+    /// after it. Stops when `accept` returns `false` or the budget is spent.
     pub(crate) fn advance(
         &mut self,
         source: Source<'_>,
@@ -128,9 +137,9 @@ impl Cursor {
     ) {
         let mut messages = source.log.scan(source.rows, source.filters, (self.next, self.end));
         let mut look_ahead = |budget: &mut u64| {
-            messages.find(|it| {
-                let is_found = *budget == 0 || passes(source.filters, &it.subject);
-                *budget = budget.saturating_sub(if is_found { 0 } else { work(it.size()) });
+            messages.find(|message| {
+                let is_found = *budget == 0 || passes(source.filters, &message.subject);
+                *budget = budget.saturating_sub(if is_found { 0 } else { work(message.size()) });
                 is_found
             })
         };
@@ -151,6 +160,7 @@ impl Cursor {
             }
             self.next += 1;
         }
-        (self.next, self.pending) = (self.next.max(self.end), 0);
+        self.next = self.next.max(self.end);
+        self.pending = 0;
     }
 }

@@ -1,4 +1,4 @@
-//! A consumer's messages, from the fetch to the acknowledgement or the dead letter.
+//! Delivery of a consumer's messages: fetches, acknowledgements, redelivery and dead letters.
 
 use minicbor::{Decode, Encode};
 
@@ -13,14 +13,17 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, missing},
-    streams::{AckPolicy, DEAD_LETTERS, DEAD_SUBJECTS, Delivery, Message, Retention, StreamConfig},
+    model::{
+        message::{Delivery, Message},
+        stream::{AckPolicy, DEAD_LETTERS, DEAD_SUBJECTS, Retention, StreamConfig},
+    },
 };
 
-/// A message that was delivered, and is not acknowledged.
+/// A message that was delivered but not yet acknowledged.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Unacked {
-    /// The number of its first delivery.
+    /// The consumer sequence number of the message's first delivery.
     #[n(0)] pub(crate) number: u64,
     #[n(1)] pub(crate) deliveries: u64,
     /// The message's time.
@@ -32,11 +35,11 @@ pub(crate) struct Unacked {
 #[cbor(flat)]
 #[rustfmt::skip]
 pub(crate) enum Phase {
-    /// It is with a client until this time.
+    /// Held by a client, which must acknowledge it by this time.
     #[n(0)] Out(#[n(0)] u64),
-    /// It was given back, for after this time.
+    /// Nak'ed with a delay that ends at this time.
     #[n(1)] Delayed(#[n(0)] u64),
-    /// It is to be delivered again, and has this position among its like.
+    /// Due for redelivery, at this position in the redelivery queue.
     #[n(2)] Due(#[n(0)] u64),
 }
 
@@ -50,7 +53,7 @@ impl Progress {
         may_exist.then(|| rows.read(&self.unacked_key(sequence))).flatten()
     }
 
-    /// Iterates over the messages up to a number that are not acknowledged.
+    /// Iterates over the unacknowledged messages with sequence numbers up to `through`.
     pub(crate) fn unacked<'a>(
         &self,
         rows: &'a dyn Rows,
@@ -66,11 +69,11 @@ impl Progress {
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) deliveries: Vec<Delivery>,
-    /// Whether the next message exceeds the bytes that are left.
+    /// Whether the next message exceeds the remaining byte limit.
     pub(crate) is_too_large: bool,
     most: u64,
     bytes_left: u64,
-    /// The lengths of the stream's and the consumer's name.
+    /// The combined length of the stream and consumer names.
     names: usize,
 }
 
@@ -97,29 +100,31 @@ impl Batch {
 }
 
 impl Tx<'_> {
-    /// Replaces what is known of a delivery, and keeps the counts, the order and the timers.
+    /// Replaces a delivery's record, and updates the counts, the redelivery queue and the timers.
     fn set_unacked(&mut self, id: u64, sequence: u64, old: Option<Unacked>, new: Option<Unacked>) {
-        let progress = self.progress.edit(self.rows, &id).as_mut().expect("it is a consumer");
+        let progress =
+            self.progress.edit(self.rows, &id).as_mut().expect("every consumer has progress");
         if progress.unacked == 0 {
             progress.floor = sequence;
         } else if new.is_none() && sequence == progress.floor {
-            self.unsettled.1.insert(id);
+            self.unsettled_floors.insert(id);
         }
         let recount = |count: &mut u64, is: fn(&Unacked) -> bool| {
             *count += u64::from(new.filter(is).is_some());
             *count -= u64::from(old.filter(is).is_some());
         };
         recount(&mut progress.unacked, |_| true);
-        recount(&mut progress.delayed, |it| matches!(it.phase, Phase::Delayed(_)));
-        recount(&mut progress.due, |it| matches!(it.phase, Phase::Due(_)));
-        recount(&mut progress.redelivered, |it| it.deliveries > 1);
-        let (table, key) = (progress.table, progress.unacked_key(sequence));
+        recount(&mut progress.delayed, |entry| matches!(entry.phase, Phase::Delayed(_)));
+        recount(&mut progress.due, |entry| matches!(entry.phase, Phase::Due(_)));
+        recount(&mut progress.redelivered, |entry| entry.deliveries > 1);
+        let table = progress.table;
+        let key = progress.unacked_key(sequence);
         let due_key = |position| Key::table(table, b'r').number(position);
-        if let Some(Phase::Due(position)) = old.map(|it| it.phase) {
+        if let Some(Phase::Due(position)) = old.map(|old| old.phase) {
             self.rows.set(&due_key(position), None);
         }
         self.rows.set(&key, new.as_ref().map(super::rows::encode));
-        match new.map(|it| it.phase) {
+        match new.map(|new| new.phase) {
             Some(Phase::Due(position)) => {
                 if progress.due == 1 {
                     progress.first_due = position;
@@ -133,7 +138,7 @@ impl Tx<'_> {
         }
     }
 
-    /// Makes a consumer's `floor` exact.
+    /// Advances a consumer's `floor` from a lower bound to the exact value.
     pub(super) fn settle_floor(&mut self, id: u64) {
         if let Some(progress) = self.progress.edit(self.rows, &id)
             && let Some((first, _)) = progress.unacked(self.rows, u64::MAX).next()
@@ -155,8 +160,10 @@ impl Tx<'_> {
             return Reply::Fetched(Vec::new(), false);
         }
         self.redeliver(stream, consumer, &mut batch);
-        let (mut progress, log) = (*self.progress(id), self.log(stream).clone());
-        let (repeated, mut budget) = (batch.deliveries.len(), self.work_left());
+        let mut progress = *self.progress(id);
+        let log = self.log(stream).clone();
+        let repeated = batch.deliveries.len();
+        let mut budget = self.work_left();
         batch.most = most.min(repeated as u64 + progress.room(config));
         if batch.room() > 0 {
             if progress.cursor.next <= progress.cursor.horizon {
@@ -164,10 +171,12 @@ impl Tx<'_> {
             }
             let source = Source { rows: self.view(), log: &log, filters: &config.filters };
             progress.cursor.advance(source, &mut budget, |message, pending| {
-                let (number, sequence) = (progress.delivered + 1, message.sequence);
+                let number = progress.delivered + 1;
+                let sequence = message.sequence;
                 let fits = batch.add(Delivery { message, deliveries: 1, number, pending });
                 if fits {
-                    (progress.delivered, progress.last) = (number, sequence);
+                    progress.delivered = number;
+                    progress.last = sequence;
                 }
                 fits
             });
@@ -186,25 +195,30 @@ impl Tx<'_> {
     }
 
     fn redeliver(&mut self, stream: &StreamRow, consumer: &ConsumerRow, batch: &mut Batch) {
-        let (id, progress) = (consumer.id, *self.progress(consumer.id));
+        let id = consumer.id;
+        let progress = *self.progress(consumer.id);
         let most = batch.room().min(progress.due).min(self.work_left()) as usize;
         if most == 0 {
             return;
         }
-        let due = self.view().numbered(Key::table(progress.table, b'r'), progress.first_due, !0);
+        let due =
+            self.view().numbered(Key::table(progress.table, b'r'), progress.first_due, u64::MAX);
         let due: Vec<(u64, u64)> =
             due.take(most).map(|(key, value)| (last_number(&key), decode(&value))).collect();
         let log = self.log(stream).clone();
         for (position, sequence) in due {
             self.progress(id).first_due = position;
-            let old = progress.find(self.view(), sequence).expect("what is due is known");
-            // A consumer isn't told of removals that its present filters don't cover.
+            let old =
+                progress.find(self.view(), sequence).expect("a due message is unacknowledged");
+            // The message may be gone: a consumer isn't notified of removals that its current
+            // filters don't match.
             let Some(message) = log.message(self.view(), sequence) else {
                 self.set_unacked(id, sequence, Some(old), None);
                 continue;
             };
             self.spend(work(message.size()));
-            let (deliveries, number) = (old.deliveries + 1, self.progress(id).delivered + 1);
+            let deliveries = old.deliveries + 1;
+            let number = self.progress(id).delivered + 1;
             let delivery =
                 Delivery { message, deliveries, number, pending: progress.cursor.pending };
             if !batch.add(delivery) {
@@ -226,25 +240,28 @@ impl Tx<'_> {
         receipt @ Receipt { sequence, deliveries, time }: Receipt,
         ack: Ack,
     ) -> Result<(), Error> {
-        let (id, progress) = (consumer.id, *self.progress(consumer.id));
-        let found = progress.find(self.view(), sequence).filter(|it| it.time == time);
-        let is_superseded = found.is_some_and(|it| it.deliveries != deliveries);
+        let id = consumer.id;
+        let progress = *self.progress(consumer.id);
+        let found = progress.find(self.view(), sequence).filter(|entry| entry.time == time);
+        let is_superseded = found.is_some_and(|entry| entry.deliveries != deliveries);
         if is_superseded && !matches!(ack, Ack::Done | Ack::Term) {
-            return Err(Error::Stale(format!("message {sequence} has been delivered again")));
+            return Err(Error::Stale(format!(
+                "stale acknowledgement: message {sequence} has been redelivered"
+            )));
         } else if sequence > progress.last {
-            // It was an earlier consumer of this name that delivered it.
+            // The message was delivered by an earlier consumer with the same name.
             return Err(missing(Kind::Consumer, &consumer.name));
         } else if consumer.config.ack == AckPolicy::All && matches!(ack, Ack::Fenced | Ack::Done) {
             self.ack_all(stream, id, receipt);
             return Ok(());
         }
-        // What is done or gone may be acknowledged again.
+        // Acknowledging a message that is already acknowledged or removed is not an error.
         let Some(old) = found else { return Ok(()) };
         match ack {
             Ack::Fenced | Ack::Done | Ack::Term => self.finish_delivery(stream, id, sequence, old),
             Ack::Nak(delay) => {
                 let phase = (!delay.is_zero()).then(|| Phase::Delayed(self.after(delay)));
-                self.retry(stream, consumer, (sequence, old), phase, "it was refused");
+                self.retry(stream, consumer, sequence, old, phase, "it was refused");
             }
             Ack::Progress => {
                 let phase = Phase::Out(self.after(consumer.config.wait(deliveries)));
@@ -255,9 +272,11 @@ impl Tx<'_> {
     }
 
     pub(super) fn ack_all(&mut self, stream: &StreamRow, id: u64, receipt: Receipt) {
-        let (progress, most) = (*self.progress(id), self.work_left() as usize + 1);
+        let progress = *self.progress(id);
+        let most = self.work_left() as usize + 1;
         let all = progress.unacked(self.view(), receipt.sequence).take(most);
-        for (sequence, old) in all.take_while(|it| it.1.time <= receipt.time).collect::<Vec<_>>() {
+        let covered: Vec<_> = all.take_while(|(_, entry)| entry.time <= receipt.time).collect();
+        for (sequence, old) in covered {
             self.progress(id).floor = sequence;
             self.finish_delivery(stream, id, sequence, old);
             self.spend(1);
@@ -272,7 +291,8 @@ impl Tx<'_> {
         self.release(stream, sequence);
     }
 
-    /// Removes a message that a consumer is done with, if the stream kept it for that.
+    /// Removes a message that a consumer has finished with, if the retention policy no longer needs
+    /// it.
     fn release(&mut self, stream: &StreamRow, sequence: u64) {
         let retention = stream.config.retention;
         if retention != Retention::Limits
@@ -285,21 +305,23 @@ impl Tx<'_> {
         }
     }
 
-    /// Whether any consumer has yet to get or acknowledge a message.
+    /// Whether any consumer has yet to receive or acknowledge a message.
     pub(super) fn is_due(&mut self, stream: &StreamRow, message: &Message) -> bool {
         stream.interested(&message.subject).any(|id| {
-            let progress = *self.progress.get(self.rows, &id).expect("it is a consumer");
+            let progress = *self.progress.get(self.rows, &id).expect("every consumer has progress");
             message.sequence >= progress.cursor.next
                 || progress.find(self.view(), message.sequence).is_some()
         })
     }
 
-    /// Has a message delivered again, now or after a phase; or makes it a dead letter.
+    /// Schedules a message's redelivery, immediately or after `phase`. A message that has reached
+    /// `max_deliver` becomes a dead letter instead.
     fn retry(
         &mut self,
         stream: &StreamRow,
         consumer: &ConsumerRow,
-        (sequence, old): (u64, Unacked),
+        sequence: u64,
+        old: Unacked,
         phase: Option<Phase>,
         reason: &str,
     ) {
@@ -313,7 +335,8 @@ impl Tx<'_> {
             return self.set_unacked(consumer.id, sequence, Some(old), None);
         };
         if stream.name == DEAD_LETTERS {
-            // It stays where it is, whatever the retention.
+            // A dead letter is never dead-lettered again. It stays in its stream regardless of the
+            // retention policy.
             return self.set_unacked(consumer.id, sequence, Some(old), None);
         }
         let more: [(&str, &dyn std::fmt::Display); 4] = [
@@ -341,7 +364,9 @@ impl Tx<'_> {
 
     pub(super) fn on_delivery_timer(&mut self, id: u64, sequence: u64) {
         let progress = self.progress.get(self.rows, &id).copied();
-        let Some(old) = progress.and_then(|it| it.find(self.view(), sequence)) else { return };
+        let Some(old) = progress.and_then(|progress| progress.find(self.view(), sequence)) else {
+            return;
+        };
         if let Phase::Out(due) | Phase::Delayed(due) = old.phase
             && due <= self.now()
             && let Some(consumer) = self.consumer(id)
@@ -351,34 +376,37 @@ impl Tx<'_> {
                 let phase = Phase::Out(self.after(consumer.config.wait(old.deliveries).min(GRACE)));
                 return self.set_unacked(id, sequence, Some(old), Some(Unacked { phase, ..old }));
             }
-            self.retry(
-                &stream,
-                &consumer,
-                (sequence, old),
-                None,
-                "it was not acknowledged in time",
-            );
+            self.retry(&stream, &consumer, sequence, old, None, "it was not acknowledged in time");
         }
     }
 
-    /// Tells a consumer that a message which passes its filters is removed.
+    /// Notifies a consumer that a message matching its filters was removed.
     pub(super) fn on_removed(&mut self, id: u64, sequence: u64) {
-        let progress = *self.progress.get(self.rows, &id).expect("it is a consumer");
+        let progress = *self.progress.get(self.rows, &id).expect("every consumer has progress");
         if sequence >= progress.cursor.next {
             let cursor = &mut self.progress(id).cursor;
-            // Up to the horizon it may not have been counted, and too few would end a watch early.
+            // A message up to the horizon may not have been counted, and a `pending` that is too
+            // low would end a key-value watch early.
             cursor.pending = cursor.pending.saturating_sub((sequence > cursor.horizon).into());
         } else if let Some(old) = progress.find(self.view(), sequence) {
             self.set_unacked(id, sequence, Some(old), None);
         }
     }
 
-    /// Tells a consumer that all messages are removed, of which this was the last.
+    /// Notifies a consumer that all messages were removed. `last` is the last removed sequence
+    /// number.
     pub(super) fn on_cleared(&mut self, id: u64, last: u64) {
-        let (table, progress) = (self.next_serial(), self.progress(id));
-        let (old, cursor) = (std::mem::replace(&mut progress.table, table), &mut progress.cursor);
-        (cursor.next, cursor.pending, progress.last) = (cursor.next.max(last + 1), 0, last);
-        (progress.unacked, progress.delayed, progress.due, progress.redelivered) = (0, 0, 0, 0);
+        let table = self.next_serial();
+        let progress = self.progress(id);
+        let old = std::mem::replace(&mut progress.table, table);
+        let cursor = &mut progress.cursor;
+        cursor.next = cursor.next.max(last + 1);
+        cursor.pending = 0;
+        progress.last = last;
+        progress.unacked = 0;
+        progress.delayed = 0;
+        progress.due = 0;
+        progress.redelivered = 0;
         self.drop_table(old);
     }
 }

@@ -1,4 +1,4 @@
-//! What workers do with tasks, and what happens when they don't.
+//! Leasing tasks, workers' reports, and lease expiry.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -6,21 +6,25 @@ use super::{
     lists::End,
     op::{Demand, Order, Report},
     queues::QueueRow,
+    tasks::ClaimKind,
     timers::{GRACE, is_late},
     tx::{Tx, work},
 };
 use crate::{
-    MAX_PAYLOAD,
-    error::{Error, Kind, missing, require},
-    tasks::{QueueConfig, Retry, Task, TaskState, check_name},
+    error::{Error, Kind, missing, require, require_with},
+    limits::MAX_PAYLOAD,
+    model::{
+        queue::QueueConfig,
+        task::{Retry, Task, TaskState, check_name},
+    },
 };
 
-/// The maximum queues that a worker asks at once.
+/// The maximum number of queues in one lease request.
 pub(crate) const MAX_QUEUES: usize = 1024;
-/// The bytes after which a lease takes no further task.
-const FULL: usize = 1 << 20;
+/// The reply size at which a lease takes no more tasks.
+const FULL_REPLY_BYTES: usize = 1 << 20;
 
-/// Returns the wait after an attempt. The jitter keeps tasks that failed together apart.
+/// Returns the retry delay after a failed attempt. Jitter spreads out tasks that failed together.
 fn backoff(config: &QueueConfig, task: &Task) -> Duration {
     let doubled = config.backoff.saturating_mul(2_u32.saturating_pow(task.attempts.max(1) - 1));
     let jitter = task.token.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
@@ -29,8 +33,11 @@ fn backoff(config: &QueueConfig, task: &Task) -> Duration {
 
 impl Demand {
     pub(crate) fn check(&self) -> Result<(), Error> {
-        require(self.most > 0, "ask for at least one task")?;
-        require((1..=MAX_QUEUES).contains(&self.queues.len()), "name 1 to 1,024 queues")?;
+        require(self.most > 0, "invalid lease request: ask for at least one task")?;
+        let count = self.queues.len();
+        require_with((1..=MAX_QUEUES).contains(&count), || {
+            format!("invalid lease request: {count} queues, expected 1 to 1,024")
+        })?;
         self.queues.iter().chain([&self.worker]).try_for_each(|name| check_name(name))
     }
 }
@@ -38,8 +45,10 @@ impl Demand {
 impl Tx<'_> {
     pub(super) fn lease(&mut self, demand: &Demand) -> Result<Vec<Task>, Error> {
         demand.check()?;
-        let (mut tasks, mut bytes) = (Vec::new(), 0);
-        while tasks.len() < demand.most as usize && bytes < FULL && self.work_left() > 0 {
+        let mut tasks = Vec::new();
+        let mut bytes = 0;
+        while tasks.len() < demand.most as usize && bytes < FULL_REPLY_BYTES && self.work_left() > 0
+        {
             let next = demand.queues.iter().filter_map(|name| {
                 let lane = self.queues.get(self.rows, name)?.startable()?;
                 Some((Reverse(lane.priority), lane.list.head, name))
@@ -63,7 +72,8 @@ impl Tx<'_> {
     }
 
     fn start_in_time(&mut self, queue: &mut QueueRow, id: u64, demand: &Demand) -> Option<Task> {
-        let (now, row) = (self.now(), self.task(id));
+        let now = self.now();
+        let row = self.task(id);
         if row.task.spec.deadline.is_none_or(|deadline| deadline > now) {
             return Some(self.start(queue, id, &demand.worker));
         }
@@ -76,13 +86,16 @@ impl Tx<'_> {
         queue.note_start(id, self.now());
         self.transition(queue, id, TaskState::Leased, End::Back);
         self.extend_lease(&queue.config, id, Duration::MAX);
-        let (token, row) = (self.next_serial(), self.task(id));
+        let token = self.next_serial();
+        let row = self.task(id);
         let task = &mut row.task;
-        (task.token, task.worker, row.is_awaited) = (token, Some(worker.to_owned()), true);
+        task.token = token;
+        task.worker = Some(worker.to_owned());
+        row.is_awaited = true;
         task.attempts = task.attempts.saturating_add(1);
         task.history.leases += 1;
-        if task.spec.unique.as_ref().is_some_and(|it| it.until_start) {
-            self.free_claim(id, 1);
+        if task.spec.unique.as_ref().is_some_and(|unique| unique.until_start) {
+            self.free_claim(id, ClaimKind::UniqueKey);
         }
         self.task(id).clone().whole(self.view())
     }
@@ -96,11 +109,14 @@ impl Tx<'_> {
 
     pub(super) fn report(&mut self, id: u64, token: u64, report: Report) -> Result<(), Error> {
         let row = self.tasks.get(self.rows, &id).ok_or_else(|| missing(Kind::Task, &id))?;
-        let (state, is_latest) = (row.task.state, row.task.token == token);
+        let state = row.task.state;
+        let is_latest = row.task.token == token;
         match (&report, state) {
-            _ if !is_latest => return Err(Error::Stale(format!("task {id} has another lease"))),
+            _ if !is_latest => {
+                return Err(Error::Stale(format!("stale lease: task {id} has been leased again")));
+            }
             (Report::Complete(_), TaskState::Completed) => return Ok(()),
-            // The work is done, and nobody has begun it again.
+            // Accept a late result, since no other worker has leased the task in the meantime.
             (Report::Complete(_), _) if row.is_awaited => {}
             (_, TaskState::Leased) => {}
             _ => return Err(Error::Stale(format!("the lease has ended: task {id} is {state}"))),
@@ -108,7 +124,9 @@ impl Tx<'_> {
         self.with_queue_of(id, |tx, queue| {
             match report {
                 Report::Complete(result) => {
-                    require(result.len() <= MAX_PAYLOAD, "a result has at most 1 MiB")?;
+                    require_with(result.len() <= MAX_PAYLOAD, || {
+                        format!("result too large: {} bytes, the limit is 1 MiB", result.len())
+                    })?;
                     queue.completed += 1;
                     tx.conclude(queue, id, Some(result));
                 }
@@ -118,13 +136,16 @@ impl Tx<'_> {
                     tx.fail(queue, id, error, retry);
                 }
                 Report::Release(delay) => {
-                    let (due, row) = (tx.after(delay), tx.task(id));
-                    (row.is_awaited, row.task.attempts) = (false, row.task.attempts - 1);
+                    let due = tx.after(delay);
+                    let row = tx.task(id);
+                    row.is_awaited = false;
+                    row.task.attempts -= 1;
                     row.task.history.releases += 1;
                     tx.enqueue(queue, id, due, End::Front);
                 }
                 Report::Amend(priority, notes) => {
-                    require(notes.len() <= 64, "these notes are not charged, and must be short")?;
+                    // These notes don't count against the quota, so they must be short.
+                    require(notes.len() <= 64, "task notes too large: the limit is 64 bytes")?;
                     let spec = &mut tx.task(id).task.spec;
                     spec.priority = priority;
                     if spec.is_global.is_none() {
@@ -147,7 +168,7 @@ impl Tx<'_> {
             Retry::After(delay) => delay,
             Retry::Backoff => backoff(&queue.config, &row.task),
         };
-        // One whose lease ran out has waited its turn already.
+        // A task whose lease expired has already waited its turn, so it goes to the front.
         let end = if row.is_awaited { End::Front } else { End::Back };
         self.enqueue(queue, id, self.after(delay), end);
     }

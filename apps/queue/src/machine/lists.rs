@@ -1,8 +1,9 @@
-//! Where tasks wait.
+//! The linked lists that hold tasks.
 //!
-//! A task that is neither completed nor cancelled is in one doubly linked list, by its state. Of
-//! the tasks with one key, only the first is in a lane; when that starts, the next joins the lane's
-//! end. So keys take turns, and no lease passes over tasks that a key's limits hold back.
+//! Every task that is neither completed nor cancelled is in one doubly linked list, chosen by its
+//! state. Ready tasks are in a *lane*, the list for their priority. Only the first task of each key
+//! is in a lane; when it starts, the key's next task is appended to its lane. So keys are served
+//! round-robin, and a lease never has to skip tasks that a key's limits hold back.
 
 use minicbor::{Decode, Encode};
 
@@ -13,12 +14,12 @@ use super::{
     timers::{Alarm, Timer},
     tx::Tx,
 };
-use crate::tasks::TaskState;
+use crate::model::task::TaskState;
 
-/// The keys that one timer looks at.
-const STEP: usize = 1024;
+/// The number of keys that one timer processes.
+const KEYS_PER_TIMER: usize = 1024;
 
-/// The ids of a list's first and last task, or 0.
+/// A list's first and last task id (0 if it is empty), and its length.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct List {
@@ -34,7 +35,7 @@ impl List {
     }
 }
 
-/// The end of a list at which a task joins it.
+/// The end of a list at which a task is inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Front,
@@ -45,9 +46,9 @@ pub(super) enum End {
 #[rustfmt::skip]
 pub(crate) struct KeyRow {
     #[n(0)] pub(crate) waiting: List,
-    /// The task that was let into a lane and hasn't started, or 0.
+    /// The key's task that was admitted to a lane and hasn't started yet, or 0.
     #[n(1)] pub(crate) first: u64,
-    /// The tasks that count against the key's concurrency.
+    /// The number of tasks that count against the key's concurrency.
     #[n(2)] pub(crate) slots: u64,
     #[n(3)] pace: Pace,
     #[n(4)] alarm: Alarm,
@@ -62,9 +63,10 @@ impl Row for KeyRow {
     }
 }
 
-/// Returns the list for a task as it is, unless it belongs in none.
+/// Returns the list for a task's current state, or `None` if it is completed or cancelled.
 fn list<'a>(queue: &'a mut QueueRow, key: &'a mut KeyRow, row: &TaskRow) -> Option<&'a mut List> {
-    let (priority, is_keyed) = (row.task.spec.priority, row.task.spec.key.is_some());
+    let priority = row.task.spec.priority;
+    let is_keyed = row.task.spec.key.is_some();
     Some(match row.task.state {
         TaskState::Completed | TaskState::Cancelled => return None,
         TaskState::Delayed => &mut queue.delayed,
@@ -72,9 +74,10 @@ fn list<'a>(queue: &'a mut QueueRow, key: &'a mut KeyRow, row: &TaskRow) -> Opti
         TaskState::Dead => &mut queue.dead,
         TaskState::Waiting => &mut key.waiting,
         TaskState::Ready => {
-            let is_its = |lane: &Lane| (lane.priority, lane.is_keyed) == (priority, is_keyed);
-            let at = queue.lanes.iter().position(is_its).unwrap_or_else(|| {
-                let (list, served) = (List::default(), queue.started);
+            let is_its_lane = |lane: &Lane| (lane.priority, lane.is_keyed) == (priority, is_keyed);
+            let at = queue.lanes.iter().position(is_its_lane).unwrap_or_else(|| {
+                let list = List::default();
+                let served = queue.started;
                 queue.lanes.push(Lane { priority, is_keyed, list, served });
                 queue.lanes.len() - 1
             });
@@ -86,11 +89,12 @@ fn list<'a>(queue: &'a mut QueueRow, key: &'a mut KeyRow, row: &TaskRow) -> Opti
 impl Tx<'_> {
     fn unlink(&mut self, queue: &mut QueueRow, key: &mut KeyRow, id: u64) {
         let row = self.task(id);
-        let (previous, next) = (std::mem::take(&mut row.previous), std::mem::take(&mut row.next));
+        let previous = std::mem::take(&mut row.previous);
+        let next = std::mem::take(&mut row.next);
         queue.waiting -= u64::from(row.task.state == TaskState::Waiting);
         let Some(list) = list(queue, key, row) else { return };
         list.len -= 1;
-        // The first task's `previous` is stale, which spares a write for each that starts.
+        // The head's `previous` is left stale, which saves a write for each task that starts.
         let is_first = list.head == id;
         match is_first {
             true => list.head = next,
@@ -110,7 +114,10 @@ impl Tx<'_> {
         let Some(list) = list(queue, key, row) else { return };
         list.len += 1;
         match end {
-            _ if list.len == 1 => (list.head, list.tail) = (id, id),
+            _ if list.len == 1 => {
+                list.head = id;
+                list.tail = id;
+            }
             End::Front => {
                 row.next = list.head;
                 self.task(std::mem::replace(&mut list.head, id)).previous = id;
@@ -122,9 +129,10 @@ impl Tx<'_> {
         }
     }
 
-    /// Moves a task into a state. One that is to be ready may have to wait for its key instead.
+    /// Moves a task to a new state. A task with a key may become `Waiting` instead of `Ready`.
     pub(super) fn transition(&mut self, queue: &mut QueueRow, id: u64, to: TaskState, end: End) {
-        let (now, limits) = (self.now(), queue.config.key_limits);
+        let now = self.now();
+        let limits = queue.config.key_limits;
         let name = self.task(id).task.spec.key.clone().map(|key| (queue.name.clone(), key));
         let key = name.as_ref().and_then(|name| self.keys.get(self.rows, name));
         let mut key = key.copied().unwrap_or_default();
@@ -133,13 +141,15 @@ impl Tx<'_> {
         let needs_slot = match to {
             _ if name.is_none() => false,
             TaskState::Leased => true,
+            // With a concurrency of 1, a retried task keeps its slot to preserve the key's order.
             TaskState::Ready | TaskState::Delayed => row.has_slot && limits.concurrency == Some(1),
             _ => false,
         };
         key.slots = key.slots + u64::from(needs_slot) - u64::from(row.has_slot);
         let must_wait = to == TaskState::Ready && name.is_some() && !needs_slot;
         row.task.state = if must_wait { TaskState::Waiting } else { to };
-        (row.has_slot, row.task.since) = (needs_slot, now);
+        row.has_slot = needs_slot;
+        row.task.since = now;
         self.link(queue, &mut key, id, end);
         let Some(name) = name else { return };
         if key.first == id {
@@ -151,17 +161,23 @@ impl Tx<'_> {
         self.admit(queue, name, key);
     }
 
-    /// Lets a key's next task into a lane if its limits allow, and stores the key.
+    /// Admits a key's next task to a lane if the key's limits allow it, and stores the key's row.
     fn admit(&mut self, queue: &mut QueueRow, name: (String, String), mut key: KeyRow) {
-        let (now, limits, id) = (self.now(), queue.config.key_limits, key.waiting.head);
+        let now = self.now();
+        let limits = queue.config.key_limits;
+        let id = key.waiting.head;
         key.pace.cap(limits, now);
         let has_room = limits.concurrency.is_none_or(|max| key.slots < max.into());
-        let (is_next, allowed) = (id > 0 && key.first == 0 && has_room, key.pace.next(limits));
+        let is_next = id > 0 && key.first == 0 && has_room;
+        let allowed = key.pace.next(limits);
         if is_next && allowed <= now {
             self.unlink(queue, &mut key, id);
             let row = self.task(id);
-            (row.task.state, row.task.since, row.has_slot) = (TaskState::Ready, now, true);
-            (key.first, key.slots) = (id, key.slots + 1);
+            row.task.state = TaskState::Ready;
+            row.task.since = now;
+            row.has_slot = true;
+            key.first = id;
+            key.slots += 1;
             self.link(queue, &mut key, id, End::Back);
         }
         let is_unused = key.waiting.len + key.slots == 0;
@@ -171,25 +187,26 @@ impl Tx<'_> {
         let due = (is_next && allowed > now).then_some(allowed);
         let due = due.or_else(|| is_unused.then(|| key.pace.end()));
         if let Some(due) = due.filter(|due| key.alarm.set(*due)) {
-            self.set_timer(due, Timer::Key(name.0.clone(), name.1.clone()));
+            let (queue_name, key_name) = name.clone();
+            self.set_timer(due, Timer::Key(queue_name, key_name));
         }
         self.keys.set(name, Some(key));
     }
 
-    /// Applies new limits to the keys of a queue from one on.
+    /// Applies changed limits to a queue's keys, starting at the key `from`.
     pub(super) fn review_keys(&mut self, queue: &String, from: &str) {
         self.keys.flush(self.rows, |_, _| {});
         let prefix = Key::new(b'k').name(queue);
-        let (start, end) =
-            (prefix.clone().bytes(from.as_bytes()), prefix.clone().bytes(&[u8::MAX]));
-        let some: Vec<_> = self.view().range(&start, &end).take(STEP + 1).collect();
+        let start = prefix.clone().bytes(from.as_bytes());
+        let end = prefix.clone().bytes(&[u8::MAX]);
+        let some: Vec<_> = self.view().range(&start, &end).take(KEYS_PER_TIMER + 1).collect();
         for (at, (name, bytes)) in some.into_iter().enumerate() {
             let name = String::from_utf8_lossy(&name[prefix.len()..]).into_owned();
-            if at == STEP {
+            if at == KEYS_PER_TIMER {
                 return self.set_timer(0, Timer::Keys(queue.clone(), name));
             }
             self.spend(2);
-            self.with_queue(queue, |tx, it| tx.admit(it, (queue.clone(), name), decode(&bytes)));
+            self.with_queue(queue, |tx, row| tx.admit(row, (queue.clone(), name), decode(&bytes)));
         }
     }
 

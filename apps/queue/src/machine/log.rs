@@ -1,4 +1,6 @@
-//! A stream's messages, and finding them by number, time and subject.
+//! A stream's message log, with lookups by sequence number, time and subject.
+
+use std::ops::Range;
 
 use minicbor::{Decode, Encode};
 
@@ -7,7 +9,7 @@ use super::{
     timers::Alarm,
 };
 use crate::{
-    streams::Message,
+    model::message::Message,
     subjects::{is_literal, matches, stem},
 };
 
@@ -16,9 +18,10 @@ use crate::{
 #[rustfmt::skip]
 pub(crate) struct Log {
     #[n(0)] pub(crate) table: u64,
-    /// The first message's number, or else the next one's. Within a command, a lower bound.
+    /// The first message's sequence number, or the next one's if the log is empty. During a
+    /// command, only a lower bound.
     #[n(1)] pub(crate) first: u64,
-    /// The number, time and id of the last message that was published, which may be gone.
+    /// The sequence number, time and id of the last published message, which may have been removed.
     #[n(2)] pub(crate) last: u64,
     #[n(3)] pub(crate) last_time: u64,
     #[n(4)] pub(crate) last_id: Option<String>,
@@ -36,7 +39,8 @@ impl Row for Log {
     }
 }
 
-/// The messages with one subject. The first and last may be gone.
+/// The count and the sequence range of one subject's messages. The messages at `first` and `last`
+/// may have been removed.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct SubjectRow {
@@ -54,13 +58,17 @@ impl Row for SubjectRow {
     }
 }
 
-/// Returns the highest number in `from..below` from which `first` finds a message.
+/// Finds the last message in `from..below` by binary search, given a function that finds the first
+/// message in a range.
 fn last_by(mut from: u64, mut below: u64, first: impl Fn(u64, u64) -> Option<u64>) -> Option<u64> {
     let mut last = None;
     while from < below {
         let middle = from + (below - from) / 2;
         match first(middle, below) {
-            Some(found) => (last, from) = (Some(found), found + 1),
+            Some(found) => {
+                last = Some(found);
+                from = found + 1;
+            }
             None => below = middle,
         }
     }
@@ -80,29 +88,31 @@ impl Log {
         rows.read(&self.message_key(sequence))
     }
 
-    /// Iterates over the numbers of a subject's messages in `from..below`.
+    /// Iterates over the sequence numbers of a subject's messages in `range`.
     pub(crate) fn index<'a>(
         &self,
         rows: &'a dyn Rows,
         subject: &str,
-        (from, below): (u64, u64),
+        range: Range<u64>,
     ) -> impl Iterator<Item = u64> + use<'a> {
-        let keys = rows.numbered(self.index_key(subject), from.max(self.first), below);
+        let keys = rows.numbered(self.index_key(subject), range.start.max(self.first), range.end);
         keys.map(|(key, _)| last_number(&key))
     }
 
-    /// Iterates over the messages in `from..below`. Some that pass no filter may be left out.
+    /// Iterates over the messages in `from..below`. `filters` is only a hint: the caller must still
+    /// skip messages that don't match.
     pub(crate) fn scan<'a>(
         &'a self,
         rows: &'a dyn Rows,
         filters: &[String],
         (from, below): (u64, u64),
     ) -> Box<dyn Iterator<Item = Message> + 'a> {
-        let (from, below) = (from.max(self.first), below.min(self.last + 1));
+        let from = from.max(self.first);
+        let below = below.min(self.last + 1);
         match filters {
             _ if from >= below => Box::new(std::iter::empty()),
             [subject] if is_literal(subject.as_bytes()) => {
-                let numbers = self.index(rows, subject, (from, below));
+                let numbers = self.index(rows, subject, from..below);
                 Box::new(numbers.filter_map(|sequence| self.message(rows, sequence)))
             }
             _ => {
@@ -112,29 +122,30 @@ impl Log {
         }
     }
 
-    /// Returns the first message with at least this number.
+    /// Returns the first message whose sequence number is at least `from`.
     pub(crate) fn next(&self, rows: &dyn Rows, from: u64) -> Option<Message> {
         let exact = self.message(rows, from.max(self.first));
         exact.or_else(|| self.scan(rows, &[], (from, u64::MAX)).next())
     }
 
-    /// Returns the number of the last message that is left.
+    /// Returns the sequence number of the last message that is still stored.
     pub(crate) fn last_left(&self, rows: &dyn Rows) -> Option<u64> {
         let first = |from, below| Some(self.scan(rows, &[], (from, below)).next()?.sequence);
         first(self.last, u64::MAX).or_else(|| last_by(self.first, self.last, first))
     }
 
-    /// Returns the number of a subject's last message.
+    /// Returns the sequence number of a subject's last message.
     pub(crate) fn last_of(&self, rows: &dyn Rows, subject: &str, row: SubjectRow) -> Option<u64> {
-        let first = |from, below| self.index(rows, subject, (from, below)).next();
+        let first = |from, below| self.index(rows, subject, from..below).next();
         let exact = rows.get(&self.index_key(subject).number(row.last)).map(|_| row.last);
         exact.or_else(|| last_by(row.first, row.last, first))
     }
 
-    /// Returns the lowest number from which no message is older than a time.
+    /// Returns the lowest sequence number from which all messages are at or after `time`.
     pub(crate) fn first_since(&self, rows: &dyn Rows, time: u64) -> u64 {
-        let older =
-            |from, below| self.next(rows, from).filter(|it| it.sequence < below && it.time < time);
+        let older = |from, below| {
+            self.next(rows, from).filter(|message| message.sequence < below && message.time < time)
+        };
         let last = last_by(self.first, self.last + 1, |a, b| Some(older(a, b)?.sequence));
         last.map_or(self.first, |last| last + 1)
     }
@@ -145,7 +156,8 @@ impl Log {
         rows: &'a dyn Rows,
         pattern: &'a str,
     ) -> impl Iterator<Item = (String, SubjectRow, bool)> + use<'a> {
-        let (start, skipped) = (Key::table(self.table, b's'), Key::table(0, 0).len());
+        let start = Key::table(self.table, b's');
+        let skipped = Key::table(0, 0).len();
         let start = start.bytes(stem(pattern).as_bytes());
         let end = start.clone().bytes(if is_literal(pattern.as_bytes()) { &[0] } else { &[255] });
         rows.range(&start, &end).map(move |(key, row)| {
@@ -165,11 +177,13 @@ impl Log {
         all.filter_map(|(subject, row, is_match)| is_match.then_some((subject, row)))
     }
 
-    /// Returns the number of the last message that matches a pattern.
+    /// Returns the sequence number of the last message that matches a pattern.
     pub(crate) fn last_matching(&self, rows: &dyn Rows, pattern: &str) -> Option<u64> {
         if pattern == ">" {
             return self.last_left(rows);
         }
-        self.subjects(rows, pattern).filter_map(|(it, row)| self.last_of(rows, &it, row)).max()
+        self.subjects(rows, pattern)
+            .filter_map(|(subject, row)| self.last_of(rows, &subject, row))
+            .max()
     }
 }

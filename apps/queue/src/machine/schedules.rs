@@ -1,7 +1,8 @@
 //! Schedules.
 //!
-//! A schedule fires in the log, so once. Its next time is worked out by the leader and then
-//! logged: members whose releases know different rules for a time zone would diverge over it.
+//! A schedule fires inside the state machine, so each run happens once. The leader computes the
+//! next run time and writes it to the log. If each member computed it, members with different time
+//! zone data would diverge.
 
 use super::{
     rows::{Key, Row},
@@ -10,7 +11,10 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, missing, require},
-    tasks::{Schedule, ScheduleStatus, TaskSpec, check_name},
+    model::{
+        schedule::{Schedule, ScheduleStatus},
+        task::{TaskSpec, check_name},
+    },
 };
 
 const MAX_SCHEDULES: u64 = 4096;
@@ -30,20 +34,27 @@ impl Tx<'_> {
         schedule: Option<Box<Schedule>>,
     ) -> Result<(), Error> {
         let old = self.view().load::<ScheduleStatus>(name);
-        let Some(schedule) = schedule.map(|it| *it) else {
+        let Some(schedule) = schedule.map(|boxed| *boxed) else {
             old.ok_or_else(|| missing(Kind::Schedule, name))?;
             self.meta.schedules -= 1;
-            self.meta.unplanned.retain(|it| it != name);
+            self.meta.unplanned.retain(|other| other != name);
             self.rows.set(&ScheduleStatus::key(name), None);
             return Ok(());
         };
         check_name(name)?;
         schedule.task.check()?;
-        require(schedule.task.len() <= 64 << 10, "a schedule's task has at most 64 KiB")?;
-        require(schedule.task.id.is_none(), "with an id, a schedule would push only one task")?;
-        require(schedule.cron.len() + schedule.zone.len() <= 1024, "the times are too long")?;
+        require(schedule.task.len() <= 64 << 10, "scheduled task too large: the limit is 64 KiB")?;
+        require(
+            schedule.task.id.is_none(),
+            "a scheduled task can't have an id: it would be pushed only once",
+        )?;
+        require(
+            schedule.cron.len() + schedule.zone.len() <= 1024,
+            "cron expression and time zone too long: the limit is 1 KiB",
+        )?;
         let row = match old {
-            // Setting it again at each start of a program must not skip a time that is due.
+            // Keep the next run time: setting the schedule on every program start must not skip a
+            // run that is due.
             Some(old)
                 if (&old.schedule.cron, &old.schedule.zone) == (&schedule.cron, &schedule.zone) =>
             {
@@ -54,11 +65,18 @@ impl Tx<'_> {
             None => {
                 require(
                     self.meta.schedules < MAX_SCHEDULES,
-                    "a broker has 4,096 schedules at most",
+                    "too many schedules: the limit is 4,096",
                 )?;
                 self.meta.schedules += 1;
-                let (name, next, last) = (name.clone(), None, None);
-                ScheduleStatus { name, schedule, next, last, fired: 0, skipped: 0, plan: (0, 0) }
+                ScheduleStatus {
+                    name: name.clone(),
+                    schedule,
+                    next: None,
+                    last: None,
+                    fired: 0,
+                    skipped: 0,
+                    plan: (0, 0),
+                }
             }
         };
         self.ask_for_plan(row, self.now());
@@ -66,7 +84,8 @@ impl Tx<'_> {
     }
 
     fn ask_for_plan(&mut self, mut row: ScheduleStatus, after: u64) {
-        (row.next, row.plan) = (None, (after, self.next_serial()));
+        row.next = None;
+        row.plan = (after, self.next_serial());
         self.rows.write(&ScheduleStatus::key(&row.name), &row);
         if !self.meta.unplanned.contains(&row.name) {
             self.meta.unplanned.push(row.name);
@@ -75,8 +94,8 @@ impl Tx<'_> {
 
     pub(super) fn plan(&mut self, name: &String, number: u64, next: Option<u64>) {
         let row = self.view().load::<ScheduleStatus>(name);
-        let Some(row) = row.filter(|it| it.plan.1 == number) else { return };
-        self.meta.unplanned.retain(|it| it != name);
+        let Some(row) = row.filter(|row| row.plan.1 == number) else { return };
+        self.meta.unplanned.retain(|other| other != name);
         let next = next.filter(|next| *next > row.plan.0);
         self.rows.write(&ScheduleStatus::key(name), &ScheduleStatus { next, plan: (0, 0), ..row });
         self.set_timer(next.unwrap_or(u64::MAX), Timer::Schedule(name.clone()));

@@ -1,4 +1,4 @@
-//! Creating, changing and deleting streams, and finding the one that has a subject.
+//! Creating, changing and deleting streams, and finding the stream for a subject.
 
 use std::{collections::BTreeMap, rc::Rc};
 
@@ -13,15 +13,15 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, Rule, missing, require},
-    streams::{DEAD_LETTERS, DEAD_SUBJECTS, Discard, StreamConfig, check_name},
+    model::stream::{DEAD_LETTERS, DEAD_SUBJECTS, Discard, StreamConfig, check_name},
     subjects::{overlaps, stem},
 };
 
-/// The key that is raised when a stream or consumer is created, changed or deleted.
+/// The key that is signalled when a stream or consumer is created, changed or deleted.
 pub(crate) const CATALOG: &[u8] = b"e";
-/// The number of such changes that are remembered.
+/// The number of catalog changes that are kept.
 const HISTORY: u64 = 1024;
-/// The maximum subjects of all streams. A door subscribes to each.
+/// The maximum number of subjects across all streams. The NATS listener subscribes to each.
 const MAX_PATTERNS: u64 = 50_000;
 
 /// The part of a stream that messages don't change.
@@ -44,20 +44,30 @@ impl Row for StreamRow {
     }
 }
 
+/// Returns the rows of a stream.
+pub(crate) fn find(rows: &dyn Rows, name: &String) -> Result<(StreamRow, Log), Error> {
+    let stream: StreamRow = rows.load(name).ok_or_else(|| missing(Kind::Stream, name))?;
+    let log = rows.load(&stream.id).unwrap_or_default();
+    Ok((stream, log))
+}
+
 fn pattern_key(pattern: &str) -> Key {
     Key::new(b'j').bytes(pattern.as_bytes())
 }
 
-/// Iterates over the subjects that may overlap a pattern, with the stream of each that does.
+/// Iterates over the stream subjects that may overlap a pattern. Yields the stream's name for each
+/// one that does, and `None` for the others.
 pub(crate) fn overlapping<'a>(
     rows: &'a dyn Rows,
     pattern: &'a str,
 ) -> impl Iterator<Item = Option<String>> + 'a {
-    // Such a subject begins with the pattern's stem, or has a wildcard within that.
+    // An overlapping subject either starts with the pattern's literal prefix, or has a wildcard
+    // within that prefix.
     let stem = stem(pattern);
     let tokens = [0].into_iter().chain(stem.match_indices('.').map(|(dot, _)| dot + 1));
     let wildcards = tokens.filter(|at| *at < stem.len());
-    let wildcards = wildcards.flat_map(|at| ["*", ">"].map(|it| [&stem[..at], it].concat()));
+    let wildcards =
+        wildcards.flat_map(|at| ["*", ">"].map(|wildcard| [&stem[..at], wildcard].concat()));
     let prefixes = wildcards.chain([stem.to_owned()]);
     let rows = prefixes.flat_map(|prefix| rows.under(pattern_key(&prefix)));
     rows.map(|(key, name)| {
@@ -65,7 +75,8 @@ pub(crate) fn overlapping<'a>(
     })
 }
 
-/// Returns the names of the streams that have changed after a number, if that is remembered.
+/// Returns the names of the streams changed since catalog number `after`, or `None` if the history
+/// doesn't go back that far.
 pub(crate) fn changed(rows: &dyn Rows, after: u64) -> Option<Vec<String>> {
     let numbers = after + 1..=rows.meta().catalog;
     numbers.map(|number| rows.read(&Key::new(b'e').number(number))).collect()
@@ -81,7 +92,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn log(&mut self, stream: &StreamRow) -> &mut Log {
-        self.logs.edit(self.rows, &stream.id).as_mut().expect("a stream has a log")
+        self.logs.edit(self.rows, &stream.id).as_mut().expect("every stream has a log")
     }
 
     pub(super) fn save_stream(&mut self, stream: StreamRow) -> Rc<StreamRow> {
@@ -91,7 +102,7 @@ impl Tx<'_> {
         stream
     }
 
-    /// Replaces a stream's subjects in the directory.
+    /// Replaces a stream's subjects in the subject index.
     fn list(&mut self, name: &str, old: &[String], new: &[String]) {
         old.iter().for_each(|pattern| self.rows.set(&pattern_key(pattern), None));
         new.iter().for_each(|pattern| self.rows.write(&pattern_key(pattern), &name));
@@ -99,7 +110,8 @@ impl Tx<'_> {
         self.note_change(name);
     }
 
-    /// Notes for the doors that a stream or its consumers have changed.
+    /// Records in the catalog that a stream or its consumers have changed. NATS listeners follow
+    /// the catalog.
     pub(super) fn note_change(&mut self, name: &str) {
         self.meta.catalog += 1;
         self.rows.write(&Key::new(b'e').number(self.meta.catalog), &name);
@@ -115,13 +127,16 @@ impl Tx<'_> {
     ) -> Result<(), Error> {
         check_name(&name)?;
         config.check()?;
-        let is_reserved = config.subjects.iter().any(|it| it.starts_with("$DEAD."));
-        let is_right = name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS];
+        let is_reserved = config.subjects.iter().any(|subject| subject.starts_with("$DEAD."));
+        let is_dead_letters = name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS];
         let reason = "the name DEAD_LETTERS and the subjects $DEAD.> are reserved for the broker's \
                       dead letters: choose another name and other subjects";
-        require(is_right || !(is_reserved || name == DEAD_LETTERS), reason)?;
+        require(is_dead_letters || !(is_reserved || name == DEAD_LETTERS), reason)?;
         let is_open = !config.is_sealed && config.discard == Discard::Old;
-        require(is_open || !is_right, "dead letters need a place: their stream can't refuse any")?;
+        require(
+            is_open || !is_dead_letters,
+            "DEAD_LETTERS can't be sealed or set to discard new messages",
+        )?;
         let old = match (self.stream(&name), mode) {
             (Ok(old), _) if old.config == config => return Ok(()),
             (Ok(_), Mode::Create) => return Err(Error::Exists(Kind::Stream, name)),
@@ -129,13 +144,13 @@ impl Tx<'_> {
             (Err(error), Mode::Update) => return Err(error),
             (old, _) => old.ok(),
         };
-        if !is_right {
+        if !is_dead_letters {
             self.check_overlap(&name, &config.subjects)?;
         }
-        let before = old.as_ref().map_or(0, |it| it.config.subjects.len());
+        let before = old.as_ref().map_or(0, |old| old.config.subjects.len());
         let more = config.subjects.len().saturating_sub(before) as u64;
         let fits = more == 0 || self.meta.patterns + more <= MAX_PATTERNS;
-        require(fits, "a broker's streams have at most 50,000 subjects: delete some")?;
+        require(fits, "too many stream subjects in this broker: the limit is 50,000")?;
         match old {
             Some(old) => self.update_stream(&old, config),
             None if config.is_sealed => require(false, "a new stream can't be sealed"),
@@ -148,21 +163,28 @@ impl Tx<'_> {
 
     fn check_overlap(&mut self, name: &str, subjects: &[String]) -> Result<(), Error> {
         self.check_work()?;
-        let (mut compared, most) = (0, 2 * MAX_PATTERNS);
-        let all = subjects.iter().flat_map(|it| overlapping(self.view(), it));
+        let mut compared = 0;
+        let most = 2 * MAX_PATTERNS;
+        let all = subjects.iter().flat_map(|subject| overlapping(self.view(), subject));
         let all = all.take(most as usize).inspect(|_| compared += 1);
         let is_taken = all.flatten().any(|other| other != name && other != DEAD_LETTERS);
         self.spend(compared);
-        require(compared < most, "too many of the subjects begin with a wildcard")?;
+        require(
+            compared < most,
+            "overlap check too expensive: too many subjects start with a wildcard",
+        )?;
         if is_taken { Err(Rule::Overlap.into()) } else { Ok(()) }
     }
 
     pub(super) fn create_stream(&mut self, name: String, config: StreamConfig) -> Rc<StreamRow> {
-        let (id, table, first) = (self.next_serial(), self.next_serial(), config.first_sequence);
+        let id = self.next_serial();
+        let table = self.next_serial();
+        let first = config.first_sequence;
         let log = Log { table, first: first.max(1), last: first.max(1) - 1, ..Log::default() };
         self.logs.set(id, Some(log));
         self.list(&name, &[], &config.subjects);
-        let (created, consumers) = (self.now(), BTreeMap::new());
+        let created = self.now();
+        let consumers = BTreeMap::new();
         self.save_stream(StreamRow { id, name, config, created, consumers })
     }
 

@@ -1,4 +1,4 @@
-//! What producers and operators do to tasks, and how tasks end.
+//! Producer and operator actions on tasks, and the end of a task's life.
 
 use minicbor::{Decode, Encode};
 
@@ -11,12 +11,13 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, missing},
-    tasks::{Pushed, Task, TaskSpec, TaskState, brief, check_name},
+    model::task::{Pushed, Task, TaskSpec, TaskState, brief, check_name},
 };
 
-/// The maximum payload in a task's own row, which is written again whenever a neighbour leaves.
+/// The largest payload stored inline in a task's row. That row is rewritten whenever a neighbour
+/// leaves the list.
 const MAX_INLINE: usize = 512;
-/// The bytes charged for a task besides its texts.
+/// The bytes charged per task in addition to its variable-length fields.
 const OVERHEAD: u64 = 96;
 
 #[derive(Clone, Debug, Default, Encode, Decode)]
@@ -25,13 +26,13 @@ pub(crate) struct TaskRow {
     #[n(0)] pub(crate) task: Task,
     #[n(1)] pub(super) previous: u64,
     #[n(2)] pub(super) next: u64,
-    /// The bytes charged for it.
+    /// The bytes charged against the quota.
     #[n(3)] pub(super) size: u64,
-    /// Whether its payload has a row of its own.
+    /// Whether the payload is in a separate row.
     #[n(4)] is_large: bool,
-    /// Whether it counts against its key's concurrency.
+    /// Whether the task counts against its key's concurrency.
     #[n(5)] pub(super) has_slot: bool,
-    /// Whether the holder of its token has yet to report.
+    /// Whether the holder of the latest lease has yet to report an outcome.
     #[n(6)] pub(super) is_awaited: bool,
 }
 
@@ -47,16 +48,27 @@ fn payload_key(id: u64) -> Key {
     Key::new(b'y').number(id)
 }
 
-/// Returns the key by which an id is claimed in a queue, or in all for an empty name.
+/// Returns the row key that claims an idempotency id in a queue, or in all queues if `queue` is
+/// empty.
 pub(crate) fn id_key(queue: &str, id: &str) -> Key {
     Key::new(b'n').bytes(b"i").name(queue).bytes(id.as_bytes())
 }
 
-/// Returns the keys by which a task claims its id, and its unique key.
+/// What a task can claim, as an index into the result of [`claims`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ClaimKind {
+    Id = 0,
+    UniqueKey = 1,
+}
+
+/// Returns the row keys that claim a task's idempotency id and its unique key.
 fn claims(spec: &TaskSpec) -> [Option<Key>; 2] {
     let scope = spec.is_global.map_or(&spec.queue[..], |()| "");
-    let unique = |key: &str| Key::new(b'n').bytes(b"u").name(&spec.queue).bytes(key.as_bytes());
-    [spec.id.as_ref().map(|id| id_key(scope, id)), spec.unique.as_ref().map(|it| unique(&it.key))]
+    let unique_key = |key: &str| Key::new(b'n').bytes(b"u").name(&spec.queue).bytes(key.as_bytes());
+    [
+        spec.id.as_ref().map(|id| id_key(scope, id)),
+        spec.unique.as_ref().map(|unique| unique_key(&unique.key)),
+    ]
 }
 
 impl TaskRow {
@@ -77,23 +89,25 @@ impl TaskRow {
 
 impl Tx<'_> {
     pub(super) fn task(&mut self, id: u64) -> &mut TaskRow {
-        self.tasks.edit(self.rows, &id).as_mut().expect("a list has only tasks that exist")
+        self.tasks.edit(self.rows, &id).as_mut().expect("every task in a list has a row")
     }
 
-    /// Changes a task that is in a list, with its queue.
+    /// Runs `change` on the queue of a task that is in a list.
     pub(super) fn with_queue_of<T>(
         &mut self,
         id: u64,
         change: impl FnOnce(&mut Self, &mut QueueRow) -> T,
     ) -> T {
         let name = self.task(id).task.spec.queue.clone();
-        self.with_queue(&name, change).expect("a queue with tasks is not forgotten")
+        self.with_queue(&name, change).expect("a queue that has tasks is never deleted")
     }
 
     pub(super) fn push(&mut self, spec: TaskSpec) -> Result<Pushed, Error> {
         spec.check()?;
-        let (claims, now) = (claims(&spec), self.now());
-        let holder = |key: &Key| self.view().read::<(u64, u64)>(key).filter(|it| it.1 > now);
+        let claims = claims(&spec);
+        let now = self.now();
+        let holder =
+            |key: &Key| self.view().read::<(u64, u64)>(key).filter(|(_, until)| *until > now);
         if let Some((id, _)) = claims.iter().flatten().find_map(holder) {
             return Ok(Pushed { id, is_duplicate: true });
         }
@@ -103,15 +117,19 @@ impl Tx<'_> {
             if queue.config.max_depth.is_some_and(|max| queue.depth() >= max) {
                 return Err(Error::Full(spec.queue));
             }
-            (queue.pushed, queue.last_push) = (queue.pushed + 1, now);
-            (tx.meta.last_task, tx.meta.size) = (tx.meta.last_task + 1, tx.meta.size + size);
-            let (id, ttl) = (tx.meta.last_task, spec.unique.as_ref().and_then(|it| it.ttl));
+            queue.pushed += 1;
+            queue.last_push = now;
+            tx.meta.last_task += 1;
+            tx.meta.size += size;
+            let id = tx.meta.last_task;
+            let ttl = spec.unique.as_ref().and_then(|unique| unique.ttl);
             for (key, until) in claims.iter().zip([None, ttl.map(|ttl| tx.after(ttl))]) {
                 key.iter().for_each(|key| tx.rows.write(key, &(id, until.unwrap_or(u64::MAX))));
             }
             let due = tx.after(spec.delay.unwrap_or_default()).max(spec.at.unwrap_or(0));
-            // In this state it belongs in no list, which is where it is.
-            let (state, is_large) = (TaskState::Cancelled, spec.payload.len() > MAX_INLINE);
+            // Start as `Cancelled`, a state without a list, because the task isn't linked yet.
+            let state = TaskState::Cancelled;
+            let is_large = spec.payload.len() > MAX_INLINE;
             let mut task = Task { id, spec, state, pushed: now, ..Task::default() };
             if is_large {
                 tx.rows.set(&payload_key(id), Some(std::mem::take(&mut task.spec.payload)));
@@ -122,7 +140,7 @@ impl Tx<'_> {
         })
     }
 
-    /// Makes a task ready, now or at a time.
+    /// Makes a task ready, or delays it until `due`.
     pub(super) fn enqueue(&mut self, queue: &mut QueueRow, id: u64, due: u64, end: End) {
         self.task(id).task.due = due;
         if due <= self.now() {
@@ -132,9 +150,9 @@ impl Tx<'_> {
         self.set_task_timer(id, due);
     }
 
-    /// Frees a task's id (0) or unique key (1), unless another has claimed that since.
-    pub(super) fn free_claim(&mut self, id: u64, which: usize) {
-        if let Some(key) = claims(&self.task(id).task.spec)[which].take()
+    /// Frees a task's id or unique key, unless another task has claimed it since.
+    pub(super) fn free_claim(&mut self, id: u64, kind: ClaimKind) {
+        if let Some(key) = claims(&self.task(id).task.spec)[kind as usize].take()
             && self.view().read::<(u64, u64)>(&key).is_some_and(|(holder, _)| holder == id)
         {
             self.rows.set(&key, None);
@@ -144,24 +162,27 @@ impl Tx<'_> {
     pub(super) fn kill(&mut self, queue: &mut QueueRow, id: u64) {
         self.transition(queue, id, TaskState::Dead, End::Back);
         self.task(id).task.history.deaths += 1;
-        self.free_claim(id, 1);
+        self.free_claim(id, ClaimKind::UniqueKey);
     }
 
-    /// Completes a task with a result, or cancels it without.
+    /// Completes a task with a result, or cancels it if `result` is `None`.
     pub(super) fn conclude(&mut self, queue: &mut QueueRow, id: u64, result: Option<Vec<u8>>) {
         let state = if result.is_some() { TaskState::Completed } else { TaskState::Cancelled };
         self.transition(queue, id, state, End::Back);
-        self.free_claim(id, 1);
-        // Whole seconds, so that more tasks share a timer's row.
+        self.free_claim(id, ClaimKind::UniqueKey);
+        // Round up to whole seconds, so that more tasks share a timer row.
         let due = self.after(queue.config.retention).div_ceil(1000).saturating_mul(1000);
-        let row = self.tasks.edit(self.rows, &id).as_mut().expect("it was just moved");
+        let row = self.tasks.edit(self.rows, &id).as_mut().expect("the task was loaded above");
         if std::mem::take(&mut row.is_large) {
             self.rows.set(&payload_key(id), None);
         }
-        (row.task.spec.payload, row.task.spec.notes) = (Vec::new(), None);
+        row.task.spec.payload = Vec::new();
+        row.task.spec.notes = None;
         let size = OVERHEAD + (row.task.spec.len() + result.as_ref().map_or(0, Vec::len)) as u64;
         self.meta.size = self.meta.size + size - std::mem::replace(&mut row.size, size);
-        (row.task.result, row.task.due, row.is_awaited) = (result, due, false);
+        row.task.result = result;
+        row.task.due = due;
+        row.is_awaited = false;
         match queue.config.retention.is_zero() {
             true => self.forget(id),
             false => self.set_task_timer(id, due),
@@ -170,7 +191,7 @@ impl Tx<'_> {
 
     /// Deletes a task that is in no list.
     pub(super) fn forget(&mut self, id: u64) {
-        self.free_claim(id, 0);
+        self.free_claim(id, ClaimKind::Id);
         let TaskRow { size, is_large, .. } = *self.task(id);
         if is_large {
             self.rows.set(&payload_key(id), None);
@@ -187,7 +208,8 @@ impl Tx<'_> {
     ) -> Result<TaskReply, Error> {
         use TaskState::{Cancelled, Completed, Dead, Delayed, Leased};
         let row = self.tasks.get(self.rows, &id).ok_or_else(|| missing(Kind::Task, &id))?;
-        let (state, now) = (row.task.state, self.now());
+        let state = row.task.state;
+        let now = self.now();
         let wrong = || Err(Error::Stale(format!("task {id} is {state}")));
         match (action, state) {
             _ if only_if.is_some_and(|expected| expected != state) => return wrong(),
@@ -196,10 +218,10 @@ impl Tx<'_> {
             (_, Completed | Cancelled) | (Action::Kill, Dead) | (Action::Claim(_), Leased) => {
                 return wrong();
             }
-            (Action::Cancel, _) => self.with_queue_of(id, |tx, it| tx.conclude(it, id, None)),
+            (Action::Cancel, _) => self.with_queue_of(id, |tx, queue| tx.conclude(queue, id, None)),
             (Action::Discard, _) => {
-                self.with_queue_of(id, |tx, it| tx.transition(it, id, Cancelled, End::Back));
-                self.free_claim(id, 1);
+                self.with_queue_of(id, |tx, queue| tx.transition(queue, id, Cancelled, End::Back));
+                self.free_claim(id, ClaimKind::UniqueKey);
                 self.forget(id);
             }
             (Action::Kill, _) => {
@@ -212,7 +234,7 @@ impl Tx<'_> {
                 task.history.redrives += 1;
                 if state == Dead {
                     task.attempts = 0;
-                    task.spec.deadline = task.spec.deadline.filter(|it| *it > now);
+                    task.spec.deadline = task.spec.deadline.filter(|deadline| *deadline > now);
                 }
                 self.with_queue_of(id, |tx, queue| tx.enqueue(queue, id, now, End::Back));
             }

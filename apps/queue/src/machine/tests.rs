@@ -1,4 +1,4 @@
-//! The state machine on rows in memory, with a clock that tests move.
+//! Tests of the state machine, with in-memory rows and a simulated clock.
 
 mod invariants;
 mod simulation;
@@ -59,7 +59,8 @@ impl World {
 
     /// Applies a command, as it would come from the log.
     fn apply(&mut self, ops: impl IntoIterator<Item = Op>) -> Vec<Result<Reply, Error>> {
-        let (ops, now) = (ops.into_iter().map(|op| decode(&encode(&op))).collect(), self.now());
+        let ops = ops.into_iter().map(|op| decode(&encode(&op))).collect();
+        let now = self.now();
         super::apply(self, now, ops, &mut |_| {})
     }
 
@@ -69,7 +70,7 @@ impl World {
         reply
     }
 
-    /// Lets time pass, and does the leader's chores when they are due.
+    /// Advances the clock, and performs the leader's maintenance when it is due.
     fn pass(&mut self, millis: u64) {
         let end = self.elapsed + millis;
         for _ in 0..100_000 {
@@ -87,6 +88,6 @@ impl World {
             }
             self.apply(plans);
         }
-        panic!("timers set each other without end");
+        panic!("timers keep setting new timers");
     }
 }

@@ -1,4 +1,4 @@
-//! The state of one command: the rows that it has used, and the work that it may still do.
+//! The transaction of one command: its cached rows and its remaining work budget.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,9 +16,10 @@ use super::{
     tasks::TaskRow,
     timers::Timer,
 };
-use crate::{error::Error, tasks::WorkerStatus};
+use crate::{error::Error, model::queue::WorkerStatus};
 
-/// The work after which operations that can stop early do. A row counts as 1, and so do 4 KiB.
+/// The work budget of a command. Once it is spent, operations that can stop early do so. Each row
+/// costs 1, plus 1 per 4 KiB.
 const BUDGET: u64 = 8192;
 
 /// Returns a duration in milliseconds, rounded up.
@@ -38,11 +39,13 @@ pub(super) struct Tx<'a> {
     pub(super) keys: Cache<KeyRow>,
     pub(super) tasks: Cache<TaskRow>,
     pub(super) workers: Cache<WorkerStatus>,
-    /// The logs whose first message has gone, and the consumers whose first delivery has.
-    pub(super) unsettled: (BTreeSet<u64>, BTreeSet<u64>),
-    /// The new timers, by their time.
+    /// The streams whose first message was removed, so that `Log::first` needs an update.
+    pub(super) unsettled_logs: BTreeSet<u64>,
+    /// The consumers whose oldest delivery has ended, so that `Progress::floor` needs an update.
+    pub(super) unsettled_floors: BTreeSet<u64>,
+    /// The timers set by this command, by due time.
     pub(super) timers: BTreeMap<u64, Vec<Timer>>,
-    /// Further keys that callers may wait for.
+    /// Additional keys to signal when the command finishes.
     pub(super) raised: Vec<Vec<u8>>,
     pub(super) spent: u64,
     pub(super) budget: u64,
@@ -64,7 +67,8 @@ impl<'a> Tx<'a> {
             keys: Cache::default(),
             tasks: Cache::default(),
             workers: Cache::default(),
-            unsettled: Default::default(),
+            unsettled_logs: BTreeSet::new(),
+            unsettled_floors: BTreeSet::new(),
             timers: BTreeMap::new(),
             raised: Vec::new(),
             spent: 0,
@@ -72,7 +76,7 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// Returns the rows without the changes that are cached.
+    /// Returns the stored rows, without the cached changes.
     pub(super) fn view(&self) -> &dyn Rows {
         self.rows
     }
@@ -98,30 +102,32 @@ impl<'a> Tx<'a> {
         self.budget.saturating_sub(self.spent)
     }
 
-    /// Refuses an operation that can't stop early, in a command that has done much of their like.
+    /// Rejects an expensive operation that can't stop early, if the command is already far over its
+    /// budget.
     pub(super) const fn check_work(&self) -> Result<(), Error> {
         if self.spent > 16 * BUDGET { Err(Error::Busy) } else { Ok(()) }
     }
 
-    /// Checks that there is room for more bytes.
+    /// Checks that `bytes` more fit within the quota.
     pub(super) const fn check_room(&self, bytes: u64) -> Result<(), Error> {
         if self.meta.size + bytes > self.meta.quota { Err(Error::NoSpace) } else { Ok(()) }
     }
 
     pub(super) fn finish(mut self, raise: &mut dyn FnMut(&[u8])) {
-        let (logs, consumers) = std::mem::take(&mut self.unsettled);
+        let logs = std::mem::take(&mut self.unsettled_logs);
+        let consumers = std::mem::take(&mut self.unsettled_floors);
         logs.into_iter().for_each(|stream| self.settle_log(stream));
         consumers.into_iter().for_each(|consumer| self.settle_floor(consumer));
         let due = self.meta.next_due;
         self.write_timers();
         if self.meta.next_due < due || !self.meta.unplanned.is_empty() {
-            raise(super::CHORES);
+            raise(super::MAINTENANCE);
         }
         self.logs.flush(self.rows, |key, _| raise(key));
         self.progress.flush(self.rows, |key, _| raise(key));
         self.queues.flush(self.rows, |key, _| raise(key));
         self.tasks.flush(self.rows, |key, row| {
-            if row.is_none_or(|it| it.task.state.is_final()) {
+            if row.is_none_or(|row| row.task.state.is_final()) {
                 raise(key);
             }
         });
@@ -133,7 +139,7 @@ impl<'a> Tx<'a> {
     }
 }
 
-/// Returns the work of handling a row of this size.
+/// Returns the work cost of a row of this size.
 pub(crate) const fn work(bytes: u64) -> u64 {
     1 + bytes / 4096
 }

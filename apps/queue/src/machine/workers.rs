@@ -1,4 +1,4 @@
-//! The registry of workers. It is there to be looked at: leases don't depend on it.
+//! The worker registry. It is informational only: leases don't depend on it.
 
 use super::{
     leases::MAX_QUEUES,
@@ -9,13 +9,16 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, missing, require},
-    tasks::{Signal, WorkerStatus, check_name},
+    model::{
+        queue::{Signal, WorkerStatus},
+        task::check_name,
+    },
 };
 
-/// The maximum workers in the registry. Further ones work without being listed.
+/// The maximum number of registered workers. Further workers can lease tasks, but aren't listed.
 const MAX_WORKERS: u64 = 65_536;
-/// The silence after which a worker is forgotten, in milliseconds.
-const SILENCE: u64 = 60_000;
+/// How long a worker stays registered after it was last seen.
+const TIMEOUT_MS: u64 = 60_000;
 
 impl Row for WorkerStatus {
     type Id = String;
@@ -26,12 +29,12 @@ impl Row for WorkerStatus {
 }
 
 impl Tx<'_> {
-    /// Notes that a worker is alive, and returns it unless the registry is full.
-    fn hear_of(&mut self, name: &String) -> Option<&mut WorkerStatus> {
+    /// Marks a worker as alive, and returns its entry unless the registry is full.
+    fn mark_seen(&mut self, name: &String) -> Option<&mut WorkerStatus> {
         let now = self.now();
         if self.workers.get(self.rows, name).is_none() && self.meta.workers < MAX_WORKERS {
             let new =
-                WorkerStatus { name: name.clone(), alarm: now + SILENCE, ..Default::default() };
+                WorkerStatus { name: name.clone(), alarm: now + TIMEOUT_MS, ..Default::default() };
             self.set_timer(new.alarm, Timer::Worker(name.clone()));
             self.workers.set(name.clone(), Some(new));
             self.meta.workers += 1;
@@ -42,7 +45,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn note_lease(&mut self, demand: &Demand) {
-        if let Some(worker) = self.hear_of(&demand.worker) {
+        if let Some(worker) = self.mark_seen(&demand.worker) {
             worker.last_lease = Some(worker.seen);
             worker.queues.clone_from(&demand.queues);
         }
@@ -54,15 +57,17 @@ impl Tx<'_> {
         queues: Vec<String>,
         about: String,
     ) -> Result<Signal, Error> {
-        require(queues.len() <= MAX_QUEUES && about.len() <= 1024, "a worker says too much")?;
+        let reason = "heartbeat too large: the limits are 1,024 queues and a 1 KiB description";
+        require(queues.len() <= MAX_QUEUES && about.len() <= 1024, reason)?;
         queues.iter().chain([name]).try_for_each(|name| check_name(name))?;
-        let Some(worker) = self.hear_of(name) else { return Ok(Signal::Run) };
+        let Some(worker) = self.mark_seen(name) else { return Ok(Signal::Run) };
         if !queues.is_empty() {
             worker.queues = queues;
         }
         if worker.about != about {
-            // It is another process under the same name.
-            (worker.about, worker.signal) = (about, Signal::Run);
+            // A new process is using the same name, so the old signal no longer applies.
+            worker.about = about;
+            worker.signal = Signal::Run;
         }
         Ok(worker.signal)
     }
@@ -74,12 +79,16 @@ impl Tx<'_> {
     }
 
     pub(super) fn on_worker_timer(&mut self, name: String) {
-        let (now, place) = (self.meta.time, self.workers.edit(self.rows, &name));
-        let Some(worker) = place.as_mut().filter(|it| it.alarm <= now) else { return };
-        worker.alarm = worker.seen + SILENCE;
+        let now = self.meta.time;
+        let place = self.workers.edit(self.rows, &name);
+        let Some(worker) = place.as_mut().filter(|worker| worker.alarm <= now) else { return };
+        worker.alarm = worker.seen + TIMEOUT_MS;
         match worker.alarm {
             due if due > now => self.set_timer(due, Timer::Worker(name)),
-            _ => (*place, self.meta.workers) = (None, self.meta.workers - 1),
+            _ => {
+                *place = None;
+                self.meta.workers -= 1;
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Following a stream without a consumer.
 
-use super::{Delivery, Message, Start, Stream, StreamRow, config::check_patterns};
+use super::{Delivery, Message, Start, Stream, StreamRow};
 use crate::{
     error::{Error, Kind, missing},
     machine::{
@@ -9,28 +9,31 @@ use crate::{
         log::Log,
         rows::{Key, Row as _, Rows},
     },
+    model::stream::check_patterns,
 };
 
-/// The work of one step, in rows. It bounds the time for which a reader blocks its thread.
+/// The number of rows that one step may read. This bounds how long a reader blocks its thread.
 const BUDGET: u64 = 1024;
 
-/// A place in a stream that only this value knows. It writes nothing, and costs others nothing.
+/// An in-memory position in a stream. A reader writes nothing, and adds no load on other members.
 ///
-/// **Consistency.** It starts from the stream as it is, and then gets each message once and in
-/// order from this member's copy, except those that are removed before it reaches them.
+/// **Consistency.** A reader starts from the stream's current state. It then returns each message
+/// once and in order from this member's copy, except for messages that are removed before it
+/// reaches them.
 #[derive(Debug)]
 pub struct Reader {
     stream: Stream,
-    /// The stream's id, which tells it from a later one of its name.
+    /// The stream's id, to distinguish it from a later stream with the same name.
     id: u64,
     filters: Vec<String>,
     pub(crate) cursor: Cursor,
-    /// The number of the last delivery, and its sequence number.
+    /// The delivery number and the stream sequence number of the last delivery.
     pub(crate) delivered: (u64, u64),
 }
 
 impl Stream {
-    /// Returns a reader of the messages that match one of some patterns, or of all without any.
+    /// Returns a reader of the messages that match any of `filters`, or of all messages if
+    /// `filters` is empty.
     pub async fn read(&self, filters: Vec<String>, start: Start) -> Result<Reader, Error> {
         check_patterns(&filters, "")?;
         let stream = self.clone();
@@ -55,7 +58,11 @@ impl Reader {
             let (has_more, index) = broker.look(|rows| self.step(rows, &mut batch))?;
             match has_more? {
                 _ if !batch.deliveries.is_empty() => {
-                    return Ok(batch.deliveries.into_iter().map(|it| it.message).collect());
+                    return Ok(batch
+                        .deliveries
+                        .into_iter()
+                        .map(|delivery| delivery.message)
+                        .collect());
                 }
                 true => tokio::task::yield_now().await,
                 false => broker.changed(&[self.key()], index).await,
@@ -63,7 +70,7 @@ impl Reader {
         }
     }
 
-    /// Returns the key that is raised when there may be more.
+    /// Returns the key that is signalled when there may be new messages.
     pub(crate) fn key(&self) -> Key {
         Log::key(&self.id)
     }
@@ -72,11 +79,12 @@ impl Reader {
     pub(crate) fn step(&mut self, rows: &dyn Rows, batch: &mut Batch) -> Result<bool, Error> {
         let log: Log =
             rows.load(&self.id).ok_or_else(|| missing(Kind::Stream, &self.stream.name))?;
-        let (source, delivered) =
-            (Source { rows, log: &log, filters: &self.filters }, &mut self.delivered);
+        let source = Source { rows, log: &log, filters: &self.filters };
+        let delivered = &mut self.delivered;
         self.cursor.catch_up(source, BUDGET);
         self.cursor.advance(source, &mut { BUDGET }, |message, pending| {
-            let (number, sequence) = (delivered.0 + 1, message.sequence);
+            let number = delivered.0 + 1;
+            let sequence = message.sequence;
             let fits = batch.add(Delivery { message, deliveries: 1, number, pending });
             if fits {
                 *delivered = (number, sequence);

@@ -1,4 +1,4 @@
-//! The service through which nodes that aren't members push and work on tasks.
+//! The service that lets non-member nodes push and work on tasks.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use tokio::{sync::watch, task::JoinSet};
 
 use super::{Link, Tasks};
 use crate::{
-    Broker, Error,
+    broker::Broker,
+    error::Error,
     machine::{
         op::{Action, Demand, Report, TaskOp, TaskReply},
         rows::encode,
@@ -17,11 +18,11 @@ use crate::{
 };
 
 const ENDPOINT: &str = "v1";
-/// The maximum calls at a member, of which most wait for tasks.
+/// The maximum number of concurrent calls on a member. Most of them are waiting for tasks.
 const MAX_CALLS: u32 = 16_384;
-/// The time that a call has beyond its own wait.
+/// The time added to a call's own wait to get its deadline.
 const GRACE: Duration = Duration::from_secs(10);
-/// The longest wait of a call.
+/// The maximum wait of a call.
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Encode, Decode)]
@@ -32,12 +33,12 @@ pub(super) enum Request {
     #[n(2)] Get(#[n(0)] u64, #[n(1)] Duration),
 }
 
-/// A member's service for nodes outside the broker. Dropping it ends that.
+/// A member's service for nodes outside the broker. Dropping it stops the service.
 #[derive(Debug)]
 #[must_use]
 pub struct Gateway {
     _task: JoinSet<()>,
-    /// The member's count of its gateways, which its NATS door follows.
+    /// The number of gateways on this member, which its NATS listener watches.
     count: watch::Sender<usize>,
 }
 
@@ -51,15 +52,17 @@ fn service(broker: &str) -> String {
     format!("aether.queue.{broker}")
 }
 
-pub(super) fn garbled() -> Error {
-    Error::Invalid("the gateway and its client are of releases that don't match".to_owned())
+pub(super) fn undecodable() -> Error {
+    Error::Invalid(
+        "malformed gateway message: client and gateway run incompatible releases".to_owned(),
+    )
 }
 
 impl Broker {
-    /// Lets **every node of the mesh** push, read, cancel and work on this broker's tasks, by
+    /// Lets **every node of the mesh** push, read, cancel and work on this broker's tasks, through
     /// [`Tasks::connect`], until the gateway is dropped or this member stops. If this member has a
-    /// [NATS door](crate::nats), the clients of all other doors can push tasks too. In a closed
-    /// mesh, a node with the role reader can only read tasks.
+    /// [NATS listener](crate::nats), clients of all other nodes' NATS listeners can push tasks too.
+    /// In a closed mesh, a node with the role reader can only read tasks.
     ///
     /// # Errors
     /// The node has stopped, or serves too many services.
@@ -67,21 +70,24 @@ impl Broker {
         let broker = self.clone();
         let own_node = node.clone();
         let handle = move |call: Call<Bytes>| {
-            let (broker, request) = (broker.clone(), minicbor::decode(&call.value));
+            let broker = broker.clone();
+            let request = minicbor::decode(&call.value);
             let may_write = own_node.may_write(&call.caller);
             async move {
-                let Ok(request) = request else { return Ok(Err(garbled())) };
+                let Ok(request) = request else { return Ok(Err(undecodable())) };
                 if !may_write && !matches!(request, Request::Get(..)) {
-                    let reason = "changing tasks needs the role writer, and this node is a reader";
+                    let reason = "changing tasks needs the role writer, but this node is a reader";
                     return Ok(Err(Error::Invalid(reason.to_owned())));
                 }
                 Ok(answer(&broker, request).await.map(|reply| Bytes::from(encode(&reply))))
             }
         };
         let gateway = Service::new().concurrency(MAX_CALLS).endpoint(ENDPOINT, handle);
-        let (served, broker) = (node.serve(&service(self.name()), gateway).await?, self.clone());
+        let served = node.serve(&service(self.name()), gateway).await?;
+        let broker = self.clone();
         let mut _task = JoinSet::new();
-        // A member that has stopped refuses at once, and would draw the calls for being quickest.
+        // Withdraw the service when the member stops. It would reject calls instantly, and so
+        // attract them as the fastest provider.
         let withdraw = async move { drop((broker.wait_for(|_| false).await, served)) };
         _task.spawn_on(withdraw, node.runtime());
         self.0.gateways.send_modify(|count| *count += 1);
@@ -90,8 +96,8 @@ impl Broker {
 }
 
 impl Tasks {
-    /// Returns a handle that calls whichever members of a broker [serve](Broker::serve_gateway) its
-    /// gateway. This node keeps no copy, and may come and go.
+    /// Returns a handle that calls any member that [serves](Broker::serve_gateway) the broker's
+    /// gateway. This node stores no copy of the broker, and may go offline at any time.
     pub fn connect(node: &Node, broker: &str) -> Self {
         Self(Link::Gateway(node.client(&service(broker))))
     }
@@ -103,7 +109,9 @@ pub(super) async fn answer(broker: &Broker, request: Request) -> Result<TaskRepl
         Request::Run(op @ (Push(_) | Report(..) | Beat { .. } | Act(_, _, Action::Cancel))) => {
             broker.run(op).await
         }
-        Request::Run(_) => Err(Error::Invalid("only a member may do this".to_owned())),
+        Request::Run(_) => Err(Error::Invalid(
+            "operation not allowed through a gateway: call it on a member of the broker".to_owned(),
+        )),
         Request::Lease(demand, wait) => broker.lease(&demand, wait).await.map(TaskReply::Tasks),
         Request::Get(id, wait) => Ok(TaskReply::Tasks(vec![broker.task(id, wait).await?])),
     }
@@ -113,6 +121,7 @@ pub(super) fn call(
     client: &Client,
     request: &Request,
 ) -> impl Future<Output = Result<TaskReply, Error>> + use<> {
+    // A call is retried only if running it twice has the same effect as running it once.
     let (wait, may_repeat) = match request {
         Request::Run(TaskOp::Push(spec)) => (Duration::ZERO, spec.id.is_some()),
         Request::Run(TaskOp::Report(.., Report::Fail(..) | Report::Release(_))) => {
@@ -135,6 +144,6 @@ pub(super) fn call(
             Err(error) if is_read => return Err(Error::Unavailable(error.to_string())),
             Err(error) => return Err(Error::Unavailable(error.to_string()).of_write()),
         };
-        minicbor::decode(&reply).map_err(|_| garbled())
+        minicbor::decode(&reply).map_err(|_| undecodable())
     }
 }

@@ -22,7 +22,7 @@ use crate::discovery::{
     nat::{self, PathKind},
 };
 
-/// The time after which a peer that tests addresses and hasn't got in counts as having failed.
+/// Time after which an address test counts as failed if the testing peer hasn't dialed back.
 /// AutoNAT reports nothing if a firewall drops TCP: the request times out with the dial.
 const TEST_TIMEOUT: Duration = Duration::from_secs(45);
 /// Number of advertised addresses beyond which peer observations add no more.
@@ -38,7 +38,7 @@ pub(super) struct ExternalState {
     nat: Reachability,
     /// The kinds of dials to public addresses that failed since the network last changed.
     failed: BTreeSet<PathKind>,
-    /// A forwarded public address that another node has too.
+    /// A forwarded public address that this node shares with another node.
     shared: Option<IpAddr>,
 }
 
@@ -91,13 +91,13 @@ impl Network {
         if self.has_inbound_link() {
             self.external.inbound.on_reached(&address);
         } else if self.external.inbound.on_failed(&address) {
-            tracing::warn!(%address, "others can't reach this address: a firewall may be closed");
+            tracing::warn!(%address, "peers cannot reach this address: check the firewall");
             self.on_addresses();
         }
     }
 
-    /// Whether a peer has connected from the Internet. One from an address that this node knows
-    /// doesn't count: dials that cross get through a firewall.
+    /// Whether a peer has connected from the Internet. A connection from an address that this node
+    /// knows doesn't count, since simultaneous dials get through a firewall.
     fn has_inbound_link(&self) -> bool {
         self.peers.iter().any(|(peer, state)| {
             state.connections.values().any(|link| {
@@ -108,7 +108,7 @@ impl Network {
         })
     }
 
-    /// Counts the tests as failed that a peer has had the time for.
+    /// Marks address tests that have timed out as failed.
     pub(super) fn expire_tests(&mut self, now: Time) {
         let links = self.peers.values().flat_map(|peer| peer.connections.values());
         let overdue = links.filter(|link| link.tests_addresses && now >= link.since + TEST_TIMEOUT);
@@ -173,7 +173,7 @@ impl Network {
         let outdated: Vec<Multiaddr> =
             self.swarm.external_addresses().filter(is_outdated).cloned().collect();
         for address in &outdated {
-            tracing::info!(%address, "others see this node elsewhere now");
+            tracing::info!(%address, "removing an outdated external address");
             self.swarm.remove_external_address(address);
         }
         if !outdated.is_empty() {
@@ -210,10 +210,10 @@ impl Network {
         tracing::info!(
             is_public,
             relays,
-            "others reach this node {}",
+            "this node is reachable {}",
             match is_public {
                 true => "directly",
-                false => "through relays alone",
+                false => "only through relays",
             }
         );
     }
@@ -269,7 +269,7 @@ impl Network {
     pub(super) fn on_punched(&mut self, peer: PeerId, connection: ConnectionId) {
         let state = self.peers.get_mut(&peer);
         if let Some(link) = state.and_then(|state| state.connections.get_mut(&connection)) {
-            tracing::debug!(%peer, "reached without the relay from now on");
+            tracing::debug!(%peer, "hole punching succeeded: connected directly");
             link.punched = true;
         }
     }
@@ -310,7 +310,7 @@ impl Network {
         let sockets: BTreeSet<u16> = own.filter_map(udp_port).collect();
         let nat = nat::mapping(&sockets, &seen[usize::from(is_ip6)]);
         if std::mem::replace(&mut self.external.nat, nat) != nat {
-            tracing::debug!(?nat, "others see where this node's connections come from");
+            tracing::debug!(?nat, "detected NAT type changed");
             self.announce();
         }
     }
@@ -339,7 +339,7 @@ impl Network {
         config.roles.relay || by_itself && self.external.is_public
     }
 
-    /// Notes if a peer's address is on the router that forwards a port to this node too.
+    /// Records whether a peer is behind the same router that forwards a port to this node.
     pub(super) fn on_peer_address(&mut self, address: &Multiaddr) {
         let Some(theirs) = ip(address).filter(|_| !discovery::is_relayed(address)) else { return };
         let has_it = |own: &Multiaddr| !discovery::is_relayed(own) && ip(own) == Some(theirs);
@@ -348,7 +348,7 @@ impl Network {
         }
     }
 
-    /// Whether all peers can reach this node directly. That takes IPv4, since many hosts have no
+    /// Whether all peers can reach this node directly. That requires IPv4, since many hosts have no
     /// IPv6, and no peer behind the same router, since few routers support hairpinning.
     fn is_reached_by_all(&self) -> bool {
         let is_partial = |ip: IpAddr| ip.is_ipv6() || Some(ip) == self.external.shared;
@@ -367,7 +367,7 @@ impl Network {
             match self.swarm.listen_on(relay.clone().with(Protocol::P2pCircuit)) {
                 Ok(listener) => self.relays.on_listening(&relay, listener),
                 Err(error) => {
-                    tracing::warn!(%relay, %error, "can't listen through the relay");
+                    tracing::warn!(%relay, %error, "failed to listen through the relay");
                     self.relays.on_refused(now, &relay);
                 }
             }

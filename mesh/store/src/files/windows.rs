@@ -85,7 +85,11 @@ fn restrict(path: &Path, rights: &str) {
     icacls.arg(path).args(["/inheritance:r", "/grant:r"]);
     icacls.args(TRUSTED.map(|id| format!("*{id}:{rights}"))).creation_flags(CREATE_NO_WINDOW);
     if !icacls.output().is_ok_and(|output| output.status.success()) {
-        tracing::warn!(path = %path.display(), "other users may read this: keep it on NTFS");
+        tracing::warn!(
+            path = %path.display(),
+            "failed to restrict access, so other users may be able to read this path: use an NTFS \
+             volume"
+        );
     }
 }
 
@@ -117,8 +121,8 @@ pub fn is_held(path: &Path) -> bool {
     open_dir(path, 0).is_err()
 }
 
-/// Whether `path` now names another folder than the one that is [held](hold_dir). It never does, as
-/// a held folder can be neither renamed nor deleted.
+/// Whether `path` refers to a different folder from the one that is [held](hold_dir). It never
+/// does, as a held folder can be neither renamed nor deleted.
 pub(crate) const fn is_replaced(_held: &File, _path: &Path) -> bool {
     false
 }
@@ -148,5 +152,5 @@ pub(crate) fn first_hole(_: &File) -> Option<u64> {
     None
 }
 
-/// Does nothing: Windows takes no advice on the cached pages of an open file.
+/// Does nothing: Windows has no call to drop an open file's cached pages.
 pub(crate) fn uncache(_: &File, _: std::num::NonZeroU64) {}

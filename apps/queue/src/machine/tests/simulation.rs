@@ -1,5 +1,5 @@
-//! Random commands from seeds. After each all invariants hold; in the end all work gets done, and
-//! no row is left behind.
+//! Runs seeded random commands. Checks the invariants after each command, and at the end that all
+//! work completes and no rows leak.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ use crate::{
 };
 
 const NAMES: [&str; 2] = ["a", "b"];
-/// A consumer of all messages of a stream, which nothing changes.
+/// The name of a consumer without filters that is never changed or deleted.
 const STEADY: &str = "steady";
 
 struct Simulation {
@@ -34,7 +34,8 @@ struct Simulation {
     /// The token whose result was accepted, for each task.
     results: BTreeMap<u64, u64>,
     deliveries: Vec<(String, String, Delivery)>,
-    /// The sequence numbers that the steady consumer has delivered, with their last count.
+    /// The sequence numbers that the steady consumer has delivered, with their latest delivery
+    /// count.
     seen: BTreeMap<(String, u64), u64>,
 }
 
@@ -52,23 +53,27 @@ impl Simulation {
     }
 
     fn limits(&mut self) -> Limits {
-        Limits { concurrency: self.maybe(2).map(|it| it as u32), interval: self.maybe(300).map(ms) }
+        Limits {
+            concurrency: self.maybe(2).map(|max| max as u32),
+            interval: self.maybe(300).map(ms),
+        }
     }
 
     fn task_op(&mut self) -> Option<TaskOp> {
-        let (queue, last) = (self.pick(&NAMES).to_owned(), self.world.view().meta().last_task);
+        let queue = self.pick(&NAMES).to_owned();
+        let last = self.world.view().meta().last_task;
         Some(match self.below(20) {
             0..7 => TaskOp::Push(TaskSpec {
                 priority: self.below(3) as i8,
                 key: self.pick(&[None, Some("x"), Some("y")]).map(Into::into),
-                id: self.maybe(20).map(|it| it.to_string()),
-                unique: self.maybe(3).map(|it| Unique {
-                    key: it.to_string(),
-                    until_start: it == 1,
+                id: self.maybe(20).map(|id| id.to_string()),
+                unique: self.maybe(3).map(|key| Unique {
+                    key: key.to_string(),
+                    until_start: key == 1,
                     ttl: None,
                 }),
                 delay: self.maybe(500).map(ms),
-                deadline: self.maybe(900).map(|it| self.world.now() + it),
+                deadline: self.maybe(900).map(|delay| self.world.now() + delay),
                 ..TaskSpec::new(queue, vec![0; self.pick(&[1, 600])])
             }),
             7..11 => TaskOp::Lease(demand(
@@ -102,25 +107,20 @@ impl Simulation {
                 TaskOp::Act(last.saturating_sub(self.below(12)), None, self.pick(&actions))
             }
             18 => TaskOp::Pause(queue, ms(self.below(200))),
-            _ => {
-                let (limits, key_limits, retention) =
-                    (self.limits(), self.limits(), ms(self.below(2) * 900));
-                let (lease, backoff, max_attempts) = (ms(300), ms(20), 1 + self.below(3) as u32);
-                let usual = QueueConfig::default();
-                TaskOp::Configure(
-                    queue,
-                    QueueConfig {
-                        lease,
-                        backoff,
-                        max_attempts,
-                        retention,
-                        limits,
-                        key_limits,
-                        ..usual
-                    },
-                )
-            }
+            _ => TaskOp::Configure(queue, self.queue_config()),
         })
+    }
+
+    fn queue_config(&mut self) -> QueueConfig {
+        QueueConfig {
+            limits: self.limits(),
+            key_limits: self.limits(),
+            retention: ms(self.below(2) * 900),
+            lease: ms(300),
+            backoff: ms(20),
+            max_attempts: 1 + self.below(3) as u32,
+            ..QueueConfig::default()
+        }
     }
 
     fn stream_config(&mut self, name: &str) -> StreamConfig {
@@ -149,22 +149,23 @@ impl Simulation {
             max_deliver: self.maybe(2),
             max_ack_pending: self.maybe(3).unwrap_or(9),
             inactive_threshold: self.maybe(2000).map(ms),
-            paused_until: self.maybe(200).map(|it| self.world.now() + it),
+            paused_until: self.maybe(200).map(|delay| self.world.now() + delay),
             ..ConsumerConfig::default()
         }
     }
 
     fn stream_op(&mut self) -> Option<Op> {
-        let (stream, name) = (self.pick(&NAMES), self.pick(&["c", "d", STEADY]));
+        let stream = self.pick(&NAMES);
+        let name = self.pick(&["c", "d", STEADY]);
         let subject = format!("{stream}.{}", self.below(4));
         let filters =
             self.pick(&[vec![], vec![subject.clone()], vec![subject.clone(), "*.1.>".into()]]);
-        let last = self.world.messages(stream).last().map_or(0, |it| it.sequence);
+        let last = self.world.messages(stream).last().map_or(0, |message| message.sequence);
         let op = match self.below(60) {
             0..24 => StreamOp::Publish(NewMessage {
-                id: self.maybe(30).map(|it| it.to_string()),
-                rollup: self.maybe(20).and_then(|it| {
-                    [Rollup::All, Rollup::Subject, Rollup::Subject].get(it as usize - 1).copied()
+                id: self.maybe(30).map(|id| id.to_string()),
+                rollup: self.maybe(20).and_then(|draw| {
+                    [Rollup::All, Rollup::Subject, Rollup::Subject].get(draw as usize - 1).copied()
                 }),
                 ttl: self.maybe(900).map(ms),
                 ..NewMessage::new(subject, "m")
@@ -208,32 +209,39 @@ impl Simulation {
         Some(Op::Stream(stream.into(), op))
     }
 
-    /// Applies a command, and checks its replies. Returns whether it handed anything out.
+    /// Applies a command, and checks its replies. Returns whether it leased or delivered anything.
     fn apply(&mut self, ops: Vec<Op>) -> bool {
         let before = self.leases.len() + self.deliveries.len();
         for (op, reply) in ops.clone().into_iter().zip(self.world.apply(ops)) {
             match (op, reply) {
                 (_, Ok(Reply::Task(TaskReply::Tasks(tasks)))) => {
                     for task in tasks {
-                        assert!(self.leases.last().is_none_or(|it| it.token < task.token));
-                        assert!(!self.results.contains_key(&task.id), "it ran after its result");
+                        assert!(self.leases.last().is_none_or(|last| last.token < task.token));
+                        assert!(
+                            !self.results.contains_key(&task.id),
+                            "a completed task was leased again"
+                        );
                         assert!([1, 600].contains(&task.payload().len()));
                         self.leases.push(task);
                     }
                 }
                 (Op::Task(TaskOp::Report(id, token, Report::Complete(_))), Ok(_)) => {
-                    assert_eq!(self.leases.iter().rfind(|it| it.id == id).unwrap().token, token);
+                    assert_eq!(
+                        self.leases.iter().rfind(|task| task.id == id).unwrap().token,
+                        token
+                    );
                     assert_eq!(*self.results.entry(id).or_insert(token), token);
                 }
                 (Op::Stream(stream, StreamOp::Consumer(name, _)), Ok(Reply::Fetched(all, _))) => {
-                    for it in all {
+                    for delivery in all {
                         if name == STEADY {
-                            let earlier = self
-                                .seen
-                                .insert((stream.clone(), it.message.sequence), it.deliveries);
-                            assert_eq!(earlier.unwrap_or(0) + 1, it.deliveries);
+                            let earlier = self.seen.insert(
+                                (stream.clone(), delivery.message.sequence),
+                                delivery.deliveries,
+                            );
+                            assert_eq!(earlier.unwrap_or(0) + 1, delivery.deliveries);
                         }
-                        self.deliveries.push((stream.clone(), name.clone(), it));
+                        self.deliveries.push((stream.clone(), name.clone(), delivery));
                     }
                 }
                 _ => {}
@@ -243,15 +251,17 @@ impl Simulation {
         self.leases.len() + self.deliveries.len() > before
     }
 
-    /// Has diligent workers take all that there is.
+    /// Completes all tasks and acknowledges all deliveries until none are left.
     fn drain(&mut self) {
-        let fetch = |it| on_consumer(it, STEADY, ConsumerOp::Fetch { most: 99, max_bytes: !0 });
+        let fetch =
+            |stream| on_consumer(stream, STEADY, ConsumerOp::Fetch { most: 99, max_bytes: !0 });
         loop {
             self.world.pass(40_000);
-            let (leases, ops) = (self.leases.len(), NAMES.map(fetch));
+            let leases = self.leases.len();
+            let ops = NAMES.map(fetch);
             let deliveries = self.deliveries.len();
             let depth = |world: &World| {
-                world.view().all::<QueueRow>(b'q').map(|it| it.depth()).sum::<u64>()
+                world.view().all::<QueueRow>(b'q').map(|queue| queue.depth()).sum::<u64>()
             };
             let before = depth(&self.world);
             if !self
@@ -260,10 +270,11 @@ impl Simulation {
             {
                 return assert_eq!(before, 0, "tasks are stuck");
             }
-            let complete =
-                |it: &Task| Op::Task(TaskOp::Report(it.id, it.token, Report::Complete(vec![])));
-            let acks = self.deliveries[deliveries..].iter().map(|(stream, name, it)| {
-                on_consumer(stream, name, ConsumerOp::Ack(it.receipt(), Ack::Fenced))
+            let complete = |task: &Task| {
+                Op::Task(TaskOp::Report(task.id, task.token, Report::Complete(vec![])))
+            };
+            let acks = self.deliveries[deliveries..].iter().map(|(stream, name, delivery)| {
+                on_consumer(stream, name, ConsumerOp::Ack(delivery.receipt(), Ack::Fenced))
             });
             self.apply(self.leases[leases..].iter().map(complete).chain(acks).collect());
         }
@@ -272,16 +283,21 @@ impl Simulation {
     fn end(mut self) {
         self.world.pass(40_000);
         self.drain();
-        for stream in
-            self.world.view().all::<StreamRow>(b's').filter(|it| it.consumers.contains_key(STEADY))
+        for stream in self
+            .world
+            .view()
+            .all::<StreamRow>(b's')
+            .filter(|stream| stream.consumers.contains_key(STEADY))
         {
             let is_seen = |sequence| self.seen.contains_key(&(stream.name.clone(), sequence));
-            assert!(self.world.messages(&stream.name).iter().all(|it| is_seen(it.sequence)));
+            assert!(
+                self.world.messages(&stream.name).iter().all(|message| is_seen(message.sequence))
+            );
         }
-        let dead = self.world.tasks().into_iter().filter(|it| it.task.state == TaskState::Dead);
-        let discard = dead.map(|it| TaskOp::Act(it.task.id, None, Action::Discard));
-        let reset = NAMES.map(|it| TaskOp::Configure(it.into(), QueueConfig::default()));
-        let delete = ["a", "b", DEAD_LETTERS].map(|it| Op::Stream(it.into(), StreamOp::Delete));
+        let dead = self.world.tasks().into_iter().filter(|row| row.task.state == TaskState::Dead);
+        let discard = dead.map(|row| TaskOp::Act(row.task.id, None, Action::Discard));
+        let reset = NAMES.map(|name| TaskOp::Configure(name.into(), QueueConfig::default()));
+        let delete = ["a", "b", DEAD_LETTERS].map(|name| Op::Stream(name.into(), StreamOp::Delete));
         self.apply(discard.chain(reset).map(Op::Task).chain(delete).collect());
         (0..3).for_each(|_| self.world.pass(DAY));
         let left: BTreeSet<char> = self.world.rows.keys().map(|key| key[0].into()).collect();
@@ -295,20 +311,32 @@ fn demand(most: u32, order: Order) -> Demand {
 
 #[test]
 fn random_histories_keep_the_invariants() {
-    let seeds = std::env::var("AETHER_SEEDS").map_or(30, |it| it.parse().unwrap());
+    let seeds = std::env::var("AETHER_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
-        let (world, rng) = (World::default(), ChaCha8Rng::seed_from_u64(seed));
-        let (leases, results, deliveries, seen) = Default::default();
-        let mut it = Simulation { world, rng, leases, results, deliveries, seen };
+        let world = World::default();
+        let rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut simulation = Simulation {
+            world,
+            rng,
+            leases: Vec::new(),
+            results: BTreeMap::new(),
+            deliveries: Vec::new(),
+            seen: BTreeMap::new(),
+        };
         for _ in 0..200 {
-            let count = 1 + it.below(8);
-            let draw =
-                |_| if it.below(2) == 0 { it.task_op().map(Op::Task) } else { it.stream_op() };
+            let count = 1 + simulation.below(8);
+            let draw = |_| {
+                if simulation.below(2) == 0 {
+                    simulation.task_op().map(Op::Task)
+                } else {
+                    simulation.stream_op()
+                }
+            };
             let ops = (0..count).filter_map(draw).collect();
-            it.apply(ops);
-            it.world.elapsed += it.below(60);
+            simulation.apply(ops);
+            simulation.world.elapsed += simulation.below(60);
         }
-        it.end();
+        simulation.end();
     }
 }
