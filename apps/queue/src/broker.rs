@@ -377,7 +377,7 @@ impl Broker {
         Ok((snapshot.read(|view| ask(view))?, snapshot.index()))
     }
 
-    /// Reads a few rows.
+    /// Reads a few rows, with the consistency of this handle.
     pub(crate) async fn read<T>(
         &self,
         ask: impl FnOnce(&dyn Rows) -> Result<T, Error>,

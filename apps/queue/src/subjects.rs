@@ -154,30 +154,29 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn the_tree_finds_each_match_once_and_leaves_nothing_behind(
-                patterns in vec("([ab*]\\.){0,3}[ab*>]", 0..30),
-                subject in "([ab*>]\\.){0,3}[ab*>]",
-            ) {
-    let mut tree = Tree::default();
-    let mut found = Vec::new();
-                (0..).zip(&patterns).for_each(|(n, pattern)| tree.insert(pattern.as_bytes(), n, n));
-                tree.visit(subject.as_bytes(), |n| found.push(*n));
-                found.sort_unstable();
-                let subject: Vec<_> = subject.split('.').collect();
-                let is_match =
+        #[test]
+        fn the_tree_finds_each_match_once_and_leaves_nothing_behind(
+            patterns in vec("([ab*]\\.){0,3}[ab*>]", 0..30),
+            subject in "([ab*>]\\.){0,3}[ab*>]",
+        ) {
+            let mut tree = Tree::default();
+            let mut found = Vec::new();
+            (0..).zip(&patterns).for_each(|(n, pattern)| tree.insert(pattern.as_bytes(), n, n));
+            tree.visit(subject.as_bytes(), |n| found.push(*n));
+            found.sort_unstable();
+            let subject: Vec<_> = subject.split('.').collect();
+            let is_match =
                 |pattern: &String| matches(&pattern.split('.').collect::<Vec<_>>(), &subject);
-                let matching = (0..).zip(&patterns).filter(|(_, pattern)| is_match(pattern));
-            let expected = matching.map(|(n, _)| n);
-                prop_assert_eq!(found, expected.collect::<Vec<u64>>());
-                let literal = subject.join(".").replace(['*', '>'], "c");
-                for pattern in &patterns {
-                    prop_assert_eq!(overlaps(pattern, &literal), is_match(pattern));
-                    prop_assert_eq!(super::matches(pattern, &subject.join(".")), is_match(pattern));
-                    prop_assert!(!is_match(pattern) || literal.starts_with(stem(pattern)));
-                }
-                (0..).zip(&patterns).for_each(|(n, pattern)| tree.remove(pattern.as_bytes(), n));
-                prop_assert!(tree.children.is_empty());
+            let matching = (0..).zip(&patterns).filter(|(_, pattern)| is_match(pattern));
+            prop_assert_eq!(found, matching.map(|(n, _)| n).collect::<Vec<u64>>());
+            let literal = subject.join(".").replace(['*', '>'], "c");
+            for pattern in &patterns {
+                prop_assert_eq!(overlaps(pattern, &literal), is_match(pattern));
+                prop_assert_eq!(super::matches(pattern, &subject.join(".")), is_match(pattern));
+                prop_assert!(!is_match(pattern) || literal.starts_with(stem(pattern)));
             }
+            (0..).zip(&patterns).for_each(|(n, pattern)| tree.remove(pattern.as_bytes(), n));
+            prop_assert!(tree.children.is_empty());
         }
+    }
 }

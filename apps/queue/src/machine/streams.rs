@@ -44,7 +44,7 @@ impl Row for StreamRow {
     }
 }
 
-/// Returns the rows of a stream.
+/// Returns a stream's settings and log.
 pub(crate) fn find(rows: &dyn Rows, name: &String) -> Result<(StreamRow, Log), Error> {
     let stream: StreamRow = rows.load(name).ok_or_else(|| missing(Kind::Stream, name))?;
     let log = rows.load(&stream.id).unwrap_or_default();
