@@ -103,7 +103,7 @@ pub struct Host<'a> {
     rows: &'a dyn Rows,
     changes: Changes,
     caller: Caller,
-    moment: BlockInfo,
+    block: BlockInfo,
     pub(crate) params: Params,
     /// The emitted events, as tag and payload.
     events: Vec<(Vec<u8>, Vec<u8>)>,
@@ -131,10 +131,10 @@ impl<'a> Host<'a> {
         rows: &'a dyn Rows,
         params: Params,
         caller: Caller,
-        moment: BlockInfo,
+        block: BlockInfo,
     ) -> Self {
         let changes = Changes::new();
-        Self { rows, changes, caller, moment, params, events: Vec::new(), stakes_changed: false }
+        Self { rows, changes, caller, block, params, events: Vec::new(), stakes_changed: false }
     }
 
     /// Returns the account that made the call.
@@ -148,8 +148,14 @@ impl<'a> Host<'a> {
     }
 
     /// Returns the height and time of the current block.
+    pub const fn block(&self) -> BlockInfo {
+        self.block
+    }
+
+    #[deprecated = "renamed to `block`"]
+    #[doc(hidden)]
     pub const fn moment(&self) -> BlockInfo {
-        self.moment
+        self.block()
     }
 
     pub(crate) fn row(&self, key: &[u8]) -> Option<Vec<u8>> {
@@ -195,7 +201,7 @@ impl<'a> Host<'a> {
 
     /// Returns the value of an application row.
     pub fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.row(&own(key))
+        self.row(&row_key(key))
     }
 
     /// Decodes a row stored by [`write`](Self::write); `None` if it is missing or not a `T`.
@@ -205,13 +211,13 @@ impl<'a> Host<'a> {
 
     /// Collects all application rows with this key prefix into memory, in ascending order.
     pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let found = Rows::scan(self, &own(prefix));
+        let found = Rows::scan(self, &row_key(prefix));
         found.into_iter().map(|(key, value)| (key[1..].to_vec(), value)).collect()
     }
 
     /// Sets a row. A key has at most 1,023 bytes.
     pub fn put(&mut self, key: &[u8], value: Vec<u8>) {
-        self.changes.insert(own(key), Some(value));
+        self.changes.insert(row_key(key), Some(value));
     }
 
     /// Sets a row to the CBOR encoding of `value`.
@@ -226,7 +232,7 @@ impl<'a> Host<'a> {
 
     /// Removes a row.
     pub fn remove(&mut self, key: &[u8]) {
-        self.changes.insert(own(key), None);
+        self.changes.insert(row_key(key), None);
     }
 
     /// Emits an event that can be [queried](crate::Ledger::newest) by its tag, such as the bytes of
@@ -235,11 +241,17 @@ impl<'a> Host<'a> {
     /// # Panics
     /// If the tag is longer than 64 bytes, or the data can't be encoded. This is an application
     /// bug, and the call is refused.
-    pub fn tell<T: Serialize>(&mut self, tag: &[u8], data: &T) {
+    pub fn emit<T: Serialize>(&mut self, tag: &[u8], data: &T) {
         assert!(tag.len() <= MAX_TAG, "event tag too long: {} bytes, the limit is 64", tag.len());
         let mut bytes = Vec::new();
         ciborium::into_writer(data, &mut bytes).expect("failed to encode the event as CBOR");
         self.events.push((tag.to_vec(), bytes));
+    }
+
+    #[deprecated = "renamed to `emit`"]
+    #[doc(hidden)]
+    pub fn tell<T: Serialize>(&mut self, tag: &[u8], data: &T) {
+        self.emit(tag, data);
     }
 
     pub(crate) fn finish(self) -> Effects {
@@ -267,10 +279,10 @@ impl Rows for Host<'_> {
 
 impl std::fmt::Debug for Host<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { caller, moment, changes, .. } = self;
+        let Self { caller, block, changes, .. } = self;
         f.debug_struct("Host")
             .field("by", caller)
-            .field("moment", moment)
+            .field("moment", block)
             .field("changes", &changes.len())
             .finish_non_exhaustive()
     }
@@ -278,7 +290,7 @@ impl std::fmt::Debug for Host<'_> {
 
 /// Returns the full key of an application row, for use in a
 /// [proof](aether_consensus::Group::prove_row).
-pub fn own(key: &[u8]) -> Vec<u8> {
+pub fn row_key(key: &[u8]) -> Vec<u8> {
     [&[APP_ROWS], key].concat()
 }
 

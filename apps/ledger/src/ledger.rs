@@ -86,7 +86,7 @@ pub trait Application: Send + 'static {
         1
     }
 
-    /// Reconstructs a call from the events that its transaction [emitted](Host::tell) under the
+    /// Reconstructs a call from the events that its transaction [emitted](Host::emit) under the
     /// sender's address, given newest first, or returns `None` if that is impossible. Reusing a
     /// request id for a different call is [refused](crate::Mempool::submit_once) if the first call
     /// can be reconstructed.
@@ -228,7 +228,7 @@ impl<A: Application> Ledger<A> {
         })
     }
 
-    /// Returns the latest events [emitted](Host::tell) under a tag, newest first, optionally only
+    /// Returns the latest events [emitted](Host::emit) under a tag, newest first, optionally only
     /// those before a position.
     pub fn newest(
         &self,

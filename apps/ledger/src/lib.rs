@@ -24,7 +24,7 @@
 //! - [`Upgrade`]: switching all members to new rules at a given block.
 //! - [`GenesisConfig`], [`Prices`]: the contents of the genesis.
 //! - [`transactions`]: the transactions of a block, for code that follows the chain.
-//! - [`Account::row`], [`Receipt::row`] and [`own`]: the keys of
+//! - [`Account::row`], [`Receipt::row`] and [`row_key`]: the keys of
 //!   [provable](aether_consensus::Group::prove_row) rows.
 //!
 //! # Source layout
@@ -87,7 +87,7 @@ pub use self::{
     error::{CallError, MempoolError},
     events::{Event, EventPosition, MAX_TAG},
     genesis::{GenesisConfig, GenesisConfigError, Prices},
-    host::{Account, BlockInfo, Host, Overdraft, own},
+    host::{Account, BlockInfo, Host, Overdraft, row_key},
     keyfile::{KdfParams, KeyFile, KeyFileError},
     ledger::{
         Application, Ledger, MAX_AHEAD,
@@ -133,3 +133,9 @@ pub use MempoolError as Turned;
 #[deprecated = "renamed to `CallTooLong`"]
 #[doc(hidden)]
 pub type Long = CallTooLong;
+
+#[deprecated = "renamed to `row_key`"]
+#[doc(hidden)]
+pub fn own(key: &[u8]) -> Vec<u8> {
+    row_key(key)
+}

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::{
     address::{Address, Signers},
     genesis::GenesisConfig,
-    host::{Account, BlockInfo, Changes, own},
+    host::{Account, BlockInfo, Changes, row_key},
     ledger::{Application, Ledger, account},
     receipt::Receipt,
     refused::Refused,
@@ -167,7 +167,7 @@ impl<A: Application> Sandbox<A> {
 
     /// Decodes an application row stored by [`Host::write`](crate::Host::write).
     pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
-        ciborium::from_reader(&self.rows.get(&own(key))?[..]).ok()
+        ciborium::from_reader(&self.rows.get(&row_key(key))?[..]).ok()
     }
 
     /// Returns all ledger and application rows.

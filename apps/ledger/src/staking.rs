@@ -199,7 +199,7 @@ impl Host<'_> {
     pub fn redeem(&mut self, validator: &PublicKey) -> Result<(), StakeError> {
         let stake = self.own_stake(validator)?;
         match stake.until {
-            Some(until) if until <= self.moment().time => {}
+            Some(until) if until <= self.block().time => {}
             until => return Err(StakeError::Leaving { until: until.unwrap_or(u64::MAX) }),
         }
         self.pay(&stake_account(), &stake.owner, stake.coins)?;
@@ -215,7 +215,7 @@ impl Host<'_> {
 
     fn start_unbonding(&mut self, validator: &PublicKey, stake: Stake) -> Result<(), StakeError> {
         let term = self.params.staking.ok_or(StakeError::Fixed)?.term;
-        let until = self.moment().time.saturating_add(term);
+        let until = self.block().time.saturating_add(term);
         self.set_stake(validator, Some(&Stake { until: Some(until), ..stake }));
         if elect(&*self).is_none() {
             self.set_stake(validator, Some(&stake));

@@ -1,6 +1,6 @@
 //! A ready-made application: payments, user-issued tokens, escrow, names and staking.
 //!
-//! Transfers are [emitted](Host::tell) as a [`TransferEvent`] under each account's address, so an
+//! Transfers are [emitted](Host::emit) as a [`TransferEvent`] under each account's address, so an
 //! account's history can be [queried](crate::Ledger::newest).
 
 mod escrow;

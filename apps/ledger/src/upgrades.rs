@@ -82,7 +82,7 @@ impl Host<'_> {
     /// behavior branches on this, and declares the latest version it supports in
     /// [`RULES`](crate::Application::RULES).
     pub fn rules(&self) -> u32 {
-        rules(self, self.moment().height)
+        rules(self, self.block().height)
     }
 
     /// Whether to enforce a restriction introduced in version `rules`. True once that version is
@@ -103,7 +103,7 @@ impl Host<'_> {
         if governor != *self.sender() {
             return Err(UpgradeError::Governor { governor });
         }
-        if next.height <= self.moment().height {
+        if next.height <= self.block().height {
             return Err(UpgradeError::Late { height: next.height });
         }
         let before = self.rules();

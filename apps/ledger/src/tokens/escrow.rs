@@ -33,7 +33,7 @@ pub struct Escrow {
 }
 
 impl Escrow {
-    /// Returns an escrow's row key, for use in a [proof](crate::own). The value is CBOR.
+    /// Returns an escrow's row key, for use in a [proof](crate::row_key). The value is CBOR.
     pub fn row(escrow: &TransactionId) -> Vec<u8> {
         [b"e", escrow.0.as_ref()].concat()
     }
@@ -49,7 +49,7 @@ pub(super) fn hold(host: &mut Host<'_>, escrow: &Escrow) -> Result<(), Refusal> 
         return Err(Refusal::Party);
     }
     check_payee(host, &escrow.payee)?;
-    let (until, now) = (escrow.until, host.moment().time);
+    let (until, now) = (escrow.until, host.block().time);
     if host.refuses_by(2) && until <= now {
         return Err(Refusal::Over { until, now });
     }
@@ -71,7 +71,7 @@ pub(super) fn settle(
     let row = Escrow::row(id);
     let escrow: Option<Escrow> = host.read(&row);
     let escrow = escrow.ok_or(Refusal::Settled { escrow: *id })?;
-    let (sender, is_over) = (Some(*host.sender()), escrow.until <= host.moment().time);
+    let (sender, is_over) = (Some(*host.sender()), escrow.until <= host.block().time);
     let may = sender == escrow.arbiter
         || sender == Some(if is_paid { escrow.payer } else { escrow.payee })
         || (sender == Some(escrow.payer) && is_over);

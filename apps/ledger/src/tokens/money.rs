@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Refusal, TransferEvent};
 use crate::{
     address::Address,
-    host::{Host, own},
+    host::{Host, row_key},
 };
 
 /// The maximum number of payees per call.
@@ -70,7 +70,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// Returns a token's row key, for use in a [proof](crate::own). The value is CBOR.
+    /// Returns a token's row key, for use in a [proof](crate::row_key). The value is CBOR.
     pub fn row(token: &Symbol) -> Vec<u8> {
         [b"t", token.0.as_bytes()].concat()
     }
@@ -88,7 +88,7 @@ pub fn holding(token: &Symbol, account: &Address) -> Vec<u8> {
 
 /// Returns an account's balance of each token.
 pub fn holdings(view: &View<'_>, account: &Address) -> BTreeMap<Symbol, u64> {
-    let prefix = own(&[b"h", &account.as_bytes()[..]].concat());
+    let prefix = row_key(&[b"h", &account.as_bytes()[..]].concat());
     let held = view.scan(&prefix).into_iter().filter_map(|(key, value)| {
         let token = String::from_utf8(key[prefix.len()..].to_vec()).ok()?;
         Some((Symbol(token), u64::from_be_bytes(value.try_into().ok()?)))
@@ -139,9 +139,9 @@ pub(super) fn transfer(
         }
     }
     let event = TransferEvent { from: *from, to: *to, token: token.cloned(), amount };
-    host.tell(from.as_bytes(), &event);
+    host.emit(from.as_bytes(), &event);
     if from != to {
-        host.tell(to.as_bytes(), &event);
+        host.emit(to.as_bytes(), &event);
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ pub struct NameRecord {
 }
 
 impl NameRecord {
-    /// Returns a name's row key, for a [proof](crate::own) of its CBOR value or its absence.
+    /// Returns a name's row key, for a [proof](crate::row_key) of its CBOR value or its absence.
     pub fn row(name: &str) -> Vec<u8> {
         [b"n", name.as_bytes()].concat()
     }

@@ -18,3 +18,4 @@ const _: () = {
         UpgradeError, Wallet, lost_coins, own, transactions,
     };
 };
+const _: fn(&mut aether_ledger::Host<'_>) = |host| host.tell(b"tag", &host.moment().height);

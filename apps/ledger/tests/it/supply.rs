@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aether_ledger::{
-    Account, Address, Prices, Sandbox, own,
+    Account, Address, Prices, Sandbox, row_key,
     tokens::{Call, Symbol, Token, Tokens, holding},
 };
 use proptest::{collection::vec, prelude::*};
@@ -65,7 +65,7 @@ proptest! {
 }
 
 fn own_row(token: &Symbol, account: &Address) -> Vec<u8> {
-    own(&holding(token, account))
+    row_key(&holding(token, account))
 }
 
 #[test]

@@ -46,7 +46,7 @@ impl<const RULES: u32> Application for Program<RULES> {
     const RULES: u32 = RULES;
 
     fn execute(&self, upgrades: bool, host: &mut Host<'_>) -> Result<(), UpgradeError> {
-        let (rules, height) = (host.rules(), host.moment().height);
+        let (rules, height) = (host.rules(), host.block().height);
         host.write(b"rules", &rules);
         let next = Upgrade { rules: rules + 1, height: height + 1 };
         if upgrades { host.upgrade(next) } else { Ok(()) }
@@ -116,7 +116,7 @@ async fn a_program_that_does_not_know_the_rules_stops_and_one_that_does_goes_on(
     let new = Group::open(&node, &genesis, new, Options::default()).await.unwrap();
     Wallet::new(new.clone(), key).call(&false).await.unwrap();
     let rules = new.query(|ledger, view| {
-        (ledger.rules(view).0, view.read::<u32>(&aether_ledger::own(b"rules")))
+        (ledger.rules(view).0, view.read::<u32>(&aether_ledger::row_key(b"rules")))
     });
     assert_eq!(rules.await.unwrap(), (2, Some(2)));
 }

@@ -162,7 +162,7 @@ impl Audit {
             let token = self.token(&self.chain.address(number));
             let known: Option<aether_ledger::tokens::Token> = self.chain.read(&row_of(&token));
             let holders = (0..ACCOUNTS).map(|it| {
-                let row = aether_ledger::own(&holding(&token, &self.chain.address(it)));
+                let row = aether_ledger::row_key(&holding(&token, &self.chain.address(it)));
                 let held = self.chain.rows().get(&row).cloned();
                 held.map_or(0, |held| u64::from_be_bytes(held.try_into().unwrap()))
             });
