@@ -31,7 +31,7 @@ pub(crate) async fn members<const N: usize>() -> [(Node, Broker); N] {
         all.push((node.clone(), Broker::join(&node, &ticket, Options::default()).await.unwrap()));
     }
     for (_, broker) in &all {
-        soon(broker.wait_for(|it| it.membership.voters.len() == N)).await.unwrap();
+        soon(broker.wait_for(|status| status.membership.voters.len() == N)).await.unwrap();
     }
     all.try_into().unwrap()
 }
@@ -135,7 +135,7 @@ async fn non_member_works_through_the_gateway() {
     assert!(matches!(tasks.push(TaskSpec::new("a b", "")).await, Err(Error::Invalid(_))));
     broker.shutdown().await;
     let withdrawn = async {
-        while outsider.services().await.unwrap().iter().any(|it| it.health == "serving") {
+        while outsider.services().await.unwrap().iter().any(|service| service.health == "serving") {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -167,14 +167,15 @@ async fn messages_keep_the_order_of_their_calls_and_a_reader_follows() {
     let [(node, broker)] = members().await;
     let stream = broker.create_stream("s", StreamConfig::new(["s.*"])).await.unwrap();
     let mut reader = stream.read(vec!["s.1".into()], Start::All).await.unwrap();
-    let publish =
-        |it: u32| stream.publish(NewMessage::new(format!("s.{}", it % 2), it.to_string()));
+    let publish = |number: u32| {
+        stream.publish(NewMessage::new(format!("s.{}", number % 2), number.to_string()))
+    };
     try_join_all((1..=3000).map(publish)).await.unwrap();
     let mut read = Vec::new();
     while read.len() < 1500 {
         read.extend(soon(reader.next()).await.unwrap());
     }
-    assert!(read.iter().all(|it| it.payload == it.sequence.to_string().as_bytes()));
+    assert!(read.iter().all(|message| message.payload == message.sequence.to_string().as_bytes()));
     assert_eq!(stream.purge("s.1", Keep::Last(2)).await, Ok(1498));
     let shown = r#"aether_queue_stream_messages{broker="test",stream="s"} 1502"#;
     assert!(node.metrics().encode().contains(shown));

@@ -54,7 +54,7 @@ async fn messages_cross_the_mesh_once_and_in_order() {
         let heard = subscriber.until("MSG end 4 0\n").await;
         let of = |sid: u8| -> Vec<u32> {
             let end = format!(" {sid} 0");
-            let number = |it: &str| it.strip_prefix("MSG n.")?.strip_suffix(&end)?.parse().ok();
+            let number = |line: &str| line.strip_prefix("MSG n.")?.strip_suffix(&end)?.parse().ok();
             heard.lines().filter_map(number).collect()
         };
         assert!(of(1).into_iter().eq(0..500) && of(2) == of(1) && !of(3).is_empty());

@@ -139,7 +139,7 @@ async def guard(stack):
         assert "Authorization Violation" in str(error), error
     else:
         raise AssertionError("a wrong password was taken")
-    print("TLS and a password guard a door")
+    print("TLS and a password protect a listener")
 
 
 async def main():

@@ -1,6 +1,6 @@
 """Takes the command line of nats-server, and starts nodes: three with a broker for JetStream.
 
-This process becomes the node with the door, so that a suite's signals reach it. A child starts the
+This process becomes the listening node, so that a suite's signals reach it. A child starts the
 others, and then answers at the monitoring port, by which the suites know that all is ready.
 """
 
