@@ -42,8 +42,7 @@ pub struct Lock {
     claim: Claim,
 }
 
-/// A contender's key. Dropping the claim deletes the key in the background, unless `is_kept` is
-/// set.
+/// A contender's key. Unless `is_kept` is set, dropping it deletes the key in the background.
 #[derive(Debug)]
 pub(crate) struct Claim {
     store: Store,
@@ -187,8 +186,7 @@ impl Store {
         let mut ranges = done.responses.iter().flat_map(|op| &op.response_range);
         let known = ranges.find_map(|range| range.kvs.first()).map(|kv| kv.create_revision);
         let fence = Fence { key: key.into(), token: known.unwrap_or(done.revision()) };
-        // A key from an earlier request may already hold the lock, so this claim must not delete
-        // it.
+        // A key from an earlier request may already hold the lock, so it must not be deleted.
         Ok(Claim { store: self, fence, is_kept: known.is_some(), queued_at: Some(done.revision()) })
     }
 

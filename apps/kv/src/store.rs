@@ -435,8 +435,7 @@ impl Store {
         self.submit(Op::Compact(revision)).await.map(drop)
     }
 
-    /// Sets the size at which puts are rejected. A full store still accepts deletions. Default: 8
-    /// GiB.
+    /// Sets the size at which puts are rejected. Deletions still work at that size. Default: 8 GiB.
     pub async fn set_quota(&self, bytes: u64) -> Result<(), Error> {
         self.submit(Op::SetQuota(bytes)).await.map(drop)
     }

@@ -105,16 +105,21 @@ impl Session {
                     None => self.requests = None,
                 },
                 update = self.watcher.next() => self.on_update(update?)?,
-                _ = self.ticks.tick() => if self.watches.values().any(|watch| watch.wants_progress) {
-                    self.is_watch_progress_due = true;
-                    self.watcher.request_progress()?;
-                },
+                _ = self.ticks.tick() => self.on_tick()?,
             }
         }
     }
 
     fn response(&self, watch_id: i64, revision: i64) -> WatchResponse {
         WatchResponse { header: self.caller.header_at(revision), watch_id, ..Default::default() }
+    }
+
+    fn on_tick(&mut self) -> Result<(), Error> {
+        if self.watches.values().any(|watch| watch.wants_progress) {
+            self.is_watch_progress_due = true;
+            self.watcher.request_progress()?;
+        }
+        Ok(())
     }
 
     fn on_request(&mut self, request: WatchRequest) -> Result<(), Error> {

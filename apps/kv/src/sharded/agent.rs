@@ -121,7 +121,7 @@ pub(super) async fn run(router: Arc<Router>) {
             shards.spawn(run_shard(Arc::clone(&router), number));
         }
         if let Err(error) = plan(&router, &table).await {
-            tracing::debug!(map = directory.group.name(), %error, "failed to update the shard table");
+            tracing::debug!(map = directory.group.name(), %error, "failed to update shard table");
         }
         if clock.now() >= last_failback + FAILBACK_INTERVAL {
             last_failback = clock.now();

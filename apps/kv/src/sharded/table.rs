@@ -26,8 +26,7 @@ pub struct Layout {
     pub shards: u32,
     /// The number of nodes that hold each shard, from 1 to 9. Default: 3.
     pub replicas: u8,
-    /// The size of live keys and values at which a shard splits automatically, in bytes. Default: 1
-    /// GiB.
+    /// The bytes of live keys and values at which a shard splits automatically. Default: 1 GiB.
     pub split_size: u64,
 }
 
