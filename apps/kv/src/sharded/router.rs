@@ -144,7 +144,7 @@ impl Router {
         let replica = self
             .replica(number)
             .ok_or_else(|| unavailable("the replica has moved to another node"))?;
-        if replica.is_rival(&*self.table_for(request).map_err(unavailable)?, number) {
+        if replica.is_superseded(&*self.table_for(request).map_err(unavailable)?, number) {
             return Err(unavailable("the replica was superseded by a recovery or restore"));
         }
         match replica.group.status() {
