@@ -53,7 +53,7 @@ async fn retained_revisions_are_readable_and_compaction_frees_the_rest() {
             compacted = done.revision() - 20;
             store.compact(compacted).await.unwrap();
             let size = store.status().unwrap().size;
-            until("it is purged", async || store.status().unwrap().size < size).await;
+            until("the purge", async || store.status().unwrap().size < size).await;
         }
         let revision = draw.number(compacted as u64..=done.revision() as u64) as i64;
         let found = store.range(RangeRequest { revision, ..RangeRequest::prefix("") }).await;
@@ -68,7 +68,7 @@ async fn retained_revisions_are_readable_and_compaction_frees_the_rest() {
     let all = DeleteRangeRequest { key: vec![0].into(), range_end: vec![0].into(), prev_kv: false };
     store.txn(TxnRequest::new([], [all.into()])).await.unwrap();
     store.compact(store.put("a", "").await.unwrap()).await.unwrap();
-    until("only that key is left", async || store.status().unwrap().size < 100).await;
+    until("the purge of all other keys", async || store.status().unwrap().size < 100).await;
 }
 
 #[tokio::test]
@@ -179,7 +179,7 @@ async fn a_full_store_accepts_deletions_and_frees_space_automatically() {
     // Delete in a single revision. The store is still full, so no put can create a later one.
     let deletions = (0..count).map(|key| RequestOp::delete(format!("k{key}")));
     store.txn(TxnRequest::new([], deletions)).await.unwrap();
-    until("there is room", async || store.put("more", vec![0; 50_000]).await.is_ok()).await;
+    until("free space", async || store.put("more", vec![0; 50_000]).await.is_ok()).await;
 }
 
 #[tokio::test]
@@ -189,7 +189,7 @@ async fn history_is_compacted_as_it_ages() {
     for value in ["1", "2", "3"] {
         store.put("a", value).await.unwrap();
     }
-    until("it is compacted", async || store.status().unwrap().compacted == 4).await;
+    until("the compaction", async || store.status().unwrap().compacted == 4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -240,7 +240,7 @@ async fn one_transaction_replaces_all_keys() {
     assert_eq!(text(&before.kvs), "a=old b=old");
     store.compact(store.put("z", "").await.unwrap()).await.unwrap();
     let is_purged = async || store.status().is_ok_and(|status| status.size == status.size_in_use);
-    until("it is purged", is_purged).await;
+    until("the purge", is_purged).await;
     let found = store.range(all).await.unwrap().kvs;
     assert_eq!((text(&found).as_str(), found[0].version), ("a=new z=", 1));
 }

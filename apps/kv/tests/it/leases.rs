@@ -23,7 +23,7 @@ async fn keys_are_deleted_with_their_lease_in_one_revision() {
     store.txn(TxnRequest::new([], ["a", "b", "moved"].map(put))).await.unwrap();
     store.txn(TxnRequest::new([], [RequestOp::put_leased("moved", "", kept.id())])).await.unwrap();
     drop(dropped);
-    until("it expires", async || store.get("a").await.unwrap().is_none()).await;
+    until("the lease to expire", async || store.get("a").await.unwrap().is_none()).await;
     let left = store.range(RangeRequest::prefix("")).await.unwrap();
     assert_eq!((left.count, left.header.unwrap().revision), (1, 4));
     kept.revoke().await.unwrap();
@@ -76,9 +76,9 @@ async fn a_waiter_that_gives_up_leaves_the_queue() {
     let holder = store.lock("job", 10 * TIMEOUT).await.unwrap();
     tokio::select! {
         _ = store.lock("job", 10 * TIMEOUT) => panic!("acquired a lock that is already held"),
-        () = until("it waits", async || contenders(&store).await == 2) => {}
+        () = until("the contender to queue", async || contenders(&store).await == 2) => {}
     }
-    until("it has left", async || contenders(&store).await == 1).await;
+    until("the waiter to leave the queue", async || contenders(&store).await == 1).await;
     drop(holder);
-    until("it is released", async || contenders(&store).await == 0).await;
+    until("the release of the lock", async || contenders(&store).await == 0).await;
 }

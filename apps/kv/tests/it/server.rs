@@ -205,7 +205,7 @@ async fn without_a_majority_a_member_is_alive_but_not_ready_and_ends_its_streams
     members.pop().unwrap().1.shutdown().await;
 
     let mut line = String::new();
-    soon("the end", stream.read_line(&mut line)).await.unwrap();
+    soon("the end of the stream", stream.read_line(&mut line)).await.unwrap();
     let error = serde_json::from_str::<Value>(&line).unwrap()["error"].take();
     assert_eq!(error["http_code"], 503);
     assert_eq!(error["http_status"], "Service Unavailable");
@@ -255,7 +255,7 @@ async fn a_cancelled_lock_call_does_not_release_the_lock_of_its_retry() {
     for (call, version) in [(&mut first, 1), (&mut retry, 2)] {
         tokio::select! {
             _ = call => panic!("acquired a lock that is already held"),
-            () = until("it waits", async || has_version(version).await) => {}
+            () = until("the contender to queue", async || has_version(version).await) => {}
         }
     }
     let applied = store.status().unwrap().group.applied;
@@ -280,12 +280,13 @@ async fn shutdown_fails_watches_and_pending_locks_as_unavailable() {
         assert_eq!(next(&mut watch).await["created"], true);
         let lock = client.call("/v3/lock/lock", r#"{"name": "YQ==", "lease": 7}"#);
         let stop = async {
-            until("it waits", async || store.get("a/7").await.unwrap().is_some()).await;
+            until("the contender to queue", async || store.get("a/7").await.unwrap().is_some())
+                .await;
             drop(stop);
         };
         assert_eq!(tokio::join!(lock, stop).0.0, 503);
         let mut rest = String::new();
-        soon("the end", watch.read_to_string(&mut rest)).await.unwrap();
+        soon("the end of the stream", watch.read_to_string(&mut rest)).await.unwrap();
         assert_eq!(serde_json::from_str::<Value>(&rest).unwrap()["error"]["grpc_code"], 14);
     };
     tokio::join!(Box::pin(server), Box::pin(calls));

@@ -32,7 +32,7 @@ async fn settled(map: &ShardedMap, nodes: usize, shards: usize) {
     let holds = |table: &Table| {
         table.nodes.len() == nodes && table.shards.len() == shards && table.is_settled()
     };
-    soon("it settles", map.wait_for(holds)).await.unwrap();
+    soon("the map to settle", map.wait_for(holds)).await.unwrap();
 }
 
 async fn cluster(nodes: usize, layout: Layout) -> Vec<Member> {
@@ -124,7 +124,7 @@ async fn shards_move_to_a_new_node_and_off_a_drained_one_while_clients_write() {
     append_during(map, change).await;
     assert_eq!(scan(&new.1, "key/").await.len(), 500);
     let groups = async || aether_consensus::raft::list(first).await.unwrap();
-    until("it has deleted its copies", async || groups().await.is_empty()).await;
+    until("the drained node to delete its copies", async || groups().await.is_empty()).await;
     assert!(drained.is_removed() && drained.get("a").await.is_err());
 }
 
@@ -142,7 +142,7 @@ async fn calls_avoid_a_dead_node_and_it_can_be_drained() {
     append_during(map, fail).await;
     let _returned = ShardedMap::open(&dead, "test", options()).await.unwrap();
     let groups = async || aether_consensus::raft::list(&dead).await.unwrap();
-    until("it has learnt of it", async || groups().await.is_empty()).await;
+    until("the returned node to delete its copies", async || groups().await.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -271,7 +271,7 @@ async fn a_node_rejoins_after_losing_its_data_and_after_a_drain() {
         let new = ShardedMap::join(&node, &ticket, options()).await.unwrap();
         settled(&new, 4, 4).await;
         let groups = async || aether_consensus::raft::list(&node).await.unwrap().len();
-        until("it has its share", async || groups().await == 1 + 3).await;
+        until("the node to get its shards", async || groups().await == 1 + 3).await;
         assert_eq!(scan(&new, "").await.len(), 100);
         new
     };

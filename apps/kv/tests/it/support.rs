@@ -44,7 +44,7 @@ pub(crate) async fn cluster(members: usize, options: Options) -> Vec<(Node, Stor
 
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     let result = tokio::time::timeout(TIMEOUT, Box::pin(future)).await;
-    result.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
+    result.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }
 
 pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {

@@ -76,6 +76,7 @@ async fn a_watch_starts_at_the_compacted_revision_but_not_before() {
 async fn a_watch_ends_with_its_member() {
     let store = single().await;
     let mut watch = store.watch(RangeRequest::key("a")).unwrap();
-    let (ended, ()) = soon("the end", async { tokio::join!(watch.next(), store.shutdown()) }).await;
+    let (ended, ()) =
+        soon("the end of the stream", async { tokio::join!(watch.next(), store.shutdown()) }).await;
     assert!(matches!(ended, Err(Error::Group(_))));
 }
