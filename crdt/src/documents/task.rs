@@ -47,7 +47,7 @@ use crate::{
 /// How long an unused document stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Idle time after which a newly opened document is prepared for edits, and the maximum delay under
-/// continuous reads. A snapshot that no node wrote goes undetected until then.
+/// continuous reads. A forged or corrupt snapshot goes undetected until then.
 const READY_DELAY: Duration = Duration::from_millis(100);
 const MAX_READY_DELAY: Duration = Duration::from_secs(1);
 /// Peak memory of a load per snapshot byte when every keystroke is a separate change, the worst

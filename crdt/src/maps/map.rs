@@ -14,7 +14,7 @@ use crate::{
     replication::Space,
 };
 
-/// A marker for the types of a map, which holds none of their values.
+/// A marker for a map's type parameters. The handle stores no values of these types.
 type Types<K, V, Q> = PhantomData<fn(&Q) -> (K, V)>;
 
 /// A replicated map in a space.
@@ -38,8 +38,8 @@ impl<K, V> Map<K, V> {
 
     /// Returns the same map, taking its keys in a borrowed form: `get("ada")` if they are strings.
     ///
-    /// The form belongs to the handle, not to each call, so that `get(&name.into())` still has one
-    /// meaning.
+    /// The key form is a parameter of the handle, not of each call, so that `get(&name.into())` can
+    /// still infer its type.
     pub fn borrowed<Q: AsKey<K> + ?Sized>(self) -> Map<K, V, Q> {
         Map { space: self.space, collection: self.collection, types: PhantomData }
     }

@@ -123,7 +123,8 @@ impl Request {
     }
 }
 
-/// The feed that document changes are written to, and the epoch in which the same entries count.
+/// The feed that document changes are written to, and a counter that changes whenever the set of
+/// effective entries does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Writer {
     /// The feed that local entries are appended to.

@@ -159,8 +159,8 @@ impl Roster {
         self.0.entry(*id).and_modify(|peer| peer.answers = false);
     }
 
-    /// Marks edges that the mesh doesn't list as silent, and forgets edges that have been silent
-    /// for long.
+    /// Marks an edge as silent if the mesh doesn't list it and it hasn't been heard from within
+    /// `timeout`. Forgets edges that have been silent for long.
     pub(super) fn sweep(&mut self, now: Instant, timeout: Duration, listed: &[PeerId]) {
         self.0.retain(|id, peer| {
             peer.answers &= listed.contains(id) || now < peer.heard + timeout;

@@ -144,7 +144,8 @@ impl Body {
         self.accepted.len()
     }
 
-    /// Whether Automerge panicked, or the snapshot contained data that no body wrote.
+    /// Whether Automerge panicked, or the snapshot contained data that [`save`](Self::save) can't
+    /// have written.
     pub fn is_broken(&self) -> bool {
         matches!(self.core, Core::Broken) || matches!(self.indexed.get(), Some(Err(Broken)))
     }

@@ -51,7 +51,8 @@ struct ActorLog {
     changes: Vec<Entry>,
     /// The number of changes that count against the fragment quota.
     fragments: u32,
-    /// Per other actor: from this actor's change `.0` on, `.1` of the other's are observed.
+    /// For each other actor, pairs `(own, seen)`: from this actor's change number `own` on, `seen`
+    /// changes of the other actor are in its past.
     clock: BTreeMap<u32, Vec<(u32, u32)>>,
     rows: Rows,
 }

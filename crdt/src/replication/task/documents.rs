@@ -43,7 +43,7 @@ impl Driver {
         open.last_token += 1;
         let token = open.last_token;
         open.waiting.insert(token, vec![(Vec::new(), reply)]);
-        // A change names its own dependencies, and waits for them where they are missing.
+        // A change lists its own dependencies, so a replica that lacks them buffers the change.
         self.handle(space, Input::Write { token, draft, cites: Vec::new() });
     }
 

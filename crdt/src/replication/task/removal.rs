@@ -45,7 +45,8 @@ pub(super) struct SpaceRemovals {
     closed: BTreeMap<SpaceId, SpaceRecord>,
     /// Numbers of deleted spaces that may still have rows.
     sweeping: VecDeque<u32>,
-    /// Sweep progress of the first of them: keyspace index, last key removed, and bytes removed.
+    /// Sweep progress of the first deleted space: keyspace index, last key removed, and bytes
+    /// removed.
     swept: (usize, Vec<u8>, u64),
     /// The number of the next space.
     next: u32,

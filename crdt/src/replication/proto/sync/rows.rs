@@ -78,7 +78,8 @@ impl Row {
         &self.tips
     }
 
-    /// The number of the evidence against its author, and a hash of the pair.
+    /// Returns the entry number at which the author is proven to have forked, and a hash of the two
+    /// conflicting headers.
     pub const fn evidence(&self) -> Option<(u64, Hash)> {
         self.evidence
     }
