@@ -236,13 +236,13 @@ mod tests {
     use super::*;
     use crate::{
         body::SharedBody,
-        eviction::rows,
         rules::{
             control::Control,
             freshness::{Defaults, Policy, Times},
             storing::Audience,
             vary::Selection,
         },
+        store::rows,
     };
 
     #[test]
