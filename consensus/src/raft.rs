@@ -68,6 +68,8 @@ mod links;
 #[cfg(feature = "net")]
 mod metrics;
 #[cfg(feature = "net")]
+mod namespace;
+#[cfg(feature = "net")]
 mod proposals;
 #[cfg(feature = "net")]
 mod published;
@@ -93,8 +95,9 @@ pub use self::{
     error::OpenError,
     handle::{MAX_COMMAND, Options, RaftGroup, check_successor, forget, list},
     health::{Health, Member, MemberState},
+    namespace::Namespace,
     published::{Snapshot, Status},
-    storage::KEYSPACES,
+    storage::{KEYSPACES, salvage_names},
     survey::{namesakes, survey},
     ticket::Ticket,
 };

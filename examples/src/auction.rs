@@ -83,7 +83,7 @@ impl Application for Auction {
         | Call::Stop { thing }
         | Call::Show { thing, .. }
         | Call::Close { thing }) = &call;
-        let (sender, now) = (*host.sender(), host.moment().time);
+        let (sender, now) = (*host.sender(), host.block().time);
         let row = [b"sale ", thing.as_bytes()].concat();
         let sale: Option<Sale> = host.read(&row);
         if let Call::Offer { .. } = call {
@@ -121,7 +121,7 @@ impl Application for Auction {
 }
 
 fn close(host: &mut Host<'_>, thing: &str, sale: &Sale) -> Result<(), Refusal> {
-    let is_over = |until| until <= host.moment().time;
+    let is_over = |until| until <= host.block().time;
     let all_shown = sale.bids.values().all(|bid| bid.shown.is_some());
     if !sale.until.is_some_and(|until| all_shown || is_over(until)) {
         return Err(Refusal::Turn);
@@ -145,7 +145,7 @@ fn close(host: &mut Host<'_>, thing: &str, sale: &Sale) -> Result<(), Refusal> {
     host.remove(&[b"sale ", thing.as_bytes()].concat());
     let sold = Sold { to: winner.map(|(_, to)| to), price };
     host.write(&[b"sold ", thing.as_bytes()].concat(), &sold);
-    host.tell(b"sold", &sold);
+    host.emit(b"sold", &sold);
     Ok(())
 }
 

@@ -25,7 +25,7 @@ use crate::{
         range::live,
         rows::{Meta, Rows as _},
     },
-    store::{Options, PREFIX, Store, group_name},
+    store::{Options, Store},
 };
 
 const LINE: &str = "aether kv backup 1";
@@ -230,7 +230,7 @@ impl Store {
         backup: Backup<impl Read + Seek + Send + 'static>,
         options: Options,
     ) -> Result<Self, RestoreError> {
-        let group = group_name(PREFIX, name)?;
+        let group = Self::NAMESPACE.group(name)?;
         let rows = [Ok(Meta::restoring_row())].into_iter();
         let group =
             RaftGroup::restore(node, (&group, voters), rows, Machine, options.group).await?;

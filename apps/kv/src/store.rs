@@ -6,10 +6,15 @@ use aether_consensus::{
     SubmitError,
     raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
 };
+
 use aether_core::PublicKey;
+
 use aether_mesh::{Closed, Node, memory::Reservation};
+
 use bytes::Bytes;
+
 use futures::FutureExt as _;
+
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use crate::{
@@ -25,9 +30,6 @@ use crate::{
     maintenance::{self, LeaseTimers},
     rpc::{KeyValue, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse},
 };
-
-/// The name prefix of the Raft groups of stores.
-pub(crate) const PREFIX: &str = "kv/";
 
 /// A member's options for a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,14 +91,11 @@ pub(crate) struct Inner {
     _tasks: JoinSet<()>,
 }
 
-pub(crate) fn group_name(prefix: &str, name: &str) -> Result<String, OpenError> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    let is_name = (1..=48).contains(&name.len()) && name.chars().all(is_plain);
-    is_name.then(|| [prefix, name].concat()).ok_or_else(|| OpenError::Name { name: name.into() })
-}
-
 /// Opening a store, and managing its members.
 impl Store {
+    /// The names of the Raft groups of stores.
+    pub const NAMESPACE: raft::Namespace = raft::Namespace::new("kv");
+
     /// Creates a store with a target number of voters, or opens the node's existing store of that
     /// name. The store is usable immediately. The first nodes that [join](Self::join) become the
     /// other voters.
@@ -110,7 +109,7 @@ impl Store {
         options: Options,
     ) -> Result<Self, OpenError> {
         let group =
-            RaftGroup::found(node, &group_name(PREFIX, name)?, voters, Machine, options.group)
+            RaftGroup::found(node, &Self::NAMESPACE.group(name)?, voters, Machine, options.group)
                 .await;
         Ok(Self::start(node, group?, options))
     }
@@ -132,7 +131,7 @@ impl Store {
     /// The store is not found on this node, is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let group =
-            RaftGroup::reopen(node, &group_name(PREFIX, name)?, Machine, options.group).await?;
+            RaftGroup::reopen(node, &Self::NAMESPACE.group(name)?, Machine, options.group).await?;
         Ok(Self::start(node, group, options))
     }
 
@@ -144,7 +143,7 @@ impl Store {
     /// The store is not found on this node, or storage fails.
     pub async fn recover(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let group =
-            RaftGroup::recover(node, &group_name(PREFIX, name)?, Machine, options.group).await?;
+            RaftGroup::recover(node, &Self::NAMESPACE.group(name)?, Machine, options.group).await?;
         let store = Self::start(node, group, options);
         store.submit(Op::Advance(0)).await.map_err(|_| OpenError::Closed)?;
         Ok(store)
@@ -156,7 +155,7 @@ impl Store {
     /// # Errors
     /// The store is not found on this node, or the node has stopped.
     pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
-        raft::forget(node, &group_name(PREFIX, name)?).await
+        Self::NAMESPACE.forget(node, name).await
     }
 
     /// Returns the names of a node's stores.
@@ -164,8 +163,7 @@ impl Store {
     /// # Errors
     /// The list can't be read, or the node has stopped.
     pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
-        let groups = raft::list(node).await?;
-        Ok(groups.iter().filter_map(|name| Some(name.strip_prefix(PREFIX)?.to_owned())).collect())
+        Self::NAMESPACE.list(node).await
     }
 
     /// Returns the other nodes in the mesh that have a store with this name. Nodes that are down or
@@ -174,7 +172,7 @@ impl Store {
     /// # Errors
     /// The name is invalid, or the node has stopped.
     pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
-        raft::namesakes(node, &group_name(PREFIX, name)?).await
+        Self::NAMESPACE.namesakes(node, name).await
     }
 
     /// Returns the name of the store that a ticket is for.
@@ -182,7 +180,7 @@ impl Store {
     /// # Errors
     /// The ticket is for another kind of group.
     pub fn name_in(ticket: &Ticket) -> Result<&str, OpenError> {
-        ticket.name().strip_prefix(PREFIX).ok_or(OpenError::NoTicket)
+        Self::NAMESPACE.name_in(ticket)
     }
 
     pub(crate) fn start(node: &Node, group: RaftGroup<Machine>, options: Options) -> Self {
@@ -216,7 +214,7 @@ impl Store {
 
     /// Returns the store's name.
     pub fn name(&self) -> &str {
-        &self.0.group.name()[PREFIX.len()..]
+        Self::NAMESPACE.owner(self.0.group.name()).expect("the group was opened in this namespace")
     }
 
     /// Returns a ticket that lets other nodes join. It grants full read and write access.

@@ -1,12 +1,19 @@
 //! The broker handle: opening a broker, managing its members, and reading its rows.
 
 mod backup;
+
 mod batcher;
+
 pub(crate) mod dead_letters;
+
 mod demands;
+
 mod maintenance;
+
 mod metrics;
+
 mod usage;
+
 mod waiting;
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
@@ -15,13 +22,19 @@ use aether_consensus::{
     SubmitError,
     raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
 };
+
 use aether_core::PublicKey;
+
 use aether_mesh::{Closed, Node};
+
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 pub use self::backup::{Backup, RestoreError};
+
 pub(crate) use self::batcher::{Pending, max_fetches};
+
 use self::{batcher::Batcher, demands::Demands, usage::Usage};
+
 use crate::{
     error::Error,
     machine::{
@@ -31,9 +44,6 @@ use crate::{
         signals::Signals,
     },
 };
-
-/// The name prefix that marks a Raft group as a broker.
-const PREFIX: &str = "queue/";
 
 /// A member's options for a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,14 +126,11 @@ impl From<Broker> for BrokerSlot {
     }
 }
 
-fn group_name(name: &str) -> Result<String, OpenError> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    let is_name = (1..=48).contains(&name.len()) && name.chars().all(is_plain);
-    is_name.then(|| [PREFIX, name].concat()).ok_or_else(|| OpenError::Name { name: name.into() })
-}
-
 /// Opening a broker and managing its members.
 impl Broker {
+    /// The names of the Raft groups of brokers.
+    pub const NAMESPACE: raft::Namespace = raft::Namespace::new("queue");
+
     /// Creates a broker with a target number of voters, or opens the node's existing broker of that
     /// name. The broker is usable immediately; the first nodes to [join](Self::join) become the
     /// other voters.
@@ -136,7 +143,7 @@ impl Broker {
         voters: u8,
         options: Options,
     ) -> Result<Self, OpenError> {
-        let name = group_name(name)?;
+        let name = Self::NAMESPACE.group(name)?;
         Self::start(node, |machine| RaftGroup::found(node, &name, voters, machine, options.group))
             .await
     }
@@ -158,7 +165,7 @@ impl Broker {
     /// # Errors
     /// The node is not a member of this broker, the broker is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
-        let name = group_name(name)?;
+        let name = Self::NAMESPACE.group(name)?;
         Self::start(node, |machine| RaftGroup::reopen(node, &name, machine, options.group)).await
     }
 
@@ -169,7 +176,7 @@ impl Broker {
     /// # Errors
     /// The node is not a member of this broker, or storage fails.
     pub async fn recover(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
-        let name = group_name(name)?;
+        let name = Self::NAMESPACE.group(name)?;
         let recover = |machine| RaftGroup::recover(node, &name, machine, options.group);
         let broker = Self::start(node, recover).await?;
         broker.submit(&Op::Leap).await.map_err(|_| OpenError::Closed)?;
@@ -182,7 +189,7 @@ impl Broker {
     /// # Errors
     /// The node is not a member of this broker, or has stopped.
     pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
-        raft::forget(node, &group_name(name)?).await
+        Self::NAMESPACE.forget(node, name).await
     }
 
     /// Returns the names of a node's brokers.
@@ -190,8 +197,7 @@ impl Broker {
     /// # Errors
     /// The list can't be read, or the node has stopped.
     pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
-        let groups = raft::list(node).await?;
-        Ok(groups.iter().filter_map(|name| Some(name.strip_prefix(PREFIX)?.to_owned())).collect())
+        Self::NAMESPACE.list(node).await
     }
 
     /// Returns the other nodes of the mesh that are members of a broker with this name. Nodes that
@@ -200,7 +206,7 @@ impl Broker {
     /// # Errors
     /// The name is invalid, or the node has stopped.
     pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
-        raft::namesakes(node, &group_name(name)?).await
+        Self::NAMESPACE.namesakes(node, name).await
     }
 
     /// Returns the name of the broker that a ticket is for.
@@ -208,7 +214,7 @@ impl Broker {
     /// # Errors
     /// The ticket is for another kind of group.
     pub fn name_in(ticket: &Ticket) -> Result<&str, OpenError> {
-        ticket.name().strip_prefix(PREFIX).ok_or(OpenError::NoTicket)
+        Self::NAMESPACE.name_in(ticket)
     }
 
     async fn start<F>(node: &Node, open: impl FnOnce(Machine) -> F) -> Result<Self, OpenError>
@@ -241,7 +247,7 @@ impl Broker {
 
     /// Returns the broker's name.
     pub fn name(&self) -> &str {
-        &self.0.group.name()[PREFIX.len()..]
+        Self::NAMESPACE.owner(self.0.group.name()).expect("the group was opened in this namespace")
     }
 
     /// Returns a ticket with which other nodes join. Its holder can read and change everything.

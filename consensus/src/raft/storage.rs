@@ -130,6 +130,19 @@ pub(super) struct Inventory {
     pub(super) garbage: Vec<Table>,
 }
 
+/// Returns the names of the groups in a corrupt store, with `None` for each record or range of
+/// records that is unreadable.
+pub fn salvage_names(store: &Store) -> Vec<Option<String>> {
+    if !store.keyspaces().iter().any(|name| name == KEYSPACES[0]) {
+        return Vec::new();
+    }
+    let Ok(meta) = store.keyspace(KEYSPACES[0]) else { return vec![None] };
+    let records = meta.salvage(&[GROUPS]).map(|row| row.ok().map(|(_, value)| value));
+    // An empty record is a group that was being deleted.
+    let records = records.filter(|record| !record.as_ref().is_some_and(|value| value.is_empty()));
+    records.map(|record| Some(Invitation::read(&mut Reader::new(&record?)).ok()?.name)).collect()
+}
+
 pub(super) fn encode(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     let mut writer = Writer::default();
     write(&mut writer);

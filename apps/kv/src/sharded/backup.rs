@@ -22,7 +22,7 @@ use prost::Message as _;
 use super::{
     agent,
     directory::Register,
-    handle::{PREFIX, ShardedMap},
+    handle::ShardedMap,
     table::{Layout, Table},
 };
 use crate::{
@@ -30,7 +30,7 @@ use crate::{
     error::Error,
     machine::{Import, Op, shard::SLOTS},
     maintenance::submit,
-    store::{Options, group_name},
+    store::Options,
 };
 
 const LINE: &str = "aether map backup 1";
@@ -163,7 +163,7 @@ impl ShardedMap {
         options: Options,
     ) -> Result<Self, RestoreError> {
         backup.layout.check()?;
-        let directory = group_name(PREFIX, name)?;
+        let directory = Self::NAMESPACE.group(name)?;
         let founding = (directory.as_str(), backup.layout.replicas);
         let no_rows = std::iter::empty();
         let group = RaftGroup::restore(node, founding, no_rows, Register, options.group).await?;

@@ -9,8 +9,11 @@ use aether_consensus::{
     SubmitError,
     raft::{self, OpenError, RaftGroup, Ticket},
 };
+
 use aether_core::PublicKey;
+
 use aether_mesh::{Closed, Node, PeerId, ServeError, ServiceHandle};
+
 use tokio::task::JoinSet;
 
 use super::{
@@ -19,13 +22,8 @@ use super::{
     router::Router,
     table::{Layout, Table},
 };
-use crate::{
-    error::Error,
-    store::{Options, group_name},
-};
 
-/// The name prefix of the Raft groups of sharded maps.
-pub(super) const PREFIX: &str = "map/";
+use crate::{error::Error, store::Options};
 
 /// A handle to a map whose keys are spread over shards. Every node accepts every call. Cloning is
 /// cheap. When the last handle is dropped, the node's shards stop until the map is reopened.
@@ -47,6 +45,9 @@ struct Inner {
 }
 
 impl ShardedMap {
+    /// The names of the Raft groups of sharded maps.
+    pub const NAMESPACE: raft::Namespace = raft::Namespace::new("map");
+
     /// Creates a map with all its shards on this node, or opens the node's existing map of that
     /// name. Shards are replicated to nodes that [join](Self::join), up to [`Layout::replicas`]
     /// copies.
@@ -60,7 +61,7 @@ impl ShardedMap {
         options: Options,
     ) -> Result<Self, OpenError> {
         layout.check()?;
-        let name = group_name(PREFIX, name)?;
+        let name = Self::NAMESPACE.group(name)?;
         agent::clear_remains(node, &name).await?;
         let group = RaftGroup::found(node, &name, layout.replicas, Register, options.group).await?;
         Self::found(node, group, Table::new(node.id(), layout), options).await
@@ -105,7 +106,7 @@ impl ShardedMap {
     /// # Errors
     /// The ticket is not for a map of this mesh, the name is taken, or storage fails.
     pub async fn join(node: &Node, ticket: &Ticket, options: Options) -> Result<Self, OpenError> {
-        agent::clear_remains(node, &group_name(PREFIX, Self::name_in(ticket)?)?).await?;
+        agent::clear_remains(node, &Self::NAMESPACE.group(Self::name_in(ticket)?)?).await?;
         let group = RaftGroup::join(node, ticket, Register, options.group).await?;
         Self::start(node, group, options).await
     }
@@ -115,7 +116,7 @@ impl ShardedMap {
     /// # Errors
     /// The map is not found on this node, is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
-        let name = group_name(PREFIX, name)?;
+        let name = Self::NAMESPACE.group(name)?;
         Self::start(node, RaftGroup::reopen(node, &name, Register, options.group).await?, options)
             .await
     }
@@ -151,7 +152,7 @@ impl ShardedMap {
     /// # Errors
     /// The map is not found on this node, or the node has stopped.
     pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
-        let name = group_name(PREFIX, name)?;
+        let name = Self::NAMESPACE.group(name)?;
         raft::forget(node, &name).await?;
         agent::forget_shards(node, &name).await
     }
@@ -161,11 +162,7 @@ impl ShardedMap {
     /// # Errors
     /// The list can't be read, or the node has stopped.
     pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
-        Ok(raft::list(node)
-            .await?
-            .iter()
-            .filter_map(|group| Some(map_name(group)?.to_owned()))
-            .collect())
+        Self::NAMESPACE.list(node).await
     }
 
     /// Returns the other nodes in the mesh that have a map with this name. Nodes that are down or
@@ -174,7 +171,7 @@ impl ShardedMap {
     /// # Errors
     /// The name is invalid, or the node has stopped.
     pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
-        raft::namesakes(node, &group_name(PREFIX, name)?).await
+        Self::NAMESPACE.namesakes(node, name).await
     }
 
     /// Returns the name of the map that a ticket is for.
@@ -182,7 +179,7 @@ impl ShardedMap {
     /// # Errors
     /// The ticket is for another kind of group.
     pub fn name_in(ticket: &Ticket) -> Result<&str, OpenError> {
-        map_name(ticket.name()).ok_or(OpenError::NoTicket)
+        Self::NAMESPACE.name_in(ticket)
     }
 
     pub(super) fn router(&self) -> &Arc<Router> {
@@ -191,7 +188,9 @@ impl ShardedMap {
 
     /// Returns the map's name.
     pub fn name(&self) -> &str {
-        &self.0.router.directory.group.name()[PREFIX.len()..]
+        Self::NAMESPACE
+            .owner(self.0.router.directory.group.name())
+            .expect("the group was opened in this namespace")
     }
 
     /// Returns a ticket that lets other nodes join. It grants full read and write access.
@@ -283,9 +282,4 @@ impl ShardedMap {
         .await;
         service.drain().await;
     }
-}
-
-/// Returns the name of the map whose directory has this name.
-fn map_name(group: &str) -> Option<&str> {
-    group.strip_prefix(PREFIX).filter(|name| !name.contains('/'))
 }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::{Stream, stream};
 use tokio::sync::mpsc;
 
-use super::{Broker, Options, group_name};
+use super::{Broker, Options};
 use crate::{
     error::Error,
     machine::{
@@ -185,7 +185,7 @@ impl Broker {
         backup: Backup<impl Read + Seek + Send + 'static>,
         options: Options,
     ) -> Result<Self, RestoreError> {
-        let name = group_name(name)?;
+        let name = Self::NAMESPACE.group(name)?;
         let mut parts = backup.parts;
         let now = Clock::wall_millis();
         let rows = std::iter::from_fn(move || read_rows(&mut parts).transpose());
