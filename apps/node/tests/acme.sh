@@ -104,7 +104,7 @@ stop "$edge"
 rm second/acme/aether.test.pem && mkdir second/acme/aether.test.pem
 edge second "$other" --site "$ticket"
 until_ok "a certificate that can't be written" get "https://aether.test:$other/page"
-"$aether" --data second cdn status | grep -q "aether.test: valid until .*can't write"
+"$aether" --data second cdn status | grep -q "aether.test: valid until .*failed to write"
 rmdir second/acme/aether.test.pem && kill -HUP "$edge"
 until_ok "the second try at writing" test -f second/acme/aether.test.pem
 echo "shown although it can't be written, and written later"

@@ -91,7 +91,9 @@ for ((more = 0; more < 5; more++)); do
 done
 has_all() { [[ $(on "$1" ledger balance coins "$to" 2>/dev/null) == "$paid" ]]; }
 for node in "${nodes[@]}"; do until_true 60 "node $node hasn't all $paid payments" has_all "$node"; done
-if grep -hE 'stops|lied' "$scratch"/*.log; then fail "a group has stopped, or a validator lied"; fi
+if grep -hE 'stopping the group|signed conflicting votes|provider misbehaved' "$scratch"/*.log; then
+    fail "a group has stopped, or a node has misbehaved"
+fi
 
 mkdir "$scratch/e"
 journal=$scratch/e/data/store/engine/0.jnl

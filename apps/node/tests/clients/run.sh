@@ -34,7 +34,7 @@ python3 -m venv "$scratch/venv"
 wait "$npm"
 PATH=$scratch/venv/bin:$scratch/node_modules/.bin:$PATH
 
-# Starts a node, and leaves the URL of its interface in $url.
+# Starts a node, and leaves the URL of its API in $url.
 start() {
     local name=$1
     shift

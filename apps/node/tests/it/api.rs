@@ -137,7 +137,7 @@ async fn web_pages_are_kept_out() {
     }
     for origin in ["http://evil.example", "null"] {
         let refused = problem(with(header::ORIGIN, origin).await.unwrap(), 403).await;
-        assert!(refused.detail.contains("origins"), "{refused:?}");
+        assert!(refused.detail.contains("cross-origin requests"), "{refused:?}");
     }
     let rebound = with(header::HOST, &format!("evil.example:{port}")).await.unwrap();
     assert!(problem(rebound, 403).await.detail.contains("api.hosts"));
@@ -182,7 +182,7 @@ async fn streams_are_bounded_and_freed() {
         }
         assert!(streams.len() <= 64);
     };
-    assert!(refused.to_string().contains("64 streams are open"), "{refused}");
+    assert!(refused.to_string().contains("event streams: the limit is 64"), "{refused}");
     let busy = http().get(messages(&node, "t")).send().await.unwrap();
     assert_eq!(busy.headers()[header::RETRY_AFTER], "1");
     problem(busy, 503).await;

@@ -38,7 +38,7 @@ async fn a_space_moves_to_another_node_in_a_file() {
     assert!(there_already.contains("--force"), "{there_already}");
     assert!(run(&here, &["export", "guests", path, "--force"]).status.success());
     let unknown = failure(&run(&here, &["export", "nobody", "nothing"]), 1);
-    assert!(unknown.contains("no space"), "{unknown}");
+    assert!(unknown.contains("space \"nobody\" not found"), "{unknown}");
     let files: Vec<_> = std::fs::read_dir(here.home.path()).unwrap().flatten().collect();
     assert!(files.iter().all(|file| !file.file_name().to_string_lossy().contains(".part")));
 
@@ -48,12 +48,12 @@ async fn a_space_moves_to_another_node_in_a_file() {
         run(&there, &["import", path])
     };
     let torn = failure(&import(&whole[..whole.len() - 20]), 1);
-    assert!(torn.contains("isn't whole"), "{torn}");
+    assert!(torn.contains("the archive is truncated"), "{torn}");
     let none = failure(&import(b"hello"), 1);
-    assert!(none.contains("no archive"), "{none}");
+    assert!(none.contains("not a space archive"), "{none}");
     let done = import(&whole);
     assert!(done.status.success(), "{done:?}");
-    assert!(stderr(&done).contains("0 entries taken in, 2 known before"), "{done:?}");
+    assert!(stderr(&done).contains("0 entries imported, 2 already present"), "{done:?}");
     assert_eq!(state(&there).await, state(&here).await);
     let again = run(&there, &["import", path, "-o", "json"]);
     let printed: Value = serde_json::from_str(&stdout(&again)).unwrap();
@@ -130,7 +130,7 @@ async fn a_space_is_compacted_by_its_owner_alone_and_shows_what_it_showed() {
     let refused = failure(&run(&other, &["compact", "guests"]), 1);
     assert!(refused.contains("only an owner"), "{refused}");
     let looked = stderr(&run(&one, &["compact", "guests", "--dry-run"]));
-    assert!(looked.contains("4 entries") && looked.contains("would go"), "{looked}");
+    assert!(looked.contains("4 entries") && looked.contains("would remove"), "{looked}");
     let done = run(&one, &["compact", "guests", "-o", "json"]);
     let printed: Value = serde_json::from_str(&stdout(&done)).unwrap();
     assert_eq!(printed["entries"], 4);

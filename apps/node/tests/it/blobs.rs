@@ -33,7 +33,7 @@ async fn a_file_goes_from_node_to_node() {
     }
     let there =
         failure(&output(&mut second.aether(&["blob", "get", &id, target.to_str().unwrap()])), 1);
-    assert!(there.contains("is there already"), "{there}");
+    assert!(there.contains("already exists"), "{there}");
     let wrong = failure(&output(&mut second.aether(&["blob", "get", "abc"])), 1);
     assert!(wrong.contains("64 lower-case hexadecimal digits"), "{wrong}");
 }

@@ -63,7 +63,7 @@ async fn a_mesh_is_founded_joined_and_a_member_revoked() {
     assert!(shown.contains("house") && shown.contains(&mesh) && shown.contains("yes"), "{shown}");
 
     let revoked = output(&mut admin.aether(&["mesh", "revoke", &peer]));
-    assert!(revoked.status.success() && stderr(&revoked).contains("for ever"));
+    assert!(revoked.status.success() && stderr(&revoked).contains("permanently revoked"));
     until("the member to be out, and to know why", || async {
         let status = member.client.status().await.unwrap();
         let refused = status.access.unwrap().refused;
@@ -91,7 +91,7 @@ async fn commands_say_what_they_do_not_take_away() {
     let peer = member.client.status().await.unwrap().peer.to_string();
 
     let demoted = stderr(&mesh(&["admit", &peer, "--role", "reader"]));
-    assert!(demoted.contains("is writer now"), "{demoted}");
+    assert!(demoted.contains("currently has the role writer"), "{demoted}");
     let stays = stderr(&mesh(&["revoke", &derived]));
     assert!(stays.contains(&peer) && stays.contains(&format!("revoke {id}")), "{stays}");
     assert!(mesh(&["revoke", id]).status.success());
@@ -125,14 +125,14 @@ async fn an_admin_who_is_offline_admits_renews_and_revokes_by_text() {
     .await;
     let others = admin(&["mesh", "admit", &admin(&["key", "new"]), "--term", "1h"]);
     let message = failure(&output(&mut node.aether(&["mesh", "accept", &others])), 1);
-    assert!(message.contains("another peer's"), "{message}");
+    assert!(message.contains("issued to another peer"), "{message}");
 
     let invite = admin(&["mesh", "invite"]);
     let narrow = admin(&["mesh", "invite", "--from", &invite, "--role", "reader"]);
     assert!(narrow.starts_with("aether_invite1_") && narrow != invite);
     let wider = ["mesh", "invite", "--from", &narrow, "--role", "admin"];
     let message = failure(&output(aether(home.path()).args(wider)), 1);
-    assert!(message.contains("wider role"), "{message}");
+    assert!(message.contains("exceeds the signer's own role"), "{message}");
     let revocation = admin(&["mesh", "revoke", &invite, "--print"]);
     assert!(output(&mut node.aether(&["mesh", "revoke", &revocation])).status.success());
     until("the revocation", || async {

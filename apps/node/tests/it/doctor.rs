@@ -10,14 +10,14 @@ use crate::support::{Node, aether, data, failure, output, stdout};
 async fn a_running_node_says_what_it_has_seen() {
     let (alice, bob) = Node::pair("seen").await;
     let text = stdout(&output(&mut alice.aether(&["doctor"])));
-    assert!(text.contains("ok  peers     1 connected, 0 by a relay\n"), "{text}");
+    assert!(text.contains("ok  peers     1 connected, 0 through a relay\n"), "{text}");
     assert!(text.contains("-> for the Internet, start it with --preset internet"), "{text}");
     let peers = bob.client.peers().await.unwrap();
     let peer = serde_json::to_value(&peers[0]).unwrap();
     assert_eq!((&peer["path"], &peer["why_relayed"]), (&"direct".into(), &Value::Null));
     // A running node has its own seeds, so --seed is rejected.
     let other = output(&mut alice.aether(&["doctor", "--seed", "/ip4/127.0.0.1/tcp/9"]));
-    assert!(failure(&other, 1).contains("leave out --preset, --mesh and --seed"));
+    assert!(failure(&other, 1).contains("omit --preset, --mesh and --seed"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -36,7 +36,7 @@ async fn a_node_looks_around_where_none_runs_and_leaves_nothing_behind() {
 
     // Nothing listens on loopback port 9, or at least nothing that speaks libp2p.
     let alone = probe(&["--time", "100ms", "--seed", "/ip4/127.0.0.1/tcp/9"]);
-    assert!(failure(&alone, 5).contains("something hinders this node"));
+    assert!(failure(&alone, 5).contains("problems found"));
     let diagnosis: Value = serde_json::from_slice(&alone.stdout).unwrap();
     assert_eq!(
         (&diagnosis["ok"], &diagnosis["findings"][0]["hinders"]),
@@ -51,5 +51,5 @@ async fn a_node_looks_around_where_none_runs_and_leaves_nothing_behind() {
     let taken_one = probe(&["--config", config, "--time", "100ms"]);
     failure(&taken_one, 5);
     let said = String::from_utf8(taken_one.stdout).unwrap();
-    assert!(said.contains(&format!("another program listens on {taken}")), "{said}");
+    assert!(said.contains(&format!("another program is listening on {taken}")), "{said}");
 }

@@ -90,7 +90,7 @@ async fn an_undo_takes_back_what_this_node_wrote_and_nothing_else() {
     let none = doc(&first, &["undo", "guests", "notes", "-o", "json"]);
     assert_eq!(stdout(&none), "{\"done\":false}\n");
     let none = doc(&first, &["undo", "guests", "notes"]);
-    assert!(none.status.success() && stderr(&none).contains("nothing to take back"), "{none:?}");
+    assert!(none.status.success() && stderr(&none).contains("nothing to undo"), "{none:?}");
     let again = doc(&first, &["redo", "guests", "notes", "-o", "json"]);
     assert_eq!(stdout(&again), "{\"done\":true}\n");
     shows(&second, "mine\nyours\n").await;
@@ -137,14 +137,14 @@ async fn an_edit_is_merged_with_what_others_type_meanwhile() {
     // A GUI editor, which keeps running after its command exits.
     let left = failure(&run("true"), 1);
     assert!(left.contains("--wait"), "{left}");
-    let file = left.split("kept in ").nth(1).unwrap().split(". If").next().unwrap();
+    let file = left.split("saved in ").nth(1).unwrap().split(". If").next().unwrap();
     assert!(left.contains(&format!("`aether doc write guests notes {file}`")), "{left}");
     fs::remove_file(file).unwrap();
     let failed = failure(&run("false"), 1);
     assert!(failed.contains("$EDITOR"), "{failed}");
     // Text typed before the editor failed is preserved.
     let failed = failure(&run("sh -c 'echo precious > \"$1\"; exit 3' sh"), 1);
-    let path = failed.split("kept in ").nth(1).unwrap().split(": ").next().unwrap();
+    let path = failed.split("saved in ").nth(1).unwrap().split(": ").next().unwrap();
     assert_eq!(fs::read_to_string(path).unwrap(), "precious\n");
     fs::remove_file(path).unwrap();
     assert_eq!(history(&first).await.len(), changes, "nothing was written");
@@ -160,7 +160,7 @@ async fn what_was_typed_is_kept_when_it_can_not_be_merged() {
     let edited = output(command.env_remove("VISUAL").env("EDITOR", large));
     // The shell performs the redirection, with the appended file name as its target.
     let message = failure(&edited, 1);
-    let path = message.split("kept in ").nth(1).unwrap().split(';').next().unwrap();
+    let path = message.split("saved in ").nth(1).unwrap().split(';').next().unwrap();
     assert_eq!(fs::metadata(path).unwrap().len(), 5_000_000, "{message}");
     assert!(message.contains("aether doc write guests notes FILE"), "{message}");
     fs::remove_file(path).unwrap();
@@ -252,7 +252,7 @@ async fn a_wrong_version_and_what_is_too_large_are_refused_with_what_to_do() {
     let wrong = failure(&doc(&node, &["show", "guests", "notes", "--at", "xyz"]), 1);
     assert!(wrong.contains("aether doc history"), "{wrong}");
     let wrong = failure(&doc(&node, &["diff", "guests", "notes", &unknown]), 1);
-    assert!(wrong.contains("its history names"), "{wrong}");
+    assert!(wrong.contains("history lists the changes"), "{wrong}");
     let large = put("", "x".repeat((4 << 20) + 1)).await.unwrap();
     assert_eq!(large.status(), StatusCode::PAYLOAD_TOO_LARGE);
     let splices = |splices: Value| http.post(format!("{document}/splices")).json(&splices).send();
@@ -261,7 +261,7 @@ async fn a_wrong_version_and_what_is_too_large_are_refused_with_what_to_do() {
     let beyond = json!([{ "at": 0, "insert": "x" }, { "at": 6, "delete": 1 }]);
     let beyond = splices(beyond).await.unwrap();
     assert_eq!(beyond.status(), 422);
-    assert!(beyond.text().await.unwrap().contains("splice 1 reaches beyond"));
+    assert!(beyond.text().await.unwrap().contains("splice 1 is out of bounds"));
     assert_eq!(text(&node).await, "text", "all or nothing");
     // More text than fits in one edit, in a document whose name has special characters.
     let long = "0123456789".repeat(15_000);

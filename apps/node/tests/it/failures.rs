@@ -44,7 +44,7 @@ fn a_wrong_flag() {
     let home = tempfile::tempdir().unwrap();
     let message = failure(&run(home.path(), &["--seed", "nonsense"]), 2);
     assert!(
-        message.contains("--seed: `network.seeds`: \"nonsense\" is no multiaddress"),
+        message.contains("--seed: `network.seeds`: invalid multiaddress \"nonsense\""),
         "{message}"
     );
     let message = failure(&run(home.path(), &["--seeed", "x"]), 2);
@@ -57,18 +57,18 @@ fn a_port_that_is_in_use() {
     let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = tcp.local_addr().unwrap();
     let message = failure(&run(home.path(), &["--api", &taken.to_string()]), 1);
-    assert!(message.contains(&format!("interface on {taken}")), "{message}");
+    assert!(message.contains(&format!("HTTP API to {taken}")), "{message}");
     assert!(message.contains("--api") && message.contains("in use"), "{message}");
 
     let listen = format!("/ip4/127.0.0.1/tcp/{}", taken.port());
     let message = failure(&run(home.path(), &["--listen", &listen]), 1);
-    assert!(message.contains(&format!("can't listen on {listen}")), "{message}");
-    assert!(message.contains("in use"), "{message}");
+    assert!(message.contains(&format!("failed to listen on {listen}")), "{message}");
+    assert!(message.contains("check that the port is free"), "{message}");
 
     let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = format!("/ip4/127.0.0.1/udp/{}/quic-v1", udp.local_addr().unwrap().port());
     let message = failure(&run(home.path(), &["--listen", &listen]), 1);
-    assert!(message.contains(&format!("can't listen on {listen}")), "{message}");
+    assert!(message.contains(&format!("failed to listen on {listen}")), "{message}");
     assert!(!data(home.path()).join("api.json").exists());
 }
 
@@ -109,10 +109,10 @@ fn a_key_file_of_another_program() {
         failure(&output(aether(home.path()).args(["key", "show"])), 1),
     ] {
         assert!(message.contains(&file.display().to_string()), "{message}");
-        assert!(message.contains("is not an Aether key file, and is left as it is"), "{message}");
+        assert!(message.contains("is not an Aether key file and was not modified"), "{message}");
     }
     let message = failure(&output(aether(home.path()).args(["key", "new"])), 1);
-    assert!(message.contains("exists already"), "{message}");
+    assert!(message.contains("already exists"), "{message}");
     assert_eq!(fs::read_to_string(&file).unwrap(), foreign);
 }
 
@@ -120,7 +120,7 @@ fn a_key_file_of_another_program() {
 async fn a_second_node_on_the_same_folder() {
     let node = crate::support::Node::start("twice", &[]).await;
     let message = failure(&run(node.home.path(), &[]), 1);
-    assert!(message.contains("is open already"), "{message}");
+    assert!(message.contains("is already in use"), "{message}");
     assert!(node.data().join("api.json").exists(), "the first node's file stays");
     assert!(node.client.status().await.is_ok());
 }
@@ -133,5 +133,5 @@ fn no_node_at_that_address() {
     let message = failure(&output(aether(home.path()).args(["status", "--api", &url])), 3);
     assert!(message.contains(&url) && message.contains("aether run"), "{message}");
     let message = failure(&output(aether(home.path()).args(["status", "--api", "nonsense"])), 2);
-    assert!(message.contains("is no URL"), "{message}");
+    assert!(message.contains("invalid URL"), "{message}");
 }

@@ -73,16 +73,16 @@ async fn one_node_is_a_group_and_does_all_that_groups_do() {
     assert_eq!(done(&node, &["add", "shop", "sold", "5"]), "5");
     assert_eq!(done(&node, &["add", "shop", "sold", "-7"]), "-2");
     let other = failure(&run(&node, &["add", "shop", "tea"]), 1);
-    assert!(other.contains("no integer"), "{other}");
+    assert!(other.contains("not an integer"), "{other}");
 
     // Only one of several competing swaps succeeds.
     done(&node, &["cas", "shop", "lock", "\"ada\"", "--absent"]);
     let taken = failure(&run(&node, &["cas", "shop", "lock", "\"bob\"", "--absent"]), 1);
-    assert!(taken.contains("\"ada\" is there, of version 4"), "{taken}");
+    assert!(taken.contains("the current value is \"ada\", at version 4"), "{taken}");
     done(&node, &["cas", "shop", "lock", "\"bob\"", "--is", "\"ada\""]);
     done(&node, &["cas", "shop", "lock", "--at", "5"]);
     let gone = failure(&run(&node, &["get", "shop", "lock"]), 1);
-    assert!(gone.contains("nothing is at"), "{gone}");
+    assert!(gone.contains("entry \"lock\" not found"), "{gone}");
 
     let lines = done(&node, &["scan", "shop", "-o", "json"]);
     let read = |line: &str| serde_json::from_str::<GroupEntry>(line).unwrap();
@@ -95,16 +95,16 @@ async fn one_node_is_a_group_and_does_all_that_groups_do() {
     done(&node, &["prove", "shop", &place, "tea.proof"]);
     let verify = |ticket: &str| run(&node, &["verify", "tea.proof", "--ticket", ticket]);
     let early = failure(&verify("group-x"), 1);
-    assert!(early.contains("not whole"), "{early}");
+    assert!(early.contains("the ticket is truncated"), "{early}");
     let proved = stdout(&verify(&ticket));
     assert!(proved.contains("\"tea\"") && proved.contains("\"price\":3"), "{proved}");
     done(&node, &["create", "other", "--validators", "1"]);
     let other = failure(&verify(&done(&node, &["ticket", "other"])), 1);
-    assert!(other.contains("isn't proved"), "{other}");
+    assert!(other.contains("proof verification failed"), "{other}");
     let again = failure(&run(&node, &["prove", "shop", &place, "tea.proof"]), 1);
     assert!(again.contains("can't write"), "{again}");
     let table = done(&node, &["status", "shop"]);
-    assert!(table.contains("votes") && table.contains("0 of 0 other"), "{table}");
+    assert!(table.contains("voting validator") && table.contains("0 of 0 other"), "{table}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -112,7 +112,7 @@ async fn strangers_found_a_group_and_go_on_after_restarts() {
     let mut nodes = nodes("group founding", 5).await;
     let ticket = done(&nodes[0], &["create", "ledger", "--validators", "4"]);
     let early = failure(&run(&nodes[0], &["put", "ledger", "a", "1"]), 1);
-    assert!(early.contains("3 more validators have to join"), "{early}");
+    assert!(early.contains("waiting for 3 more validators to join"), "{early}");
     let late = failure(&run(&nodes[0], &["status", "ledger", "--wait", "10ms"]), 4);
     assert!(late.contains("aether group ticket ledger"), "{late}");
     done(&nodes[1], &["join", &ticket]);
@@ -178,7 +178,7 @@ async fn a_founding_is_given_up_and_a_lost_group_is_restored() {
     let peer = nodes[1].client.status().await.unwrap().peer.to_string();
     let few = run(&nodes[0], &["create", "never", "--validators", "3", "--allow", &peer]);
     let few = failure(&few, 1);
-    assert!(few.contains("2 may vote"), "{few}");
+    assert!(few.contains("2 keys are allowed"), "{few}");
     let ticket = done(&nodes[0], &["create", "never", "--validators", "3"]);
     done(&nodes[1], &["join", &ticket]);
     until("the founder to know whom to tell", || async {
@@ -189,7 +189,7 @@ async fn a_founding_is_given_up_and_a_lost_group_is_restored() {
     done(&nodes[0], &["leave", "never"]);
     until("the other to hear of it", || async {
         let next = nodes[1].client.group_status("never").await.unwrap().group.next;
-        next.is_some_and(|next| next.contains("gave up"))
+        next.is_some_and(|next| next.contains("left before all validators had signed"))
     })
     .await;
     done(&nodes[1], &["leave", "never"]);
@@ -231,7 +231,7 @@ async fn one_validator_becomes_four_and_a_dead_one_is_replaced() {
         run(node, &[&what[..1], &["club"], &what[1..], &["--deadline", "60s"]].concat())
     };
     let none = failure(&vote(&nodes[0], &["expel", &peers[0]]), 1);
-    assert!(none.contains("1 to 256 validators, not 0"), "{none}");
+    assert!(none.contains("validators: 0, expected 1 to 256"), "{none}");
     agreed(&nodes[1], "club", |it| it.linked.len() == 1).await;
     let stranger = failure(&vote(&nodes[1], &["elect", &peers[2]]), 1);
     assert!(stranger.contains("only validators vote"), "{stranger}");
@@ -242,7 +242,7 @@ async fn one_validator_becomes_four_and_a_dead_one_is_replaced() {
             assert!(voted.status.success(), "{next}: {}", stderr(&voted));
             if next == 3 && at == 0 {
                 let again = failure(&vote(voter, &["elect", &peers[next]]), 1);
-                assert!(again.contains("voted for that already"), "{again}");
+                assert!(again.contains("already voted for this change"), "{again}");
                 let members = done(voter, &["members", "club", "-o", "json"]);
                 let members: GroupMembers = serde_json::from_str(&members).unwrap();
                 assert_eq!((members.epoch, members.quorum, members.motions.len()), (2, 3, 1));
@@ -260,7 +260,7 @@ async fn one_validator_becomes_four_and_a_dead_one_is_replaced() {
     nodes[3].program.ended().await;
     agreed(&nodes[1], "club", |it| it.linked.len() == 2).await;
     let stops = failure(&vote(&nodes[1], &["expel", &peers[0]]), 1);
-    assert!(stops.contains("the group would stop"), "{stops}");
+    assert!(stops.contains("would halt the group"), "{stops}");
     for voter in &nodes[..3] {
         let voted = vote(voter, &["elect", &peers[4], "--replace", &peers[3]]);
         assert!(voted.status.success(), "{}", stderr(&voted));

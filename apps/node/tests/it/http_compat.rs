@@ -148,7 +148,7 @@ async fn bodies_come_packed_and_no_larger_than_they_may() {
     let bomb = packed(&vec![0; 64 << 20]);
     assert!(bomb.len() < 1 << 20);
     let detail = refused(post("/v1/blobs", "gzip", bomb).await.unwrap(), 400).await;
-    assert!(detail.contains("unpacks"), "{detail}");
+    assert!(detail.contains("gzip ratio too high"), "{detail}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -54,7 +54,7 @@ async fn coins_and_tokens_change_hands_and_anybody_can_check_it() {
     assert!(poor.contains("39 coins, and 40 are needed"), "{poor}");
     let mistyped = main.replace("aeth1", "aeth1q");
     let wrong = failure(&run(&node, &["send", "coins", &mistyped, "1"]), 1);
-    assert!(wrong.contains("mistyped"), "{wrong}");
+    assert!(wrong.contains("wrong checksum"), "{wrong}");
     let locked = output(
         node.aether(&["ledger", "send", "coins", "ada", "1"]).env("AETHER_PASSWORD", "coffee"),
     );
@@ -74,7 +74,7 @@ async fn coins_and_tokens_change_hands_and_anybody_can_check_it() {
 
     let upgrade = r#"{"upgrade": {"rules": 2, "height": 1000000}}"#;
     let other = failure(&run(&node, &["call", "coins", upgrade, "--from", "ada"]), 1);
-    assert!(other.contains("is governed by"), "{other}");
+    assert!(other.contains("only the ledger's governor"), "{other}");
     done(&node, &["call", "coins", upgrade]);
 
     // The ticket suffices to verify an account's balance.
@@ -90,7 +90,7 @@ async fn coins_and_tokens_change_hands_and_anybody_can_check_it() {
     let group = output(&mut node.aether(&["group", "get", "coins", "tea"]));
     assert!(failure(&group, 1).contains("is a ledger"));
     let table = done(&node, &["status", "coins"]);
-    assert!(table.contains("1, and 0 for each byte"), "{table}");
+    assert!(table.contains("1, plus 0 per byte"), "{table}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,11 +108,11 @@ async fn who_has_coins_at_stake_votes() {
     // The quorum would need a node that hasn't joined.
     let other = two.client.status().await.expect("it runs").peer.to_string();
     let halts = failure(&run(&one, &["stake", "coins", "50", "--node", &other]), 1);
-    assert!(halts.contains("would stop"), "{halts}");
+    assert!(halts.contains("would halt the group"), "{halts}");
     let joined = output(&mut two.aether(&["group", "join", &ticket]));
     assert!(joined.status.success(), "{joined:?}");
     let few = failure(&run(&two, &["stake", "coins", "9", "--from", "ada"]), 1);
-    assert!(few.contains("needs 10 coins"), "{few}");
+    assert!(few.contains("needs at least 10 coins"), "{few}");
     done(&two, &["stake", "coins", "20", "--from", "ada"]);
     let voters = async || one.client.ledger("coins").await.unwrap().validators.len();
     within("another votes", async {
@@ -181,7 +181,7 @@ async fn a_stake_for_another_member_is_accepted_unless_a_quorum_would_be_missing
     .await;
     for change in [&["unstake", "coins"][..], &stake[..5]] {
         let halts = failure(&run(&one, change), 1);
-        assert!(halts.contains("would stop"), "{halts}");
+        assert!(halts.contains("would halt the group"), "{halts}");
     }
     // A request that was made before isn't refused, as that would mean that it had no effect.
     done(&one, &stake);
@@ -199,7 +199,8 @@ async fn a_ledger_begins_with_hundreds_of_accounts_and_says_when_there_are_too_m
         output(node.aether(&["ledger", "init", "coins", "--validators", "1"]).args(fund))
     };
     let refused = failure(&init(1000), 1);
-    assert!(refused.contains("not 1000: fund one account"), "{refused}");
+    assert!(refused.contains("too many initial accounts: 1000,"), "{refused}");
+    assert!(refused.contains("fund one account"), "{refused}");
     let founded = init(350);
     assert!(founded.status.success(), "{}", stderr(&founded));
 }
@@ -226,7 +227,7 @@ async fn two_keep_a_ledger_and_go_on_after_a_restart() {
     // Without a quorum nothing gets signed, so the payment definitely isn't made.
     let pay = ["send", "coins", &to, "4", "--from", "ada", "--deadline"];
     let alone = failure(&run(&two, &[&pay[..], &["1s"]].concat()), 1);
-    assert!(alone.contains("nothing was done"), "{alone}");
+    assert!(alone.contains("transaction not submitted"), "{alone}");
     std::fs::remove_file(crate::support::data(one.home.path()).join("api.json")).unwrap();
     let one = Node::start_in(one.home, "ledger of two", &["--seed", &seed]).await;
     done(&two, &["send", "coins", &to, "4", "--from", "ada", "--deadline", "60s"]);
@@ -272,7 +273,7 @@ async fn a_ledger_to_play_with_is_the_same_for_a_seed_and_goes_on_where_it_is_ke
     assert!(program.ended().await.success());
     let mut other = aether(home.path());
     other.args(["ledger", "dev", "--data", "kept", "--seed", "other"]);
-    assert!(failure(&output(&mut other), 1).contains("another --seed"));
+    assert!(failure(&output(&mut other), 1).contains("another node or --seed"));
 
     let (_elsewhere, other) = dev_ledger(home.path(), &["--seed", "other"]).await;
     assert_ne!(other["ledger"], printed["ledger"]);
@@ -297,11 +298,11 @@ async fn a_key_elsewhere_signs_and_a_faucet_gives_once_in_a_while() {
     assert!(stderr(&sent).contains("signed for the ledger"), "{}", stderr(&sent));
     assert_eq!(stdout(&ask(&["balance", "dev", "carol"])).trim(), "999995");
     let none = ask(&["send", "dev", "bob", "5", "--signer", "echo tea"]);
-    assert!(failure(&none, 1).contains("is no signer"));
+    assert!(failure(&none, 1).contains("invalid greeting from signer"));
     // The background process holds the signer's stdout until its stdin closes.
     let gone =
         ask(&["send", "dev", "bob", "5", "--signer", "exec 3<&0; { read line <&3; } & exit"]);
-    assert!(failure(&gone, 1).contains("has told no key"));
+    assert!(failure(&gone, 1).contains("exited without sending its key"));
 
     let listen = ["--from", "alice", "--give", "7", "--listen", "127.0.0.1:0", "-o", "json"];
     let mut faucet = command(&[&["faucet", "dev"], &listen[..]].concat());
@@ -374,7 +375,7 @@ async fn blocks_and_payments_are_reported_as_they_come_and_can_be_read_later() {
     let oldest = client.ledger_blocks("dev", Some(3), 200).await.unwrap();
     assert_eq!((oldest.blocks.len(), oldest.next), (2, None));
     let missing = client.ledger_block("dev", 1_000_000).await.unwrap_err();
-    assert!(missing.to_string().contains("has no block 1000000"), "{missing}");
+    assert!(missing.to_string().contains("block 1000000 not found"), "{missing}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -398,7 +399,7 @@ async fn an_id_is_paid_once_and_amounts_arrive_as_they_were_given() {
     let again = send("5", &["--id", "INVOICE-17"]);
     assert_eq!((again.status.code(), stdout(&again)), (Some(0), stdout(&paid)));
     let other = failure(&send("6", &["--id", "INVOICE-17"]), 1);
-    assert!(other.contains("was used for something else"), "{other}");
+    assert!(other.contains("already used for a different call"), "{other}");
     for wrong in [&["--id", "INVOICE 17"][..], &["--id", "a", "--fee", "1"], &["--id", ""]] {
         assert_eq!(send("5", wrong).status.code(), Some(2), "{wrong:?}");
     }

@@ -23,7 +23,7 @@ const ALL_DOORS: &str = "
     cdn.listen = '127.0.0.1:0'
 ";
 /// The listeners, by their names in the banner.
-const LISTENERS: [&str; 6] = ["etcd", "nats", "faktory", "beanstalkd", "site", "interface"];
+const LISTENERS: [&str; 6] = ["etcd", "nats", "faktory", "beanstalkd", "site", "api"];
 
 /// Starts a node with every door and further settings, from a shell that has run `setup`.
 async fn start(setup: &str, settings: &str) -> Node {
@@ -133,7 +133,7 @@ async fn probes_are_answered_whatever_their_method_and_host() {
         ("GET /health/live HTTP/1.0", "200"),
         ("GET /v1/status HTTP/1.0\r\nHost: node-0.pods.example", "403"),
     ] {
-        let mut probe = Connection::open(&node, "interface").await;
+        let mut probe = Connection::open(&node, "api").await;
         probe.send(&format!("{request}\r\n\r\n")).await;
         assert_eq!(probe.rest().await.split(' ').nth(1), Some(status), "{request}");
     }

@@ -128,7 +128,7 @@ async fn a_store_refuses_what_does_not_fit_and_takes_writes() {
     for (path, body, status, reason) in [
         ("kv/put", put("a", 2 * MIB), 400, "request is too large"),
         ("kv/put", put("a", 6 * MIB), 400, "request is too large"),
-        ("kv/put", put(vec![1; 40_000], 3), 400, "a key has at most"),
+        ("kv/put", put(vec![1; 40_000], 3), 400, "key too long"),
         ("kv/txn", repeated(&range, 129, &[]), 400, "too many operations"),
         ("kv/txn", repeated(&json!({"request_txn": {}}), 100_000, &[]), 429, "memory"),
         ("kv/txn", repeated(&range, 128, &[]), 429, "memory"),
@@ -175,7 +175,7 @@ async fn a_sharded_map_refuses_what_does_not_fit_and_takes_writes() {
             .await
     };
     assert_eq!(write("big", 1_400_000).await.0, 204);
-    assert_refused(write("a", 2 * MIB).await, 400, "a request or value has at most");
+    assert_refused(write("a", 2 * MIB).await, 400, "request or value too large");
     assert_eq!(write("a", 5 * MIB).await.0, 413);
     let get = json!({"request_range": {"key": base64("big")}});
     let url = capped.url("shardmaps/map/txn");

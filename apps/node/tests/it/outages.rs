@@ -127,7 +127,7 @@ async fn the_last_member_saves_and_recovers_and_the_others_stop_when_they_return
         until_state(node, ReplicationState::Stopped).await;
         assert!(failure(&run(node, "kv put tea 3"), 1).contains("superseded"));
     }
-    assert!(failure(&run(&b, "kv recover"), 1).contains("recovered or restored already"));
+    assert!(failure(&run(&b, "kv recover"), 1).contains("already recovered or restored"));
     ok(&c, &format!("kv join {ticket}"));
     assert_eq!(ok(&c, "kv get tea"), "2");
     let late = new_node(&a).await;
@@ -156,7 +156,7 @@ async fn a_restore_replaces_a_store_only_when_asked_and_only_with_a_good_backup(
     assert!(ok(&a, "kv verify good").contains("1 keys"));
     assert!(failure(&run(&a, "queue verify good"), 1).contains("aether kv backup 1"));
     assert!(failure(&run(&a, "kv restore good --store shop"), 1).contains("--replace"));
-    assert!(failure(&run(&a, "kv restore cut shop --replace"), 1).contains("damaged"));
+    assert!(failure(&run(&a, "kv restore cut shop --replace"), 1).contains("truncated or corrupt"));
     assert_eq!(ok(&b, "kv get -s shop tea"), "2");
 
     let ticket = ok(&a, "kv restore good shop --replace --members 2");
@@ -235,13 +235,15 @@ async fn a_map_is_saved_and_recovered_by_its_last_node_and_restored() {
     let ([a, b, c], _) =
         three("outages-map", "kv map create carts --shards 2", "kv map join").await;
     fill_map(&a);
-    assert!(failure(&run(&a, "kv map recover carts"), 1).contains("works"));
+    assert!(failure(&run(&a, "kv map recover carts"), 1).contains("the map is available"));
     let b = kill(b);
     drop(c);
-    assert!(ok(&a, "kv map status carts").contains("no majority for the table, nor for 2 of 2"));
+    assert!(
+        ok(&a, "kv map status carts").contains("no majority for the shard table, nor for 2 of 2")
+    );
     assert!(ok(&a, "kv map backup carts last").contains(&format!("{KEYS} keys")));
     let ticket = ok(&a, "kv map recover carts");
-    assert!(failure(&run(&a, "kv map recover carts"), 1).contains("is being recovered"));
+    assert!(failure(&run(&a, "kv map recover carts"), 1).contains("is already being recovered"));
     until_state(&a, ReplicationState::Degraded).await;
     ok(&a, "kv map put carts later value");
 
@@ -266,7 +268,7 @@ async fn shards_without_any_copy_start_empty_only_by_force() {
     assert!(failure(&run(&a, "kv map backup carts rest"), 1).contains("--partial"));
     let saved = ok(&a, "kv map backup carts rest --partial");
     assert!(failure(&run(&a, "kv map recover carts"), 1).contains("--force"));
-    assert!(stderr(&run(&a, "kv map recover carts --force")).contains("start empty"));
+    assert!(stderr(&run(&a, "kv map recover carts --force")).contains("are now empty"));
     until("the map to work", || async { run(&a, "kv map keys carts").status.success() }).await;
     let kept = count_keys(&a);
     assert!(0 < kept && kept < KEYS && saved.contains(&format!(" {kept} keys")), "{saved}");
@@ -306,7 +308,7 @@ async fn a_node_with_a_store_and_a_broker_closes_its_files_when_it_stops() {
     ok(&node, "queue create");
     node.program.signal("TERM");
     assert!(node.program.ended().await.success());
-    assert_eq!(node.logged("still uses the node"), Vec::<String>::new());
+    assert_eq!(node.logged("store stays open"), Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -85,17 +85,17 @@ async fn what_one_member_is_given_all_nodes_read() {
     assert!(stderr(&some).contains("--limit"), "{some:?}");
     done(&second, &["remove", "ages", "ada", "bob"]);
     let missing = failure(&run(&third, &["get", "ages", "ada"]), 1);
-    assert!(missing.contains("nothing is at the key"), "{missing}");
+    assert!(missing.contains("key \"ada\" not found"), "{missing}");
 
     let list = done(&third, &["list"]);
     assert!(list.contains("ages"), "{list}");
     let table = done(&third, &["status", "ages"]);
-    assert!(table.contains("is no member") && table.contains("8 partitions"), "{table}");
+    assert!(table.contains("is not a member") && table.contains("8 partitions"), "{table}");
     let table = done(&first, &["status", "ages"]);
     assert!(table.contains("8/8") && table.contains("0-7"), "{table}");
     let members = done(&third, &["members", "ages"]);
     let peer = second.client.status().await.unwrap().peer.to_string();
-    assert!(members.contains(&peer) && members.contains("serves"), "{members}");
+    assert!(members.contains(&peer) && members.contains("serving"), "{members}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,7 +108,7 @@ async fn a_member_that_was_restarted_serves_and_one_that_retires_hands_over() {
     second.program.ended().await;
     let late = run(&first, &["get", "ages", "guest 1", "--level", "all", "--deadline", "500ms"]);
     let late = failure(&late, 4);
-    assert!(late.contains("1 of the 2 owners") && late.contains("lower level"), "{late}");
+    assert!(late.contains("1 of the 2 replicas") && late.contains("lower level"), "{late}");
     assert_eq!(done(&first, &["get", "ages", "guest 1", "--level", "one"]), "1\n");
 
     // The restarted node resumes serving without being asked.
@@ -166,7 +166,7 @@ async fn refusals_of_partitioned_maps_say_what_to_do() {
     assert_eq!((shown.partitions, shown.replicas, shown.members), (64, 3, 0));
     let nobody = get("m/items/k?deadline_seconds=0.2").await.unwrap();
     assert_eq!(nobody.status(), 503);
-    assert!(nobody.text().await.unwrap().contains("join its members"));
+    assert!(nobody.text().await.unwrap().contains("add a node as a member"));
     assert_eq!(get("m/items?from=x").await.unwrap().status(), 422);
     assert_eq!(get("m/items/k?level=most").await.unwrap().status(), 400);
     let items = |key: &str| http.put(format!("{base}/m/items/{key}")).json(&json!(1)).send();
@@ -176,7 +176,7 @@ async fn refusals_of_partitioned_maps_say_what_to_do() {
     node.client.create_space("guests").await.unwrap();
     let other = get("guests").await.unwrap();
     assert_eq!(other.status(), 409);
-    assert!(other.text().await.unwrap().contains("join the map by its ticket"));
+    assert!(other.text().await.unwrap().contains("join the map with its ticket"));
     let members = run(&node, &["members", "m"]);
     assert!(stderr(&members).contains("aether pmap serve"), "{members:?}");
     let dots = failure(&run(&node, &["put", "m", "..", "1"]), 1);

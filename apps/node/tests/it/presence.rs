@@ -56,7 +56,7 @@ async fn what_is_too_large_is_refused_and_readers_say_nothing() {
         assert_eq!(request.bearer_auth(&reader).send().await.unwrap().status(), 403, "{url}");
     }
     let large = node.client.say_presence("guests", "notes", &json!("x".repeat(5_000))).await;
-    assert!(large.unwrap_err().to_string().contains("at most 4096 bytes"));
+    assert!(large.unwrap_err().to_string().contains("the limit is 4096"));
     let none = node.client.presence("nobody", "notes").await.unwrap_err();
     assert!(none.to_string().contains("nobody"), "{none}");
 }
@@ -69,7 +69,7 @@ async fn a_document_is_copied_without_its_history() {
     }
     let before = first.client.document("guests", "notes", None).await.unwrap();
     let done = output(&mut first.aether(&["doc", "copy", "guests", "notes", "fresh"]));
-    assert!(stderr(&done).contains("fresh has what notes shows"), "{done:?}");
+    assert!(stderr(&done).contains("copied notes to fresh"), "{done:?}");
     let shows = async || second.client.document_text("guests", "fresh", None).await.unwrap();
     until("it is there", || async { shows().await == "two\n" }).await;
     let copy = second.client.document("guests", "fresh", None).await.unwrap();

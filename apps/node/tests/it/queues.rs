@@ -26,7 +26,7 @@ async fn a_program_works_on_tasks_and_an_operator_sees_what_failed() {
     ok(&node, &["create", "--members", "1"]);
     assert_eq!(ok(&node, &["push", "shout", "bad \u{1b}[2J"]), "1\n");
     assert!(ok(&node, &["list"]).contains("no worker"));
-    assert!(failure(&queue(&node, &["pause", "shuot"]), 1).contains("no queue shuot"));
+    assert!(failure(&queue(&node, &["pause", "shuot"]), 1).contains("queue shuot not found"));
     assert!(failure(&queue(&node, &["work", "shout", "--", "/no/such"]), 1).contains("can't run"));
 
     let script = "text=$(cat); case $text in bad*) echo $text >&2; exit 65;; esac; echo $text!";
@@ -40,7 +40,7 @@ async fn a_program_works_on_tasks_and_an_operator_sees_what_failed() {
 
     assert_eq!(ok(&node, &["redrive", "shout"]), "1 redriven\n");
     ok(&node, &["configure", "shout", "--max-depth", "1"]);
-    assert!(ok(&node, &["configure", "shout", "--rate", "2"]).contains("2 a second"));
+    assert!(ok(&node, &["configure", "shout", "--rate", "2"]).contains("2 per second"));
     assert!(failure(&queue(&node, &["push", "shout", "more"]), 1).contains("is full"));
     ok(&node, &["configure", "shout", "--max-depth", "none"]);
     failure(&queue(&node, &["push", "shout", "more", "--wait", "1ms"]), 4);

@@ -128,7 +128,7 @@ async fn readers_stop_as_requested() {
     assert!(message.contains("100ms"), "{message}");
     let wait = ["topic", "publish", "t", "--wait", "1", "--timeout", "100ms"];
     let message = failure(&output(&mut node.aether(&wait)), 4);
-    assert!(message.contains("0 connected nodes read the topic"), "{message}");
+    assert!(message.contains("subscribers: 0 of 1 nodes connected"), "{message}");
     let mut reader = Running::start(&mut node.aether(&["topic", "subscribe", "t"]));
     let mut said = BufReader::new(reader.0.stderr.take().unwrap());
     let mut line = String::new();
@@ -168,7 +168,7 @@ async fn logs_are_json_and_warn_of_tokens_in_the_clear() {
             log.read_line(&mut line).unwrap();
             let event: Value = serde_json::from_str(&line).expect("each line is JSON");
             let message = event["fields"]["message"].as_str().unwrap();
-            warned |= event["level"] == "WARN" && message.contains("in the clear");
+            warned |= event["level"] == "WARN" && message.contains("in cleartext");
             if message == "node is up" {
                 assert!(warned);
                 return event;
@@ -187,7 +187,7 @@ async fn input_that_is_no_text_is_named() {
     fs::write(node.home.path().join("input"), b"one\n\xff\n").unwrap();
     let input = fs::File::open(node.home.path().join("input")).unwrap();
     let message = failure(&output(node.aether(&["topic", "publish", "t"]).stdin(input)), 1);
-    assert!(message.contains("broke off: invalid utf-8"), "{message}");
+    assert!(message.contains("the messages to publish: invalid utf-8"), "{message}");
 }
 
 #[test]
@@ -214,7 +214,7 @@ async fn a_log_that_nobody_reads_and_a_file_size_limit_stop_nothing() {
     log.set_nonblocking(false).unwrap();
     let mut program = Running::start(command.stderr(OwnedFd::from(log)));
     let file = || ApiFile::read(&data(home.path())).ok().flatten();
-    until("the interface", || async { file().is_some() }).await;
+    until("the API", || async { file().is_some() }).await;
     program.signal("XFSZ");
     let client = file().unwrap().client().unwrap();
     within("a write", client.create_space("s")).await.unwrap();

@@ -15,7 +15,7 @@ use crate::support::{aether, data, output, stderr, stdout};
 pub(crate) fn token(home: &Path, role: &str) -> String {
     let made = output(aether(home).args(["api", "token", "--role", role]));
     assert!(made.status.success(), "{}", stderr(&made));
-    assert!(stderr(&made).contains("take back  aether api revoke 12D3KooW"), "{}", stderr(&made));
+    assert!(stderr(&made).contains("revoke     aether api revoke 12D3KooW"), "{}", stderr(&made));
     stdout(&made).trim().to_owned()
 }
 

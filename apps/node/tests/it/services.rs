@@ -52,8 +52,8 @@ async fn services_are_listed_and_called() {
     assert!(missing.contains("no endpoint"), "{missing}");
     let nobody = ["service", "call", "nobody", "add", "--deadline", "100ms"];
     let nobody = failure(&run(&nobody), 1);
-    assert!(nobody.contains("is its name right"), "{nobody}");
+    assert!(nobody.contains("no instance of service \"nobody\" found"), "{nobody}");
     let text = failure(&run(&["service", "call", "math", "add", "one"]), 1);
-    assert!(text.contains("no JSON"), "{text}");
+    assert!(text.contains("invalid JSON"), "{text}");
     program.shutdown().await;
 }

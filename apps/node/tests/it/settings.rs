@@ -66,7 +66,7 @@ fn keys_are_made_once() {
     assert_eq!(shown.trim(), made["peer"].as_str().unwrap());
     failure(&output(aether(home.path()).args(["key", "new", "a.key"])), 1);
     let message = failure(&output(aether(home.path()).args(["key", "show"])), 1);
-    assert!(message.contains("there is no key file at"), "{message}");
+    assert!(message.contains("identity.key not found"), "{message}");
     let made = output(aether(home.path()).args(["key", "new"]));
     assert!(made.status.success(), "{}", stderr(&made));
 }

@@ -116,32 +116,34 @@ async fn a_site_is_published_and_purged_by_commands() {
     };
     assert!(stdout(&run(&["cdn", "status"])).contains("aether cdn publish"));
     let published = run(&["cdn", "publish", "www"]);
-    assert!(stdout(&published).starts_with("done by 1 of 1 edges"), "{published:?}");
+    assert!(stdout(&published).starts_with("applied by 1 of 1 edges"), "{published:?}");
     assert_eq!(get("/").await, "hello");
-    assert!(stdout(&run(&["cdn", "origin", &url])).starts_with("done by 1 of 1 edges"));
+    assert!(stdout(&run(&["cdn", "origin", &url])).starts_with("applied by 1 of 1 edges"));
     assert_eq!(get("/a").await, page("/a"));
     let purged = stdout(&run(&["cdn", "purge", "--tag", "all"]));
-    assert!(purged.ends_with("; 1 stored responses are forgotten\n"), "{purged}");
+    assert!(purged.ends_with("; 1 cached responses purged\n"), "{purged}");
     let status = stdout(&run(&["cdn", "status"]));
     assert!(status.contains(&url) && status.contains("0 of 2 requests"), "{status}");
     get("/caf%C3%A9").await;
-    assert!(
-        stdout(&run(&["cdn", "purge", "/café"])).ends_with("; 1 stored responses are forgotten\n")
-    );
+    assert!(stdout(&run(&["cdn", "purge", "/café"])).ends_with("; 1 cached responses purged\n"));
     let again = run(&["cdn", "purge", "/café"]);
-    assert!(String::from_utf8_lossy(&again.stderr).contains("nothing was stored of /café"));
+    assert!(String::from_utf8_lossy(&again.stderr).contains("no cached responses found for /café"));
     let wrong = failure(&run(&["cdn", "purge", &format!("{site}/a")]), 1);
-    assert!(wrong.contains("is no path of the site"), "{wrong}");
-    assert!(stdout(&run(&["cdn", "rule", "/b", "no-store"])).starts_with("done by 1 of 1 edges"));
+    assert!(wrong.contains("invalid path"), "{wrong}");
+    assert!(
+        stdout(&run(&["cdn", "rule", "/b", "no-store"])).starts_with("applied by 1 of 1 edges")
+    );
     fs::write(node.home.path().join("pages"), "/a\n\n/b\n").unwrap();
     let warmed = run(&["cdn", "warm", "/c", "--from", "pages"]);
-    assert_eq!(stdout(&warmed), "2 pages are stored by 1 of 1 edges\n");
-    assert!(String::from_utf8_lossy(&warmed.stderr).contains("of /b"), "{warmed:?}");
+    assert_eq!(stdout(&warmed), "2 pages cached by 1 of 1 edges\n");
+    assert!(String::from_utf8_lossy(&warmed.stderr).contains("could not cache /b"), "{warmed:?}");
     assert!(stdout(&run(&["cdn", "status"])).contains("rule       /b no-store\n"));
-    assert!(failure(&run(&["cdn", "rule", "/b", "max-ago"]), 1).contains("is no rule"));
-    assert!(failure(&run(&["cdn", "warm", "a"]), 1).contains("begins with /"));
+    assert!(
+        failure(&run(&["cdn", "rule", "/b", "max-ago"]), 1).contains("invalid rule /b max-ago")
+    );
+    assert!(failure(&run(&["cdn", "warm", "a"]), 1).contains("expected a leading /"));
     let wrong = failure(&run(&["cdn", "origin", "nowhere"]), 1);
-    assert!(wrong.contains("is no address"), "{wrong}");
+    assert!(wrong.contains("invalid address nowhere"), "{wrong}");
     let elsewhere = Node::start("commands elsewhere", &[]).await;
     let none = failure(&output(&mut elsewhere.aether(&["cdn", "status"])), 1);
     assert!(none.contains("aether cdn run"), "{none}");
@@ -163,7 +165,7 @@ async fn a_node_serves_several_sites() {
     fs::remove_file(data(home.path()).join("api.json")).unwrap();
     let node = Node::start_in(home, "several sites", &flags).await;
     let of_blog = ["cdn", "origin", &url, "--host", "blog.example"];
-    assert!(stdout(&output(&mut node.aether(&of_blog))).starts_with("done by 1 of 1 edges"));
+    assert!(stdout(&output(&mut node.aether(&of_blog))).starts_with("applied by 1 of 1 edges"));
     let site = node.client.site(None).await.unwrap();
     assert_eq!((site.source, &site.hosts[..]), (None, &["blog.example".to_owned()][..]));
     let get = async |host: &str| {
@@ -174,7 +176,7 @@ async fn a_node_serves_several_sites() {
     assert_eq!(get("other.example").await.0, 502, "the first has no source yet");
     // Purging the first site leaves the blog's cache intact.
     let purged = output(&mut node.aether(&["cdn", "purge", "--all"]));
-    assert!(stdout(&purged).ends_with("; 0 stored responses are forgotten\n"), "{purged:?}");
+    assert!(stdout(&purged).ends_with("; 0 cached responses purged\n"), "{purged:?}");
     let none = failure(&output(&mut node.aether(&["cdn", "status", "--host", "nowhere"])), 1);
     assert!(none.contains("cdn.hosts"), "{none}");
 }
@@ -259,7 +261,7 @@ async fn an_operator_sees_what_is_asked_and_stored_and_can_close_a_site() {
     assert!(stored.contains("(cache-control: max-age=3600), for visitors"), "{stored}");
     let refused = run(&["cdn", "explain", "http://a.example/own/a?token"]);
     assert!(
-        refused.starts_with("rule /own/ private") && refused.contains("not stored"),
+        refused.starts_with("rule /own/ private") && refused.contains("not cached"),
         "{refused}"
     );
     assert!(run(&["cdn", "status", "--host", "a.example"]).contains("uncached   /own/a: "));

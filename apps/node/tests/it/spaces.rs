@@ -43,7 +43,7 @@ async fn what_one_node_puts_another_gets() {
     assert!(run(&second, &["remove", "guests", "ages", "ada", "nobody"]).status.success());
     until("the removal", || async { value(&first, "ada").await.is_none() }).await;
     let missing = failure(&run(&first, &["get", "guests", "ages", "ada"]), 1);
-    assert!(missing.contains("nothing is at the key"), "{missing}");
+    assert!(missing.contains("key \"ada\" not found"), "{missing}");
     let mut seen = Vec::new();
     while seen.len() < 3 {
         match within("a change", events.next()).await.unwrap().unwrap() {
@@ -65,7 +65,7 @@ async fn what_one_node_puts_another_gets() {
     let nowhere = failure(&run(&first, &["scan", "nowhere", "ages"]), 1);
     assert!(nowhere.contains("join it with a ticket"), "{nowhere}");
     let torn = failure(&output(&mut first.aether(&["space", "join", "space-abc"])), 1);
-    assert!(torn.contains("not whole"), "{torn}");
+    assert!(torn.contains("the ticket is truncated"), "{torn}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,12 +81,12 @@ async fn files_are_imported_and_come_out_as_they_were() {
     assert_eq!(stdout(&run(&["export", "s", "m"])), lines);
     assert!(run(&["export", "s", "m", "out.csv"]).status.success());
     let there = failure(&run(&["export", "s", "m", "out.csv"]), 1);
-    assert!(there.contains("nothing may be yet"), "{there}");
+    assert!(there.contains("must not exist yet"), "{there}");
     assert!(run(&["import", "s", "other", "out.csv"]).status.success());
     assert_eq!(stdout(&run(&["export", "s", "other"])), lines);
     std::fs::write(node.home.path().join("mixed.csv"), "key,value\na,1\nb,x\n").unwrap();
     let mixed = run(&["import", "s", "mixed", "mixed.csv"]);
-    assert!(stderr(&mixed).contains("line 3: \"x\" is no number"), "{mixed:?}");
+    assert!(stderr(&mixed).contains("line 3: \"x\" is not a number"), "{mixed:?}");
     assert_eq!(stdout(&run(&["get", "s", "mixed", "a"])), "\"1\"\n");
 }
 
@@ -99,16 +99,17 @@ async fn a_file_is_imported_whole_or_not_at_all_and_so_is_a_map_exported() {
     let rows: String = (0..2_500).map(|n| format!("k{n};{n}\n")).collect();
     write("cut.csv", &format!("key;value\n{rows}k2500"));
     let cut = failure(&run(&["import", "s", "m", "cut.csv"]), 1);
-    assert!(cut.contains("nothing of cut.csv is put: line 2502: only 1 of 2"), "{cut}");
+    let expected = "nothing was imported from cut.csv: line 2502: incomplete row: only 1 of 2";
+    assert!(cut.contains(expected), "{cut}");
     write("cut.jsonl", &format!("{}{{", "{\"key\":\"a\",\"value\":1}\n".repeat(2_500)));
     let cut = failure(&run(&["import", "s", "m", "cut.jsonl"]), 1);
-    assert!(cut.contains("nothing of cut.jsonl is put: line 2501"), "{cut}");
+    assert!(cut.contains("nothing was imported from cut.jsonl: line 2501"), "{cut}");
     assert_eq!(stdout(&run(&["export", "s", "m"])), "");
     write("members.txt", "email\tage\nada@example.org\t36\n");
     let unnamed = failure(&run(&["import", "s", "m", "members.txt"]), 1);
     assert!(unnamed.contains("--key-column email"), "{unnamed}");
     let done = run(&["import", "s", "m", "members.txt", "--key-column", "email"]);
-    assert_eq!(stderr(&done), "1 keys put\n");
+    assert_eq!(stderr(&done), "1 keys imported\n");
     let row = "{\"age\":36,\"email\":\"ada@example.org\"}\n";
     assert_eq!(stdout(&run(&["get", "s", "m", "ada@example.org"])), row);
     // One value isn't text, so the export fails and leaves no file, not even a partial one.
@@ -152,9 +153,9 @@ async fn what_scripts_put_programs_get_and_the_other_way_round() {
     keys.sort_unstable();
     assert_eq!(page.entries.iter().map(|entry| &entry.key).collect::<Vec<_>>(), keys.each_ref());
     let long = failure(&run(&["put", "s", "numbers", &"k".repeat(1025), "1"]), 1);
-    assert!(long.contains("at most 1,024 bytes"), "{long}");
+    assert!(long.contains("key too long: 1025 bytes, the limit is 1,024"), "{long}");
     let large = failure(&run(&["put", "s", "numbers", "a", "18446744073709551616"]), 1);
-    assert!(large.contains("in quotes it is text"), "{large}");
+    assert!(large.contains("or a quoted string"), "{large}");
     program.shutdown().await;
 }
 
@@ -240,10 +241,10 @@ async fn who_is_granted_a_role_reads_and_writes_until_it_is_taken_back() {
     assert!(run(&second, &["space", "join", ticket.trim()]).status.success());
     assert!(run(&first, &["map", "put", "guests", "ages", "ada", "36"]).status.success());
     let refused = failure(&run(&second, &["map", "put", "guests", "ages", "bob", "1"]), 1);
-    assert!(refused.contains("ask one of its admins"), "{refused}");
+    assert!(refused.contains("ask an admin to grant"), "{refused}");
     let peer = second.client.status().await.unwrap().peer.to_string();
     let refused = failure(&run(&second, &["space", "grant", "guests", &peer, "admin"]), 1);
-    assert!(refused.contains("may not write"), "{refused}");
+    assert!(refused.contains("no write access"), "{refused}");
     assert!(run(&first, &["space", "grant", "guests", &peer, "writer"]).status.success());
     until("the value", || async { value(&second, "ada").await.is_some() }).await;
     let members = stdout(&run(&first, &["space", "members", "guests"]));

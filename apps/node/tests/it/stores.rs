@@ -28,7 +28,7 @@ async fn a_member_is_replaced_by_one_command_and_its_door_follows() {
     assert!(failure(&kv(&one, &["leave"]), 1).contains("last member"));
     assert!(failure(&kv(&two, &["join", &ticket[..40]]), 1).contains("copy all of it"));
     ok(&two, &["join", &ticket]);
-    assert!(failure(&kv(&two, &["recover"]), 1).contains("works"));
+    assert!(failure(&kv(&two, &["recover"]), 1).contains("needs no recovery"));
 
     let old = one.client.status().await.unwrap().peer.to_string();
     let status = ok(&two, &["join", &ticket, "--replace", &old]);
@@ -76,7 +76,7 @@ async fn a_sharded_map_spreads_splits_and_is_drained_by_one_command() {
         ok(&one, &["map", "put", "carts", key, "1"]);
     }
     let old = one.client.status().await.unwrap().peer.to_string();
-    assert!(failure(&kv(&one, &["map", "drain", "carts", &old]), 1).contains("join another"));
+    assert!(failure(&kv(&one, &["map", "drain", "carts", &old]), 1).contains("add a node first"));
     assert!(failure(&kv(&two, &["join", &ticket]), 1).contains("kv map join"));
     assert!(ok(&two, &["map", "join", &ticket]).contains("settled"));
     ok(&two, &["map", "split", "carts", "0"]);

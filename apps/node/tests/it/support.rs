@@ -181,7 +181,7 @@ impl Node {
         command.args(flags).stderr(Stdio::piped());
         let mut program = Running::start(&mut command);
         let data = data(home.path());
-        let file = within("the interface", async {
+        let file = within("the API", async {
             loop {
                 if let Ok(Some(file)) = ApiFile::read(&data) {
                     return file;
@@ -201,7 +201,7 @@ impl Node {
         let kept = Arc::clone(&log);
         let keep = move |line| kept.lock().expect("nobody panics with it").push(line);
         std::thread::spawn(move || lines.map_while(Result::ok).for_each(keep));
-        let client = file.client().expect("the file names the interface");
+        let client = file.client().expect("the file names the API");
         Self { program, client, home, log }
     }
 

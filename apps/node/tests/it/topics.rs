@@ -71,7 +71,7 @@ async fn what_nobody_has_is_not_found_and_holds_up_no_message() {
     .await;
     let id = BlobId::of(b"1").to_string();
     let message = failure(&output(&mut node.aether(&["blob", "get", &id])), 1);
-    assert!(message.contains("nobody who can be reached"), "{message}");
+    assert!(message.contains("no reachable peer provides"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,7 +83,7 @@ async fn who_publishes_more_than_fits_hears_that_nobody_reads() {
     let Err(ClientError::Refused(problem)) = failed else { panic!("{failed:?}") };
     // The node buffers 4 MiB.
     assert_eq!((problem.status, problem.published), (504, Some(69)), "{problem:?}");
-    assert!(problem.detail.contains("nobody reads it"), "{problem:?}");
+    assert!(problem.detail.contains("has no subscribers"), "{problem:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -96,5 +96,8 @@ async fn a_stream_of_no_service_fails() {
     .await;
     let data = said.lines().find_map(|line| line.strip_prefix("data: ")).unwrap();
     let Item::Failed { error } = serde_json::from_str(data).unwrap() else { panic!("{said}") };
-    assert!(said.starts_with("event: failed") && error.contains("is its name right"), "{said}");
+    assert!(
+        said.starts_with("event: failed") && error.contains("no instance of service"),
+        "{said}"
+    );
 }

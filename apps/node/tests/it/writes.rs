@@ -15,7 +15,7 @@ async fn a_partial_publish_reports_where_to_resume() {
     let _ = input.write_all(lines.as_bytes());
     drop(input);
     let message = failure(&program.wait_with_output().unwrap(), 1);
-    assert!(message.contains("2 published, and no more"), "{message}");
+    assert!(message.contains("failed after publishing 2 messages"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

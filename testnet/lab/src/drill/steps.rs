@@ -8,9 +8,9 @@ use super::{Drill, NODES, subject::Subject, until};
 use crate::api::Replication;
 
 /// The words in which removing a node for the second time is refused.
-const IS_GONE: [&str; 2] = ["is no member", "is not in the map"];
+const IS_GONE: [&str; 2] = ["is not a member", "is not in the map"];
 /// The words in which recovering a map for the second time is refused.
-const IS_RECOVERED: [&str; 1] = ["the map works"];
+const IS_RECOVERED: [&str; 1] = ["nothing to recover"];
 
 impl Drill {
     /// Creates the subject on the first node, and joins two or three more.
@@ -217,7 +217,7 @@ impl Drill {
         self.writes.forgive_since(mark);
         self.tally.recoveries += 1;
         self.rejoin(founder).await?;
-        Ok(self.subject != Subject::Map || summary.contains("for the table"))
+        Ok(self.subject != Subject::Map || summary.contains("for the shard table"))
     }
 
     /// Waits until a node that has come back has stopped its old copy, and says why.

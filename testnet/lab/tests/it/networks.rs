@@ -121,7 +121,7 @@ impl Node {
     }
 
     fn wait(&mut self) {
-        until("the node's interface", || {
+        until("the node's API", || {
             let ended = self.process.try_wait().unwrap();
             let log = || fs::read_to_string(self.data.with_extension("log")).unwrap();
             assert!(ended.is_none(), "{ended:?}: {}", log());

@@ -107,7 +107,7 @@ async fn admin_offline(admin: Node, ann: &Node, bob: &Node) -> Node {
     })
     .await;
     let printed = stdout(&output(&mut ann.aether(&["status"])));
-    assert!(printed.contains("warning: this node's membership ended"), "{printed}");
+    assert!(printed.contains("warning: this node's membership expired"), "{printed}");
     let folder = data(home.path()).join("admin");
     let admin =
         Node::start_in(home, "years", &["--admin", folder.to_str().expect("it is UTF-8")]).await;
@@ -123,11 +123,14 @@ async fn laptop_stolen(admin: &Node, laptop: &Node) {
     let mut typos = typos.map(|end| format!("{rest}{end}"));
     let typo = typos.find(|id| id.parse::<aether_mesh::PeerId>().is_ok()).expect("one is an id");
     let message = failure(&output(&mut admin.aether(&["mesh", "revoke", &typo])), 1);
-    assert!(message.contains("nobody was revoked") && message.contains(&id), "{message}");
+    assert!(message.contains("nothing was revoked") && message.contains(&id), "{message}");
     let revoked = output(&mut admin.aether(&["mesh", "revoke", &id]));
     assert!(stderr(&revoked).contains("a writer"), "{}", stderr(&revoked));
     let message = failure(&output(&mut admin.aether(&["mesh", "admit", &id])), 1);
-    assert!(message.contains("was revoked at") && message.contains("new key"), "{message}");
+    assert!(
+        message.contains("was permanently revoked at") && message.contains("new key"),
+        "{message}"
+    );
     until("the laptop to be out", || async { !access(laptop).await.is_in }).await;
 }
 
@@ -138,7 +141,7 @@ async fn key_stolen(admin: &Node, spare: &Path, stolen: &Path, seed: &str) -> No
         stdout(&output(&mut admin.aether(&["key", "show", key.to_str().expect("it is UTF-8")])));
     let revoke = ["mesh", "revoke", id.trim(), "--admin", spare.to_str().expect("it is UTF-8")];
     let revoked = output(&mut admin.aether(&revoke));
-    assert!(stderr(&revoked).contains("an admin's key"), "{}", stderr(&revoked));
+    assert!(stderr(&revoked).contains("an admin key"), "{}", stderr(&revoked));
     let flags = ["--admin", stolen.to_str().expect("it is UTF-8"), "--seed", seed];
     let thief = Node::start_in(machine(), "years", &flags).await;
     until("the thief to be refused", || async {

@@ -146,7 +146,7 @@ impl<'a> Member<'a> {
         command.args(DOORS.map(|door| format!("--{door}=127.0.0.1:0")));
         let program = Running::start(command.stderr(fs::File::create(&log).unwrap()));
         let banner = || fs::read_to_string(&log).unwrap();
-        until("the banner", || async { banner().contains("\ninterface ") }).await;
+        until("the banner", || async { banner().contains("\napi ") }).await;
         let url = |door: &str| {
             let line = banner().lines().find(|line| line.starts_with(door)).unwrap().to_owned();
             line[door.len()..].trim().split(',').next().unwrap().to_owned()

@@ -100,7 +100,7 @@ async fn a_club_keeps_its_money_though_machines_are_lost_and_a_backup_is_brought
     })
     .await;
     let lost = run(&club.nodes[0], &["send", "coins", &escrow_account(), "1"]);
-    assert!(failure(&lost, 1).contains("nobody has a key"), "{}", stderr(&lost));
+    assert!(failure(&lost, 1).contains("no key exists for it"), "{}", stderr(&lost));
 
     club.replace(3).await;
     done(&club.nodes[0], &["send", "coins", "ada", "10"]);

@@ -17,7 +17,7 @@ use crate::{
     support::{Node, output, stderr, until, within},
 };
 
-const WITH_TLS: [&str; 4] = ["etcd", "nats", "site", "interface"];
+const WITH_TLS: [&str; 4] = ["etcd", "nats", "site", "api"];
 
 /// Returns settings that give every listener this certificate.
 fn settings(certificate: &Path, key: &Path) -> String {
@@ -62,7 +62,7 @@ async fn every_listener_shows_a_renewed_certificate_and_keeps_the_old_over_a_bad
     fs::copy(new_certificate, &certificate).unwrap();
     node.program.signal("HUP");
     node.until_logged("SIGHUP").await;
-    assert!(node.logged("isn't the key of the certificate").len() >= WITH_TLS.len());
+    assert!(node.logged("key does not match the certificate").len() >= WITH_TLS.len());
     for listener in WITH_TLS {
         connect(&node, listener, &old, None).await.expect(listener);
     }
@@ -86,7 +86,7 @@ async fn client_authorities_are_reloaded_and_only_probes_need_no_certificate() {
     let node = start(":", &(settings(&certificate, &key) + &clients)).await;
     for (path, status) in [("health/live", "200"), ("metrics", "403"), ("health/../metrics", "403")]
     {
-        let mut probe = connect(&node, "interface", &server, None).await.unwrap();
+        let mut probe = connect(&node, "api", &server, None).await.unwrap();
         let request = format!("GET /{path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
         probe.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();
@@ -99,14 +99,14 @@ async fn client_authorities_are_reloaded_and_only_probes_need_no_certificate() {
     let line = node.until_logged("TLS handshake failed").await;
     assert!(line.contains("peer=127.0.0.1:") && line.contains("no certificates"), "{line}");
 
-    for listener in ["etcd", "interface"] {
+    for listener in ["etcd", "api"] {
         connect(&node, listener, &server, Some(&old)).await.expect(listener);
     }
     fs::copy(new.ca(), old.ca()).unwrap();
     node.program.signal("HUP");
     node.until_logged("SIGHUP").await;
     assert!(node.logged("TLS handshake failed").len() < 30);
-    for listener in ["etcd", "interface"] {
+    for listener in ["etcd", "api"] {
         connect(&node, listener, &server, Some(&new)).await.expect(listener);
         connect(&node, listener, &server, Some(&old)).await.expect_err(listener);
     }

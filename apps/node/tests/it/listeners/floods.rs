@@ -83,7 +83,7 @@ async fn a_full_listener_refuses_in_its_own_words_and_leaves_room_at_the_others(
         ("nats", "-ERR 'maximum connections exceeded'"),
         ("faktory", "-ERR too many connections"),
         ("beanstalkd", "OUT_OF_MEMORY"),
-        ("interface", "503 Service Unavailable"),
+        ("api", "503 Service Unavailable"),
         ("etcd", "503 Service Unavailable"),
         ("site", "503 Service Unavailable"),
     ] {

@@ -81,7 +81,7 @@ async fn a_stop_finishes_requests_and_ends_streams_and_idle_connections() {
         assert!(visitor.hears(&response[..3]).await);
         clients.push((visitor, Some(server)));
     }
-    for listener in ["etcd", "nats", "faktory", "beanstalkd", "interface"] {
+    for listener in ["etcd", "nats", "faktory", "beanstalkd", "api"] {
         clients.push((greet(&node, listener).await.unwrap(), None));
     }
     let mut worker = greet(&node, "beanstalkd").await.unwrap();

@@ -44,14 +44,16 @@ async fn what_may_be_a_mistake_is_not_taken_without_a_word() {
     assert!(failure(&queue(&node, &words("configure q --rate 0")), 1).contains("pause"));
     failure(&queue(&node, &words("configure q --rate nan")), 2);
     assert!(failure(&queue(&node, &["tasks", ""]), 1).contains("a name is empty"));
-    assert!(notes(&node, &words("configure q --max-depth 0")).contains("refuses every push"));
+    assert!(notes(&node, &words("configure q --max-depth 0")).contains("rejects every push"));
     assert!(notes(&node, &words("pause q --for 0s")).contains("resumes"));
 
     let first = queue(&node, &["schedule", "s", "30 2 * * MON", "q", "", "--zone", "Asia/Tokyo"]);
     assert_eq!(stderr(&first), "");
     assert_eq!(stdout(&first).matches(" 02:30:00 JST").count(), 3, "{}", stdout(&first));
     let second = notes(&node, &["schedule", "s", "30 2 * * * *", "typo", ""]);
-    for note in ["which was '30 2 * * MON'", "no queue typo", "the first is the second"] {
+    for note in
+        ["which was '30 2 * * MON'", "queue typo doesn't exist", "the first field is seconds"]
+    {
         assert!(second.contains(note), "{second}");
     }
 }
@@ -96,7 +98,9 @@ async fn streams_are_read_limited_purged_and_deleted() {
     stream("delete-consumer orders bill");
     assert!(!stream("show orders").contains("bill"));
     stream("delete orders");
-    assert!(failure(&queue(&node, &words("stream show orders")), 1).contains("no stream orders"));
+    assert!(
+        failure(&queue(&node, &words("stream show orders")), 1).contains("stream orders not found")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -119,7 +119,7 @@ async fn a_second_signal_gives_the_task_back_and_a_third_exits() {
         assert_eq!(worker.file("signals"), "");
         worker.process.signal("INT");
         if code == 130 {
-            worker.says("giving back task 1;").await;
+            worker.says("releasing task 1;").await;
             worker.program_gets_sigterm().await;
             worker.process.signal("INT");
         }
@@ -154,9 +154,9 @@ async fn a_cancelled_or_overdue_program_is_stopped() {
     let child = worker.pid("child").await;
     ok(&node, &["cancel", "1"]);
     worker.program_gets_sigterm().await;
-    assert!(!worker.file("log").contains("given up"), "a process of the task is left");
+    assert!(!worker.file("log").contains("abandoned"), "a process of the task is left");
     kill("KILL", &child);
-    worker.says("task 1 is given up").await;
+    worker.says("task 1 abandoned").await;
     worker.process.signal("TERM");
     worker.process.ended().await;
 
@@ -171,14 +171,14 @@ async fn a_program_knows_its_task_and_its_stderr_is_logged() {
     let node = broker("worker-environment").await;
     let script = "printf 'one\\ntwo' >&2; echo ${TASK_ID-none} ${TASK_KIND-none} ${TASK_KEY-none}";
     let worker = Worker::start(node.home.path(), &[], script);
-    worker.says("there is no queue jobs yet").await;
+    worker.says("no queue named jobs yet").await;
     let labels = ["--id", "order-7", "--kind", "mail", "--task-key", "acme"];
     let push = ["push", "jobs", "", "--wait", "50s"];
     assert_eq!(ok(&node, &[&push[..], &labels].concat()), "order-7 mail acme\n");
     assert_eq!(ok(&node, &push), "none none none\n");
-    worker.says("for the tasks of jobs, 1 at a time").await;
+    worker.says("for tasks from jobs, 1 at a time").await;
     worker
-        .says("task 1 of jobs starts, attempt 1\ntask 1 | one\ntask 1 | two\ntask 1 is done")
+        .says("task 1 from jobs started, attempt 1\ntask 1 | one\ntask 1 | two\ntask 1 completed")
         .await;
 }
 

@@ -76,7 +76,10 @@ async fn the_nodes_own_certificate_is_trusted_through_its_files() {
     let ca = other.ca();
     let wrong = ["status", "--api", &url, "--token", &reader, "--ca", text(&ca)];
     let message = failure(&elsewhere(&wrong), 3);
-    assert!(message.contains("isn't trusted") && message.contains("api-tls.pem"), "{message}");
+    assert!(
+        message.contains("untrusted certificate") && message.contains("api-tls.pem"),
+        "{message}"
+    );
 
     let first = ApiFile::read(&node.data()).unwrap().unwrap().certificate;
     let Node { mut program, home, .. } = node;
@@ -91,13 +94,13 @@ async fn the_wrong_scheme_is_reported() {
     let (open, secret) = (Node::start("a", &[]).await, Node::start("b", &["--api-tls"]).await);
     let clear = secret.client.url().replace("https://", "http://");
     let message = failure(&elsewhere(&["status", "--api", &clear]), 1);
-    assert!(message.contains("begins with https://"), "{message}");
+    assert!(message.contains("use an https:// URL"), "{message}");
     let response = http().get(format!("{clear}/v1/status")).send().await.unwrap();
     assert_eq!(response.status(), 400);
     let wrapped = open.client.url().replace("http://", "https://");
     let ca = own_certificate(secret.home.path());
     let message = failure(&elsewhere(&["status", "--api", &wrapped, "--ca", text(&ca)]), 3);
-    assert!(message.contains("begin with http://"), "{message}");
+    assert!(message.contains("begins with http://"), "{message}");
     // Silent connections don't block other clients, and are eventually closed.
     let address = secret.client.url().strip_prefix("https://").unwrap();
     let silent: Vec<_> = (0..8).map(|_| std::net::TcpStream::connect(address).unwrap()).collect();
@@ -139,7 +142,7 @@ async fn clients_show_certificates_where_they_must() {
     let ca = authority.ca();
     let node = Node::start("mutual", &["--api-tls", "--api-client-ca", text(&ca)]).await;
     let message = failure(&output(&mut node.aether(&["status"])), 3);
-    assert!(message.contains("none was shown"), "{message}");
+    assert!(message.contains("none was provided"), "{message}");
     assert!(message.contains("--cert FILE") && message.contains("--key FILE"), "{message}");
     let (certificate, key) = authority.issue("alice");
     let shown = ["status", "--cert", text(&certificate), "--key", text(&key)];
@@ -148,10 +151,10 @@ async fn clients_show_certificates_where_they_must() {
     let (other, other_key) = stranger.issue("mallory");
     let unknown = ["status", "--cert", text(&other), "--key", text(&other_key)];
     let message = failure(&output(&mut node.aether(&unknown)), 3);
-    assert!(message.contains("not trusted there"), "{message}");
+    assert!(message.contains("the provided one is not trusted"), "{message}");
     let mixed = ["status", "--cert", text(&certificate), "--key", text(&other_key)];
     let message = failure(&output(&mut node.aether(&mixed)), 2);
-    assert!(message.contains("isn't the key of"), "{message}");
+    assert!(message.contains("key does not match the certificate"), "{message}");
     // The same through the Rust client, repeated to show that reading the response isn't racy.
     let trusting = ClientOptions::default().ca(own_certificate(node.home.path()));
     let known = trusting.clone().identity(&certificate, &key);
@@ -188,7 +191,7 @@ fn what_can_not_be_secured_is_refused_at_the_start() {
         (&key, &key, "api.", "BEGIN CERTIFICATE"),
         (&certificate, &certificate, "api.", "private key"),
         (&junk, &key, "api.certificate", "PEM"),
-        (&certificate, &other, "api.key", "isn't the key of the certificate in"),
+        (&certificate, &other, "api.key", "key does not match the certificate in"),
     ] {
         let flags = ["--api-certificate", text(certificate), "--api-key", text(key)];
         let message = run(&flags);

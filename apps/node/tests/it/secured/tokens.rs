@@ -35,7 +35,7 @@ async fn routes(node: &Node) -> Vec<(Method, String, Option<&'static str>)> {
         for (method, operation) in item.as_object().expect("a path has operations") {
             let method = method.to_uppercase().parse().expect("a method");
             let text = operation["description"].as_str().unwrap_or_default();
-            let needs = |role: &&str| text.contains(&format!("a token of the role `{role}`"));
+            let needs = |role: &&str| text.contains(&format!("a token with the `{role}` role"));
             let role = ROLES.into_iter().find(needs);
             assert_eq!(operation.get("security").is_some(), role.is_some(), "{method} {path}");
             assert_eq!(operation["responses"].get("401").is_some(), role.is_some());
@@ -104,10 +104,10 @@ async fn a_wrong_token_is_distinguished_from_none_and_never_repeated() {
     .await;
     let swapped = good.replace("aether_invite1_", "aether_membership1_");
     for (token, word) in [
-        ("nonsense", "begins with aether_invite1_"),
+        ("nonsense", "starts with aether_invite1_"),
         (&good[..good.len() - 9], "copy it again"),
-        (&swapped, "a membership, not an invite"),
-        (&others, "another node's"),
+        (&swapped, "expected an invite, found a membership"),
+        (&others, "issued by another node"),
         (&brief, "expired at"),
     ] {
         let response = http().get(&status).bearer_auth(token).send().await.unwrap();
@@ -139,16 +139,16 @@ async fn commands_of_the_same_user_need_no_flag_and_others_a_token() {
     assert!(output(&mut command).status.success());
     let remove = ["blob", "remove", "0", "--api", url, "--token", &reader];
     let message = failure(&elsewhere(&remove), 1);
-    assert!(message.contains("the role admin") && message.contains("403"), "{message}");
+    assert!(message.contains("requires the admin role") && message.contains("403"), "{message}");
     // A flag overrides the file.
     let message =
         failure(&output(&mut node.aether(&["topic", "publish", "t", "--token", &reader])), 1);
-    assert!(message.contains("the role writer"), "{message}");
+    assert!(message.contains("requires the writer role"), "{message}");
     let torn = ["status", "--api", url, "--token", &reader[..90]];
     let message = failure(&elsewhere(&torn), 2);
     assert!(message.contains("copy it again") && !message.contains(&reader[20..90]), "{message}");
     let message = failure(&elsewhere(&["api", "token"]), 1);
-    assert!(message.contains("where the node runs"), "{message}");
+    assert!(message.contains("run this on the node's machine"), "{message}");
     let long = output(&mut node.aether(&["api", "token", "--expires", "2y"]));
     assert!(failure(&long, 1).contains("366 days"));
 }
@@ -190,7 +190,7 @@ async fn a_revoked_token_is_no_good_and_stays_so() {
     let message = failure(&output(&mut node.aether(&["api", "revoke", &peer])), 1);
     assert!(message.contains("the node's own id"), "{message}");
     let message = failure(&output(&mut node.aether(&["api", "revoke", "x"])), 1);
-    assert!(message.contains("a token, or its id"), "{message}");
+    assert!(message.contains("a token, or a token id"), "{message}");
 
     // Revocation also works while the node is down, whether or not it stopped cleanly.
     let Node { mut program, home, .. } = node;
@@ -245,7 +245,7 @@ async fn an_invite_to_the_mesh_is_good_at_its_nodes_until_it_is_revoked() {
     founded(other.path());
     let foreign = stdout(&output(aether(other.path()).args(["mesh", "invite"])));
     let problem = refusal(&client(foreign.trim())).await;
-    assert!(problem.status == 401 && problem.detail.contains("another mesh"), "{problem:?}");
+    assert!(problem.status == 401 && problem.detail.contains("a different mesh"), "{problem:?}");
     // The API's own tokens are valid here too, and are distinct from the mesh's.
     let own = token(node.home.path(), "admin");
     client(&own).dial("/ip4/127.0.0.1/tcp/1").await.unwrap();
@@ -254,7 +254,7 @@ async fn an_invite_to_the_mesh_is_good_at_its_nodes_until_it_is_revoked() {
 
     for token in [&own, foreign.trim()] {
         let message = failure(&output(&mut node.aether(&["mesh", "revoke", token])), 1);
-        assert!(message.contains("no invite to this admin's mesh"), "{message}");
+        assert!(message.contains("not an invite to this admin's mesh"), "{message}");
     }
     let revoked = output(&mut node.aether(&["mesh", "revoke", &writer]));
     assert!(revoked.status.success(), "{}", stderr(&revoked));
@@ -272,10 +272,8 @@ async fn secrets_are_not_logged_nor_shown() {
     command.args(["run", "--preset", "local", "--api", "127.0.0.1:0", "--api-auth", "token"]);
     command.args(["--api-tls", "--log", "trace,rustls=trace"]);
     let mut node = Running::start(command.stderr(Stdio::from(fs::File::create(&log).unwrap())));
-    until("the interface", || async {
-        ApiFile::read(&data(home.path())).is_ok_and(|f| f.is_some())
-    })
-    .await;
+    until("the API", || async { ApiFile::read(&data(home.path())).is_ok_and(|f| f.is_some()) })
+        .await;
     let file = ApiFile::read(&data(home.path())).unwrap().unwrap();
     let admin = file.token.clone().unwrap();
     let reader = token(home.path(), "reader");
@@ -289,7 +287,7 @@ async fn secrets_are_not_logged_nor_shown() {
     node.signal("TERM");
     assert!(within("the node to end", node.ended()).await.success());
     let log = fs::read_to_string(log).unwrap();
-    assert!(log.contains("denied at the interface"), "what happened is logged");
+    assert!(log.contains("API request denied"), "what happened is logged");
     let mut help = aether(home.path());
     let help = stdout(&output(help.args(["status", "--help"]).env("AETHER_TOKEN", &reader)));
     let mut config = aether(home.path());
@@ -325,7 +323,7 @@ async fn a_revocation_ends_streams_though_the_command_does_not_reach_the_node() 
 
     let other = aether_mesh::identity::generate().unwrap().public();
     let mistyped = revoke(&aether_mesh::identity::peer_id(&other).to_string());
-    assert!(stderr(&mistyped).contains("unknown here"), "{mistyped:?}");
+    assert!(stderr(&mistyped).contains("unknown token id"), "{mistyped:?}");
     client.status().await.unwrap();
 
     assert!(revoke(&reader).status.success());

@@ -80,7 +80,7 @@ async fn advice_and_retry_after_are_followed_also_over_a_restart() {
     let node = restart(node, "authorities").await;
     configure(&node.home, &settings("['a.test', 'b.test']"));
     node.program.signal("HUP");
-    node.until_logged("no new certificate for b.test").await;
+    node.until_logged("failed to obtain a certificate for b.test").await;
     assert_eq!(orders.lock().unwrap().len(), 2);
     let certificates = node.client.site_details(None).await.unwrap().certificates;
     let next = certificates[0].next_order.unwrap() - aether_mesh::access::wall_now().as_secs();

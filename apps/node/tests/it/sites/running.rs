@@ -105,10 +105,10 @@ async fn a_partner_follows_the_rules_and_starts_while_the_site_is_away() {
     assert!(wrong.contains("'Name: value'"), "{wrong}");
     let ticket = run(&own, &["cdn", "partner", "add", "acme"]);
     let partner = start("partners", &format!("cdn.site = '{}'", ticket.trim())).await;
-    assert!(failure(&output(&mut partner.aether(&rule)), 1).contains("only serves"));
+    assert!(failure(&output(&mut partner.aether(&rule)), 1).contains("read-only partner"));
     assert!(run(&partner, &["cdn", "status"]).ends_with(&ticket));
     until("the partner", || async {
-        run(&own, &["cdn", "status"]).contains("of the partner acme")
+        run(&own, &["cdn", "status"]).contains("run by partner acme")
     })
     .await;
     drop(own);

@@ -154,7 +154,7 @@ fn a_laptop_with_a_new_address_gives_up_its_tcp_connections_without_waiting_for_
     assert_eq!(missing(&reader.finish(), &["before", "after"], 20), [""; 0]);
     eprintln!("heard again by TCP after {:?}", begun.elapsed());
     let log = fs::read_to_string(laptop.data.with_extension("log")).unwrap();
-    assert!(log.contains("no answer since a network changed"), "{log}");
+    assert!(log.contains("no response since a network change"), "{log}");
 }
 
 #[test]

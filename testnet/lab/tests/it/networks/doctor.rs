@@ -60,14 +60,14 @@ fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
     cyd.until_reachability("symmetric");
     ann.until_path(&publics[0].id(), "direct", "");
     ann.until_path(&bob.id(), "punched", "");
-    let relayed = ann.until_path(&cyd.id(), "relayed", "the peer's network gives each connection");
+    let relayed = ann.until_path(&cyd.id(), "relayed", "the peer is behind a symmetric NAT");
     assert_eq!(relayed["relayed"], true);
     let relays = publics.each_ref().map(Node::id);
     assert!(relays.iter().any(|relay| relayed["relay"] == **relay), "{relayed:#}");
-    cyd.until_path(&ann.id(), "relayed", "this network gives each connection another port");
+    cyd.until_path(&ann.id(), "relayed", "this node is behind a symmetric NAT");
 
     for (node, code, words) in [
-        (&publics[0], 0, "others reach this node directly"),
+        (&publics[0], 0, "peers can connect to this node directly"),
         (&ann, 0, "hole punching"),
         (&cyd, 5, "symmetric NAT"),
     ] {
@@ -76,7 +76,7 @@ fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
         assert!(output.status.code() == Some(code) && text.contains(words), "{words}: {text}");
     }
     let table = cyd.run(&["peers"]);
-    assert!(table.contains("relayed by 12D3"), "{table}");
+    assert!(table.contains("relayed via 12D3"), "{table}");
     let table = cyd.run(&["status"]);
     assert!(table.contains("behind a symmetric NAT"), "{table}");
 }
@@ -113,7 +113,7 @@ fn a_doctor_looks_around_where_no_node_runs() {
     let (code, found) = doctor(&home, &seeds);
     assert_eq!((code, &found["ok"]), (Some(0), &Value::Bool(true)), "{found:#}");
     let reach = finding(&found, "reach")["says"].as_str().unwrap();
-    assert!(reach.contains("keeps ports"), "{found:#}");
+    assert!(reach.contains("port-preserving NAT"), "{found:#}");
 
     // On this host, another process occupies the node's port.
     let office = world.home(Nat::PortKeeping).unwrap();
