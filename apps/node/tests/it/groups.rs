@@ -234,7 +234,7 @@ async fn one_validator_becomes_four_and_a_dead_one_is_replaced() {
     assert!(none.contains("validators: 0, expected 1 to 256"), "{none}");
     agreed(&nodes[1], "club", |it| it.linked.len() == 1).await;
     let stranger = failure(&vote(&nodes[1], &["elect", &peers[2]]), 1);
-    assert!(stranger.contains("only validators vote"), "{stranger}");
+    assert!(stranger.contains("neither a validator nor a candidate"), "{stranger}");
 
     for next in 1..4 {
         for (at, voter) in nodes[..next].iter().enumerate() {

@@ -100,7 +100,7 @@ async fn a_sharded_map_spreads_splits_and_is_drained_by_one_command() {
 #[test]
 fn a_door_for_other_machines_needs_a_decision() {
     let home = tempfile::tempdir().unwrap();
-    for (door, hint) in [("0.0.0.0:0", "kv.client_ca"), ("localhost", "127.0.0.1:2379")] {
+    for (door, hint) in [("0.0.0.0:0", "kv.client_ca"), ("localhost", "expected IP:PORT")] {
         let check =
             output(aether(home.path()).args(["config", "check"]).env("AETHER_KV__ETCD", door));
         assert!(failure(&check, 2).contains(hint));

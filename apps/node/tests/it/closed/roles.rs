@@ -33,7 +33,7 @@ const NOT_YET: [&str; 2] = ["NATS/1.0 503", "Nats-Service-Error-Code: 50"];
 
 /// Returns the rows of the table, the first of which has the roles.
 fn table() -> Vec<Vec<&'static str>> {
-    let lines = DOCS.lines().skip_while(|line| !line.starts_with("| door | action |"));
+    let lines = DOCS.lines().skip_while(|line| !line.contains("| action | reader |"));
     let rows = lines.take_while(|line| line.starts_with('|')).filter(|row| !row.contains("---"));
     rows.map(|row| row.trim_matches('|').split('|').map(str::trim).collect()).collect()
 }
