@@ -5,7 +5,7 @@
 #
 #   seeds     20,000 seeds of every simulation, and    AETHER_SEEDS says another number
 #             a twentieth of that of those that play years; then seeds that are new
-#   values    100,000 values of each kind, in by each door and out by each other; and 5,000 payments
+#   values    100,000 values of each kind, written and read through each pair of APIs; and 5,000 payments
 #             while nodes are killed and answers lost; and 10,000 pages from an edge that lies;
 #             and 100,000 exchanges in which no visitor sees anything of another
 #   kills     200 kills of a node under load            AETHER_KILLS says another number

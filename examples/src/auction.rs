@@ -57,11 +57,11 @@ struct Sold {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum Refusal {
-    #[error("it isn't for sale, or is already")]
+    #[error("the item is not for sale, or is already on offer")]
     Sale,
-    #[error("that isn't possible now, or not for the sender")]
+    #[error("call not allowed at this stage of the auction, or for this sender")]
     Turn,
-    #[error("that isn't the bid that was made")]
+    #[error("the revealed bid does not match the sealed bid")]
     Cheat,
     #[error(transparent)]
     Coins(#[from] Overdraft),
@@ -185,15 +185,15 @@ async fn main() -> anyhow::Result<()> {
     for (who, coins, salt) in bids {
         let show = |coins| Call::Show { thing: thing.clone(), coins, salt };
         if let Err(refused) = people[who].call(&show(coins - 10)).await {
-            println!("{} says {}: {refused}", names[who], coins - 10);
+            println!("{} claims to have bid {}: {refused}", names[who], coins - 10);
         }
         people[who].call(&show(coins)).await?;
-        println!("{} had bid {coins}", names[who]);
+        println!("{} reveals a bid of {coins}", names[who]);
     }
     people[0].call(&Call::Close { thing }).await?;
     let sold = people[0].group().query(|ledger, view| ledger.newest(view, b"sold", None, 1));
     let sold: Option<Sold> = sold.await?.first().and_then(Event::read);
-    let Sold { to, price } = sold.context("it wasn't sold")?;
+    let Sold { to, price } = sold.context("the auction ended without a sale")?;
     let winner = people.iter().position(|person| Some(person.address()) == to);
     println!("sold to {} for {price}", winner.map_or("nobody", |who| names[who]));
     Ok(())
@@ -219,12 +219,16 @@ mod tests {
         chain.call(&keys[0], &Call::Stop { thing: thing() }).unwrap();
         let show = |coins| Call::Show { thing: thing(), coins, salt: [0; 16] };
         let cheat = Err(Refused::Application(Refusal::Cheat));
-        assert_eq!(chain.call(&keys[1], &show(51)), cheat, "it knows the other's bid by now");
+        assert_eq!(
+            chain.call(&keys[1], &show(51)),
+            cheat,
+            "a bid can't change once another is revealed"
+        );
         chain.call(&keys[1], &show(30)).unwrap();
         chain.call(&keys[2], &show(50)).unwrap();
         let close = Call::Close { thing: thing() };
         let early = Err(Refused::Application(Refusal::Turn));
-        assert_eq!(chain.call(&keys[2], &close), early, "one hasn't shown its bid");
+        assert_eq!(chain.call(&keys[2], &close), early, "one bid is not revealed yet");
         chain.pass(std::time::Duration::from_millis(REVEAL_PERIOD));
         chain.call(&keys[2], &close).unwrap();
         let sold = Sold { to: Some(chain.address(2)), price: 30 };

@@ -98,7 +98,7 @@ async fn main() -> anyhow::Result<()> {
             event = members.next() => match event {
                 Some(MemberEvent::Failed(peer)) => {
                     if let Some(gone) = names.remove(&peer) {
-                        print_line(&format!("* {gone} is out of reach"));
+                        print_line(&format!("* {gone} is unreachable"));
                     }
                 }
                 Some(_) => {}

@@ -47,7 +47,7 @@ async fn main() -> anyhow::Result<()> {
     };
     println!("others join with: --join {}", store.ticket(&node).await?);
     store.wait_for(|status| status.membership.voters.len() == 3).await?;
-    println!("three servers are there");
+    println!("three servers have joined");
     loop {
         let Err(error) = match store.campaign("cron", &args.name, Duration::from_secs(3)).await {
             Ok(lock) => run_jobs(&store, &lock, Duration::from_millis(args.every)).await,

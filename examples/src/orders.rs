@@ -4,7 +4,7 @@
 //! cargo run -p aether-examples --bin orders -- --data shop --bank bank   # kill it; start it again
 //! ```
 //!
-//! It takes two ids. The order's makes a repeated push harmless. And since a worker can die between
+//! Two ids are needed. The order id makes a repeated push harmless. Since a worker can die between
 //! the charge and its report, the bank gets an idempotency key, as real ones do.
 
 use std::{
@@ -41,7 +41,7 @@ async fn main() -> anyhow::Result<()> {
     let node = Node::builder(Preset::Local).data(data).spawn().await?;
     let (broker, mut config) =
         (Broker::create(&node, "shop", 1, Options::default()).await?, QueueConfig::default());
-    // An order's id holds for as long as its task is retained.
+    // An order id prevents duplicates for as long as its task is retained.
     (config.lease, config.retention) =
         (Duration::from_secs(2), Duration::from_secs(30 * 24 * 3600));
     broker.configure("charges", config).await?;
@@ -64,10 +64,10 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn pay(bank: PathBuf, task: Task) -> Result<Vec<u8>, Failure> {
-    let order = task.spec.id.clone().ok_or_else(|| Failure::permanent("an order has an id"))?;
+    let order = task.spec.id.clone().ok_or_else(|| Failure::permanent("missing order id"))?;
     let is_new = charge(&bank, &order, task.payload())?;
-    println!("{order}: {}", if is_new { "charged" } else { "the bank knew of it" });
-    // The bank's answer is on its way: the worst moment to die.
+    println!("{order}: {}", if is_new { "charged" } else { "already charged" });
+    // The bank's response is in flight: the worst moment for a crash.
     tokio::time::sleep(Duration::from_millis(200)).await;
     Ok(b"paid".to_vec())
 }

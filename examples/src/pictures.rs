@@ -30,7 +30,7 @@ impl Pictures {
         blake3::keyed_hash(&self.key, format!("{until} {path}").as_bytes())
     }
 
-    /// Returns a request's path if its query, `UNTIL.SIGNATURE`, is right and current.
+    /// Returns a request's path if its query, `UNTIL.SIGNATURE`, is valid and unexpired.
     fn check(&self, request: &Parts) -> Option<axum::http::Uri> {
         let (until, signature) = request.uri.query()?.split_once('.')?;
         let (until, path) = (until.parse().ok()?, request.uri.path());
@@ -45,15 +45,15 @@ impl Origin for Pictures {
         let Some(path) = self.check(request) else {
             let refusal =
                 Response::builder().status(403).body("invalid or expired link\n".to_owned().into());
-            return Some(refusal.expect("it has no headers"));
+            return Some(refusal.expect("a response without headers is valid"));
         };
         request.uri = path;
         None
     }
 
-    // Runs for a signed `/WIDTH/NAME` that no edge has.
+    // Runs for a signed `/WIDTH/NAME` that no edge has cached.
     async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        let (width, name) = request.uri().path()[1..].split_once('/').ok_or("no name")?;
+        let (width, name) = request.uri().path()[1..].split_once('/').ok_or("missing file name")?;
         let (width, file) = (width.parse()?, self.folder.join(name));
         println!("resizing {name} to {width}");
         let png = tokio::task::spawn_blocking(move || resize(&file, width)).await??;
@@ -75,7 +75,8 @@ fn now() -> u64 {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let folder = std::env::args().nth(1).context("name a folder of PNG or JPEG pictures")?;
+    let folder =
+        std::env::args().nth(1).context("missing argument: a folder of PNG or JPEG pictures")?;
     let mut pictures = Pictures { folder: folder.into(), key: [0; 32] };
     getrandom::fill(&mut pictures.key)?;
     let (mut ticket, mut edges, mut servers) = (None::<String>, Vec::new(), JoinSet::new());

@@ -97,7 +97,7 @@ fn key(text: &str) -> Result<PublicKey, String> {
     let digits = |at: usize| u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok();
     let bytes: Option<Vec<u8>> = (0..PublicKey::LEN).map(digits).collect();
     let bytes = bytes.filter(|_| text.len() == 2 * PublicKey::LEN);
-    let bytes = bytes.ok_or("a key has 64 hexadecimal digits")?;
+    let bytes = bytes.ok_or("invalid key: expected 64 hexadecimal digits")?;
     Ok(PublicKey::from_bytes(bytes.try_into().expect("32 bytes")))
 }
 
@@ -123,7 +123,7 @@ async fn main() -> anyhow::Result<()> {
             };
             std::fs::write(&file, genesis.encode()?)
                 .with_context(|| format!("can't write {}", file.display()))?;
-            println!("the poll is {}", genesis.id()?);
+            println!("created poll {}", genesis.id()?);
         }
         Role::Run { file, data } => {
             let bytes = std::fs::read(&file);
@@ -148,7 +148,7 @@ async fn read_commands(poll: &Group<Poll>) -> anyhow::Result<()> {
     while let Some(line) = lines.next_line().await? {
         match line.trim().split_once(' ') {
             Some(("vote", word)) => match poll.submit(&word.to_owned()).await {
-                Ok(done) => println!("{word} has {} in block {}", done.reply, done.height),
+                Ok(done) => println!("votes for {word}: {} in block {}", done.reply, done.height),
                 Err(error) => println!("{word}: {error}"),
             },
             None if line.trim() == "show" => match poll.query(tally).await {
@@ -160,7 +160,7 @@ async fn read_commands(poll: &Group<Poll>) -> anyhow::Result<()> {
                 }
                 Err(error) => println!("{error}"),
             },
-            _ => println!("say `vote WORD` or `show`"),
+            _ => println!("unknown command: use `vote WORD` or `show`"),
         }
     }
     Ok(())
@@ -176,6 +176,6 @@ mod tests {
     fn votes_are_counted_alike_by_all() {
         let blocks = [["tea", "coffee"], ["tea", "water"], ["tea", "tea"]];
         let blocks = blocks.map(|words| words.map(str::to_owned).into());
-        conformance::check(|| Poll, blocks).expect("it depends on its rows alone");
+        conformance::check(|| Poll, blocks).expect("the state depends only on commands and rows");
     }
 }

@@ -81,7 +81,7 @@ async fn main() -> anyhow::Result<()> {
 
 async fn count(below: u64, by: String, slow: u64) -> Result<Answer, Failure> {
     if below > 1_000_000 {
-        return Err(Failure::new(1, "ask for less than a million"));
+        return Err(Failure::new(1, "number too large: must be below one million"));
     }
     tokio::time::sleep(Duration::from_millis(slow)).await;
     let is_prime = |n: &u64| (2..).take_while(|d| d * d <= *n).all(|d| !n.is_multiple_of(d));
@@ -99,7 +99,7 @@ async fn ask(node: &Node, numbers: u64) -> anyhow::Result<()> {
         *answered.entry(answer.by).or_default() += 1;
         last = answer.primes;
     }
-    println!("{last} primes are below {numbers}; who said so:");
+    println!("{last} primes are below {numbers}; answers by worker:");
     for (worker, answers) in answered {
         println!("  {worker}: {answers} answers");
     }

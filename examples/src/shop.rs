@@ -110,7 +110,7 @@ async fn fulfil(node: Node, task: Task) -> Result<Vec<u8>, tasks::Failure> {
     Ok("on its way\n".into())
 }
 
-/// The services `stock` and `accounts`: counts that each order takes one from, at most once.
+/// The services `stock` and `accounts`: counters that each order decrements at most once.
 fn counter(store: Store, name: &'static str, start: u64) -> Service {
     let endpoint = |is_taking: bool| {
         let store = store.clone();

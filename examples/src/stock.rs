@@ -58,7 +58,7 @@ async fn main() -> anyhow::Result<()> {
         });
     }
     orders.join_next().await;
-    println!("the leading server stops");
+    println!("stopping the leader");
     first.shutdown().await;
     orders.join_all().await;
 

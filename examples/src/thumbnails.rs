@@ -56,7 +56,7 @@ async fn main() -> anyhow::Result<()> {
             if let Some(seed) = seed {
                 node.dial(seed).await?;
             }
-            // A worker keeps no copy of the queue, so it may vanish without anybody minding.
+            // A worker keeps no copy of the queue, so it can disappear at any time.
             let worker = Worker::new(&Tasks::connect(&node, NAME), [NAME]).concurrency(2);
             let stop = async { drop(tokio::signal::ctrl_c().await) };
             Ok(worker.run(move |task| shrink(node.clone(), task), stop).await?)
@@ -79,7 +79,8 @@ async fn make(node: &Node, pictures: Vec<PathBuf>, into: PathBuf) -> anyhow::Res
     println!("waiting for workers: --seed {}", node.addresses().await?[0]);
     std::fs::create_dir_all(&into)?;
     for (id, picture, _blob) in pushed {
-        let (task, name) = (tasks.finished(id).await?, picture.file_name().context("no file")?);
+        let (task, name) =
+            (tasks.finished(id).await?, picture.file_name().context("the path has no file name")?);
         match task.result {
             Some(png) => {
                 std::fs::write(into.join(format!("{id}-{}.png", name.display())), png)?;
@@ -95,7 +96,7 @@ async fn shrink(node: Node, task: Task) -> Result<Vec<u8>, Failure> {
     println!("task {}, attempt {}", task.id, task.attempts);
     let blob: BlobId = str::from_utf8(task.payload())?.parse()?;
     let bytes = node.blobs().read(blob, 0..64 << 20).await?;
-    // What is no picture won't become one by being tried again.
+    // Retrying can't fix an invalid picture, so the failure is permanent.
     let picture = image::load_from_memory(&bytes).map_err(Failure::permanent)?;
     let mut png = Cursor::new(Vec::new());
     picture.thumbnail(128, 128).write_to(&mut png, image::ImageFormat::Png)?;

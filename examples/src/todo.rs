@@ -135,7 +135,7 @@ impl List {
         let count = shown.len();
         let number = |word: &str| match word.parse::<usize>() {
             Ok(number) if (1..=count).contains(&number) => Ok(number - 1),
-            _ => Err(EditError::Custom(format!("{word:?} is no item's number"))),
+            _ => Err(EditError::Custom(format!("{word:?} is not an item number"))),
         };
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         let (first, second) = rest.split_once(' ').unwrap_or((rest, ""));

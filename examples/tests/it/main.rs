@@ -31,7 +31,7 @@ fn an_auction_is_won_by_the_highest_bid_at_the_second_price() {
     let output = Command::new(env!("CARGO_BIN_EXE_auction")).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(text.matches("that isn't the bid that was made").count(), 3, "{text}");
+    assert_eq!(text.matches("the revealed bid does not match the sealed bid").count(), 3, "{text}");
     assert!(text.ends_with("sold to Bo for 55\n"), "{text}");
 }
 

@@ -70,7 +70,7 @@ fn four_are_killed_at_once_and_nothing_is_lost_or_counted_twice() {
     let file = folder.path().join("tea.poll");
     let mut found = poll(None, &["found", file.to_str().unwrap(), "--name", "tea"]);
     found.args(keys.iter().flat_map(|key| ["--key", key]));
-    assert!(output(found).starts_with("the poll is "));
+    assert!(output(found).starts_with("created poll "));
 
     let mut people = start(&file, &folders);
     let mut counted = 0;
@@ -82,7 +82,7 @@ fn four_are_killed_at_once_and_nothing_is_lost_or_counted_twice() {
             }
         }
         for person in &people {
-            person.sees(|line| line.contains(" has 1 in block "));
+            person.sees(|line| line.contains(": 1 in block "));
             counted += 1;
         }
         if round < kills {

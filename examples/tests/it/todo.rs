@@ -60,7 +60,7 @@ fn a_list_is_edited_apart_and_together() {
     does(&mut bob, "add tea", &["[ ] tea"]);
     does(&mut bob, "done 1", &["[x] tea"]);
     bob.says("done 7");
-    bob.sees(|line| line.ends_with("\"7\" is no item's number"));
+    bob.sees(|line| line.ends_with("\"7\" is not an item number"));
     does(&mut bob, "add honey", &["[x] tea", "[ ] honey"]);
 
     // Once they connect, each has the changes of both.

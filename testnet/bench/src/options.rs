@@ -112,7 +112,7 @@ impl Name {
     }
 }
 
-const UNKNOWN: &str = "the trial is not one of this release";
+const UNKNOWN: &str = "invalid trial: it is not from this release";
 
 /// Runs the selected benchmarks. The exit status is 1 if a goal has no row.
 pub fn run(options: Options) -> anyhow::Result<ExitCode> {
@@ -166,7 +166,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             "kv" => runtime.block_on(kv::measure(effort, &mut report)),
             "queue" => runtime.block_on(queue::measure(effort, &mut report)),
             "cdn" => runtime.block_on(cdn::measure(effort, &mut report)),
-            other => anyhow::bail!("there is no work named {other}"),
+            other => anyhow::bail!("unknown workload {other}"),
         }
     }
     let missing = report.complete(works);

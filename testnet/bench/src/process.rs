@@ -35,7 +35,7 @@ pub async fn fresh_within<T: Serialize, S: DeserializeOwned>(
     work: &str,
     trial: &T,
 ) -> anyhow::Result<S> {
-    let program = std::env::current_exe().context("the program can't find itself")?;
+    let program = std::env::current_exe().context("failed to find the current executable")?;
     let arguments = [work.to_owned(), "--trial".to_owned(), serde_json::to_string(trial)?];
     output_within(deadline, &program, &arguments).await
 }
@@ -70,7 +70,7 @@ async fn output_within<S: DeserializeOwned>(
         .context("can't start a fresh process")?;
     let output = tokio::time::timeout(deadline, child.wait_with_output())
         .await
-        .with_context(|| format!("the run hung for {deadline:?} and was ended"))??;
+        .with_context(|| format!("the run timed out after {deadline:?} and was killed"))??;
     anyhow::ensure!(output.status.success(), "the run failed: {}", output.status);
     serde_json::from_slice(&output.stdout).context("the run printed no sample")
 }
@@ -98,15 +98,16 @@ impl JsonProcess {
     /// Sends a message to the process.
     pub async fn tell(&mut self, what: &impl Serialize) -> anyhow::Result<()> {
         let line = serde_json::to_string(what)? + "\n";
-        self.input.write_all(line.as_bytes()).await.context("a process doesn't listen any more")
+        self.input.write_all(line.as_bytes()).await.context("failed to write to a child process")
     }
 
     /// Receives the next message, waiting at most `within`.
     pub async fn hear<S: DeserializeOwned>(&mut self, within: Duration) -> anyhow::Result<S> {
         let line = tokio::time::timeout(within, self.responses.next_line()).await;
-        let line = line.with_context(|| format!("a process said nothing for {within:?}"))??;
-        let line = line.context("a process has ended")?;
-        serde_json::from_str(&line).context("a process said something else")
+        let line =
+            line.with_context(|| format!("no output from a child process for {within:?}"))??;
+        let line = line.context("a child process exited unexpectedly")?;
+        serde_json::from_str(&line).context("unexpected output from a child process")
     }
 
     /// Kills the process, and waits until it is gone.
@@ -118,7 +119,8 @@ impl JsonProcess {
     pub async fn end(mut self) -> anyhow::Result<()> {
         drop(self.input);
         let ended = tokio::time::timeout(DEADLINE, self.child.wait()).await;
-        let status = ended.with_context(|| format!("it didn't end for {DEADLINE:?}"))??;
+        let status = ended
+            .with_context(|| format!("a child process did not exit within {DEADLINE:?}"))??;
         anyhow::ensure!(status.success(), "a process failed: {status}");
         Ok(())
     }

@@ -115,7 +115,7 @@ where
     };
     tokio::time::timeout(FORM_TIMEOUT, wait)
         .await
-        .with_context(|| format!("waited {FORM_TIMEOUT:?} in vain for {what}"))?
+        .with_context(|| format!("timed out after {FORM_TIMEOUT:?} waiting for {what}"))?
 }
 
 /// Sums libp2p's outbound bandwidth counters, given all metrics in OpenMetrics text format.

@@ -171,7 +171,8 @@ impl Api {
             .timeout(deadline + CALL_TIMEOUT);
         let answer = async {
             let body = check(call.send().await?).await?.text().await?;
-            serde_json::from_str(&body).with_context(|| format!("{service} answers {body}"))
+            serde_json::from_str(&body)
+                .with_context(|| format!("unexpected response from {service}: {body}"))
         };
         answer.await.map_err(|error| CallError(format!("{error:#}")))
     }
@@ -182,7 +183,7 @@ impl Api {
         let body = serde_json::json!({ "path": path }).to_string();
         let call = call.header("content-type", "application/json").body(body);
         let added = self.follow(call, |_| ()).await?;
-        let id = added["id"].as_str().context("what was added has an id")?;
+        let id = added["id"].as_str().context("the response has no blob id")?;
         Ok(id.to_owned())
     }
 
@@ -195,7 +196,7 @@ impl Api {
     /// Whether the node has the complete blob, with this size.
     pub async fn has_blob(&self, id: &str, size: u64) -> Result<bool> {
         let held: Value = self.get("/v1/blobs").await?;
-        let blobs = held["blobs"].as_array().context("the node lists blobs")?;
+        let blobs = held["blobs"].as_array().context("the response has no blob list")?;
         let is_whole =
             |blob: &Value| blob["id"] == id && blob["is_whole"] == true && blob["size"] == size;
         Ok(blobs.iter().any(is_whole))
@@ -226,7 +227,7 @@ impl Api {
                 _ => bail!("{} says {data}", self.url),
             }
         }
-        bail!("{} has ended a transfer", self.url)
+        bail!("{} aborted a transfer", self.url)
     }
 
     /// Publishes each string as a message.
@@ -256,7 +257,8 @@ impl Api {
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         let call = self.http.get(format!("{}{path}", self.url)).timeout(CALL_TIMEOUT);
         let body = check(call.send().await?).await?.text().await?;
-        serde_json::from_str(&body).with_context(|| format!("{path} answers {body}"))
+        serde_json::from_str(&body)
+            .with_context(|| format!("unexpected response from {path}: {body}"))
     }
 }
 
@@ -265,7 +267,7 @@ async fn check(response: reqwest::Response) -> Result<reqwest::Response> {
         return Ok(response);
     }
     let (status, path) = (response.status(), response.url().path().to_owned());
-    bail!("{path} answers {status}: {}", response.text().await.unwrap_or_default());
+    bail!("{path} returned {status}: {}", response.text().await.unwrap_or_default());
 }
 
 /// The events of a subscription.

@@ -69,7 +69,7 @@ impl Node {
     fn check(&mut self) -> Result<()> {
         let Some(child) = &mut self.child else { return Ok(()) };
         let Some(status) = child.try_wait()? else { return Ok(()) };
-        bail!("{} ended by itself ({status}); it logged:\n{}", self.name, tail(&self.log))
+        bail!("{} exited unexpectedly ({status}); its log:\n{}", self.name, tail(&self.log))
     }
 
     /// Kills the process with SIGKILL and waits for it to exit.
@@ -126,7 +126,7 @@ impl Cluster {
     ) -> Result<Self> {
         for program in [&aether, &leash] {
             if !program.is_file() {
-                bail!("there is no program {}; build it first", program.display());
+                bail!("program {} not found; build it first", program.display());
             }
         }
         let temporary = match data {
@@ -223,7 +223,7 @@ impl Cluster {
         let node = &self.nodes[index];
         let pid = node.pid().with_context(|| format!("{} doesn't run", node.name))?;
         let status = Command::new("kill").args(["-s", name, &pid.to_string()]).status()?;
-        anyhow::ensure!(status.success(), "{} gets no signal", node.name);
+        anyhow::ensure!(status.success(), "failed to signal {}", node.name);
         Ok(())
     }
 

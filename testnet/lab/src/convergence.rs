@@ -14,7 +14,7 @@ pub(crate) fn roster_problem(me: usize, nodes: &[Node], peers: &[Peer]) -> Optio
             return Some(format!("{name} doesn't list {} as alive", other.name));
         };
         if !other.addresses.iter().all(|address| has_address(&listed.addresses, address)) {
-            return Some(format!("{name} lists {} where it no longer is", other.name));
+            return Some(format!("{name} lists {} at an outdated address", other.name));
         }
     }
     let members = peers.iter().filter(|peer| peer.is_member()).count();
@@ -86,7 +86,7 @@ mod tests {
         let suspect = peer("12D3", "suspect", 3);
         assert!(wrong(&[one.clone(), suspect]).unwrap().contains("doesn't list node2 as alive"));
         let moved = peer("12D3", "alive", 4);
-        assert!(wrong(&[one.clone(), moved]).unwrap().contains("no longer is"));
+        assert!(wrong(&[one.clone(), moved]).unwrap().contains("outdated address"));
         let stranger = peer("12D9", "suspect", 9);
         assert!(wrong(&[one, other, stranger]).unwrap().contains("3 members"));
     }

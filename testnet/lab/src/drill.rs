@@ -169,7 +169,7 @@ async fn until<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
     loop {
         match attempt().await {
             Err(_) if started.elapsed() < TIMEOUT => tokio::time::sleep(POLL).await,
-            result => return result.with_context(|| format!("still after {TIMEOUT:?}")),
+            result => return result.with_context(|| format!("timed out after {TIMEOUT:?}")),
         }
     }
 }

@@ -44,7 +44,7 @@ impl Equivocator {
         let node = node.spawn().await?;
         let me = node.id().to_string();
         let index = validators.iter().position(|peer| *peer == me);
-        let index = u16::try_from(index.context("the key is no validator's")?)?;
+        let index = u16::try_from(index.context("the key does not belong to a validator")?)?;
         let others = validators.iter().filter(|peer| **peer != me);
         let links = others.map(|peer| Ok((peer.parse()?, None))).collect::<Result<_>>()?;
         Ok(Self { node, key, group, index, links })

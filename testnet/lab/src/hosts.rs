@@ -161,7 +161,7 @@ impl World {
     /// Fails if the OS rejects the change, or there are more than 250 hosts.
     pub fn site(&mut self, routers: &[Nat], hosts: u8) -> io::Result<Vec<Host>> {
         if hosts > 250 {
-            return Err(io::Error::other("a site has 250 hosts at most"));
+            return Err(io::Error::other("too many hosts: the limit is 250 hosts per site"));
         }
         self.sites = next(self.sites, 100)?;
         let n = self.sites;
@@ -333,7 +333,7 @@ impl World {
 /// Increments `count`, or fails if it has reached `most`.
 fn next(count: u8, most: u8) -> io::Result<u8> {
     if count == most {
-        return Err(io::Error::other(format!("a world has {most} of these at most")));
+        return Err(io::Error::other(format!("too many networks or hosts: the limit is {most}")));
     }
     Ok(count + 1)
 }

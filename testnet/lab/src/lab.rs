@@ -60,7 +60,7 @@ impl Lab {
     pub fn new(options: Options) -> Result<Self> {
         let Options { aether, leash, nodes, seed, lines, data } = options;
         if nodes < 2 || lines.is_empty() {
-            bail!("a lab needs two nodes and one line of input at least");
+            bail!("a lab needs at least two nodes and one line of input");
         }
         // Concurrent labs with the same seed must not join the same mesh.
         let mesh = format!("lab-{seed}-{}", std::process::id());
@@ -87,7 +87,7 @@ impl Lab {
 
     /// Returns a seeded random number below `bound`, which must be small.
     pub fn draw(&mut self, bound: usize) -> usize {
-        let drawn = usize::try_from(self.rng.next_u32()).expect("usize has 32 bits at least");
+        let drawn = usize::try_from(self.rng.next_u32()).expect("usize has at least 32 bits");
         drawn % bound.max(1)
     }
 
@@ -132,7 +132,7 @@ impl Lab {
             for &watcher in watchers {
                 let peers = lab.peers(watcher).await?;
                 if peers.iter().any(|peer| peer.is_member() && dead.contains(&peer.peer)) {
-                    return Ok(Some(format!("node{watcher} still lists who is dead")));
+                    return Ok(Some(format!("node{watcher} still lists a dead node")));
                 }
             }
             Ok(None)
@@ -147,14 +147,14 @@ impl Lab {
             if !self.traffic.is_reading(node) {
                 let api = self.cluster.nodes()[node].api()?.clone();
                 let attached = self.traffic.attach(node, &api).await;
-                attached.with_context(|| format!("node{node} doesn't subscribe"))?;
+                attached.with_context(|| format!("node{node} failed to subscribe"))?;
             }
         }
         let mut edges = BTreeSet::new();
         self.until(async |lab| {
             edges = lab.gossip_graph().await?;
             let parts = components(lab.nodes(), &edges);
-            Ok((parts > 1).then(|| format!("the gossip graph is in {parts} parts")))
+            Ok((parts > 1).then(|| format!("the gossip graph is split into {parts} parts")))
         })
         .await?;
         Ok(edges.len())
@@ -222,7 +222,7 @@ impl Lab {
 
     async fn peers(&self, node: usize) -> Result<Vec<Peer>> {
         let peers = self.cluster.nodes()[node].api()?.peers().await;
-        peers.with_context(|| format!("node{node} doesn't tell its peers"))
+        peers.with_context(|| format!("failed to list the peers of node{node}"))
     }
 
     /// Returns the pairs of mutual gossip neighbours, lower index first. One-way links don't count.

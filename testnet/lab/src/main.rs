@@ -52,7 +52,7 @@ impl Args {
 fn parse_nodes(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(nodes @ 2..=200) => Ok(nodes),
-        _ => Err("from 2 to 200 nodes are possible".to_owned()),
+        _ => Err("the number of nodes must be from 2 to 200".to_owned()),
     }
 }
 
@@ -60,7 +60,7 @@ fn main() -> ExitCode {
     let mut args = env::args_os().skip(1);
     if args.next().is_some_and(|first| first == leash::COMMAND) {
         let Err(error) = leash::run(args);
-        return fail(&format!("can't become a node: {error}"));
+        return fail(&format!("failed to execute the node: {error}"));
     }
     let args = Args::parse();
     // Nodes that are kept must be reachable from other terminals.
@@ -105,7 +105,7 @@ async fn until_signal(args: Args) -> Result<ExitCode> {
 async fn run(args: Args) -> Result<ExitCode> {
     let seed = match args.seed {
         Some(seed) => seed,
-        None => getrandom::u64().context("can't draw a seed")? >> 32,
+        None => getrandom::u64().context("failed to generate a seed")? >> 32,
     };
     let stages = args.stages();
     let leash = env::current_exe()?;

@@ -186,7 +186,7 @@ async fn wait_for(
             return Ok(agreed);
         }
         if started.elapsed() > lab.timeout() {
-            bail!("node{node} isn't as far after {:?}", lab.timeout());
+            bail!("timed out waiting for node{node} after {:?}", lab.timeout());
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -200,7 +200,7 @@ fn kills(usually: usize) -> Result<usize> {
 /// Returns the number in an environment variable, or else the stage's default.
 fn setting(variable: &str, usually: usize) -> Result<usize> {
     match std::env::var(variable) {
-        Ok(text) => text.parse().with_context(|| format!("{variable} is no number")),
+        Ok(text) => text.parse().with_context(|| format!("{variable} is not a number")),
         Err(_) => Ok(usually),
     }
 }

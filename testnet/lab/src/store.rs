@@ -3,14 +3,14 @@
 //!
 //! - [`members`]: the nodes that hold the store, and what can happen to them; [`clocks`]: their
 //!   wall clocks; [`partition`]: the links between them; [`shards`]: changes of a map.
-//! - [`doors`]: etcd's JSON API, through whichever member answers.
+//! - [`endpoints`]: etcd's JSON API, through whichever member answers.
 //! - [`registers`]: clients that read and write keys; [`history`]: the check of what they saw.
 //! - [`holders`]: clients that hold leases; [`lease`]: the check of what they saw.
 //! - [`queues`]: clients of a broker; [`effects`]: the check of what they saw.
 
 mod clocks;
-mod doors;
 mod effects;
+mod endpoints;
 mod history;
 mod holders;
 mod lease;
@@ -25,7 +25,7 @@ use std::{cell::Cell, fs, num::NonZero, thread, time::Duration};
 use anyhow::{Result, bail};
 use futures::{StreamExt as _, future::try_join_all, stream};
 
-use self::{doors::Doors, holders::Holders, queues::Queues, registers::Registers};
+use self::{endpoints::Endpoints, holders::Holders, queues::Queues, registers::Registers};
 pub(crate) use self::{members::Members, partition::Partition, registers::HISTORY};
 use crate::{
     lab::{Lab, now},
@@ -51,7 +51,7 @@ pub(crate) enum Subject {
 
 /// The clients, and what they have seen.
 pub(crate) struct Load {
-    doors: Doors,
+    endpoints: Endpoints,
     registers: Registers,
     holders: Holders,
     queues: Queues,
@@ -86,13 +86,13 @@ pub(crate) async fn trial(
 ) -> Result<()> {
     let (timeout, started) = (lab.timeout(), now());
     let load = Load {
-        doors: Doors::new(subject, u64::try_from(lab.draw(1 << 30))?)?,
+        endpoints: Endpoints::new(subject, u64::try_from(lab.draw(1 << 30))?)?,
         registers: Registers::default(),
         holders: Holders::default(),
         queues: Queues::default(),
         is_over: Cell::new(false),
     };
-    let mut members = Members::found(lab, &load.doors).await?;
+    let mut members = Members::found(lab, &load.endpoints).await?;
     members.lab.report.time(stage, "founded", started.elapsed());
 
     let started = now();
@@ -103,22 +103,23 @@ pub(crate) async fn trial(
             Ok(())
         };
         if subject == Subject::Broker {
-            let clients = (0..2).map(|_| load.queues.run(&load.doors, &load.is_over));
+            let clients = (0..2).map(|_| load.queues.run(&load.endpoints, &load.is_over));
             return futures::try_join!(faults, try_join_all(clients)).map(drop);
         }
-        let clients = (0..CLIENTS).map(|_| load.registers.run(&load.doors, &load.is_over));
+        let clients = (0..CLIENTS).map(|_| load.registers.run(&load.endpoints, &load.is_over));
         futures::try_join!(faults, try_join_all(clients))?;
-        load.registers.read_all(&load.doors).await
+        load.registers.read_all(&load.endpoints).await
     };
     let holders = if subject == Subject::Store { HOLDERS } else { 0 };
-    let holders = try_join_all((0..holders).map(|_| load.holders.run(&load.doors, &load.is_over)));
+    let holders =
+        try_join_all((0..holders).map(|_| load.holders.run(&load.endpoints, &load.is_over)));
     let all = async { futures::try_join!(keys, holders) };
     let ended = unless_stalled(timeout, || load.answered(), all).await;
     let took = started.elapsed();
     // A node that has died explains more than the clients' errors.
     members.lab.cluster.check()?;
     let Some(ended) = ended else {
-        let (last, members) = (load.doors.last_failure(), members.describe().await);
+        let (last, members) = (load.endpoints.last_failure(), members.describe().await);
         bail!("no progress for {timeout:?}; the last failure: {last}\n  {members}");
     };
     ended?;

@@ -236,7 +236,7 @@ impl Traffic {
             let texts: Vec<String> = texts.by_ref().take(lines.len()).collect();
             async move {
                 let call = api.publish(&self.topic, &texts).await;
-                call.with_context(|| format!("node{author} doesn't publish"))
+                call.with_context(|| format!("node{author} failed to publish"))
             }
         });
         let calls: Vec<_> = calls.collect();

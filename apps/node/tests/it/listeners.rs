@@ -14,8 +14,8 @@ use tokio::{
 use crate::support::{Node, aether_after, output, stderr, within};
 
 const CONFIG: &str = "config.toml";
-/// Settings that open every door, and an edge.
-const ALL_DOORS: &str = "
+/// Settings that open every listener, and an edge.
+const ALL_LISTENERS: &str = "
     kv.etcd = '127.0.0.1:0'
     nats.listen = '127.0.0.1:0'
     queue.faktory = '127.0.0.1:0'
@@ -25,10 +25,11 @@ const ALL_DOORS: &str = "
 /// The listeners, by their names in the banner.
 const LISTENERS: [&str; 6] = ["etcd", "nats", "faktory", "beanstalkd", "site", "api"];
 
-/// Starts a node with every door and further settings, from a shell that has run `setup`.
+/// Starts a node with every listener and further settings, from a shell that has run `setup`.
 async fn start(setup: &str, settings: &str) -> Node {
     let home = tempfile::tempdir().expect("there is room");
-    fs::write(home.path().join(CONFIG), format!("{ALL_DOORS}{settings}")).expect("there is room");
+    fs::write(home.path().join(CONFIG), format!("{ALL_LISTENERS}{settings}"))
+        .expect("there is room");
     let command = aether_after(setup, home.path());
     let node = Node::start_by(command, home, "listeners", &["--config", CONFIG]).await;
     node.until_logged("Ctrl-C").await;
@@ -98,24 +99,24 @@ async fn greet(node: &Node, listener: &str) -> Option<Connection> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_web_page_writes_through_no_door() {
+async fn a_web_page_writes_through_no_listener() {
     let node = start(":", "").await;
     create_store_and_broker(&node);
     let job = "put 0 0 60 1\r\nx\r\nquit\r\n";
     let long = "a".repeat(240);
-    for (door, path, host, body) in [
+    for (listener, path, host, body) in [
         ("beanstalkd", "", "a", job),
         ("beanstalkd", &long, &long, job),
         ("faktory", "", "a", "HELLO {}\r\nPUSH {\"jid\":\"a\",\"jobtype\":\"a\",\"args\":[]}\r\n"),
         ("nats", "", "a", "PUB $TASKS.PUSH.default 1\r\nx\r\n"),
         ("etcd", "v3/kv/put", "a", r#"{"key": "YQ=="}"#),
     ] {
-        let mut page = Connection::open(&node, door).await;
+        let mut page = Connection::open(&node, listener).await;
         let fields = format!("Host: {host}\r\nOrigin: http://{host}\r\nConnection: close");
         let head = format!("POST /{path} HTTP/1.1\r\n{fields}\r\nContent-Length: {}", body.len());
         page.send(&format!("{head}\r\n\r\n{body}")).await;
         page.rest().await;
-        assert!(node.client.queues().await.unwrap().is_empty(), "{door}");
+        assert!(node.client.queues().await.unwrap().is_empty(), "{listener}");
     }
     assert!(node.client.store_value("default", "a").await.is_err());
     let mut program = Connection::open(&node, "beanstalkd").await;

@@ -53,11 +53,11 @@ impl Capped {
         assert!(mib < LIMIT_MIB, "the node has held {mib} MiB");
     }
 
-    /// Returns the address of one of the broker's doors.
-    async fn broker_door(&self, protocol: &str) -> String {
-        let doors = self.node.client.broker().await.unwrap().doors;
-        let door = doors.iter().find(|door| door.to_lowercase().starts_with(protocol)).unwrap();
-        door.rsplit(['/', ' ']).next().unwrap().to_owned()
+    /// Returns the address of one of the broker's listeners.
+    async fn broker_address(&self, protocol: &str) -> String {
+        let urls = self.node.client.broker().await.unwrap().doors;
+        let url = urls.iter().find(|url| url.to_lowercase().starts_with(protocol)).unwrap();
+        url.rsplit(['/', ' ']).next().unwrap().to_owned()
     }
 }
 
@@ -117,9 +117,9 @@ fn repeated(op: &Value, count: usize, others: &[Value]) -> Value {
 async fn a_store_refuses_what_does_not_fit_and_takes_writes() {
     let create = ["kv", "create", "--members", "1"];
     let capped = Capped::start("memory-store", &["--etcd", "127.0.0.1:0"], &create).await;
-    let door = capped.node.client.store("default").await.unwrap().doors.remove(0);
-    let address = door.strip_prefix("http://").unwrap();
-    let call = async |path: &str, body| capped.post(&format!("{door}/v3/{path}"), body).await;
+    let url = capped.node.client.store("default").await.unwrap().doors.remove(0);
+    let address = url.strip_prefix("http://").unwrap();
+    let call = async |path: &str, body| capped.post(&format!("{url}/v3/{path}"), body).await;
     for key in 0..9 {
         capped.node.client.put_in_store("default", &format!("m{key}"), vec![7; MIB]).await.unwrap();
     }
@@ -193,17 +193,17 @@ async fn a_sharded_map_refuses_what_does_not_fit_and_takes_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_refuses_what_does_not_fit_and_takes_writes() {
-    let doors = ["--nats", "--faktory", "--beanstalkd"].map(|flag| [flag, "127.0.0.1:0"]).concat();
+    let flags = ["--nats", "--faktory", "--beanstalkd"].map(|flag| [flag, "127.0.0.1:0"]).concat();
     let capped =
-        Capped::start("memory-broker", &doors, &["queue", "create", "--members", "1"]).await;
+        Capped::start("memory-broker", &flags, &["queue", "create", "--members", "1"]).await;
     let push = async |len| {
         let task = json!({"queue": "q", "payload": {"text": "a".repeat(len)}});
         capped.post(&capped.url("tasks"), task).await
     };
     assert_refused(push(MIB + 1).await, 422, "1 MiB");
-    let nats = capped.broker_door("nats").await;
-    let faktory = capped.broker_door("faktory").await;
-    let beanstalkd = capped.broker_door("beanstalkd").await;
+    let nats = capped.broker_address("nats").await;
+    let faktory = capped.broker_address("faktory").await;
+    let beanstalkd = capped.broker_address("beanstalkd").await;
     let connect = b"CONNECT {\"verbose\":false}\r\n";
     let hello = b"HELLO {\"v\":2}\r\n";
     let filler = vec![b'a'; 9 * MIB];

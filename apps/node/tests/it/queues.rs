@@ -76,7 +76,7 @@ async fn a_broker_moves_to_another_node_and_is_recovered_with_higher_tokens() {
 }
 
 #[test]
-fn a_door_for_other_machines_needs_a_decision() {
+fn a_listener_for_other_machines_needs_a_decision() {
     let home = tempfile::tempdir().unwrap();
     for (key, value, hint) in [
         ("AETHER_QUEUE__FAKTORY", "0.0.0.0:0", "queue.faktory_password"),

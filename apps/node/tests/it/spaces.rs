@@ -128,9 +128,9 @@ const KEYS: [&str; 14] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_scripts_put_programs_get_and_the_other_way_round() {
-    let node = Node::start("map doors", &[]).await;
+    let node = Node::start("map clients", &[]).await;
     let seed = &node.client.status().await.unwrap().addresses[0];
-    let program = aether_mesh::Node::builder(Preset::Local).mesh("map doors").seed(seed);
+    let program = aether_mesh::Node::builder(Preset::Local).mesh("map clients").seed(seed);
     let program = program.data(node.home.path().join("program")).spawn().await.unwrap();
     let spaces = Spaces::open(&program).await.unwrap();
     let space = spaces.create("s").await.unwrap();

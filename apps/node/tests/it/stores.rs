@@ -1,4 +1,4 @@
-//! `aether kv`, and the doors of a running node.
+//! `aether kv`, and the etcd-compatible API of a running node.
 
 use std::process::Output;
 
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Node, aether, failure, http, output, stderr, stdout, until};
 
-const DOOR: [&str; 2] = ["--etcd", "127.0.0.1:0"];
+const ETCD: [&str; 2] = ["--etcd", "127.0.0.1:0"];
 
 fn kv(node: &Node, arguments: &[&str]) -> Output {
     output(&mut node.aether(&[&["kv"], arguments].concat()))
@@ -19,8 +19,8 @@ fn ok(node: &Node, arguments: &[&str]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_is_replaced_by_one_command_and_its_door_follows() {
-    let (one, two) = (Node::start("stores", &DOOR).await, Node::start("stores", &DOOR).await);
+async fn a_member_is_replaced_by_one_command_and_its_etcd_api_follows() {
+    let (one, two) = (Node::start("stores", &ETCD).await, Node::start("stores", &ETCD).await);
     assert!(failure(&kv(&one, &["get", "a"]), 1).contains("aether kv create"));
     let ticket = ok(&one, &["create", "--members", "1"]);
     assert!(failure(&kv(&one, &["create"]), 1).contains("already"));
@@ -36,8 +36,8 @@ async fn a_member_is_replaced_by_one_command_and_its_door_follows() {
     assert_eq!(ok(&two, &["get", "a/b c"]), "-1");
     until("it has left", || async { one.client.stores().await.unwrap().stores.is_empty() }).await;
 
-    let door = two.client.store("default").await.unwrap().doors.remove(0);
-    let request = http().post(format!("{door}/v3/kv/range")).json(&json!({"key": "YS9iIGM="}));
+    let address = two.client.store("default").await.unwrap().doors.remove(0);
+    let request = http().post(format!("{address}/v3/kv/range")).json(&json!({"key": "YS9iIGM="}));
     let found: Value = request.send().await.unwrap().json().await.unwrap();
     assert_eq!(found["kvs"][0]["value"], "LTE=");
 }
@@ -98,11 +98,11 @@ async fn a_sharded_map_spreads_splits_and_is_drained_by_one_command() {
 }
 
 #[test]
-fn a_door_for_other_machines_needs_a_decision() {
+fn a_listener_for_other_machines_needs_a_decision() {
     let home = tempfile::tempdir().unwrap();
-    for (door, hint) in [("0.0.0.0:0", "kv.client_ca"), ("localhost", "expected IP:PORT")] {
+    for (address, hint) in [("0.0.0.0:0", "kv.client_ca"), ("localhost", "expected IP:PORT")] {
         let check =
-            output(aether(home.path()).args(["config", "check"]).env("AETHER_KV__ETCD", door));
+            output(aether(home.path()).args(["config", "check"]).env("AETHER_KV__ETCD", address));
         assert!(failure(&check, 2).contains(hint));
     }
 }

@@ -74,7 +74,7 @@ async def consume(nodes: list[Node]) -> None:
                 await message.ack_sync()
 
 
-def door(nodes: list[Node], name: str, open_at: Callable) -> Callable:
+def client_of(nodes: list[Node], name: str, open_at: Callable) -> Callable:
     """Returns a function that runs an action on a client, at the next node if one fails."""
     ports, client = itertools.cycle([node.ports[name] for node in nodes]), None
 
@@ -110,7 +110,7 @@ def push(run: Callable, queue: str, number: int) -> None:
 
 
 def push_jobs(nodes: list[Node]) -> None:
-    run = door(nodes, "faktory", faktory)
+    run = client_of(nodes, "faktory", faktory)
     for number in numbers("faktory"):
         # Nobody works on the second queue, so that its jobs can be counted.
         for queue in ("worked", "kept", "kept"):
@@ -120,7 +120,7 @@ def push_jobs(nodes: list[Node]) -> None:
 
 
 def put_jobs(nodes: list[Node]) -> None:
-    run = door(nodes, "beanstalkd", beanstalkd)
+    run = client_of(nodes, "beanstalkd", beanstalkd)
     for _ in numbers("beanstalkd"):
         number = run(lambda client: client.put("job", ttr=3))
         assert number not in steps["sent", "beanstalkd"], f"two jobs have the id {number}"
@@ -137,7 +137,7 @@ def take_jobs(nodes: list[Node]) -> None:
             client.delete(job)
             steps["deleted", "beanstalkd"].add(job.id)
 
-    run = door(nodes[::-1], "beanstalkd", beanstalkd)
+    run = client_of(nodes[::-1], "beanstalkd", beanstalkd)
     while True:
         run(take)
 
@@ -185,7 +185,7 @@ def judge(nodes: list[Node]) -> None:
         until(lambda name=name: seen("sent", name) <= seen("got", name), f"all of {name}")
     asyncio.run(check_streams(nodes))
     for n, node in enumerate(nodes):
-        run = door([node], "faktory", faktory)
+        run = client_of([node], "faktory", faktory)
         sizes = run(pyfaktory.Client.info)["faktory"]["queues"]
         assert sizes["kept"] == len(seen("sent", "faktory")), sizes
         push(run, f"node{n}", -1 - n)

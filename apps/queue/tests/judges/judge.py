@@ -84,11 +84,11 @@ async def exchange(url, text):
     return heard.partition(b"PONG\r\n")[0]
 
 
-async def compare(stack, door):
+async def compare(stack, our_url):
     command = ["nats-server", "-a", "127.0.0.1", "-p", "-1"]
     _, peer = await launch(stack, "peer", command, r"client connections on (\S+)\n")
     for text in EXCHANGES:
-        ours, theirs = await exchange(door, text), await exchange(f"nats://{peer}", text)
+        ours, theirs = await exchange(our_url, text), await exchange(f"nats://{peer}", text)
         assert ours == theirs, f"{text[:200]!r}: {ours[:200]!r}, not {theirs[:200]!r}"
     print(f"{len(EXCHANGES)} exchanges are answered as by nats-server")
 

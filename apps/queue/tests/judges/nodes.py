@@ -48,7 +48,7 @@ class Node:
     def command(self) -> list[str]:
         command = [os.environ["JUDGED"], "--data", self.data, "run", "--preset", "local"]
         command += ["--api", "127.0.0.1:0", *self.flags]
-        return command + [f"--{door}=127.0.0.1:{port}" for door, port in self.ports.items()]
+        return command + [f"--{name}=127.0.0.1:{port}" for name, port in self.ports.items()]
 
     def start(self, **ports: int) -> "Node":
         """Starts the node, with listeners on these ports, which may be 0."""

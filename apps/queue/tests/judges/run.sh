@@ -66,7 +66,7 @@ PATH=$cache/venv/bin:$cache/beanstalkd/usr/bin:$PATH
 if command -v shellcheck >/dev/null; then shellcheck --external-sources "$here"/*.sh; fi
 
 judge_core() {
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=door \
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=server \
         -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out certificate.pem 2>/dev/null
     timeout 300 python "$here/judge.py" "$JUDGED" || fail "the core NATS checks failed"
 }

@@ -40,7 +40,7 @@ def parse() -> dict:
     return flags
 
 
-def door(flags: dict, folder: str) -> Node:
+def start_server(flags: dict, folder: str) -> Node:
     settings = {"CERTIFICATE": flags["tlscert"], "KEY": flags["tlskey"]}
     settings["CREDENTIALS"] = f"{flags['user']}:{flags['pass']}" if flags["user"] else flags["auth"]
     mesh = []
@@ -50,7 +50,7 @@ def door(flags: dict, folder: str) -> Node:
             address = "/ip4/127.0.0.1/tcp/" + url.rpartition(":")[2]
             mesh += ["--listen" if url == listen else "--seed", address]
     env = {f"AETHER_NATS__{key}": value for key, value in settings.items() if value}
-    node = Node(f"{folder}/door", *mesh, **env)
+    node = Node(f"{folder}/server", *mesh, **env)
     node.ports["nats"] = int(flags["p"])
     return node
 
@@ -64,7 +64,7 @@ class Ready(http.server.BaseHTTPRequestHandler):
 def main() -> None:
     flags = parse()
     folder = flags["sd"] or tempfile.mkdtemp()
-    node = door(flags, folder)
+    node = start_server(flags, folder)
     is_new = not Path(node.data).exists()
     with node.log.open("w") as log:
         os.dup2(log.fileno(), 1)

@@ -83,7 +83,7 @@ impl Tracker {
     /// Creates a tracker for at most 32 receivers and `capacity` messages of `size` bytes. `window`
     /// limits the number of messages in flight.
     pub fn new(receivers: usize, capacity: usize, size: usize, window: Option<usize>) -> Self {
-        assert!((1..=32).contains(&receivers), "a receiver is a bit");
+        assert!((1..=32).contains(&receivers), "expected 1 to 32 receivers, one per bit");
         #[expect(clippy::disallowed_methods, reason = "the bench measures time")]
         let origin = Instant::now();
         Self {

@@ -101,7 +101,7 @@ pub async fn host(data: PathBuf) -> anyhow::Result<()> {
             Ask::Count => {
                 print(&map.scan(b"", None).try_fold(0_u64, |n, _| ready(Ok(n + 1))).await?)?
             }
-            ask => anyhow::bail!("{ask:?} is out of turn"),
+            ask => anyhow::bail!("unexpected request {ask:?}"),
         }
     }
     Ok(())

@@ -65,7 +65,7 @@ impl Api {
     /// Returns the ticket for joining a group.
     pub async fn group_ticket(&self, group: &str) -> Result<String> {
         let ticket: Value = self.get(&format!("/v1/groups/{group}/ticket")).await?;
-        Ok(ticket["ticket"].as_str().context("a group has a ticket")?.to_owned())
+        Ok(ticket["ticket"].as_str().context("the response has no ticket")?.to_owned())
     }
 
     /// Joins a group as a validator or a follower.
@@ -89,12 +89,12 @@ impl Api {
     pub async fn count(&self, group: &str, name: &str) -> Result<u64> {
         let path = format!("/v1/groups/{group}/items/{name}/add");
         let change = self.post(&path, &json!({ "add": 1 })).await?;
-        change["after"]["value"].as_u64().context("a sum is a number")
+        change["after"]["value"].as_u64().context("the sum is not a number")
     }
 
     /// Reads a counter in a group. The value reflects all previously finalized commands.
     pub async fn counted(&self, group: &str, name: &str) -> Result<u64> {
         let found: Value = self.get(&format!("/v1/groups/{group}/items/{name}")).await?;
-        found["value"].as_u64().context("a count is a number")
+        found["value"].as_u64().context("the count is not a number")
     }
 }

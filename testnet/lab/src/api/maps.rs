@@ -46,9 +46,9 @@ impl Api {
     /// Creates a space and returns its id and ticket.
     pub async fn create_space(&self, name: &str) -> Result<(String, String)> {
         let space = self.post("/v1/spaces", &json!({ "name": name })).await?;
-        let id = space["id"].as_str().context("a space has an id")?.to_owned();
+        let id = space["id"].as_str().context("the response has no space id")?.to_owned();
         let ticket: Value = self.get(&format!("/v1/spaces/{id}/ticket")).await?;
-        let ticket = ticket["ticket"].as_str().context("a space has a ticket")?.to_owned();
+        let ticket = ticket["ticket"].as_str().context("the response has no ticket")?.to_owned();
         Ok((id, ticket))
     }
 
@@ -87,6 +87,7 @@ impl Api {
         if text.is_empty() {
             return Ok(Value::Null);
         }
-        serde_json::from_str(&text).with_context(|| format!("{path} answers {text}"))
+        serde_json::from_str(&text)
+            .with_context(|| format!("unexpected response from {path}: {text}"))
     }
 }

@@ -28,7 +28,7 @@ impl Api {
     /// Starts to join the map of which `member` is a node.
     pub(crate) async fn join_shardmap(&self, member: &Self) -> Result<()> {
         let ticket: Value = member.get(&format!("{MAP}/ticket")).await?;
-        let ticket = ticket["ticket"].as_str().context("a map has a ticket")?;
+        let ticket = ticket["ticket"].as_str().context("the response has no ticket")?;
         self.post("/v1/shardmaps/join", &json!({ "ticket": ticket })).await.map(drop)
     }
 

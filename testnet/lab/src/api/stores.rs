@@ -47,7 +47,7 @@ impl Api {
     /// Starts to join the store of which `member` is a member.
     pub(crate) async fn join_store(&self, (all, own): Paths, member: &Self) -> Result<()> {
         let ticket: Value = member.get(&format!("{own}/ticket")).await?;
-        let ticket = ticket["ticket"].as_str().context("a store has a ticket")?;
+        let ticket = ticket["ticket"].as_str().context("the response has no ticket")?;
         self.post(&format!("{all}/join"), &json!({ "ticket": ticket })).await.map(drop)
     }
 

@@ -33,7 +33,7 @@ impl Drill {
     /// Runs a command at a node, whatever its outcome.
     pub(super) async fn attempt(&mut self, node: usize, arguments: &[String]) -> Result<Output> {
         let output = timeout(TIMEOUT, self.command(node, arguments).output()).await;
-        let output = output.with_context(|| format!("`{}` has not ended", shown(arguments)))??;
+        let output = output.with_context(|| format!("`{}` timed out", shown(arguments)))??;
         let said = String::from_utf8_lossy(&output.stderr);
         let last = said.lines().next_back().unwrap_or_default();
         self.note(format!("{node}: {} -> {}: {last}", shown(arguments), output.status));

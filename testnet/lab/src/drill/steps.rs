@@ -48,10 +48,11 @@ impl Drill {
     pub(super) async fn stop_one(&mut self) -> Result<usize> {
         let asked = self.draw_running();
         let allowed = until(async || {
-            let health = self.health(asked).await?.context("a member is in no subject")?;
+            let health =
+                self.health(asked).await?.context("a member reports no replication health")?;
             let mut allowed = self.running();
             allowed.retain(|node| health.may_stop(&self.peer(*node)));
-            ensure!(!allowed.is_empty(), "node {asked} lets no node stop: {health:?}");
+            ensure!(!allowed.is_empty(), "node {asked} reports that no node may stop: {health:?}");
             Ok(allowed)
         });
         let allowed = allowed.await?;
@@ -67,7 +68,7 @@ impl Drill {
             }
             Ok(())
         });
-        works.await.with_context(|| format!("node {asked} let node {node} stop"))?;
+        works.await.with_context(|| format!("node {asked} reported that node {node} may stop"))?;
         Ok(node)
     }
 
@@ -198,9 +199,15 @@ impl Drill {
     /// Recovers the subject if it has lost a majority. Returns whether it has a new ticket.
     async fn recover_if_advised(&mut self, mark: u64, survivors: &[usize]) -> Result<bool> {
         let outage = until(async || {
-            let health = self.health(survivors[0]).await?.context("a member is in no subject")?;
+            let health = self
+                .health(survivors[0])
+                .await?
+                .context("a member reports no replication health")?;
             let is_advised = health.advice.as_ref().is_some_and(|text| text.contains(" recover"));
-            ensure!(is_advised || health.state != "unavailable", "no leader comes: {health:?}");
+            ensure!(
+                is_advised || health.state != "unavailable",
+                "no leader was elected: {health:?}"
+            );
             Ok(is_advised.then_some(health.summary))
         });
         let Some(summary) = outage.await? else { return Ok(false) };
@@ -223,8 +230,11 @@ impl Drill {
     /// Waits until a node that has come back has stopped its old copy, and says why.
     async fn wait_until_superseded(&self, node: usize) -> Result<()> {
         until(async || {
-            let health = self.health(node).await?.context("it has deleted its copy")?;
-            ensure!(health.summary.contains("superseded"), "node {node} goes on: {health:?}");
+            let health = self.health(node).await?.context("the node has deleted its copy")?;
+            ensure!(
+                health.summary.contains("superseded"),
+                "node {node} has not stopped its old copy: {health:?}"
+            );
             Ok(())
         })
         .await

@@ -122,8 +122,8 @@ impl Writes {
         let mut query = String::new();
         loop {
             let page = self.get(format!("{url}/v1/shardmaps/{MAP}/keys{query}")).await?;
-            for key in page["keys"].as_array().context("a page has keys")? {
-                let key = key.as_str().context("a key is text")?;
+            for key in page["keys"].as_array().context("the response has no keys")? {
+                let key = key.as_str().context("a key is not a string")?;
                 found.insert(key.parse()?);
                 query = format!("?after={key}");
             }
@@ -142,7 +142,7 @@ impl Writes {
             Subject::Broker => {
                 let list = format!("{url}/v1/queues/drill/tasks?state=ready&limit=1000000");
                 let tasks = self.get(list).await?;
-                let tasks = tasks.as_array().context("tasks come as a list")?.iter();
+                let tasks = tasks.as_array().context("the response is not a list of tasks")?.iter();
                 tasks.filter_map(|task| task["payload"]["text"].as_str()?.parse().ok()).collect()
             }
             Subject::Store => {

@@ -61,7 +61,7 @@ impl NamespaceShell {
         loop {
             let start = output.len();
             if self.stdout.read_line(&mut output)? == 0 {
-                let why = "no namespaces can be made here, or unshare, ip or nft is missing";
+                let why = "namespaces are unavailable, or unshare, ip or nft is missing";
                 return Err(io::Error::new(io::ErrorKind::Unsupported, why));
             }
             if let Some(status) = output[start..].trim().strip_prefix(END) {

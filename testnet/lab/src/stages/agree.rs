@@ -64,7 +64,7 @@ struct Workload {
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     if lab.nodes() < NODES {
-        println!("  it takes {NODES} nodes, and there are {}: skipped", lab.nodes());
+        println!("  skipped: the stage needs {NODES} nodes, but there are {}", lab.nodes());
         return Ok(());
     }
     let started = now();
@@ -87,7 +87,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let done = || load.sums.borrow().len();
     match unless_stalled(timeout, done, both).await {
         Some(result) => result?,
-        None => bail!("the count has stood still for {timeout:?}"),
+        None => bail!("the count has not advanced for {timeout:?}"),
     }
     report(lab, &load, started.elapsed()).await
 }
@@ -210,7 +210,7 @@ async fn equivocate(lab: &Lab) -> Result<()> {
         let view = wait_for(lab, 0, |_| true).await?.view;
         equivocator.lie(view + 2).await?;
         if started.elapsed() > lab.timeout() {
-            bail!("nobody has found out who lies, after {:?}", lab.timeout());
+            bail!("no node detected the equivocating validator within {:?}", lab.timeout());
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -25,7 +25,7 @@ impl Writer {
     /// write can be retried. Any other failure fails the stage.
     pub(super) async fn on_error(&mut self, error: Error, what: &str) -> Result<()> {
         let Some(mut back) = self.restarted.take() else {
-            return Err(error.context(format!("node{} doesn't take {what}", self.node)));
+            return Err(error.context(format!("node{} did not accept {what}", self.node)));
         };
         let found = back.wait_for(Option::is_some).await.context("the node stays away")?;
         self.api = found.clone().context("the node is back")?;

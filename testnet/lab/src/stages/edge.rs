@@ -139,7 +139,7 @@ async fn miss_a_purge(lab: &mut Lab, nodes: &[usize], edges: &[String]) -> Resul
             lab.report.time(STAGE, "until it has purged, too", started.elapsed());
             return Ok(());
         }
-        ensure!(started.elapsed() < timeout, "an edge never hears of a purge that it missed");
+        ensure!(started.elapsed() < timeout, "an edge did not catch up on a missed purge");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -161,7 +161,7 @@ async fn addresses_of(api: &Api, peer: &str, timeout: Duration) -> Result<Vec<St
         let known = api.peers().await?.into_iter().find(|known| known.peer == peer);
         match known {
             Some(known) if !known.addresses.is_empty() => return Ok(known.addresses),
-            _ if started.elapsed() > timeout => bail!("{peer} is nowhere after {timeout:?}"),
+            _ if started.elapsed() > timeout => bail!("no address for {peer} after {timeout:?}"),
             _ => tokio::time::sleep(PAUSE).await,
         }
     }
@@ -205,7 +205,8 @@ async fn run_attack(
 /// Returns the duration of each attack.
 fn attack_time() -> Result<Duration> {
     let Ok(seconds) = std::env::var(SECONDS) else { return Ok(ATTACK_TIME) };
-    let seconds = seconds.parse().with_context(|| format!("{SECONDS} is a number of seconds"))?;
+    let seconds =
+        seconds.parse().with_context(|| format!("{SECONDS} must be a number of seconds"))?;
     Ok(Duration::from_secs(seconds))
 }
 

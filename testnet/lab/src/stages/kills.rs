@@ -157,7 +157,7 @@ async fn read_all(
 fn batch_of(key: &str) -> Result<(usize, usize)> {
     let mut parts = key.strip_prefix('w').unwrap_or_default().split('-');
     let mut next = || parts.next().and_then(|part| part.parse().ok());
-    next().zip(next()).with_context(|| format!("nobody wrote key {key}"))
+    next().zip(next()).with_context(|| format!("found key {key}, which was never written"))
 }
 
 fn missing(acknowledged: &[(usize, usize)], found: &BTreeMap<(usize, usize), usize>) -> usize {

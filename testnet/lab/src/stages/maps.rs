@@ -40,7 +40,7 @@ struct Workload {
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let keys = match std::env::var(KEYS_VARIABLE) {
-        Ok(text) => text.parse().with_context(|| format!("{KEYS_VARIABLE} is no number"))?,
+        Ok(text) => text.parse().with_context(|| format!("{KEYS_VARIABLE} is not a number"))?,
         Err(_) => KEYS,
     };
     let (space, ticket) = lab.cluster.nodes()[0].api()?.create_space("lab").await?;
@@ -121,7 +121,7 @@ async fn wait_until_equal(lab: &mut Lab, space: &str) -> Result<usize> {
         lab.cluster.check()?;
         let requests = lab.cluster.nodes().iter().map(|node| async {
             let state = node.api()?.space_state(space).await;
-            state.with_context(|| format!("{} doesn't tell its state", node.name))
+            state.with_context(|| format!("failed to read the state of {}", node.name))
         });
         let mut states = try_join_all(requests).await?;
         let forked = states[0].status.forked;

@@ -84,15 +84,15 @@ struct Workload {
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     if lab.nodes() < NODES {
-        println!("  it takes {NODES} nodes, and there are {}: skipped", lab.nodes());
+        println!("  skipped: the stage needs {NODES} nodes, but there are {}", lab.nodes());
         return Ok(());
     }
     let payments = match std::env::var(PAYMENTS_VARIABLE) {
-        Ok(text) => text.parse().with_context(|| format!("{PAYMENTS_VARIABLE} is no number"))?,
+        Ok(text) => text.parse().with_context(|| format!("{PAYMENTS_VARIABLE} is not a number"))?,
         Err(_) => PAYMENTS,
     };
     let each = payments / ACCOUNTS;
-    ensure!(each > 0, "each of {ACCOUNTS} accounts has to pay once at least");
+    ensure!(each > 0, "each of {ACCOUNTS} accounts must pay at least once");
     let started = now();
     let total = found(lab, each).await?;
     lab.report.time(STAGE, "founded by four strangers", started.elapsed());
@@ -158,7 +158,7 @@ async fn submit(load: &Workload, transaction: &Transaction, mut node: usize) -> 
         if let Some(api) = api {
             match api.submit(LEDGER, transaction.encode()).await {
                 Ok(Submitted::Final) => return Ok(()),
-                Ok(Submitted::Refused(why)) => bail!("a good payment is refused: {why}"),
+                Ok(Submitted::Refused(why)) => bail!("a valid payment was rejected: {why}"),
                 Ok(Submitted::Waiting) | Err(_) => {}
             }
         }

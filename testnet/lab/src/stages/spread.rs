@@ -135,7 +135,7 @@ async fn spread(lab: &mut Lab, id: &str, fetchers: &[usize], size: u64) -> Resul
         Some(result) => result.map(drop),
         None => {
             let have: Vec<u64> = progress.iter().map(|seen| seen.get() / MIB).collect();
-            bail!("nothing has come for {timeout:?}: of {} MiB nodes have {have:?}", size / MIB)
+            bail!("no progress for {timeout:?}: of {} MiB, nodes have {have:?}", size / MIB)
         }
     }
 }

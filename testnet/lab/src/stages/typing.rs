@@ -93,7 +93,9 @@ impl EditScript {
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let sentences: usize = match std::env::var(SENTENCES_VARIABLE) {
-        Ok(text) => text.parse().with_context(|| format!("{SENTENCES_VARIABLE} is no number"))?,
+        Ok(text) => {
+            text.parse().with_context(|| format!("{SENTENCES_VARIABLE} is not a number"))?
+        }
         Err(_) => SENTENCES,
     };
     let (space, ticket) = lab.cluster.nodes()[0].api()?.create_space("letters").await?;
@@ -176,7 +178,7 @@ async fn wait_until_equal(lab: &mut Lab, space: &str) -> Result<Document> {
         lab.cluster.check()?;
         let requests = lab.cluster.nodes().iter().map(|node| async {
             let document = node.api()?.document(space, DOCUMENT).await;
-            document.with_context(|| format!("{} doesn't give its document", node.name))
+            document.with_context(|| format!("failed to read the document from {}", node.name))
         });
         let mut found = try_join_all(requests).await?;
         let is_one_version = found.windows(2).all(|pair| pair[0].version == pair[1].version);

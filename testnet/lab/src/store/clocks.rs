@@ -23,7 +23,7 @@ impl Clocks {
         let ask = ["-m", "-f", "+0", "printenv", "LD_PRELOAD"];
         let found = Command::new("faketime").args(ask).output();
         let found = found.with_context(|| format!("{VARIABLE} needs the program faketime"))?;
-        ensure!(found.status.success(), "faketime doesn't name its library");
+        ensure!(found.status.success(), "faketime did not report its library");
         Ok(Some(Self { library: String::from_utf8(found.stdout)?.trim().to_owned() }))
     }
 

@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde_json::json;
 
 use super::{
-    doors::{Doors, number},
+    endpoints::{Endpoints, number},
     lease::Lease,
 };
 use crate::lab::now;
@@ -30,34 +30,35 @@ impl Holders {
     }
 
     /// Runs one client. It returns only when its last lease has run out.
-    pub(super) async fn run(&self, doors: &Doors, is_over: &Cell<bool>) -> Result<()> {
+    pub(super) async fn run(&self, endpoints: &Endpoints, is_over: &Cell<bool>) -> Result<()> {
         while !is_over.get() {
-            let lease = hold(doors, is_over).await?;
+            let lease = hold(endpoints, is_over).await?;
             self.0.borrow_mut().push(lease);
         }
         Ok(())
     }
 }
 
-async fn hold(doors: &Doors, is_over: &Cell<bool>) -> Result<Lease> {
+async fn hold(endpoints: &Endpoints, is_over: &Cell<bool>) -> Result<Lease> {
     let started = now();
-    let grant = doors.call(None, ("lease/grant", json!({ "TTL": TTL.as_secs() })), None).await?;
+    let grant =
+        endpoints.call(None, ("lease/grant", json!({ "TTL": TTL.as_secs() })), None).await?;
     let (id, mut renewals) = (json!({ "ID": grant.body["ID"] }), vec![grant.sent - started]);
-    let (wanted, mut due) = (doors.draw(MAX_RENEWALS + 1), Duration::ZERO);
+    let (wanted, mut due) = (endpoints.draw(MAX_RENEWALS + 1), Duration::ZERO);
     loop {
         tokio::time::sleep(POLL).await;
         let is_due = started.elapsed() > due && renewals.len() <= wanted && !is_over.get();
         if is_due {
-            let renewal = doors.call(None, ("lease/keepalive", id.clone()), None).await?;
+            let renewal = endpoints.call(None, ("lease/keepalive", id.clone()), None).await?;
             if number::<i64>(&renewal.body["result"]["TTL"])? <= 0 {
                 break;
             }
             let sent = renewal.sent - started;
             renewals.push(sent);
             // Some renewals race with the expiry.
-            due = sent + TTL * u32::try_from(3 + doors.draw(9))? / 10;
+            due = sent + TTL * u32::try_from(3 + endpoints.draw(9))? / 10;
         } else {
-            let left = doors.call(None, ("lease/timetolive", id.clone()), None).await?;
+            let left = endpoints.call(None, ("lease/timetolive", id.clone()), None).await?;
             if number::<i64>(&left.body["TTL"])? < 0 {
                 break;
             }

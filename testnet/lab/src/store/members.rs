@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use super::{
     Subject,
     clocks::{self, Clocks},
-    doors::Doors,
+    endpoints::Endpoints,
     partition::Partition,
 };
 use crate::{
@@ -33,22 +33,22 @@ const QUEUEING: Duration = Duration::from_millis(200);
 /// The members of the store: the lab's last nodes, so that the seed is spared if possible.
 pub(crate) struct Members<'a> {
     pub(crate) lab: &'a mut Lab,
-    pub(super) doors: &'a Doors,
+    pub(super) endpoints: &'a Endpoints,
     clocks: Option<Clocks>,
     /// The stage's latest fault, for the message if the store stalls.
     pub(crate) last_fault: String,
 }
 
 impl<'a> Members<'a> {
-    /// Restarts the nodes with doors, and has them found the store.
-    pub(super) async fn found(lab: &'a mut Lab, doors: &'a Doors) -> Result<Self> {
+    /// Restarts the nodes with endpoints, and has them found the store.
+    pub(super) async fn found(lab: &'a mut Lab, endpoints: &'a Endpoints) -> Result<Self> {
         let mut members =
-            Self { lab, doors, clocks: Clocks::from_env()?, last_fault: String::new() };
+            Self { lab, endpoints, clocks: Clocks::from_env()?, last_fault: String::new() };
         let all: Vec<usize> = members.nodes().collect();
         members.reset_clocks()?;
         members.kill(&all)?;
         members.launch(&all).await?;
-        if doors.subject == Subject::Map {
+        if endpoints.subject == Subject::Map {
             members.found_map().await?;
             return Ok(members);
         }
@@ -63,7 +63,7 @@ impl<'a> Members<'a> {
     /// Deletes the store, and restores the nodes' settings for their next start.
     pub(super) async fn dissolve(self) -> Result<()> {
         for node in self.nodes() {
-            match self.doors.subject {
+            match self.endpoints.subject {
                 Subject::Store | Subject::Broker => {
                     self.api(node)?.forget_store(self.paths()).await?
                 }
@@ -103,7 +103,7 @@ impl<'a> Members<'a> {
     pub(super) async fn describe(&self) -> String {
         let mut lines = vec![self.last_fault.clone()];
         for node in self.nodes() {
-            let status = match self.doors.subject {
+            let status = match self.endpoints.subject {
                 Subject::Store | Subject::Broker => {
                     self.status(node).await.map(|it| format!("{it:?}"))
                 }
@@ -117,8 +117,8 @@ impl<'a> Members<'a> {
         lines.join("\n  ")
     }
 
-    /// Waits until all nodes are members, enough of them vote and one leads, and opens their doors.
-    /// Returns the leader, and the other voters.
+    /// Waits until all nodes are members, enough of them vote and one leads. Opens their
+    /// endpoints, and returns the leader, and the other voters.
     pub(crate) async fn settle(&mut self) -> Result<(usize, Vec<usize>)> {
         let started = now();
         loop {
@@ -127,7 +127,7 @@ impl<'a> Members<'a> {
             for node in self.nodes() {
                 let status = self.status(node).await?;
                 if let Some(me) = status.me() {
-                    self.doors.open(node, self.door(node, &status)?);
+                    self.endpoints.open(node, self.endpoint(node, &status)?);
                     leaders.extend(me.is_leader.then_some(node));
                     followers.extend((me.is_voter && !me.is_leader).then_some(node));
                 }
@@ -149,7 +149,7 @@ impl<'a> Members<'a> {
 
     /// Kills nodes at once, with SIGKILL.
     pub(crate) fn kill(&mut self, nodes: &[usize]) -> Result<()> {
-        nodes.iter().for_each(|node| drop(self.doors.close(*node)));
+        nodes.iter().for_each(|node| drop(self.endpoints.close(*node)));
         self.lab.kill(nodes)
     }
 
@@ -157,11 +157,13 @@ impl<'a> Members<'a> {
     pub(crate) async fn restart(&mut self, nodes: &[usize]) -> Result<()> {
         self.launch(nodes).await?;
         for &node in nodes {
-            let url = match self.doors.subject {
-                Subject::Store | Subject::Broker => self.door(node, &self.status(node).await?)?,
+            let url = match self.endpoints.subject {
+                Subject::Store | Subject::Broker => {
+                    self.endpoint(node, &self.status(node).await?)?
+                }
                 Subject::Map => self.api(node)?.shardmap_url(),
             };
-            self.doors.open(node, url);
+            self.endpoints.open(node, url);
         }
         Ok(())
     }
@@ -170,9 +172,9 @@ impl<'a> Members<'a> {
     async fn launch(&mut self, nodes: &[usize]) -> Result<()> {
         for &node in nodes {
             let all = self.lab.cluster.nodes();
-            let is_broker = self.doors.subject == Subject::Broker;
-            let door = if is_broker { "AETHER_NATS__LISTEN" } else { "AETHER_KV__ETCD" };
-            let mut settings = vec![(door, "127.0.0.1:0".to_owned())];
+            let is_broker = self.endpoints.subject == Subject::Broker;
+            let variable = if is_broker { "AETHER_NATS__LISTEN" } else { "AETHER_KV__ETCD" };
+            let mut settings = vec![(variable, "127.0.0.1:0".to_owned())];
             settings.extend(self.clocks.iter().flat_map(|clocks| clocks.settings(&all[node])));
             if node == 0 {
                 // The seed of the others has none itself, and nobody knows its new address.
@@ -192,9 +194,9 @@ impl<'a> Members<'a> {
     /// after all that it has missed.
     pub(crate) async fn suspend(&self, node: usize, meanwhile: impl Future) -> Result<()> {
         self.lab.cluster.stop(node)?;
-        let url = self.doors.close(node).context("a member has a door")?;
+        let url = self.endpoints.close(node).context("the member has no client endpoint")?;
         meanwhile.await;
-        self.doors.open(node, url);
+        self.endpoints.open(node, url);
         tokio::time::sleep(QUEUEING).await;
         self.lab.cluster.go_on(node)
     }
@@ -221,14 +223,14 @@ impl<'a> Members<'a> {
         let has_led = before.me().is_some_and(|me| me.is_leader);
         if has_led && partition != Partition::Bridge && self.tolerates_a_fault() {
             let is_deposed = self.status(other).await?.term > before.term;
-            ensure!(is_deposed, "node{victim} has led through a partition: {partition:?}");
+            ensure!(is_deposed, "node{victim} stayed leader during a partition: {partition:?}");
         }
         firewall.heal()?;
         let healed = now();
-        let read = |node| self.doors.read(node);
+        let read = |node| self.endpoints.read(node);
         let reads = tokio::time::timeout(self.lab.timeout(), try_join_all(self.nodes().map(read)));
         reads.await.with_context(|| {
-            format!("a member is still cut off after healing: {}", self.doors.last_failure())
+            format!("a member is still cut off after healing: {}", self.endpoints.last_failure())
         })??;
         Ok(healed.elapsed())
     }
@@ -246,7 +248,7 @@ impl<'a> Members<'a> {
 
     /// Has a removed node delete its copy and join again, with a ticket from the member `by`.
     pub(crate) async fn rejoin(&mut self, node: usize, by: usize) -> Result<()> {
-        self.doors.close(node);
+        self.endpoints.close(node);
         if self.lab.cluster.nodes()[node].pid().is_none() {
             self.launch(&[node]).await?;
         }
@@ -269,12 +271,12 @@ impl<'a> Members<'a> {
     }
 
     const fn paths(&self) -> Paths {
-        if matches!(self.doors.subject, Subject::Broker) { BROKER } else { STORE }
+        if matches!(self.endpoints.subject, Subject::Broker) { BROKER } else { STORE }
     }
 
-    /// Returns a member's door. For a broker that is the API's URL, a space, and the NATS address.
-    fn door(&self, node: usize, status: &StoreStatus) -> Result<String> {
-        let door = status.doors.first().context("a member has a door")?;
-        Ok(door.replace("nats nats://", &format!("{} ", self.api(node)?.url())))
+    /// Returns a member's endpoint: for a broker, the API's URL, a space, and the NATS address.
+    fn endpoint(&self, node: usize, status: &StoreStatus) -> Result<String> {
+        let endpoint = status.doors.first().context("the member has no client endpoint")?;
+        Ok(endpoint.replace("nats nats://", &format!("{} ", self.api(node)?.url())))
     }
 }

@@ -16,8 +16,8 @@ use tokio::{
 };
 
 use super::{
-    doors::Doors,
     effects::{Effects, Grant, Sent},
+    endpoints::Endpoints,
 };
 use crate::lab::now;
 
@@ -44,7 +44,7 @@ pub(super) struct Queues {
 
 struct History<'a> {
     all: &'a Queues,
-    doors: &'a Doors,
+    endpoints: &'a Endpoints,
     name: String,
     tasks: RefCell<Effects>,
     messages: RefCell<Effects>,
@@ -56,11 +56,11 @@ impl Queues {
     }
 
     /// Records and checks one history after the other.
-    pub(super) async fn run(&self, doors: &Doors, is_over: &Cell<bool>) -> Result<()> {
+    pub(super) async fn run(&self, endpoints: &Endpoints, is_over: &Cell<bool>) -> Result<()> {
         while !is_over.get() {
             let name = format!("history{}", self.begun.replace(self.begun.get() + 1));
             let (tasks, messages) = Default::default();
-            let broken = History { all: self, doors, name, tasks, messages }.run().await?;
+            let broken = History { all: self, endpoints, name, tasks, messages }.run().await?;
             self.checked.borrow_mut().push(broken);
         }
         Ok(())
@@ -82,7 +82,10 @@ async fn request(
     let mut line = String::new();
     while !line.contains("MSG ") {
         line.clear();
-        anyhow::ensure!(stream.read_line(&mut line).await? > 0, "the door has hung up");
+        anyhow::ensure!(
+            stream.read_line(&mut line).await? > 0,
+            "the NATS listener closed the connection"
+        );
     }
     let mut content = vec![0; line.split_whitespace().next_back().unwrap_or("").parse()?];
     stream.read_exact(&mut content).await?;
@@ -91,13 +94,13 @@ async fn request(
 }
 
 fn number(value: &Value) -> Result<u64> {
-    value.as_u64().with_context(|| format!("{value} is no number"))
+    value.as_u64().with_context(|| format!("{value} is not a number"))
 }
 
 impl History<'_> {
     /// Calls the API until it answers. Returns `None` if that is a conflict.
     async fn api(&self, method: reqwest::Method, path: &str, body: Value) -> Result<Option<Value>> {
-        let answer = self.doors.call_api(None, method, path, &body).await?;
+        let answer = self.endpoints.call_api(None, method, path, &body).await?;
         self.all.answered.set(self.all.answered() + 1);
         Ok(answer)
     }
@@ -111,8 +114,8 @@ impl History<'_> {
     }
 
     async fn nats(&self, subject: &str, headers: &str, body: &str) -> Result<(String, String)> {
-        let attempt = async |door: &str| {
-            let address = door.split_once(' ').context("a member has a NATS door")?.1;
+        let attempt = async |endpoint: &str| {
+            let address = endpoint.split_once(' ').context("the member has no NATS listener")?.1;
             Ok(match request(address, subject, headers, body).await {
                 Ok((_, text)) if text.starts_with("NATS/1.0 503") || text.contains(":503,") => {
                     Err(text)
@@ -121,7 +124,7 @@ impl History<'_> {
                 answer => answer.map_err(|error| format!("{error:#}")),
             })
         };
-        let answer = self.doors.repeat(None, attempt).await?.0;
+        let answer = self.endpoints.repeat(None, attempt).await?.0;
         self.all.answered.set(self.all.answered() + 1);
         Ok(answer)
     }
@@ -163,7 +166,7 @@ impl History<'_> {
     /// Pushes and publishes its share of the items, some of them twice.
     async fn produce(&self, first: usize) -> Result<()> {
         for item in (first..ITEMS).step_by(PRODUCERS) {
-            for _ in 0..=usize::from(self.doors.draw(8) == 0) {
+            for _ in 0..=usize::from(self.endpoints.draw(8) == 0) {
                 let (text, sent) = (item.to_string(), now());
                 let task = json!({"queue": self.name, "id": text, "payload": {"text": text}});
                 let id = number(&self.post("tasks", task).await?.unwrap_or_default()["task"])?;
@@ -189,7 +192,7 @@ impl History<'_> {
                 (text.parse()?, number(&task["task"])?, number(&task["token"])?);
             self.tasks.borrow_mut().grants.push(Grant { item, id, token, asked });
             let (path, result) = (format!("tasks/{id}/report"), json!({"text": token.to_string()}));
-            match self.doors.draw(20) {
+            match self.endpoints.draw(20) {
                 0 => continue,
                 1 => sleep(2 * LEASE).await,
                 2 | 3 => {
@@ -221,7 +224,7 @@ impl History<'_> {
             let (id, token) = (id.parse()?, token.parse()?);
             self.messages.borrow_mut().grants.push(Grant { item, id, token, asked });
             self.all.redelivered.set(self.all.redelivered.get() + usize::from(token > 1));
-            match self.doors.draw(20) {
+            match self.endpoints.draw(20) {
                 0 => {}
                 1 | 2 => drop(self.nats(&reply, "", "-NAK").await?),
                 _ => {

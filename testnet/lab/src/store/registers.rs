@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use serde_json::{Value, json};
 
 use super::{
-    doors::{Doors, number},
+    endpoints::{Endpoints, number},
     history::{History, Register, Request, Response},
 };
 
@@ -53,7 +53,7 @@ impl Registers {
     }
 
     /// Runs one client.
-    pub(super) async fn run(&self, doors: &Doors, is_over: &Cell<bool>) -> Result<()> {
+    pub(super) async fn run(&self, endpoints: &Endpoints, is_over: &Cell<bool>) -> Result<()> {
         while !is_over.get() {
             let id = self.counts().called;
             self.counts.borrow_mut().called += 1;
@@ -61,7 +61,7 @@ impl Registers {
             if key == self.keys.borrow().len() {
                 self.keys.borrow_mut().push(Default::default());
             }
-            let request = match doors.draw(20) {
+            let request = match endpoints.draw(20) {
                 0..8 => Request::Read,
                 // No increments lead from one put's value to another's.
                 8..12 => Request::Put(u64::try_from((id + 1) * HISTORY)?),
@@ -69,9 +69,9 @@ impl Registers {
                 _ => Request::Delete,
             };
             let id = (request != Request::Read).then_some(id);
-            let response = self.perform(doors, None, key, request, id).await?;
-            if id.is_some() && doors.draw(REPEAT_EVERY) == 0 {
-                let again = doors.call(None, encode(key, request), id).await?;
+            let response = self.perform(endpoints, None, key, request, id).await?;
+            if id.is_some() && endpoints.draw(REPEAT_EVERY) == 0 {
+                let again = endpoints.call(None, encode(key, request), id).await?;
                 let mut counts = self.counts.borrow_mut();
                 counts.repeated += 1;
                 counts.contradicted += usize::from(decode(request, &again.body)? != response);
@@ -81,11 +81,11 @@ impl Registers {
     }
 
     /// Reads every key through every member, so that no write is the last word of its history.
-    pub(super) async fn read_all(&self, doors: &Doors) -> Result<()> {
+    pub(super) async fn read_all(&self, endpoints: &Endpoints) -> Result<()> {
         let keys = self.keys.borrow().len();
         for key in 0..keys {
-            let read = |node| self.perform(doors, Some(node), key, Request::Read, None);
-            try_join_all(doors.nodes().into_iter().map(read)).await?;
+            let read = |node| self.perform(endpoints, Some(node), key, Request::Read, None);
+            try_join_all(endpoints.nodes().into_iter().map(read)).await?;
         }
         Ok(())
     }
@@ -93,14 +93,14 @@ impl Registers {
     /// Sends a request until it is answered, and records both.
     async fn perform(
         &self,
-        doors: &Doors,
+        endpoints: &Endpoints,
         node: Option<usize>,
         key: usize,
         request: Request,
         id: Option<usize>,
     ) -> Result<Response> {
         let operation = self.keys.borrow_mut()[key].0.call(request);
-        let reply = doors.call(node, encode(key, request), id).await?;
+        let reply = endpoints.call(node, encode(key, request), id).await?;
         let response = decode(request, &reply.body)?;
         let (history, latest) = &mut self.keys.borrow_mut()[key];
         history.answer(operation, response);
@@ -142,7 +142,7 @@ fn decode(request: Request, body: &Value) -> Result<Response> {
     let parse =
         |text: &str| String::from_utf8(BASE64.decode(text.as_bytes()).ok()?).ok()?.parse().ok();
     let value = kv["value"].as_str().map_or(Some(0), parse);
-    let value = value.with_context(|| format!("nobody wrote {kv}"))?;
+    let value = value.with_context(|| format!("read {kv}, which was never written"))?;
     let found = Register { value, version: number(&kv["version"])? };
     Ok(Response { found, is_swapped: body["succeeded"] == true })
 }

@@ -10,7 +10,7 @@ impl Members<'_> {
     pub(super) async fn found_map(&mut self) -> Result<()> {
         let first = self.nodes().start;
         self.api(first)?.create_shardmap(1).await?;
-        self.doors.open(first, self.api(first)?.shardmap_url());
+        self.endpoints.open(first, self.api(first)?.shardmap_url());
         for node in self.nodes().skip(1) {
             self.start_join(node, first).await?;
         }
@@ -24,7 +24,7 @@ impl Members<'_> {
     /// Has a node join with a ticket from the node `by`, and lets clients at it at once.
     pub(crate) async fn start_join(&self, node: usize, by: usize) -> Result<()> {
         self.api(node)?.join_shardmap(self.api(by)?).await?;
-        self.doors.open(node, self.api(node)?.shardmap_url());
+        self.endpoints.open(node, self.api(node)?.shardmap_url());
         Ok(())
     }
 
@@ -46,7 +46,7 @@ impl Members<'_> {
                 self.lab.cluster.check()?;
                 let status = self.map_status(node).await;
                 if drained == Some(node) && status.is_err() {
-                    self.doors.close(node);
+                    self.endpoints.close(node);
                     break;
                 }
                 if drained != Some(node) && status.is_ok_and(is_settled) {

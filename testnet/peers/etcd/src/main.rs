@@ -32,7 +32,7 @@ const NODES: usize = 3;
 const CONNECTIONS: usize = 8;
 /// The time limit for the nodes to form a cluster.
 const STARTING: Duration = Duration::from_secs(60);
-const INSTALL: &str = "there is no etcd: `apt-get install etcd-server` installs one, or \
+const INSTALL: &str = "etcd not found: `apt-get install etcd-server` installs one, or \
     AETHER_ETCD names it";
 
 /// Runs etcd under a load that the bench controls over stdin and stdout.

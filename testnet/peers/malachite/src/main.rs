@@ -124,7 +124,10 @@ async fn main() -> anyhow::Result<()> {
         engines.push(engine);
     }
     for handle in &handles {
-        anyhow::ensure!(handle.submit(vec![0; COMMAND]).await, "the first command isn't taken");
+        anyhow::ensure!(
+            handle.submit(vec![0; COMMAND]).await,
+            "the first command was not accepted"
+        );
     }
     tokio::select! {
         result = leader.serve(&handles, || Ok(cpu_time())) => result?,
@@ -183,5 +186,5 @@ async fn start(
         SyncContext::new(Plain),
         RequestContext::new(100),
     );
-    started.await.map_err(|error| anyhow!("Malachite doesn't start: {error:#}"))
+    started.await.map_err(|error| anyhow!("Malachite failed to start: {error:#}"))
 }

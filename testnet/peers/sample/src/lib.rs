@@ -75,7 +75,7 @@ pub struct Latencies {
 impl Latencies {
     /// Creates an empty histogram.
     pub fn new() -> anyhow::Result<Self> {
-        Ok(Self { histogram: Histogram::new(3).context("three digits are possible")? })
+        Ok(Self { histogram: Histogram::new(3).context("three significant digits are supported")? })
     }
 
     /// Records one call.

@@ -26,7 +26,7 @@ use crate::support::{
 
 const DOCS: &str = include_str!("../../../../../docs/closed-mesh.md");
 const MESH: &str = "roles";
-const DOORS: [&str; 4] = ["nats", "etcd", "faktory", "beanstalkd"];
+const PROTOCOLS: [&str; 4] = ["nats", "etcd", "faktory", "beanstalkd"];
 const STREAM: &str = r#"{"name":"s","subjects":["s"]}"#;
 const PATIENCE: Duration = Duration::from_secs(10);
 const NOT_YET: [&str; 2] = ["NATS/1.0 503", "Nats-Service-Error-Code: 50"];
@@ -73,15 +73,15 @@ struct Host {
     broker_ticket: String,
 }
 
-/// A member with a role: a node with all doors, and one in this process.
+/// A member with a role: a node with all listeners, and one in this process.
 struct Member<'a> {
     host: &'a Host,
     role: &'a str,
     invite: String,
     client: Client,
     library: aether_mesh::Node,
-    /// The addresses of its [`DOORS`].
-    doors: [String; 4],
+    /// The addresses of its [`PROTOCOLS`].
+    urls: [String; 4],
     inboxes: Cell<u32>,
     _node: (Running, TempDir),
 }
@@ -120,18 +120,18 @@ impl Host {
         (invite, node)
     }
 
-    /// Adds a member to the broker that serves the gateway and a NATS door.
+    /// Adds a member to the broker that serves the gateway and a NATS listener.
     async fn open_gateway(&self, node: &aether_mesh::Node, tasks: &mut JoinSet<()>) {
         let ticket = self.broker_ticket.parse().unwrap();
         let broker = Broker::join(node, &ticket, Default::default()).await.unwrap();
         let gateway = broker.serve_gateway(node).await.unwrap();
         let mut options = nats::Options::default();
         options.broker = broker.into();
-        let door = nats::Door::open(node, options).await.unwrap();
+        let server = nats::Door::open(node, options).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         tasks.spawn(async move {
             let _gateway = gateway;
-            match door.run(listener).await {}
+            match server.run(listener).await {}
         });
     }
 }
@@ -143,13 +143,13 @@ impl<'a> Member<'a> {
         let log = home.path().join("log");
         let mut command = aether(home.path());
         command.args(["run", "--preset", "local", "--api", "127.0.0.1:0", "--invite", &invite]);
-        command.args(DOORS.map(|door| format!("--{door}=127.0.0.1:0")));
+        command.args(PROTOCOLS.map(|name| format!("--{name}=127.0.0.1:0")));
         let program = Running::start(command.stderr(fs::File::create(&log).unwrap()));
         let banner = || fs::read_to_string(&log).unwrap();
         until("the banner", || async { banner().contains("\napi ") }).await;
-        let url = |door: &str| {
-            let line = banner().lines().find(|line| line.starts_with(door)).unwrap().to_owned();
-            line[door.len()..].trim().split(',').next().unwrap().to_owned()
+        let url = |name: &str| {
+            let line = banner().lines().find(|line| line.starts_with(name)).unwrap().to_owned();
+            line[name.len()..].trim().split(',').next().unwrap().to_owned()
         };
         let member = Self {
             host,
@@ -157,7 +157,7 @@ impl<'a> Member<'a> {
             invite,
             client: ApiFile::read(&data(home.path())).unwrap().unwrap().client().unwrap(),
             library,
-            doors: DOORS.map(url),
+            urls: PROTOCOLS.map(url),
             inboxes: Cell::new(0),
             _node: (program, home),
         };
@@ -179,14 +179,14 @@ impl<'a> Member<'a> {
         is_allowed
     }
 
-    /// Connects to its NATS door, and returns an inbox that no other client has.
+    /// Connects to its NATS listener, and returns an inbox that no other client has.
     async fn nats(&self) -> (Wire, String) {
         let inbox = format!("{}.{}", self.role, self.inboxes.replace(self.inboxes.get() + 1));
-        (Wire::nats(&self.doors[0], &inbox).await, inbox)
+        (Wire::nats(&self.urls[0], &inbox).await, inbox)
     }
 
-    /// Makes a request at its NATS door, again while no responder is known or reached. One that is
-    /// on a route when the nodes replace their connection is lost.
+    /// Sends a request to its NATS listener, and retries while no responder is known or reached.
+    /// A request that is in flight when the nodes replace their connection is lost.
     async fn request(&self, subject: &str, body: &str) -> String {
         let is_final = |answer: &String| !NOT_YET.iter().any(|text| answer.contains(text));
         within(subject, async {
@@ -202,7 +202,7 @@ impl<'a> Member<'a> {
         .await
     }
 
-    /// Whether a subscriber at its door, in a queue group or in none, gets the host's message.
+    /// Whether a subscriber at its node, in a queue group or in none, gets the host's message.
     async fn receives(&self, group: &str) -> bool {
         let (mut client, inbox) = self.nats().await;
         if !client.is_accepted(&format!("SUB {inbox}.news {group} 1\n")).await {
@@ -238,7 +238,7 @@ impl<'a> Member<'a> {
         tokio::join!(arrived, publish.json("news").send()).1.unwrap().status().is_success()
     }
 
-    /// Creates a consumer at one door, and returns whether its own door gets a message of that.
+    /// Creates a consumer at one node, and returns whether its own node gets a message of that.
     async fn consumes(&self, is_durable: bool) -> bool {
         let name = format!("{}-{is_durable}", self.role);
         let create = format!("$JS.API.CONSUMER.CREATE.s.{name}");
@@ -273,14 +273,14 @@ impl<'a> Member<'a> {
 
     async fn uses_etcd(&self) -> bool {
         let call = async |name: &str| {
-            let request = http().post(format!("{}/v3/kv/{name}", self.doors[1]));
+            let request = http().post(format!("{}/v3/kv/{name}", self.urls[1]));
             request.json(&json!({"key": "YQ=="})).send().await.unwrap().status().is_success()
         };
         call("put").await | call("range").await
     }
 
     async fn pushes_by_faktory(&self) -> bool {
-        let mut client = Wire::connect(&self.doors[2]).await;
+        let mut client = Wire::connect(&self.urls[2]).await;
         let job = json!({"jid": self.role, "jobtype": "test", "args": []});
         client.send(&format!("HELLO {{\"v\":2}}\nPUSH {job}\n")).await;
         let [_greeting, _welcome, answer] =
@@ -289,7 +289,7 @@ impl<'a> Member<'a> {
     }
 
     async fn puts_by_beanstalkd(&self) -> bool {
-        let mut client = Wire::connect(&self.doors[3]).await;
+        let mut client = Wire::connect(&self.urls[3]).await;
         client.send("put 0 0 60 3\njob\n").await;
         client.line().await.starts_with("INSERTED")
     }
@@ -315,9 +315,9 @@ impl<'a> Member<'a> {
         self.api(&requests).await
     }
 
-    async fn may(&self, door: &str, action: &str) -> bool {
+    async fn may(&self, protocol: &str, action: &str) -> bool {
         let gateway = || Tasks::connect(&self.library, "default");
-        match (door, action) {
+        match (protocol, action) {
             ("API, with an invite as the token", _) => self.may_by_token(action).await,
             ("API of its own node", "publish to a topic") => self.publishes_to_topic().await,
             ("NATS", "subscribe") => self.receives("").await,
@@ -354,7 +354,7 @@ impl<'a> Member<'a> {
             ("etcd, with a ticket", "read or write a key") => self.uses_etcd().await,
             ("Faktory, with a ticket", "push a job") => self.pushes_by_faktory().await,
             ("beanstalkd, with a ticket", "put a job") => self.puts_by_beanstalkd().await,
-            _ => panic!("the test doesn't know how to {action} through {door}"),
+            _ => panic!("the test doesn't know how to {action} through {protocol}"),
         }
     }
 }
@@ -376,14 +376,15 @@ async fn each_role_may_do_what_the_docs_say() {
     let members = join_all(header[2..].iter().map(|role| Member::start(&host, role))).await;
     let mut gateway = JoinSet::new();
     for row in rows {
-        let (door, action) = (row[0], row[1]);
-        if door == "NATS, with `queue.gateway`" {
+        let (protocol, action) = (row[0], row[1]);
+        if protocol == "NATS, with `queue.gateway`" {
             host.open_gateway(&writer, &mut gateway).await;
-        } else if door.ends_with("with a ticket") {
+        } else if protocol.ends_with("with a ticket") {
             gateway.shutdown().await;
         }
-        let may = join_all(members.iter().map(|member| Box::pin(member.may(door, action)))).await;
+        let may =
+            join_all(members.iter().map(|member| Box::pin(member.may(protocol, action)))).await;
         let found: Vec<_> = may.into_iter().map(|may| if may { "yes" } else { "no" }).collect();
-        assert_eq!(found, row[2..], "{door}: {action}");
+        assert_eq!(found, row[2..], "{protocol}: {action}");
     }
 }

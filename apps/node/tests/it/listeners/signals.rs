@@ -7,7 +7,7 @@ use tokio::{
     net::{TcpListener, UnixDatagram},
 };
 
-use super::{ALL_DOORS, CONFIG, Connection, create_store_and_broker, greet, start};
+use super::{ALL_LISTENERS, CONFIG, Connection, create_store_and_broker, greet, start};
 use crate::support::{Node, Running, aether_after, until, within};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -17,7 +17,7 @@ async fn a_hangup_reloads_what_it_can_and_names_the_rest() {
         let node = start(setup, access_log).await;
         let at = |name: &str| node.home.path().join(name);
         let changes = "log.filter = 'aether=info,aether_cdn::access=debug'\nblobs.quota = 99999999";
-        fs::write(at(CONFIG), format!("{ALL_DOORS}{access_log}{changes}")).unwrap();
+        fs::write(at(CONFIG), format!("{ALL_LISTENERS}{access_log}{changes}")).unwrap();
         fs::rename(at("access.log"), at("rotated.log")).unwrap();
         node.program.signal("HUP");
         assert!(node.until_logged("need a restart").await.ends_with("keys=\"blobs.quota\""));

@@ -22,15 +22,15 @@ fn notes(node: &Node, arguments: &[&str]) -> String {
     stderr(&done)
 }
 
-/// Makes a request at the node's NATS door, and returns the last line of its answer.
+/// Makes a request at the node's NATS listener, and returns the last line of its answer.
 async fn nats(node: &Node, subject: &str, payload: &str) -> String {
-    let doors = node.client.broker().await.expect("it has a broker").doors;
-    let address = doors[0].strip_prefix("nats nats://").expect("it has the door");
-    let mut stream = TcpStream::connect(address).expect("the door is open");
+    let urls = node.client.broker().await.expect("it has a broker").doors;
+    let address = urls[0].strip_prefix("nats nats://").expect("it has a NATS listener");
+    let mut stream = TcpStream::connect(address).expect("the server is open");
     stream.set_read_timeout(Some(DEADLINE)).expect("it is not 0");
     let publish = format!("PUB {subject} inbox {}\r\n{payload}\r\n", payload.len());
-    write!(stream, "CONNECT {{}}\r\nSUB inbox 1\r\n{publish}").expect("the door reads");
-    let lines = BufReader::new(stream).lines().map(|line| line.expect("the door answers"));
+    write!(stream, "CONNECT {{}}\r\nSUB inbox 1\r\n{publish}").expect("the server reads");
+    let lines = BufReader::new(stream).lines().map(|line| line.expect("the server answers"));
     lines.skip_while(|line| !line.starts_with("MSG")).nth(1).expect("the answer has a payload")
 }
 

@@ -130,7 +130,7 @@ async fn theirs(pages: &[u32]) -> anyhow::Result<Option<HitRatios>> {
     pages.iter().try_for_each(|page| writeln!(text, "{page}"))?;
     let trace = folder.path().join("pages");
     fs::write(&trace, text)?;
-    let trace = trace.to_str().context("the folder for temporary files has an odd name")?;
+    let trace = trace.to_str().context("the temporary folder's path is not UTF-8")?;
     process::output(&program, &[trace.to_owned(), PAGES.1.to_string()]).await.map(Some)
 }
 

@@ -156,7 +156,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     ensure!(origin_task.try_join_next().is_none(), "the origin failed");
     let fetched = requests.load(Ordering::Relaxed) - before.0;
     parse_wrk(&report, fetched, cpu)
-        .with_context(|| format!("wrk said something else than is known: {report}"))
+        .with_context(|| format!("unexpected output from wrk: {report}"))
 }
 
 /// Returns a `wrk` script that requests `count` URLs, the n-th in proportion to 1/n^0.9.

@@ -70,7 +70,7 @@ impl Processes {
                 return Ok(sample);
             }
         }
-        anyhow::bail!("the group doesn't follow the lowest rate")
+        anyhow::bail!("the group cannot sustain the lowest rate")
     }
 
     /// Measures a rate, and returns the sample if the group sustains it.

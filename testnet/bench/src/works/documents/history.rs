@@ -39,11 +39,11 @@ impl History {
     }
 
     fn read(path: &Path, count: usize) -> anyhow::Result<Self> {
-        let what = || format!("{} is no sequential trace", path.display());
+        let what = || format!("{} is not a sequential trace", path.display());
         let mut bytes = Vec::new();
         if path.extension().is_some_and(|ending| ending == "gz") {
             let unpacked = Command::new("gzip").arg("-dc").arg(path).output();
-            bytes = unpacked.context("gzip is needed to read what ends with .gz")?.stdout;
+            bytes = unpacked.context("gzip is needed to read .gz files")?.stdout;
         } else {
             let file = File::open(path);
             file.with_context(|| format!("can't open {}", path.display()))?

@@ -104,7 +104,7 @@ impl Sample {
 /// Runs one trial in this process.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     anyhow::ensure!((2..=33).contains(&trial.nodes), "a trial has 2 to 33 nodes");
-    anyhow::ensure!(trial.size >= 8, "a payload has 8 bytes at least");
+    anyhow::ensure!(trial.size >= 8, "a payload needs at least 8 bytes");
     match trial.subject {
         Subject::Aether => Box::pin(run_on::<Aether>(trial)).await,
         Subject::Plain => Box::pin(run_on::<Plain>(trial)).await,
@@ -183,7 +183,8 @@ async fn load<C: Cluster>(
 
 /// Returns the median and the 99th percentile, in milliseconds.
 fn percentiles(latencies: &[Duration]) -> anyhow::Result<(f64, f64)> {
-    let mut histogram = Histogram::<u64>::new(3).context("three digits are possible")?;
+    let mut histogram =
+        Histogram::<u64>::new(3).context("three significant digits are supported")?;
     for latency in latencies {
         histogram.record(u64::try_from(latency.as_nanos())?)?;
     }

@@ -26,7 +26,7 @@ pub(super) enum Ask {
     Create(String),
     /// Join a store.
     Join(String),
-    /// Open a door to the first store. The response is its port.
+    /// Serve the first store over the etcd-compatible API. The response is its port.
     Door,
     /// Put through the library. The response is the rate.
     Put { clients: usize, seconds: u64, seed: u64 },
@@ -39,7 +39,7 @@ pub(super) enum Ask {
 /// Runs a member until its input closes.
 pub async fn run(data: PathBuf) -> anyhow::Result<()> {
     let node = Node::builder(Preset::Local).mesh("bench").data(data).spawn().await?;
-    let (mut stores, mut doors) = (Vec::<Store>::new(), JoinSet::new());
+    let (mut stores, mut servers) = (Vec::<Store>::new(), JoinSet::new());
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         match serde_json::from_str(&line)? {
@@ -57,7 +57,7 @@ pub async fn run(data: PathBuf) -> anyhow::Result<()> {
                 formed(&stores).await?;
                 let listener = TcpListener::bind("127.0.0.1:0").await?;
                 print(&listener.local_addr()?.port())?;
-                doors.spawn(Door::new(stores[0].clone()).run(listener));
+                servers.spawn(Door::new(stores[0].clone()).run(listener));
             }
             Ask::Put { clients, seconds, seed } => {
                 let put = |store: Store, draw: &mut _| {

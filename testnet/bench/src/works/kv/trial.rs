@@ -139,7 +139,7 @@ fn start_etcd(folder: &Path) -> anyhow::Result<(Vec<Child>, Vec<u16>)> {
             .stderr(Stdio::null())
             .kill_on_drop(true)
             .spawn()
-            .context("there is no etcd: install Debian's etcd-server, or set AETHER_ETCD")
+            .context("etcd not found: install Debian's etcd-server, or set AETHER_ETCD")
     };
     Ok(((0..MEMBERS).map(start).collect::<Result<_, _>>()?, ports[..MEMBERS].to_vec()))
 }

@@ -25,7 +25,7 @@ pub(super) enum Ask {
     Create(u8),
     /// Join a broker. The response is its ticket.
     Join(String),
-    /// Open the doors. The response is the port for NATS, and that for beanstalkd.
+    /// Start the listeners. The response is the port for NATS, and that for beanstalkd.
     Doors,
     /// Push tasks and work on them. The response is the rate of the results.
     Tasks { at_a_time: usize, time: Duration, seed: u64 },
@@ -38,7 +38,7 @@ pub(super) enum Ask {
 /// Runs a member until its input closes.
 pub async fn run(data: PathBuf) -> anyhow::Result<()> {
     let node = Node::builder(Preset::Local).mesh("bench").data(data).spawn().await?;
-    let (mut lines, mut doors) = (BufReader::new(tokio::io::stdin()).lines(), JoinSet::new());
+    let (mut lines, mut servers) = (BufReader::new(tokio::io::stdin()).lines(), JoinSet::new());
     let broker = match serde_json::from_str(&lines.next_line().await?.context("no request")?)? {
         Ask::Create(voters) => Broker::create(&node, "bench", voters, Options::default()).await?,
         Ask::Join(ticket) => Broker::join(&node, &ticket.parse()?, Options::default()).await?,
@@ -47,7 +47,7 @@ pub async fn run(data: PathBuf) -> anyhow::Result<()> {
     print(&broker.ticket(&node).await?.to_string())?;
     while let Some(line) = lines.next_line().await? {
         match serde_json::from_str(&line)? {
-            Ask::Doors => print(&open(&node, &broker, &mut doors).await?)?,
+            Ask::Doors => print(&open(&node, &broker, &mut servers).await?)?,
             Ask::Tasks { at_a_time, time, seed } => {
                 print(&work(broker.tasks(), at_a_time, (time, seed)).await?)?;
             }
@@ -62,7 +62,7 @@ pub async fn run(data: PathBuf) -> anyhow::Result<()> {
 async fn open(
     node: &Node,
     broker: &Broker,
-    doors: &mut JoinSet<Infallible>,
+    servers: &mut JoinSet<Infallible>,
 ) -> anyhow::Result<(u16, u16)> {
     broker.wait_for(|it| it.membership.voters.len() == super::trial::MEMBERS).await?;
     let (one, other) =
@@ -70,8 +70,8 @@ async fn open(
     let (ports, mut options) =
         ((one.local_addr()?.port(), other.local_addr()?.port()), nats::Options::default());
     options.broker = broker.clone().into();
-    doors.spawn(nats::Door::open(node, options).await?.run(one));
-    doors.spawn(beanstalkd::Door::new(broker.clone()).run(other));
+    servers.spawn(nats::Door::open(node, options).await?.run(one));
+    servers.spawn(beanstalkd::Door::new(broker.clone()).run(other));
     Ok(ports)
 }
 

@@ -50,7 +50,10 @@ impl Client {
     async fn next(&mut self) -> anyhow::Result<&[u8]> {
         loop {
             self.line.clear();
-            ensure!(self.stream.read_line(&mut self.line).await? > 0, "the server has hung up");
+            ensure!(
+                self.stream.read_line(&mut self.line).await? > 0,
+                "the server closed the connection"
+            );
             if self.line.starts_with("MSG") {
                 let len: usize = self.line.trim_end().rsplit(' ').next().unwrap_or("").parse()?;
                 self.payload.resize(len + 2, 0);

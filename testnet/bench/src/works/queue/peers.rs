@@ -34,7 +34,7 @@ impl Servers {
     async fn start(&mut self, command: &mut Command, port: u16) -> anyhow::Result<()> {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
         let name = command.as_std().get_program().display().to_string();
-        self.children.push(command.spawn().with_context(|| format!("there is no {name}"))?);
+        self.children.push(command.spawn().with_context(|| format!("{name} not found"))?);
         self.ports.push(port);
         until(&name, async || Ok(TcpStream::connect(("127.0.0.1", port)).await.is_ok())).await
     }

@@ -119,9 +119,9 @@ async fn of_aether(folder: &Path, load: (Duration, u64)) -> anyhow::Result<Sampl
     for member in &mut members[1..] {
         ask::<String>(member, Ask::Join(ticket.clone())).await?;
     }
-    let doors =
+    let servers =
         try_join_all(members.iter_mut().map(|it| ask::<(u16, u16)>(it, Ask::Doors))).await?;
-    let (nats, beanstalkd): (Vec<_>, Vec<_>) = doors.into_iter().unzip();
+    let (nats, beanstalkd): (Vec<_>, Vec<_>) = servers.into_iter().unzip();
     let mut sample = by_nats(&nats, load).await?;
     let work = |(index, member)| {
         let at_a_time = (TASKS_AT_A_TIME + index) / MEMBERS;

@@ -114,9 +114,9 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
 
 async fn run_on<P: Pair>(pair: P, trial: &Trial) -> anyhow::Result<Sample> {
     let pair = Arc::new(pair);
-    tokio::time::timeout(FORM_TIMEOUT, pair.call(vec![0; trial.size]))
-        .await
-        .with_context(|| format!("waited {FORM_TIMEOUT:?} in vain for the first reply"))??;
+    tokio::time::timeout(FORM_TIMEOUT, pair.call(vec![0; trial.size])).await.with_context(
+        || format!("timed out after {FORM_TIMEOUT:?} waiting for the first reply"),
+    )??;
     #[expect(clippy::disallowed_methods, reason = "the bench measures time")]
     let begin = Instant::now() + WARM_UP;
     let window = Window { begin, end: begin + Duration::from_secs_f64(trial.seconds) };
@@ -157,7 +157,7 @@ struct CallStats {
 
 impl CallStats {
     fn new(begin: Instant) -> anyhow::Result<Self> {
-        let latencies = Histogram::new(3).context("three digits are possible")?;
+        let latencies = Histogram::new(3).context("three significant digits are supported")?;
         Ok(Self { latencies, failed: 0, last: begin })
     }
 

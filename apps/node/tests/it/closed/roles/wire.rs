@@ -1,4 +1,4 @@
-//! Clients of the doors that write their text protocols by hand.
+//! Minimal clients of the text protocols.
 
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -13,20 +13,20 @@ pub(super) struct Wire(BufReader<TcpStream>);
 impl Wire {
     pub(super) async fn connect(url: &str) -> Self {
         let (_, address) = url.split_once("://").expect("it is a URL");
-        Self(BufReader::new(TcpStream::connect(address).await.expect("the door is open")))
+        Self(BufReader::new(TcpStream::connect(address).await.expect("the server is open")))
     }
 
     pub(super) async fn send(&mut self, text: &str) {
-        self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await.expect("the door reads");
+        self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await.expect("the server reads");
     }
 
     pub(super) async fn line(&mut self) -> String {
         let mut line = String::new();
-        within("a line", self.0.read_line(&mut line)).await.expect("the door writes text");
+        within("a line", self.0.read_line(&mut line)).await.expect("the server writes text");
         line
     }
 
-    /// Connects to a NATS door, and subscribes to a subject for answers.
+    /// Connects to a NATS listener, and subscribes to a subject for answers.
     pub(super) async fn nats(url: &str, inbox: &str) -> Self {
         let mut wire = Self::connect(url).await;
         wire.line().await;
@@ -35,7 +35,7 @@ impl Wire {
         wire
     }
 
-    /// Whether a NATS door takes some operations without a word.
+    /// Whether a NATS listener accepts the operations without an error.
     pub(super) async fn is_accepted(&mut self, operations: &str) -> bool {
         self.send(&format!("{operations}PING\n")).await;
         self.line().await == "PONG\r\n"

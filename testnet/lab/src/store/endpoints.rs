@@ -31,8 +31,8 @@ pub(super) struct Reply {
     pub(super) is_retried: bool,
 }
 
-/// The doors that clients know of.
-pub(super) struct Doors {
+/// The endpoints that clients know of.
+pub(super) struct Endpoints {
     pub(super) subject: Subject,
     http: reqwest::Client,
     urls: RefCell<BTreeMap<usize, String>>,
@@ -40,7 +40,7 @@ pub(super) struct Doors {
     last_failure: RefCell<String>,
 }
 
-impl Doors {
+impl Endpoints {
     pub(super) fn new(subject: Subject, seed: u64) -> Result<Self> {
         let rng = RefCell::new(ChaCha12Rng::seed_from_u64(seed));
         let last_failure = RefCell::new("none".to_owned());
@@ -56,7 +56,7 @@ impl Doors {
         self.urls.borrow_mut().remove(&node)
     }
 
-    /// Returns the nodes whose doors are open.
+    /// Returns the nodes whose endpoints are open.
     pub(super) fn nodes(&self) -> Vec<usize> {
         self.urls.borrow().keys().copied().collect()
     }
@@ -105,7 +105,7 @@ impl Doors {
             attempt(id.iter().fold(call, |call, id| call.header("idempotency-key", *id))).await
         };
         let (body, sent, is_retried) = self.repeat(node, once).await?;
-        Ok(Reply { body: body.context("a door reports a conflict")?, sent, is_retried })
+        Ok(Reply { body: body.context("the server reported a conflict")?, sent, is_retried })
     }
 
     /// Calls the API of a broker's member until it answers. Returns `None` for a conflict.
@@ -116,8 +116,8 @@ impl Doors {
         path: &str,
         body: &Value,
     ) -> Result<Option<Value>> {
-        let once = async |door: &str| {
-            let url = format!("{}/v1/{path}", door.split(' ').next().unwrap_or_default());
+        let once = async |endpoint: &str| {
+            let url = format!("{}/v1/{path}", endpoint.split(' ').next().unwrap_or_default());
             attempt(self.http.request(method.clone(), url).body(body.to_string())).await
         };
         Ok(self.repeat(node, once).await?.0)
@@ -135,7 +135,7 @@ impl Doors {
         }
     }
 
-    /// Tries doors until one answers. Returns also when that attempt began, and whether another
+    /// Tries endpoints until one answers. Returns also when that attempt began, and whether another
     /// came before it.
     pub(super) async fn repeat<T>(
         &self,
@@ -148,7 +148,7 @@ impl Doors {
             let node = node.or_else(|| nodes.get(self.draw(nodes.len())).copied());
             let url = node.and_then(|node| self.urls.borrow().get(&node).cloned());
             if let Some(url) = url {
-                let (sent, late) = (now(), |_| Ok(Err(format!("no answer in {timeout:?}"))));
+                let (sent, late) = (now(), |_| Ok(Err(format!("timed out after {timeout:?}"))));
                 match tokio::time::timeout(timeout, attempt(&url)).await.unwrap_or_else(late)? {
                     Ok(answer) => return Ok((answer, sent, timeout > TIMEOUT)),
                     Err(why) => *self.last_failure.borrow_mut() = format!("{url}: {why}"),
@@ -179,10 +179,10 @@ async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Option<Value>, 
         | StatusCode::TOO_MANY_REQUESTS
         | StatusCode::SERVICE_UNAVAILABLE
         | StatusCode::GATEWAY_TIMEOUT => return Ok(Err(text)),
-        _ => bail!("a door answers {status}: {text}"),
+        _ => bail!("the server returned {status}: {text}"),
     }
     let body: Value =
-        serde_json::from_str(&text).with_context(|| format!("a door answers {text:?}"))?;
+        serde_json::from_str(&text).with_context(|| format!("malformed response {text:?}"))?;
     // A stream reports its errors in the body. A task's is that of an attempt.
     Ok(if body.get("error").is_some() && body.get("task").is_none() {
         Err(text)
@@ -194,5 +194,5 @@ async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Option<Value>, 
 /// Parses a 64-bit field, which is a string, and absent if it is 0.
 pub(super) fn number<T: std::str::FromStr>(field: &Value) -> Result<T> {
     let text = if field.is_null() { Some("0") } else { field.as_str() };
-    text.and_then(|text| text.parse().ok()).with_context(|| format!("{field} is no number"))
+    text.and_then(|text| text.parse().ok()).with_context(|| format!("{field} is not a number"))
 }
