@@ -8,7 +8,7 @@ use super::{Drill, NODES, subject::Subject, until};
 use crate::api::Replication;
 
 /// The words in which removing a node for the second time is refused.
-const IS_GONE: [&str; 2] = ["is not a member", "is not in the map"];
+const IS_GONE: [&str; 2] = ["is not a member of the", "is not in the map"];
 /// The words in which recovering a map for the second time is refused.
 const IS_RECOVERED: [&str; 1] = ["nothing to recover"];
 
