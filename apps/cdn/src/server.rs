@@ -178,9 +178,15 @@ impl<O: Origin> Server<O> {
 
     /// Sets the timeout after which a client that has stopped reading its response is disconnected.
     /// The default is one minute.
-    pub fn patience(mut self, timeout: Duration) -> Self {
+    pub fn write_timeout(mut self, timeout: Duration) -> Self {
         self.write_timeout = timeout;
         self
+    }
+
+    #[deprecated = "renamed to `write_timeout`"]
+    #[doc(hidden)]
+    pub fn patience(self, timeout: Duration) -> Self {
+        self.write_timeout(timeout)
     }
 
     /// Calls `log` for each request, once its response has been sent or aborted. `log` must not

@@ -32,7 +32,7 @@ impl World {
         edge.spawn(async move {
             let host = upstream.host();
             let server = Server::new(EdgeCache::default(), upstream, host);
-            server.patience(Duration::from_secs(1)).run(listener).await.unwrap();
+            server.write_timeout(Duration::from_secs(1)).run(listener).await.unwrap();
         });
         Self { at, web, _edge: edge }
     }
