@@ -1,58 +1,31 @@
 //! A client for the HTTP API of a running node.
 
-mod blobs;
-mod cdn;
-mod documents;
 mod file;
-mod groups;
-mod ledgers;
 mod options;
-mod pmaps;
-mod presence;
-mod queues;
-mod replication;
-mod services;
-mod shardmaps;
-mod spaces;
-mod stores;
-mod streams;
+mod sse;
 
-use std::{
-    error::Error,
-    io,
-    pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{error::Error, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, TryStream, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, stream};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::{RequestBuilder, Response, StatusCode};
+use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 
-use self::options::TlsFailure;
-pub use self::{
-    file::ApiFile, groups::GroupCall, options::ClientOptions, pmaps::PmapCall,
-    replication::BackupSource, services::ServiceCall,
-};
-use crate::{
-    api::{
-        Diagnosis, Dial, Health, MemberChange, Peer, Problem, Published, Roll, Status, Token,
-        TopicEvent, Topics,
-    },
-    exact_json,
-    sse::EventReader,
-    tls::TlsFileError,
-};
+pub use self::{file::ApiFile, options::ClientOptions};
+use self::{options::TlsFailure, sse::EventReader};
+use crate::{exact_json, server::Problem, tls::TlsFileError};
 
 /// Timeout for connecting to the API.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Idle timeout of an event stream. The node sends a keep-alive every 15 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Timeout of an ordinary request.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The longest URL that the HTTP library sends or accepts.
 const MAX_URL: usize = 65_534;
 
@@ -61,13 +34,15 @@ const MAX_URL: usize = 65_534;
 #[non_exhaustive]
 pub enum ClientError {
     /// The API URL is invalid.
-    #[error("{url:?} is no URL such as http://127.0.0.1:7070 or https://node1.example:7070")]
+    #[error(
+        "invalid URL {url:?}: expected one such as http://127.0.0.1:7070 or https://node1.example:7070"
+    )]
     Url {
         /// The given URL.
         url: String,
     },
     /// The name can't be sent; in a URL, for example, `.` and `..` are relative path segments.
-    #[error("{name:?} can't be asked for over HTTP: choose another name")]
+    #[error("invalid name {name:?}: it cannot be part of a URL")]
     Name {
         /// The name.
         name: String,
@@ -85,19 +60,18 @@ pub enum ClientError {
         bytes: usize,
     },
     /// The token is malformed.
-    #[error("the token to send can't be used")]
+    #[error("invalid API token")]
     Token(#[from] aether_mesh::access::TokenError),
     /// A certificate or a key can't be used.
     #[error(transparent)]
     Tls(#[from] TlsFileError),
     /// The system has no trusted root certificates.
-    #[error("this system has no certificates to trust, so say with --ca which file has some")]
+    #[error("no trusted root certificates found on this system: pass --ca FILE")]
     NoRoots(#[source] Box<dyn Error + Send + Sync>),
     /// The node's certificate isn't trusted.
     #[error(
-        "the certificate of the node at {url} isn't trusted: {why}; --ca FILE says which \
-         certificates to trust, and the node's own is in api-tls.pem of its data folder if it made \
-         it itself"
+        "untrusted certificate at {url}: {why}; pass the certificate to trust with --ca FILE (a \
+         self-signed one is in api-tls.pem in the node's data folder)"
     )]
     Untrusted {
         /// The API's URL.
@@ -107,7 +81,7 @@ pub enum ClientError {
     },
     /// The node requires a client certificate that it trusts.
     #[error(
-        "the node at {url} wants its clients to show a certificate, and {why}; give one that it \
+        "the node at {url} requires a client certificate, and {why}; pass one that it \
          trusts with --cert FILE and --key FILE"
     )]
     Certificate {
@@ -125,7 +99,7 @@ pub enum ClientError {
         source: reqwest::Error,
     },
     /// The connection failed or timed out. The request may or may not have taken effect.
-    #[error("the connection to the node at {url} broke, and what was asked for may be done or not")]
+    #[error("the connection to the node at {url} failed: the request may have taken effect")]
     Broken {
         /// The API's URL.
         url: String,
@@ -133,13 +107,13 @@ pub enum ClientError {
         source: reqwest::Error,
     },
     /// The stream of messages to publish failed. Earlier messages were published.
-    #[error("the messages to publish broke off")]
+    #[error("failed to read the messages to publish")]
     Messages(#[source] Box<dyn Error + Send + Sync>),
     /// The node rejected the request.
     #[error("the node refused: {} ({})", .0.detail, .0.status)]
     Refused(Problem),
     /// The server that responded isn't a node.
-    #[error("what answers at {url} does not speak as a node does: {detail}")]
+    #[error("unexpected response from {url}, which may not be an Aether node: {detail}")]
     Foreign {
         /// The API's URL.
         url: String,
@@ -148,20 +122,23 @@ pub enum ClientError {
     },
 }
 
+/// The parameters of a URL's query.
+pub(crate) type Query<'a> = &'a [(&'a str, &'a (dyn ToString + Sync))];
+
 /// A stream of events from a node.
 pub type Events<T> = Pin<Box<dyn Stream<Item = Result<T, ClientError>> + Send>>;
 
 /// A client of one node. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Client {
-    base: String,
-    http: reqwest::Client,
+    pub(crate) base: String,
+    pub(crate) http: reqwest::Client,
     /// The TLS configuration, if TLS is used.
     tls: Option<Arc<ClientConfig>>,
-    client_id: Option<String>,
-    lookup_timeout: Option<Duration>,
+    pub(crate) client_id: Option<String>,
+    pub(crate) lookup_timeout: Option<Duration>,
     /// Whether the broker may answer from the node's copy.
-    allows_stale: bool,
+    pub(crate) allows_stale: bool,
 }
 
 impl Client {
@@ -220,133 +197,13 @@ impl Client {
         &self.base
     }
 
-    /// Returns the node's current status.
-    pub async fn status(&self) -> Result<Status, ClientError> {
-        self.json(self.get("/v1/status").timeout(TIMEOUT)).await
-    }
-
-    /// Returns whether the node is ready, and the reasons if it isn't.
-    pub async fn health(&self) -> Result<Health, ClientError> {
-        let sent = self.get("/health/ready").timeout(TIMEOUT).send().await;
-        let response = match sent {
-            Ok(response) => response,
-            Err(source) => return Err(self.send_error(source).await),
-        };
-        // The body has the same format for every status.
-        response.json().await.map_err(|source| self.broken(source))
-    }
-
-    /// Lists mesh members and connected peers.
-    pub async fn peers(&self) -> Result<Vec<Peer>, ClientError> {
-        self.json(self.get("/v1/peers").timeout(TIMEOUT)).await
-    }
-
-    /// Returns a diagnosis of the node's connectivity, with advice.
-    pub async fn doctor(&self) -> Result<Diagnosis, ClientError> {
-        self.json(self.get("/v1/doctor").timeout(TIMEOUT)).await
-    }
-
-    /// Lists the topics that the node has joined.
-    pub async fn topics(&self) -> Result<Topics, ClientError> {
-        self.json(self.get("/v1/topics").timeout(TIMEOUT)).await
-    }
-
-    /// Adds an address to the node's seeds.
-    pub async fn dial(&self, address: &str) -> Result<(), ClientError> {
-        let dial = Dial { address: address.to_owned() };
-        let request = self.http.post(format!("{}/v1/peers/dial", self.base)).json(&dial);
-        self.send(request.timeout(TIMEOUT)).await.map(drop)
-    }
-
-    /// Lists the known members and revocations of the node's closed mesh.
-    pub async fn roll(&self) -> Result<Roll, ClientError> {
-        self.json(self.get("/v1/access").timeout(TIMEOUT)).await
-    }
-
-    /// Applies a revocation, given as text.
-    pub async fn revoke(&self, revocation: &str) -> Result<(), ClientError> {
-        self.post_token("/v1/access/revocations", revocation).await
-    }
-
-    /// Renews the node's access with a membership, given as text.
-    pub async fn accept(&self, membership: &str) -> Result<(), ClientError> {
-        self.post_token("/v1/access/membership", membership).await
-    }
-
-    async fn post_token(&self, path: &str, token: &str) -> Result<(), ClientError> {
-        let token = Token { token: token.to_owned() };
-        let request = self.http.post(format!("{}{path}", self.base)).json(&token);
-        self.send(request.timeout(TIMEOUT)).await.map(drop)
-    }
-
-    /// Publishes a stream of messages, after waiting up to `timeout` for `wait_neighbours`
-    /// connected nodes to subscribe to the topic.
-    pub async fn publish<S>(
-        &self,
-        topic: &str,
-        messages: S,
-        wait_neighbours: usize,
-        timeout: Duration,
-    ) -> Result<Published, ClientError>
-    where
-        S: TryStream<Ok = String> + Send + 'static,
-        S::Error: Into<Box<dyn Error + Send + Sync>>,
-    {
-        // The HTTP client would only report a broken connection, so store the cause separately.
-        let broken = Arc::new(Mutex::new(None::<Box<dyn Error + Send + Sync>>));
-        let slot = broken.clone();
-        let lines = messages.map_ok(|message| {
-            let mut line = serde_json::to_vec(&message).expect("a string is JSON");
-            line.push(b'\n');
-            Bytes::from(line)
-        });
-        let lines = lines.map_err(move |error| {
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.into());
-            io::Error::other("the messages broke off")
-        });
-        let mut url = self.messages_url(topic)?;
-        url.query_pairs_mut()
-            .append_pair("wait_neighbours", &wait_neighbours.to_string())
-            .append_pair("timeout_seconds", &timeout.as_secs_f64().to_string());
-        if let Some(id) = &self.client_id {
-            url.query_pairs_mut().append_pair("client_id", id);
-        }
-        let request = self.http.post(url).header("content-type", "application/x-ndjson");
-        let result = self.json(request.body(reqwest::Body::wrap_stream(lines))).await;
-        let cause = broken.lock().unwrap_or_else(PoisonError::into_inner).take();
-        match cause {
-            Some(error) => Err(ClientError::Messages(error)),
-            None => result,
-        }
-    }
-
-    /// Subscribes to future messages, including this node's. Once this returns, no message is lost
-    /// without notice.
-    pub async fn subscribe(&self, topic: &str) -> Result<Events<TopicEvent>, ClientError> {
-        let mut url = self.messages_url(topic)?;
-        if let Some(id) = &self.client_id {
-            url.query_pairs_mut().append_pair("client_id", id);
-        }
-        self.events(self.http.get(url)).await
-    }
-
-    /// Subscribes to future membership changes.
-    pub async fn member_events(&self) -> Result<Events<MemberChange>, ClientError> {
-        self.events(self.get("/v1/members/events")).await
-    }
-
-    fn get(&self, path: &str) -> RequestBuilder {
+    pub(crate) fn get(&self, path: &str) -> RequestBuilder {
         self.http.get(format!("{}{path}", self.base))
-    }
-
-    /// Returns the URL of a topic's messages. The name is always a single path segment.
-    fn messages_url(&self, topic: &str) -> Result<reqwest::Url, ClientError> {
-        self.path(["v1", "topics", topic, "messages"])
     }
 
     /// Builds a route's URL. Each part is one path segment and arrives unchanged: characters that a
     /// URL parser would strip, such as tabs, are encoded first.
-    fn path<'a>(
+    pub(crate) fn path<'a>(
         &self,
         parts: impl IntoIterator<Item = &'a str>,
     ) -> Result<reqwest::Url, ClientError> {
@@ -360,7 +217,7 @@ impl Client {
             path.push('/');
             path.extend(utf8_percent_encode(part, NON_ALPHANUMERIC));
         }
-        // No route ends in an empty segment. An earlier one reaches its route, which judges it.
+        // No route ends in an empty segment. An earlier one reaches its route, which validates it.
         if path.ends_with('/') {
             return Err(ClientError::EmptyName);
         }
@@ -368,7 +225,30 @@ impl Client {
         Ok(url)
     }
 
-    async fn send(&self, request: RequestBuilder) -> Result<Response, ClientError> {
+    /// Begins a request under `/v1`.
+    pub(crate) fn request(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: Query<'_>,
+    ) -> Result<RequestBuilder, ClientError> {
+        let mut url = self.path(["v1"].iter().chain(path).copied())?;
+        for (name, value) in query {
+            url.query_pairs_mut().append_pair(name, &value.to_string());
+        }
+        Ok(self.http.request(method, url))
+    }
+
+    /// Sends an ordinary request, and discards the response.
+    pub(crate) async fn done(&self, request: RequestBuilder) -> Result<(), ClientError> {
+        self.send(request.timeout(TIMEOUT)).await.map(drop)
+    }
+
+    pub(crate) async fn bytes(&self, request: RequestBuilder) -> Result<Bytes, ClientError> {
+        self.send(request).await?.bytes().await.map_err(|source| self.broken(source))
+    }
+
+    pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Response, ClientError> {
         let response = match request.send().await {
             Ok(response) => response,
             Err(source) => return Err(self.send_error(source).await),
@@ -384,27 +264,30 @@ impl Client {
                 let detail = format!("a name is empty, and {}", problem.detail.trim_end());
                 ClientError::Refused(Problem { detail, ..problem })
             }
-            Ok(problem) if problem.detail == crate::api::NO_CERTIFICATE => {
-                ClientError::Certificate { url: self.base.clone(), why: "none was shown" }
+            Ok(problem) if problem.detail == crate::server::NO_CERTIFICATE => {
+                ClientError::Certificate { url: self.base.clone(), why: "none was provided" }
             }
             Ok(problem) => ClientError::Refused(problem),
             Err(_) => self.foreign(format!("status {status} without a problem document")),
         })
     }
 
-    async fn json<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, ClientError> {
+    pub(crate) async fn json<T: DeserializeOwned>(
+        &self,
+        request: RequestBuilder,
+    ) -> Result<T, ClientError> {
         let response = self.send(request).await?;
         let bytes = response.bytes().await.map_err(|source| self.broken(source))?;
         exact_json::read(&bytes).map_err(|error| self.foreign(error.to_string()))
     }
 
-    async fn events<T: DeserializeOwned + Send + 'static>(
+    pub(crate) async fn events<T: DeserializeOwned + Send + 'static>(
         &self,
         request: RequestBuilder,
     ) -> Result<Events<T>, ClientError> {
         let response = self.send(request).await?;
         if response.status() != StatusCode::OK {
-            return Err(self.foreign("no stream of events".to_owned()));
+            return Err(self.foreign("expected an event stream".to_owned()));
         }
         let client = self.clone();
         // A frozen node or a sleeping machine doesn't close its connections.
@@ -419,7 +302,7 @@ impl Client {
         })))
     }
 
-    async fn send_error(&self, source: reqwest::Error) -> ClientError {
+    pub(crate) async fn send_error(&self, source: reqwest::Error) -> ClientError {
         if let Some(bytes) = source.url().map(|url| url.as_str().len())
             && bytes > MAX_URL
         {
@@ -433,19 +316,19 @@ impl Client {
         match failure {
             Some(TlsFailure::Untrusted(why)) => ClientError::Untrusted { url, why },
             Some(TlsFailure::Certificate(why)) => ClientError::Certificate { url, why },
-            Some(TlsFailure::NotTls) => {
-                self.foreign("it speaks no TLS; does its URL begin with http://?".to_owned())
-            }
+            Some(TlsFailure::NotTls) => self.foreign(
+                "the server does not use TLS; try a URL that begins with http://".to_owned(),
+            ),
             None if source.is_connect() => ClientError::Unreachable { url, source },
             None => self.broken(source),
         }
     }
 
-    fn broken(&self, source: reqwest::Error) -> ClientError {
+    pub(crate) fn broken(&self, source: reqwest::Error) -> ClientError {
         ClientError::Broken { url: self.base.clone(), source: source.without_url() }
     }
 
-    fn foreign(&self, detail: String) -> ClientError {
+    pub(crate) fn foreign(&self, detail: String) -> ClientError {
         ClientError::Foreign { url: self.base.clone(), detail }
     }
 }
@@ -500,12 +383,5 @@ mod tests {
         assert!(matches!(in_path, Err(ClientError::TooLong { bytes: 90_000.. })), "{in_path:?}");
         let in_query = client.map_page("space", "map", &slashes, None, 1).await;
         assert!(matches!(in_query, Err(ClientError::TooLong { .. })), "{in_query:?}");
-    }
-
-    #[test]
-    fn a_topic_is_one_segment() {
-        let client = Client::new("http://127.0.0.1:1").unwrap();
-        let url = client.messages_url("a/b c?d").unwrap();
-        assert_eq!(url.path(), "/v1/topics/a%2Fb%20c%3Fd/messages");
     }
 }

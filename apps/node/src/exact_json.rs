@@ -5,6 +5,9 @@
 //! path gets the last bit of many floats wrong. Each number is therefore parsed again from the
 //! source text.
 
+#[cfg(test)]
+pub(crate) mod cases;
+
 use std::{fmt, str::from_utf8};
 
 use serde::de::{
@@ -161,9 +164,6 @@ impl<'de> Visitor<'de> for ExactVisitor<'_, '_> {
         Ok(Value::Object(values))
     }
 }
-
-#[cfg(test)]
-pub(crate) mod cases;
 
 #[cfg(test)]
 mod tests {

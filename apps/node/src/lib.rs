@@ -25,36 +25,55 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Source layout
+//!
+//! A module imports only from the rows above its own. `features.rs` has such a table too.
+//!
+//! | module | job |
+//! |---|---|
+//! | `system` | signals, limits and folders of the operating system |
+//! | `errors` | an error with its causes, on one line |
+//! | `child` | child processes |
+//! | `exact_json` | JSON whose numbers are exact |
+//! | `tls` | certificates, and reloading them |
+//! | `settings` | the config file, variables and flags |
+//! | `server` | the HTTP server: roles, limits, errors, event streams, OpenAPI |
+//! | `client` | the transport of the client |
+//! | `terminal` | common flags, input, output and exit codes of commands |
+//! | `replication` | the health of whatever consensus replicates |
+//! | `raft` | the lifecycle of Raft applications |
+//! | `feature` | the trait that features implement |
+//! | `features` | a folder for each feature |
+//! | `program` | the list of features, and `aether run` |
+//! | `api` | the public path of the API's types |
+//! | `cli` | the public path of the program's entry point |
+//! | `config` | the public path of the settings |
 
-mod admin;
 pub mod api;
-mod api_tokens;
 mod child;
 pub mod cli;
 mod client;
-mod commands;
 pub mod config;
-mod doctor;
+mod errors;
 mod exact_json;
-mod groups;
-mod listeners;
-mod output;
-mod queue;
-mod registry;
+mod feature;
+mod features;
+mod program;
+mod raft;
 mod replication;
-mod site;
-mod sse;
-mod stores;
+mod server;
+mod settings;
 #[cfg_attr(unix, path = "system/unix.rs")]
 #[cfg_attr(windows, path = "system/windows.rs")]
 mod system;
+mod terminal;
 mod tls;
-mod wallet;
 
 pub use self::{
-    client::{
-        ApiFile, BackupSource, Client, ClientError, ClientOptions, Events, GroupCall, PmapCall,
-        ServiceCall,
-    },
+    client::{ApiFile, Client, ClientError, ClientOptions, Events},
+    features::{groups::client::GroupCall, pmaps::client::PmapCall, services::client::ServiceCall},
+    raft::BackupSource,
+    replication::Cluster,
     tls::TlsFileError,
 };

@@ -1,25 +1,45 @@
-//! Health summaries and advice for stores, sharded maps, the broker, groups and ledgers.
+//! The health of everything that consensus replicates, in words and with advice.
 //!
-//! The status commands, the doctor and the commands that wait all use these summaries. The
-//! functions here are pure: the API queries the members and passes their responses in.
+//! Status, readiness, the doctor and the commands that wait all read this one account. A feature
+//! asks its members, and builds the account from their answers with [`Subject`].
 
-pub(crate) mod groups;
-pub(crate) mod maps;
-pub(crate) mod voters;
+mod client;
+mod kind;
+mod types;
 
-use aether_consensus::raft::{self, MemberState};
-use aether_core::PublicKey;
-use aether_mesh::{PeerId, identity::peer_id};
-
-use crate::{
-    api::{Finding, Replica, ReplicaState, Replication, ReplicationKind, ReplicationState},
-    config::DEFAULT_STORE,
+use aether_consensus::{
+    SubmitError,
+    raft::{self, MemberState},
 };
+use aether_core::PublicKey;
+use aether_mesh::{Node, PeerId, identity::peer_id};
+use futures::future::BoxFuture;
 
-/// A store, map, broker, group or ledger of this node.
+pub(crate) use self::kind::{Kind, Membership, Selector};
+pub use self::{
+    kind::Cluster,
+    types::{Replica, ReplicaState, Replication, ReplicationKind, ReplicationState},
+};
+use crate::errors::error_chain;
+
+/// A resource on this node that consensus replicates.
+pub(crate) trait Replicated: Send + Sync {
+    fn cluster(&self) -> Cluster<'_>;
+
+    /// Whether it failed to open, or has stopped on this node. Asks no peer.
+    fn has_stopped(&self) -> BoxFuture<'_, bool>;
+
+    /// Whether this node has caught up and reaches a majority. Waits for no member that is down.
+    fn is_ready<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, bool>;
+
+    /// Asks the members, and describes their answers.
+    fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, Replication>;
+}
+
+/// A replicated resource, as seen from this node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Subject<'a> {
-    pub(crate) kind: ReplicationKind,
+    pub(crate) kind: &'static Kind,
     pub(crate) name: &'a str,
     /// This node.
     pub(crate) me: PublicKey,
@@ -27,48 +47,52 @@ pub(crate) struct Subject<'a> {
 
 /// A state, with its summary and advice.
 #[derive(Debug)]
-struct Verdict {
-    state: ReplicationState,
-    summary: String,
-    advice: Option<String>,
+pub(crate) struct Verdict {
+    pub(crate) state: ReplicationState,
+    pub(crate) summary: String,
+    pub(crate) advice: Option<String>,
 }
 
 impl Verdict {
-    fn new(state: ReplicationState, summary: impl Into<String>) -> Self {
+    pub(crate) fn new(state: ReplicationState, summary: impl Into<String>) -> Self {
         Self { state, summary: summary.into(), advice: None }
     }
 
-    fn advise(self, advice: impl Into<String>) -> Self {
+    pub(crate) fn advise(self, advice: impl Into<String>) -> Self {
         Self { advice: Some(advice.into()), ..self }
     }
 }
 
-impl Subject<'_> {
+impl<'a> Subject<'a> {
+    pub(crate) fn new(Cluster { kind, name }: Cluster<'a>, node: &Node) -> Self {
+        Self { kind, name, me: node.secret_key().public() }
+    }
+
     /// Formats a CLI command for the subject, in backticks.
     pub(crate) fn command(&self, verb: &str, arguments: &str) -> String {
         let Self { kind, name, .. } = *self;
-        let selector = match kind {
-            // `join` takes the name from the ticket.
+        let selector = match kind.selector {
+            // The ticket has the name.
             _ if verb == "join" => String::new(),
-            ReplicationKind::Broker => String::new(),
-            ReplicationKind::Store if name == DEFAULT_STORE => String::new(),
-            ReplicationKind::Store => format!(" --store {name}"),
-            _ => format!(" {name}"),
+            Selector::Single => String::new(),
+            Selector::Flag { default, .. } if name == default => String::new(),
+            Selector::Flag { flag, .. } => format!(" {flag} {name}"),
+            Selector::Argument => format!(" {name}"),
         };
-        format!("`{}`", format!("{} {verb}{selector} {arguments}", kind.command()).trim_end())
+        format!("`{}`", format!("{} {verb}{selector} {arguments}", kind.command).trim_end())
     }
 
     /// Returns the command that deletes this node's replica without notifying the other members.
     pub(crate) fn forget_command(&self) -> String {
-        match self.kind {
-            ReplicationKind::Shardmap => self.command("forget", ""),
-            _ => self.command("leave", "--force"),
+        match self.kind.membership {
+            Membership::Shards => self.command("forget", ""),
+            Membership::Voters => self.command("leave", "--force"),
         }
     }
 
-    fn report(&self, Verdict { state, summary, advice }: Verdict) -> Replication {
+    pub(crate) fn report(&self, Verdict { state, summary, advice }: Verdict) -> Replication {
         Replication {
-            kind: self.kind,
+            kind: self.kind.id,
             name: self.name.to_owned(),
             state,
             summary,
@@ -84,7 +108,7 @@ impl Subject<'_> {
         self.report(self.stopped_verdict(why, None))
     }
 
-    fn stopped_verdict(&self, why: &str, successor: Option<PeerId>) -> Verdict {
+    pub(crate) fn stopped_verdict(&self, why: &str, successor: Option<PeerId>) -> Verdict {
         let verdict =
             Verdict::new(ReplicationState::Stopped, format!("stopped on this node: {why}"));
         let Some(successor) = successor else { return verdict };
@@ -98,7 +122,7 @@ impl Subject<'_> {
     }
 
     /// Returns the verdict while no member has answered this node.
-    fn unanswered(&self) -> Verdict {
+    pub(crate) fn unanswered(&self) -> Verdict {
         Verdict::new(ReplicationState::Joining, "joining: no member has responded yet").advise(
             format!(
                 "check that a member is running and listed by `aether peers`; to cancel, run {}",
@@ -108,7 +132,7 @@ impl Subject<'_> {
     }
 
     /// Returns the advice for a lost majority.
-    fn lost_majority(&self) -> String {
+    pub(crate) fn lost_majority(&self) -> String {
         format!(
             "start the nodes that are down; if their data is permanently lost, back up this node's \
              replica with {}, then run {}",
@@ -118,10 +142,10 @@ impl Subject<'_> {
     }
 
     /// Returns the advice for a member that is not current.
-    fn remedy(&self, peer: PeerId, state: ReplicaState) -> String {
-        let replace = match self.kind {
-            ReplicationKind::Shardmap => self.command("drain", &peer.to_string()),
-            _ => format!(
+    pub(crate) fn remedy(&self, peer: PeerId, state: ReplicaState) -> String {
+        let replace = match self.kind.membership {
+            Membership::Shards => self.command("drain", &peer.to_string()),
+            Membership::Voters => format!(
                 "{} on a new node",
                 self.command("join", &format!("TICKET --replace {peer}"))
             ),
@@ -148,7 +172,7 @@ impl Subject<'_> {
         }
     }
 
-    fn replica(&self, member: &raft::Member) -> Replica {
+    pub(crate) fn replica(&self, member: &raft::Member) -> Replica {
         Replica {
             peer: peer_id(&member.id.node),
             host: None,
@@ -170,7 +194,18 @@ pub(crate) struct Stopped {
     pub(crate) successor: Option<PeerId>,
 }
 
-const fn replica_state(state: MemberState) -> ReplicaState {
+impl Stopped {
+    /// Describes the error that a group returns once it has stopped.
+    pub(crate) fn by(error: &SubmitError) -> Self {
+        let successor = match error {
+            SubmitError::Superseded { by } => Some(*by),
+            _ => None,
+        };
+        Self { why: error_chain(error), successor }
+    }
+}
+
+pub(crate) const fn replica_state(state: MemberState) -> ReplicaState {
     match state {
         MemberState::Current => ReplicaState::Current,
         MemberState::Behind => ReplicaState::Behind,
@@ -184,23 +219,9 @@ const fn replica_state(state: MemberState) -> ReplicaState {
 }
 
 /// Describes how many more member failures can be tolerated.
-fn spare_text(spare: usize) -> String {
+pub(crate) fn spare_text(spare: usize) -> String {
     match spare {
         0 => "cannot lose any".to_owned(),
         spare => format!("can lose {spare}"),
-    }
-}
-
-/// Returns the doctor's finding on a subject.
-pub(crate) fn finding(replication: &Replication) -> Finding {
-    let Replication { kind, name, state, summary, advice, .. } = replication;
-    // A group that waits for its validators is being set up, and impairs nothing yet.
-    let is_founding = *state == ReplicationState::Joining
-        && matches!(kind, ReplicationKind::Group | ReplicationKind::Ledger);
-    Finding {
-        about: kind.to_string(),
-        hinders: *state != ReplicationState::Healthy && !is_founding,
-        says: format!("{name}: {summary}"),
-        advice: advice.clone(),
     }
 }

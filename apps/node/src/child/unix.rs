@@ -18,7 +18,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::output;
+use crate::terminal::output;
 
 /// How often a stopping group is checked for remaining processes.
 const POLL: Duration = Duration::from_millis(20);

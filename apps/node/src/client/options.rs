@@ -264,7 +264,7 @@ mod tests {
         let now = aether_mesh::access::wall_now();
         let until = now + Duration::from_secs(60);
         let role = aether_mesh::access::Role::Reader;
-        let token = crate::api_tokens::token(&key, role, now, until).unwrap().to_text();
+        let token = crate::server::tokens::token(&key, role, now, until).unwrap().to_text();
         let folded = format!(" {}\n{}\n", &token[..50], &token[50..]);
         let options = ClientOptions::default().token(&folded);
         let headers = options.headers().unwrap();

@@ -139,7 +139,7 @@ fn variables_of_any_kubernetes_service_are_left_alone_but_typos_are_not() {
 
 #[test]
 fn the_table_lists_every_key_and_no_other() {
-    let settings = load_from("", &[], Vec::new()).unwrap().to_json().unwrap();
+    let settings = load_from("", &[], Vec::new()).unwrap().sources.to_json().unwrap();
     let mut names = Vec::new();
     for (name, value) in settings.as_object().unwrap() {
         match value.as_object() {

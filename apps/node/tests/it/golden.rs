@@ -16,9 +16,9 @@ const GLOBAL_FLAGS: [&str; 4] = ["--config ", "--data ", "-o, --output ", "-h, -
 fn assert_golden(name: &str, lines: &[String]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(&path, lines.join("\n") + "\n").unwrap();
+        fs::write(&path, lines.join("\n") + "\n").expect("the golden file is writable");
     }
-    let golden = fs::read_to_string(&path).unwrap();
+    let golden = fs::read_to_string(&path).expect("the golden file exists");
     let golden: Vec<&str> = golden.lines().collect();
     let at = golden.iter().zip(lines).take_while(|(old, new)| *old == *new).count();
     assert_eq!(
@@ -107,7 +107,7 @@ fn describe(home: &Path, command: &[&str], lines: &mut Vec<String>) {
     flags.sort();
     lines.extend(flags.iter().map(|flag| format!("  {}", signature(flag))));
     for entry in entries(&help, "Commands:") {
-        let name = entry.split(' ').next().unwrap();
+        let name = entry.split(' ').next().expect("an entry has a name");
         if name != "help" {
             describe(home, &[command, &[name]].concat(), lines);
         }

@@ -1,0 +1,166 @@
+//! The interface between the program and its features.
+//!
+//! Readiness, status, the doctor, the banner, a reload and a stop are all folds over the open
+//! [`Features`], so none of them names a feature.
+
+use std::{any::Any, sync::Arc};
+
+use aether_mesh::Node;
+use futures::future::{BoxFuture, FutureExt as _, join_all};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::{
+    replication::{Kind, Replicated},
+    server::{Listeners, Routes, Server},
+    settings::Sources,
+};
+
+/// A part of a running node. Only [`routes`](Self::routes) is required.
+pub(crate) trait Feature: Any + Send + Sync {
+    /// Returns the feature's HTTP routes, whose handlers get it as their state.
+    fn routes(&self) -> Routes<Self>
+    where
+        Self: Sized;
+
+    /// Reports the current state. Probes call this, so it must be quick and ask no peer.
+    fn report(&self) -> BoxFuture<'_, Report> {
+        async { Report::default() }.boxed()
+    }
+
+    /// Returns findings for `aether doctor`, besides those on the replicas in the report.
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        async { Vec::new() }.boxed()
+    }
+
+    /// Whether a change of this key takes effect at a [`reload`](Self::reload).
+    fn reloads(&self, _key: &str) -> bool {
+        false
+    }
+
+    /// Applies changed settings at SIGHUP. After an error the old ones stay in effect.
+    fn reload<'a>(&'a self, _settings: &'a Sources) -> BoxFuture<'a, anyhow::Result<()>> {
+        async { Ok(()) }.boxed()
+    }
+
+    /// Does the feature's part in one stage of a graceful stop.
+    fn stop(&self, _stage: StopStage) -> BoxFuture<'_, ()> {
+        async {}.boxed()
+    }
+
+    /// Whether the feature must not be dropped until the mesh node has stopped.
+    fn outlives_node(&self) -> bool {
+        false
+    }
+}
+
+/// The stages of a graceful stop, in order. The mesh node runs throughout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StopStage {
+    /// Listeners still accept clients.
+    Announce,
+    /// Listeners are finishing their requests.
+    Drain,
+    /// All requests have ended.
+    Close,
+}
+
+/// A feature's current state.
+#[derive(Default)]
+pub(crate) struct Report {
+    /// The reasons why the node isn't ready. Anyone can read them, so they must hold no names.
+    pub(crate) failures: Vec<String>,
+    /// Everything that the feature replicates by consensus.
+    pub(crate) replicas: Vec<Box<dyn Replicated>>,
+    pub(crate) endpoints: Vec<Endpoint>,
+    /// Subcommands for the banner to suggest in place of the usual ones.
+    pub(crate) suggestions: Vec<&'static str>,
+}
+
+/// An address at which a feature serves clients.
+#[derive(Clone, Debug)]
+pub(crate) struct Endpoint {
+    pub(crate) protocol: &'static str,
+    pub(crate) url: String,
+    /// The kind and name of the resource that is served, if there can be several.
+    pub(crate) resource: Option<(&'static Kind, String)>,
+}
+
+/// One finding of a diagnosis.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Finding {
+    /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
+    /// `spaces`, `store`, `map`, `broker`, `group`, `ledger` or `certificate`.
+    pub about: String,
+    /// Whether the finding impairs the node.
+    pub hinders: bool,
+    /// A human-readable description.
+    pub says: String,
+    /// A human-readable remedy.
+    #[serde(default)]
+    pub advice: Option<String>,
+}
+
+/// Everything that a feature needs in order to open.
+pub(crate) struct Startup<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) settings: &'a Sources,
+    pub(crate) server: &'a mut Server,
+    pub(crate) listeners: &'a mut Listeners,
+    /// All kinds of Raft groups in the program.
+    pub(crate) raft_kinds: &'static [&'static Kind],
+    /// The features that are open so far.
+    pub(crate) features: Features,
+}
+
+impl Startup<'_> {
+    /// Serves a feature's routes, and adds it to the open features.
+    pub(crate) fn add<F: Feature>(&mut self, feature: F) -> Arc<F> {
+        let feature = Arc::new(feature);
+        self.server.mount(feature.routes(), Arc::clone(&feature));
+        self.features.0.push(Arc::clone(&feature) as Arc<dyn Feature>);
+        feature
+    }
+}
+
+/// Open features, in the order in which they were opened.
+#[derive(Clone, Default)]
+pub(crate) struct Features(Vec<Arc<dyn Feature>>);
+
+impl Features {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Feature> {
+        self.0.iter().map(|feature| &**feature)
+    }
+
+    /// Returns the feature of a type.
+    pub(crate) fn get<F: Feature>(&self) -> Option<&F> {
+        self.iter().find_map(|feature| (feature as &dyn Any).downcast_ref())
+    }
+
+    /// Merges the reports of all features.
+    pub(crate) async fn report(&self) -> Report {
+        let mut merged = Report::default();
+        for report in join_all(self.iter().map(Feature::report)).await {
+            merged.failures.extend(report.failures);
+            merged.replicas.extend(report.replicas);
+            merged.endpoints.extend(report.endpoints);
+            merged.suggestions.extend(report.suggestions);
+        }
+        merged
+    }
+
+    /// Collects the findings of all features.
+    pub(crate) async fn diagnose(&self) -> Vec<Finding> {
+        join_all(self.iter().map(Feature::diagnose)).await.concat()
+    }
+
+    /// Takes all features through one stage of a stop, concurrently.
+    pub(crate) async fn stop(&self, stage: StopStage) {
+        join_all(self.iter().map(|feature| feature.stop(stage))).await;
+    }
+
+    /// Drops all features but those that outlive the mesh node.
+    pub(crate) fn release(&mut self) {
+        self.0.retain(|feature| feature.outlives_node());
+    }
+}

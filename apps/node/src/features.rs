@@ -1,0 +1,46 @@
+//! The features. Each has the same files, as far as it needs them:
+//!
+//! | file | content |
+//! |---|---|
+//! | NAME.rs | its state, and its [`Feature`](crate::feature::Feature) |
+//! | types.rs | the JSON types of its routes |
+//! | routes.rs | its route table and handlers |
+//! | client.rs | its methods of [`Client`](crate::Client) |
+//! | cli.rs, commands.rs | the arguments of its commands, and what they do |
+//! | config.rs | its sections of the settings |
+//!
+//! # Source layout
+//!
+//! A feature imports only from the rows above its own.
+//!
+//! | module | feature |
+//! |---|---|
+//! | `node` | status, peers, health and diagnosis |
+//! | `access` | closed meshes and API tokens |
+//! | `topics` | publish and subscribe |
+//! | `services` | calls to other nodes |
+//! | `blobs` | content-addressed storage |
+//! | `spaces` | replicated state that converges, and its maps |
+//! | `documents` | texts and presence in spaces |
+//! | `pmaps` | partitioned maps |
+//! | `groups` | Byzantine consensus, with a registry |
+//! | `ledgers` | accounts and tokens in a group, and the explorer |
+//! | `kv` | key-value stores and sharded maps |
+//! | `queues` | the broker's tasks and streams |
+//! | `sites` | the edge cache |
+//! | `maintenance` | starting the mesh node; the commands `key`, `config`, `doctor` and `repair` |
+
+pub(crate) mod access;
+pub(crate) mod blobs;
+pub(crate) mod documents;
+pub(crate) mod groups;
+pub(crate) mod kv;
+pub(crate) mod ledgers;
+pub(crate) mod maintenance;
+pub(crate) mod node;
+pub(crate) mod pmaps;
+pub(crate) mod queues;
+pub(crate) mod services;
+pub(crate) mod sites;
+pub(crate) mod spaces;
+pub(crate) mod topics;

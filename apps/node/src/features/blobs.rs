@@ -1,0 +1,34 @@
+//! Content-addressed storage.
+
+pub(crate) mod cli;
+mod client;
+pub(crate) mod commands;
+pub(crate) mod routes;
+pub(crate) mod types;
+
+use crate::{
+    feature::Feature,
+    server::{self, Routes, limiter::Limiter},
+};
+
+type Api = server::Api<BlobsFeature>;
+
+/// Maximum concurrent reads of blobs that must be fetched from peers; further ones wait.
+const MAX_FETCHING: usize = 64;
+
+pub(crate) struct BlobsFeature {
+    /// A limit of its own, so that waiting for an unavailable blob delays no other request.
+    fetching: Limiter,
+}
+
+impl BlobsFeature {
+    pub(crate) fn new() -> Self {
+        Self { fetching: Limiter::new(MAX_FETCHING) }
+    }
+}
+
+impl Feature for BlobsFeature {
+    fn routes(&self) -> Routes<Self> {
+        routes::table()
+    }
+}

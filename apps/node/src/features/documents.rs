@@ -1,0 +1,42 @@
+//! Texts that several people edit at once, and presence: who is online, and where.
+
+pub(crate) mod cache;
+pub(crate) mod cli;
+mod client;
+pub(crate) mod commands;
+mod merge;
+pub(crate) mod presence;
+mod routes;
+pub(crate) mod types;
+
+use aether_crdt::Spaces;
+
+use self::{cache::DocumentCache, presence::routes::PresenceCache};
+use crate::{
+    feature::Feature,
+    server::{self, Routes},
+};
+
+type Api = server::Api<DocumentsFeature>;
+
+pub(crate) struct DocumentsFeature {
+    spaces: Spaces,
+    documents: DocumentCache,
+    presence: PresenceCache,
+}
+
+impl DocumentsFeature {
+    pub(crate) fn new(spaces: &Spaces) -> Self {
+        Self {
+            spaces: spaces.clone(),
+            documents: DocumentCache::default(),
+            presence: PresenceCache::default(),
+        }
+    }
+}
+
+impl Feature for DocumentsFeature {
+    fn routes(&self) -> Routes<Self> {
+        presence::routes::add_to(routes::table())
+    }
+}

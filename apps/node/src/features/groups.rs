@@ -1,0 +1,64 @@
+//! Groups: nodes that agree on an order of changes, even if some of them are malicious.
+
+pub(crate) mod cli;
+pub(crate) mod client;
+pub(crate) mod commands;
+pub(crate) mod config;
+mod health;
+pub(crate) mod manager;
+pub(crate) mod proof;
+mod registry;
+pub(crate) mod routes;
+pub(crate) mod types;
+
+use aether_consensus::Options;
+use anyhow::Context as _;
+use futures::future::{BoxFuture, FutureExt as _};
+
+use self::manager::Groups;
+use crate::{
+    feature::{Feature, Report, Startup, StopStage},
+    replication::Replicated,
+    server::{self, Routes},
+};
+
+type Api = server::Api<GroupsFeature>;
+
+pub(crate) struct GroupsFeature {
+    pub(crate) groups: Groups,
+}
+
+impl GroupsFeature {
+    pub(crate) async fn open(start: &mut Startup<'_>) -> anyhow::Result<Self> {
+        let settings: config::Groups = start.settings.section()?;
+        let options = Options { archives: settings.archive, ..Options::default() };
+        let groups =
+            Groups::open(start.node, options).await.context("failed to open the groups")?;
+        start.listeners.spawn(groups.clone().run(start.listeners.stop()));
+        Ok(Self { groups })
+    }
+}
+
+impl Feature for GroupsFeature {
+    fn routes(&self) -> Routes<Self> {
+        routes::table()
+    }
+
+    fn report(&self) -> BoxFuture<'_, Report> {
+        async {
+            let groups = self.groups.list().await.into_iter();
+            let replicas = groups.map(|group| Box::new(group) as Box<dyn Replicated>).collect();
+            Report { replicas, ..Report::default() }
+        }
+        .boxed()
+    }
+
+    fn stop(&self, stage: StopStage) -> BoxFuture<'_, ()> {
+        async move {
+            if stage == StopStage::Close {
+                self.groups.shutdown().await;
+            }
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,117 @@
+//! The health of a group or a ledger, based on the validators that this node is connected to.
+
+use aether_consensus::Status;
+use aether_mesh::identity::peer_id;
+use futures::future::{BoxFuture, FutureExt as _};
+
+use super::manager::entry::GroupEntry;
+use crate::replication::{
+    Cluster, Kind, Membership, Replicated, Replication, ReplicationKind, ReplicationState,
+    Selector, Subject, Verdict, spare_text,
+};
+
+const GROUP: Kind = Kind {
+    id: ReplicationKind::Group,
+    command: "aether group",
+    path: "groups",
+    selector: Selector::Argument,
+    membership: Membership::Voters,
+    namespace: None,
+};
+
+const LEDGER: Kind =
+    Kind { id: ReplicationKind::Ledger, command: "aether ledger", path: "ledgers", ..GROUP };
+
+impl Replicated for GroupEntry {
+    fn cluster(&self) -> Cluster<'_> {
+        Cluster { kind: if self.ledger().is_ok() { &LEDGER } else { &GROUP }, name: self.name() }
+    }
+
+    fn has_stopped(&self) -> BoxFuture<'_, bool> {
+        async {
+            self.failure().is_some() || (self.check_open().is_ok() && self.status().await.is_none())
+        }
+        .boxed()
+    }
+
+    fn is_ready<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, bool> {
+        self.describe(subject).map(|health| health.state != ReplicationState::Unavailable).boxed()
+    }
+
+    fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, Replication> {
+        async move {
+            match (self.status().await, self.next_step()) {
+                (Some(status), _) => describe(subject, &status),
+                (None, Some(next_step)) => founding(subject, next_step),
+                (None, None) => subject.stopped(self.failure().unwrap_or("see the node's log")),
+            }
+        }
+        .boxed()
+    }
+}
+
+/// Describes a group that has not started, given the step that it is waiting for.
+fn founding(subject: Subject<'_>, next_step: String) -> Replication {
+    subject.report(Verdict::new(ReplicationState::Joining, "not started yet").advise(next_step))
+}
+
+/// Describes a running group.
+fn describe(subject: Subject<'_>, status: &Status) -> Replication {
+    let validators = &status.validators;
+    let is_linked = |index: u16| status.place == Some(index) || status.linked.contains(&index);
+    let (linked, absent): (Vec<_>, Vec<_>) =
+        (0..).zip(validators.iter()).partition(|(index, _)| is_linked(*index));
+    let stakes: Vec<u64> = linked.iter().map(|(_, validator)| validator.stake).collect();
+    let links = format!("connected to {} of {} validators", linked.len(), validators.len());
+    let absent: Vec<_> = absent.iter().map(|(_, it)| peer_id(&it.key).to_string()).collect();
+    let start = format!(
+        "start these validators, or check the connection to them: {}",
+        absent.join(" and ")
+    );
+    let spare = spare(stakes, validators.quorum());
+    let verdict = match spare {
+        // A follower needs only one validator, and can't tell how the others are doing.
+        _ if status.place.is_none() && !linked.is_empty() => {
+            Verdict::new(ReplicationState::Healthy, format!("follower, {links}"))
+        }
+        None => {
+            Verdict::new(ReplicationState::Unavailable, format!("no quorum: {links}")).advise(start)
+        }
+        Some(_) if !status.is_voting => {
+            Verdict::new(ReplicationState::Degraded, format!("{links}, but not voting yet"))
+        }
+        Some(spare) => {
+            let summary = format!("works, {links}; {}", spare_text(spare));
+            match absent.is_empty() {
+                true => Verdict::new(ReplicationState::Healthy, summary),
+                false => Verdict::new(ReplicationState::Degraded, summary).advise(start),
+            }
+        }
+    };
+    let has_joined = status.place.is_none() || status.is_voting;
+    Replication { spare: spare.unwrap_or(0), has_joined, ..subject.report(verdict) }
+}
+
+/// Returns how many validators can fail in the worst case, or `None` if there is no quorum.
+fn spare(mut stakes: Vec<u64>, quorum: u64) -> Option<usize> {
+    stakes.sort_unstable();
+    let mut sum = 0;
+    let needed = stakes.iter().position(|stake| {
+        sum += stake;
+        sum >= quorum
+    });
+    needed.map(|last| stakes.len() - 1 - last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_stakes_are_taken_to_fail_first() {
+        assert_eq!(spare(vec![1; 4], 3), Some(1));
+        assert_eq!(spare(vec![1; 3], 3), Some(0));
+        assert_eq!(spare(vec![1; 2], 3), None);
+        assert_eq!(spare(vec![7, 1, 1, 1], 7), Some(0));
+    }
+}

@@ -1,0 +1,59 @@
+//! Key-value stores, with an etcd-compatible API, and sharded maps.
+
+pub(crate) mod cli;
+mod client;
+pub(crate) mod commands;
+pub(crate) mod config;
+pub(crate) mod etcd;
+pub(crate) mod maps;
+pub(crate) mod routes;
+mod store;
+pub(crate) mod types;
+
+use aether_kv::{ShardedMap, Store};
+use anyhow::Context as _;
+use futures::future::{BoxFuture, FutureExt as _};
+
+pub(crate) use self::store::STORE;
+use crate::{
+    feature::{Endpoint, Feature, Report, Startup},
+    raft::Registry,
+    server::{self, Routes},
+};
+
+type Api = server::Api<KvFeature>;
+
+pub(crate) struct KvFeature {
+    stores: Registry<Store>,
+    maps: Registry<ShardedMap>,
+    /// The listeners of the etcd-compatible API.
+    etcd: Vec<Endpoint>,
+}
+
+impl KvFeature {
+    pub(crate) async fn open(start: &mut Startup<'_>) -> anyhow::Result<Self> {
+        let stores = Registry::open(start.node, start.raft_kinds).await;
+        let stores = stores.context("failed to open the stores")?;
+        let maps = Registry::open(start.node, start.raft_kinds).await;
+        let maps = maps.context("failed to open the sharded maps")?;
+        let etcd = etcd::listen(&stores, &start.settings.section()?, start.listeners).await?;
+        Ok(Self { stores, maps, etcd })
+    }
+}
+
+impl Feature for KvFeature {
+    fn routes(&self) -> Routes<Self> {
+        maps::routes::add_to(routes::table())
+    }
+
+    fn report(&self) -> BoxFuture<'_, Report> {
+        let mut replicas = self.stores.replicas();
+        replicas.extend(self.maps.replicas());
+        async { Report { replicas, endpoints: self.etcd.clone(), ..Report::default() } }.boxed()
+    }
+
+    /// A Raft group without handles closes at once, before its leader could hand over.
+    fn outlives_node(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,93 @@
+//! Sharded maps: a directory and a Raft group for each shard.
+
+pub(super) mod cli;
+mod client;
+pub(super) mod commands;
+mod health;
+pub(super) mod routes;
+pub(crate) mod types;
+
+use aether_consensus::raft;
+use aether_kv::{OpenError, Options, ShardedMap, Ticket};
+use aether_mesh::Node;
+
+use super::store::stopped_by;
+use crate::{
+    raft::RaftApp,
+    replication::{
+        Cluster, Kind, Membership, Replication, ReplicationKind, Selector, Stopped, Subject,
+    },
+    server::Problem,
+};
+
+pub(crate) const MAP: Kind = Kind {
+    id: ReplicationKind::Shardmap,
+    command: "aether kv map",
+    path: "shardmaps",
+    selector: Selector::Argument,
+    membership: Membership::Shards,
+    namespace: Some(ShardedMap::NAMESPACE),
+};
+
+impl<'a> Cluster<'a> {
+    /// Refers to a sharded map.
+    pub const fn shardmap(name: &'a str) -> Self {
+        Self { kind: &MAP, name }
+    }
+}
+
+impl RaftApp for ShardedMap {
+    const KIND: &'static Kind = &MAP;
+
+    async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
+        Self::open(node, name, Options::default()).await
+    }
+
+    async fn join(node: &Node, ticket: &Ticket) -> Result<Self, OpenError> {
+        Self::join(node, ticket, Options::default()).await
+    }
+
+    async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
+        Self::forget(node, name).await
+    }
+
+    async fn ticket(&self, _: &Node) -> Result<Ticket, Problem> {
+        Ok(self.ticket().await?)
+    }
+
+    fn is_removed(&self) -> bool {
+        self.is_removed()
+    }
+
+    fn stopped(&self) -> Option<Stopped> {
+        self.table().err().map(stopped_by)
+    }
+
+    async fn is_ready(&self) -> bool {
+        self.ready().await.is_ok()
+    }
+
+    async fn describe(&self, subject: Subject<'_>) -> Replication {
+        match self.health().await {
+            Ok(health) => health::describe(subject, self.stopped(), &health),
+            Err(error) => subject.stopped(&self.stopped().unwrap_or_else(|| stopped_by(error)).why),
+        }
+    }
+
+    async fn close(self) -> bool {
+        self.shutdown().await;
+        true
+    }
+
+    async fn yields_to(
+        node: &Node,
+        current: Option<&Self>,
+        ticket: &Ticket,
+    ) -> Result<bool, Problem> {
+        raft::check_successor(node, ticket).await?;
+        match current {
+            Some(map) if map.is_replaceable() => Ok(map.ticket().await?.id() != ticket.id()),
+            _ => Ok(false),
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! A store as a Raft application.
+
+use aether_consensus::raft::Health;
+use aether_core::PublicKey;
+use aether_kv::{Error, OpenError, Options, Store, Ticket};
+use aether_mesh::Node;
+
+use super::config::DEFAULT_STORE;
+use crate::{
+    errors::error_chain,
+    raft::{self, LocalStatus, RaftApp, SingleGroup},
+    replication::{
+        Cluster, Kind, Membership, Replication, ReplicationKind, Selector, Stopped, Subject,
+    },
+    server::Problem,
+};
+
+pub(crate) const STORE: Kind = Kind {
+    id: ReplicationKind::Store,
+    command: "aether kv",
+    path: "stores",
+    selector: Selector::Flag { flag: "--store", default: DEFAULT_STORE },
+    membership: Membership::Voters,
+    namespace: Some(Store::NAMESPACE),
+};
+
+impl<'a> Cluster<'a> {
+    /// Refers to a key-value store.
+    pub const fn store(name: &'a str) -> Self {
+        Self { kind: &STORE, name }
+    }
+}
+
+/// Describes the error that a store or map returns once it has stopped.
+pub(super) fn stopped_by(error: Error) -> Stopped {
+    match error {
+        Error::Group(error) => Stopped::by(&error),
+        error => Stopped { why: error_chain(&error), successor: None },
+    }
+}
+
+impl RaftApp for Store {
+    const KIND: &'static Kind = &STORE;
+
+    async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
+        Self::open(node, name, Options::default()).await
+    }
+
+    async fn join(node: &Node, ticket: &Ticket) -> Result<Self, OpenError> {
+        Self::join(node, ticket, Options::default()).await
+    }
+
+    async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
+        Self::forget(node, name).await
+    }
+
+    async fn ticket(&self, node: &Node) -> Result<Ticket, Problem> {
+        Ok(self.ticket(node).await?)
+    }
+
+    fn is_removed(&self) -> bool {
+        self.is_removed()
+    }
+
+    fn stopped(&self) -> Option<Stopped> {
+        self.status().err().map(stopped_by)
+    }
+
+    async fn is_ready(&self) -> bool {
+        self.ready().await.is_ok()
+    }
+
+    async fn describe(&self, subject: Subject<'_>) -> Replication {
+        raft::health::describe(subject, self).await
+    }
+}
+
+impl SingleGroup for Store {
+    type Error = Error;
+
+    async fn recover(node: &Node, name: &str) -> Result<Self, OpenError> {
+        Self::recover(node, name, Options::default()).await
+    }
+
+    fn check_recoverable(&self) -> Result<(), Problem> {
+        match self.status() {
+            Err(incomplete @ Error::Incomplete) => Err(Problem::conflict(incomplete)),
+            _ => Ok(()),
+        }
+    }
+
+    fn local_status(&self) -> Result<LocalStatus, Error> {
+        let aether_kv::Status { group, size, quota, .. } = self.status()?;
+        Ok(LocalStatus { group, size, quota })
+    }
+
+    async fn health(&self) -> Result<Health, Error> {
+        self.health().await
+    }
+
+    async fn remove_member(&self, node: &PublicKey) -> Result<(), Error> {
+        self.remove_member(node).await
+    }
+
+    async fn move_leader(&self, node: &PublicKey) -> Result<(), Error> {
+        self.transfer_leadership(node).await
+    }
+}

@@ -1,0 +1,477 @@
+//! `aether ledger`.
+
+mod accounts;
+pub(crate) mod dev;
+mod export;
+mod faucet;
+pub(super) mod history;
+mod request;
+mod signing;
+
+use std::{collections::BTreeMap, ops::Range, path::Path};
+
+use aether_consensus::{Ticket, TicketTarget};
+use aether_core::Hash;
+use aether_ledger::{
+    Account, Address, NodeKey, Receipt, RequestId, TransactionId,
+    tokens::{Call, Escrow},
+};
+use aether_mesh::{
+    PeerId,
+    access::{Wall, wall_now},
+    identity::public_key,
+};
+use anyhow::{Context as _, bail};
+use serde_json::{Value, json};
+
+use self::request::{Request, transact};
+use super::{
+    cli::{Keys, LedgerCommand, SignArgs, StakingArgs, ValidatorArgs},
+    types::{LedgerStanding, LedgerTransaction, NewLedger, NewStaking},
+    wallet::Wallet,
+};
+use crate::{
+    features::groups::{
+        cli::{GroupArgs, GroupCallArgs},
+        commands::{file, members, print_ticket},
+        proof::{ProofFile, Proved},
+        types::GroupMembers,
+    },
+    terminal::{Common, Connected, Interrupted, Output, output, read_ticket, until_stopped},
+};
+
+/// Unix times of this century, in seconds. Read as milliseconds they fall in the 1970s, so an
+/// escrow with such a deadline would already have expired.
+const SECONDS: Range<u64> = 946_684_800..4_102_444_800;
+
+/// The number of recent blocks over which validator uptime is computed.
+const UPTIME_WINDOW: u64 = 100;
+
+pub(crate) async fn ledger(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
+    // Transaction commands handle Ctrl-C themselves, to explain how to retry.
+    let is_transaction = matches!(
+        command,
+        LedgerCommand::Send { .. }
+            | LedgerCommand::Call { .. }
+            | LedgerCommand::Stake { .. }
+            | LedgerCommand::Unstake { .. }
+            | LedgerCommand::Redeem { .. }
+    );
+    let work = Box::pin(run(common, command));
+    if is_transaction { work.await } else { until_stopped(false, work).await }
+}
+
+async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
+    let wallet = || anyhow::Ok(Wallet::new(&common.data_folder()?));
+    match command {
+        LedgerCommand::Init { new, fund, accounts_of, fee, fee_per_byte, staking, governor } => {
+            let (wallet, node) = (wallet()?, Connected::new(common, &new.remote)?);
+            let mut accounts = match accounts_of {
+                Some(other) => accounts::spendable(&node, &other).await?,
+                None => BTreeMap::new(),
+            };
+            let staking = staking_of(&wallet, &staking)?;
+            for (who, coins) in fund {
+                let has = accounts.entry(wallet.address(&who)?).or_insert(0_u64);
+                *has = has.checked_add(coins).context("initial balance is too large")?;
+            }
+            let governor = governor.map(|who| wallet.address(&who)).transpose()?;
+            let mut group = new.group();
+            if staking.is_some() {
+                group.validators = 1;
+            }
+            let new = NewLedger { group, accounts, fee, fee_per_byte, staking, governor };
+            print_ticket(common, &node, &node.explain(node.client.create_ledger(&new).await)?).await
+        }
+        LedgerCommand::Status(target) => status(common, &target).await,
+        LedgerCommand::Validators(target) => validators(common, &target).await,
+        LedgerCommand::Keys(keys) => self::keys(common, &wallet()?, &keys).await,
+        LedgerCommand::Faucet(faucet) => faucet::run(common, &wallet()?, faucet).await,
+        LedgerCommand::Send { args, to, amount, of: token, signed } => {
+            let wallet = wallet()?;
+            let call = Call::Pay { token, to: vec![(wallet.address(&to)?, amount)] };
+            submit(common, &args, &wallet, &signed, &call).await
+        }
+        LedgerCommand::Call { args, call, signed } => {
+            submit(common, &args, &wallet()?, &signed, &parse_call(&call)?).await
+        }
+        LedgerCommand::Stake { args, coins, voter } => {
+            let call = |validator| Call::Stake { validator, coins };
+            stake(common, &args, &wallet()?, &voter, call).await
+        }
+        LedgerCommand::Unstake { args, voter } => {
+            let call = |validator| Call::Unstake { validator };
+            stake(common, &args, &wallet()?, &voter, call).await
+        }
+        LedgerCommand::Redeem { args, voter } => {
+            let call = |validator| Call::Redeem { validator };
+            stake(common, &args, &wallet()?, &voter, call).await
+        }
+        LedgerCommand::Accounts(target) => accounts::show(common, &target, &wallet()?).await,
+        LedgerCommand::Export(target) => export::run(common, &target).await,
+        LedgerCommand::Balance { args, who, local } => {
+            balance(common, &args, &wallet()?.address(&who)?, local).await
+        }
+        LedgerCommand::History { target, who, period } => {
+            let wallet = wallet()?;
+            let who = wallet.address(&who)?;
+            history::show(common, &target, &wallet, (&who, &period)).await
+        }
+        LedgerCommand::Tx { target, id } => {
+            let node = Connected::new(common, &target.remote)?;
+            let found = node.client.ledger_transaction(&target.group, &id).await;
+            print_transaction(common, &node.explain(found)?)
+        }
+        LedgerCommand::Prove { args, what, file } => {
+            prove(common, &args, &wallet()?, &what, &file).await
+        }
+        LedgerCommand::Verify { file, ticket } => verify(common, &file, ticket),
+    }
+}
+
+async fn keys(common: &Common, wallet: &Wallet, command: &Keys) -> anyhow::Result<()> {
+    let keys = match command {
+        Keys::New { name } => {
+            let address = wallet.generate(name)?;
+            return match common.output {
+                Output::Json => Ok(output::json(&json!({ "name": name, "address": address }))?),
+                Output::Table => Ok(output::line(&address.to_string())?),
+            };
+        }
+        Keys::Sign { name } => return signing::serve(&wallet.open(name)?).await,
+        Keys::List => wallet.list()?,
+    };
+    if common.output == Output::Json {
+        let key = |(name, address)| json!({ "name": name, "address": address });
+        return Ok(output::json(
+            &keys.iter().map(|(name, it)| key((name, it))).collect::<Vec<_>>(),
+        )?);
+    }
+    if keys.is_empty() {
+        output::note("no keys yet; `aether ledger keys new` creates one");
+        return Ok(());
+    }
+    let mut table = output::table(&["NAME", "ADDRESS"]);
+    for (name, address) in keys {
+        table.add_row([name, address.to_string()]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
+    let node = Connected::new(common, &target.remote)?;
+    let ledger = node.explain(node.client.ledger(&target.group).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&ledger)?);
+    }
+    let mut table = output::table(&["LEDGER", &output::sanitize(&ledger.name)]);
+    let validators: Vec<_> = ledger.validators.iter().map(ToString::to_string).collect();
+    let (fee, byte) = (ledger.fee, ledger.fee_per_byte);
+    let members = node.client.group_members(&target.group).await.ok();
+    let lost: Vec<_> = members.iter().flat_map(unlinked).map(ToString::to_string).collect();
+    let lost = if lost.is_empty() { "-".to_owned() } else { lost.join("\n") };
+    for (name, value) in [
+        ("id", ledger.id),
+        ("block", ledger.height.to_string()),
+        ("state", ledger.root),
+        ("minimum fee", format!("{fee}, plus {byte} per byte")),
+        ("validators", validators.join("\n")),
+        ("not linked", lost),
+    ] {
+        table.add_row([name, &value]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
+    let node = Connected::new(common, &target.remote)?;
+    let ledger = node.explain(node.client.ledger(&target.group).await)?;
+    let blocks =
+        node.explain(node.client.ledger_blocks(&target.group, None, UPTIME_WINDOW).await)?.blocks;
+    let turns = ledger.validators.iter().map(|peer| {
+        let led = blocks.iter().filter(|it| it.proposer == *peer).count();
+        (peer, led, blocks.iter().filter(|it| it.missed.contains(peer)).count())
+    });
+    // Nodes of earlier releases don't report the members.
+    let members = node.client.group_members(&target.group).await.ok();
+    let lost: Vec<&PeerId> = members.iter().flat_map(unlinked).collect();
+    if common.output == Output::Json {
+        let turn = |(peer, led, missed): (&PeerId, usize, usize)| {
+            let (is_linked, peer) = (!lost.contains(&peer), peer.to_string());
+            json!({ "peer": peer, "blocks": led, "missed": missed, "is_linked": is_linked })
+        };
+        return Ok(turns.map(turn).try_for_each(|turn| output::json(&turn))?);
+    }
+    let mut table = output::table(&["VALIDATOR", "UPTIME", "BLOCKS", "MISSED", "STATUS"]);
+    for (peer, led, missed) in turns {
+        let uptime = (100 * led).checked_div(led + missed).unwrap_or(100);
+        table.add_row([
+            peer.to_string(),
+            format!("{uptime} %"),
+            led.to_string(),
+            missed.to_string(),
+            if lost.contains(&peer) { "not linked".to_owned() } else { "up".to_owned() },
+        ]);
+    }
+    output::note(&format!("uptime over the last {} blocks", blocks.len()));
+    output::line(&table.trim_fmt())?;
+    if !lost.is_empty() {
+        let ledger = output::sanitize(&target.group);
+        output::note(&format!(
+            "to replace a permanently lost validator, run on the other validators: `aether group \
+             elect {ledger} NEW --replace LOST`"
+        ));
+    }
+    members.map_or(Ok(()), |members| members::motions(&members))
+}
+
+/// Returns the validators that the queried node has no link to.
+fn unlinked(members: &GroupMembers) -> impl Iterator<Item = &PeerId> {
+    let lost = members.members.iter().filter(|it| !it.is_linked && !it.is_self);
+    lost.map(|it| &it.peer)
+}
+
+/// Returns a new ledger's staking parameters, if its validators are selected by stake.
+fn staking_of(wallet: &Wallet, stakes: &StakingArgs) -> anyhow::Result<Option<NewStaking>> {
+    let StakingArgs { staked_by, least_stake: least, term, lost } = stakes;
+    let Some(founder) = staked_by else { return Ok(None) };
+    let (founder, term_seconds) = (wallet.address(founder)?, term.as_secs());
+    Ok(Some(NewStaking { founder, least: *least, term_seconds, lost_percent: *lost }))
+}
+
+/// Submits a call that changes a node's stake.
+async fn stake(
+    common: &Common,
+    args: &GroupCallArgs,
+    wallet: &Wallet,
+    voter: &ValidatorArgs,
+    call: impl FnOnce(NodeKey) -> Call,
+) -> anyhow::Result<()> {
+    let peer = match voter.node {
+        Some(peer) => peer,
+        None => {
+            let node = Connected::new(common, &args.target.remote)?;
+            node.explain(node.client.status().await)?.peer
+        }
+    };
+    let key = public_key(&peer).with_context(|| format!("invalid node id {peer}"))?;
+    submit(common, args, wallet, &voter.signed, &call(key.into())).await
+}
+
+/// Parses a call. Rejects unknown keys, such as a misspelled `token`, which would otherwise be
+/// silently ignored.
+fn parse_call(text: &str) -> anyhow::Result<Call> {
+    let call: Call = serde_json::from_str(text).context("invalid ledger call")?;
+    if let Call::Hold(Escrow { until, .. }) = &call
+        && SECONDS.contains(until)
+    {
+        bail!("`until` must be in milliseconds, but {until} looks like seconds: multiply by 1000");
+    }
+    if let Call::Hold(Escrow { until, .. }) = &call
+        && *until <= wall_now().as_secs() * 1000
+    {
+        bail!("the escrow's deadline is in the past: {}", Wall::from_secs(until / 1000));
+    }
+    let (given, read) = (serde_json::from_str(text)?, serde_json::to_value(&call)?);
+    match unknown_key(&given, &read) {
+        Some(key) => bail!("unknown field {key:?} in the call: remove it, or check for a typo"),
+        None => Ok(call),
+    }
+}
+
+/// Returns a key of `given` that is missing from the re-serialized call `read`.
+fn unknown_key<'a>(given: &'a Value, read: &Value) -> Option<&'a str> {
+    match (given, read) {
+        (Value::Object(given), Value::Object(read)) => {
+            given.iter().find_map(|(key, value)| match read.get(key) {
+                Some(read) => unknown_key(value, read),
+                None => Some(&key[..]),
+            })
+        }
+        (Value::Array(given), Value::Array(read)) => {
+            given.iter().zip(read).find_map(|(given, read)| unknown_key(given, read))
+        }
+        _ => None,
+    }
+}
+
+/// Signs and submits a call, and prints the transaction once it is final.
+async fn submit(
+    common: &Common,
+    args: &GroupCallArgs,
+    wallet: &Wallet,
+    SignArgs { from, signer, fee, id }: &SignArgs,
+    call: &Call,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, &args.target.remote)?;
+    let (once, id) = (id.is_some(), id.clone().unwrap_or_else(RequestId::random));
+    let request = Request { call, id: &id, once, fee: *fee };
+    let work = async {
+        let done = match signer {
+            Some(command) => {
+                let mut signer = signing::ExternalSigner::start(command).await?;
+                transact(&node, args, &mut signer, &request).await?
+            }
+            None => transact(&node, args, &mut wallet.open(from)?, &request).await?,
+        };
+        match common.output {
+            Output::Json => Ok(output::json(&done)?),
+            Output::Table => Ok(output::line(&done.id.0.to_string())?),
+        }
+    };
+    let result = until_stopped(false, work).await;
+    if let (Err(error), Some(again)) = (&result, request.retry_hint())
+        && error.is::<Interrupted>()
+    {
+        output::note(&again);
+    }
+    result
+}
+
+fn print_transaction(common: &Common, transaction: &LedgerTransaction) -> anyhow::Result<()> {
+    if common.output == Output::Json {
+        return Ok(output::json(transaction)?);
+    }
+    Ok(output::line(&match &transaction.standing {
+        LedgerStanding::Waiting => "pending: waiting for consensus".to_owned(),
+        LedgerStanding::Final { height, time_ms } => {
+            format!("final in block {height}, at {}", Wall::from_secs(time_ms / 1000))
+        }
+        LedgerStanding::Refused { why } => format!("refused: {}", output::sanitize(why)),
+    })?)
+}
+
+async fn balance(
+    common: &Common,
+    args: &GroupCallArgs,
+    who: &Address,
+    local: bool,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, &args.target.remote)?;
+    let account = node.client.ledger_account(&args.target.group, who, args.call(local)).await;
+    let account = node.explain(account)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&account)?);
+    }
+    if account.tokens.is_empty() {
+        return Ok(output::line(&account.coins.to_string())?);
+    }
+    let mut table = output::table(&["AMOUNT", "OF"]);
+    table.add_row([account.coins.to_string(), "coins".to_owned()]);
+    for (token, amount) in account.tokens {
+        table.add_row([amount.to_string(), token.to_string()]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn prove(
+    common: &Common,
+    args: &GroupCallArgs,
+    wallet: &Wallet,
+    what: &str,
+    file: &Path,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, &args.target.remote)?;
+    let (ledger, call) = (&args.target.group, args.call(false));
+    let proof = match what.parse().map(TransactionId) {
+        Ok(id) => node.client.transaction_proof(ledger, &id, call).await,
+        Err(_) => node.client.ledger_proof(ledger, &wallet.address(what)?, call).await,
+    };
+    file::write(file, &node.explain(proof)?)?;
+    let (ledger, file) = (output::sanitize(ledger), file.display());
+    output::note(&format!(
+        "anyone can verify the proof with `aether ledger verify {file} --ticket TICKET`, using \
+         the ticket from `aether group ticket {ledger}`"
+    ));
+    Ok(())
+}
+
+fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
+    let TicketTarget::Genesis(genesis) = Ticket::decode(&read_ticket(ticket)?)?.target else {
+        bail!(
+            "the ticket predates the ledger's start; get a current one with `aether group ticket`"
+        );
+    };
+    let bytes = std::fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
+    let file = ProofFile::decode(&bytes)?;
+    let header = file.verify(&genesis).context("proof verification failed")?;
+    let Proved::Row { key, proof } = &file.proved else {
+        bail!("this is a proof of a group command: verify it with `aether group verify`");
+    };
+    let known = ProvedRow::read(key, proof.value.as_deref());
+    let known = known.context("the proof is not about an account or a transaction")?;
+    let (height, time) = (header.applied.height, Wall::from_secs(header.time / 1000));
+    if common.output == Output::Json {
+        let mut object = json!({
+            "ledger": genesis.id()?.to_string(),
+            "name": genesis.name,
+            "height": height,
+        });
+        object.as_object_mut().expect("built as a JSON object above").extend(known.json());
+        return Ok(output::json(&object)?);
+    }
+    let (what, of) = known.summary();
+    let mut table = output::table(&["PROVED", &what]);
+    for (name, value) in [
+        of,
+        ("ledger", format!("{} ({})", output::sanitize(&genesis.name), genesis.id()?)),
+        ("after block", height.to_string()),
+        ("certified at", time.to_string()),
+    ] {
+        table.add_row([name, &value]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+/// A decoded row of a ledger's state.
+enum ProvedRow {
+    Account(Address, Account),
+    Transaction(TransactionId, Option<Receipt>),
+}
+
+impl ProvedRow {
+    fn read(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
+        let name: [u8; 32] = key.get(1..)?.try_into().ok()?;
+        let (address, id) = (Address::from_bytes(name), TransactionId(Hash::from_bytes(name)));
+        if Account::row(&address) == key {
+            return Account::read(value).map(|account| Self::Account(address, account));
+        }
+        let receipt = match value {
+            Some(value) => Some(Receipt::read(&id, value)?),
+            None => None,
+        };
+        (Receipt::row(&id) == key).then_some(Self::Transaction(id, receipt))
+    }
+
+    fn json(&self) -> serde_json::Map<String, Value> {
+        let object = match self {
+            Self::Account(address, Account { nonce, coins }) => {
+                json!({
+                    "address": address,
+                    "coins": coins,
+                    "coins_text": coins.to_string(),
+                    "nonce": nonce,
+                })
+            }
+            Self::Transaction(id, receipt) => {
+                json!({ "transaction": id, "final_in": receipt.map(|it| it.height) })
+            }
+        };
+        serde_json::from_value(object).expect("built as a JSON object above")
+    }
+
+    fn summary(&self) -> (String, (&'static str, String)) {
+        match self {
+            Self::Account(address, account) => {
+                (format!("{} coins", account.coins), ("account", address.to_string()))
+            }
+            Self::Transaction(id, receipt) => {
+                let what = match receipt {
+                    Some(it) => format!("took effect in block {}", it.height),
+                    None => "has had no effect".to_owned(),
+                };
+                (what, ("transaction", id.to_string()))
+            }
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! `aether ledger dev`: a local ledger for development.
+
+use std::path::PathBuf;
+
+use aether_consensus::{Ticket, TicketTarget};
+use aether_core::{Domain, SecretKey};
+use aether_ledger::{Address, GenesisConfig, KdfParams, Signers};
+use aether_light::{Genesis, Validator, Validators};
+use aether_mesh::{
+    Node,
+    identity::{self, IdentityError},
+};
+use anyhow::ensure;
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::{
+    client::ApiFile,
+    feature::Features,
+    features::ledgers::{LedgersFeature, cli::Dev, wallet::Wallet},
+    settings::Override,
+    terminal::{Common, Output, output},
+};
+
+const KEY: Domain = Domain::new("aether 2026-12 dev chain key v1");
+
+/// The name of the ledger and of its mesh.
+const NAME: &str = "dev";
+
+/// The keys' password. It protects nothing, since anyone can derive the keys.
+const PASSWORD: &str = "dev";
+
+const EFFORT: KdfParams = KdfParams { memory: 8, passes: 1 };
+
+/// The names of the first accounts.
+const NAMES: [&str; 10] =
+    ["alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy"];
+
+/// A single-validator chain whose accounts and keys are derived from a seed.
+pub(crate) struct Chain {
+    seed: String,
+    coins: u64,
+    accounts: u16,
+    /// The address of the HTTP API, if a flag gives one.
+    api: Option<String>,
+    output: Output,
+    data: PathBuf,
+    /// The temporary data folder, deleted on drop; `None` if the data is to persist.
+    folder: Option<TempDir>,
+}
+
+impl Chain {
+    /// Creates a chain in the given data folder, or else in a temporary one.
+    pub(crate) fn new(common: &Common, dev: Dev) -> anyhow::Result<Self> {
+        let (data, folder) = match &common.data {
+            Some(data) => (data.clone(), None),
+            None => {
+                let folder = tempfile::Builder::new().prefix("aether-dev-").tempdir()?;
+                (folder.path().to_owned(), Some(folder))
+            }
+        };
+        let Dev { seed, coins, accounts, api } = dev;
+        let chain = Self { seed, coins, accounts, api, output: common.output, data, folder };
+        chain.prepare()?;
+        Ok(chain)
+    }
+
+    /// Returns the setting overrides that make this a standalone node.
+    pub(crate) fn settings(&self) -> Vec<Override> {
+        let data = self.data.to_string_lossy().into_owned();
+        let mut overrides = vec![
+            Override::flag("ledger dev", "data", data),
+            Override::flag("ledger dev", "preset", "local"),
+            Override::flag("ledger dev", "mesh", NAME),
+            Override::flag("ledger dev", "network.seeds", Vec::<String>::new()),
+            Override::flag("ledger dev", "log.filter", "warn"),
+        ];
+        overrides.extend(self.api.clone().map(|api| Override::flag("--api", "api.listen", api)));
+        overrides
+    }
+
+    fn key(&self, of: &str) -> SecretKey {
+        let seed = KEY.hash(self.seed.as_bytes());
+        SecretKey::from_bytes(
+            *KEY.hasher().update(seed.as_ref()).update(of.as_bytes()).finish().as_bytes(),
+        )
+    }
+
+    /// Returns the name and key of each account.
+    fn keys(&self) -> impl Iterator<Item = (String, SecretKey)> {
+        (0..usize::from(self.accounts)).map(|at| {
+            let name = NAMES.get(at).map_or_else(|| format!("a{}", at + 1), ToString::to_string);
+            let key = self.key(&name);
+            (name, key)
+        })
+    }
+
+    /// Writes the node's key and the accounts' keys to the data folder.
+    fn prepare(&self) -> anyhow::Result<()> {
+        let (path, own) = (self.data.join("identity.key"), self.key("validator"));
+        match identity::save(&path, &own) {
+            Err(IdentityError::Exists { .. }) => {
+                let is_own = identity::load(&path)?.public() == own.public();
+                let data = self.data.display();
+                ensure!(is_own, "{data} belongs to another node or --seed: choose another folder");
+            }
+            saved => saved?,
+        }
+        let wallet = Wallet::new(&self.data);
+        for (name, key) in self.keys() {
+            if !wallet.has(&name)? {
+                wallet.store(&name, &key, PASSWORD, EFFORT)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Founds or resumes the ledger, and prints usage instructions.
+    pub(crate) async fn start(
+        &self,
+        node: &Node,
+        features: &Features,
+        file: &ApiFile,
+    ) -> anyhow::Result<()> {
+        let groups = &features.get::<LedgersFeature>().expect("the program has ledgers").groups;
+        let keys: Vec<(String, SecretKey)> = self.keys().collect();
+        let address = |key: &SecretKey| Signers::one(key.public()).address();
+        let accounts = keys.iter().map(|(_, key)| (address(key), self.coins)).collect();
+        let me = Validator { key: node.secret_key().public(), stake: 1 };
+        let genesis = Genesis {
+            mesh: node.mesh(),
+            name: NAME.to_owned(),
+            // A fixed time, so that the same seed gives the same chain.
+            time: 0,
+            validators: Validators::new([me])?,
+            application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
+        };
+        let id = genesis.id()?;
+        let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
+        let taking = groups.join(&ticket, false).await?;
+        taking.ledger()?;
+        let keys = keys.iter().map(|(name, key)| (&name[..], address(key), hex(key)));
+        let keys: Vec<(&str, Address, String)> = keys.collect();
+        if self.output == Output::Json {
+            let account = |(name, address, key): &(&str, Address, String)| {
+                let (coins, text) = (self.coins, self.coins.to_string());
+                json!({
+                    "name": name,
+                    "address": address,
+                    "coins": coins,
+                    "coins_text": text,
+                    "key": key,
+                })
+            };
+            return Ok(output::json(&json!({
+                "ledger": id.to_string(),
+                "name": NAME,
+                "api": file.api,
+                "data": self.data,
+                "accounts": keys.iter().map(account).collect::<Vec<_>>(),
+            }))?);
+        }
+        let mut table = output::table(&["NAME", "ADDRESS", "SECRET KEY"]);
+        for (name, address, key) in keys {
+            table.add_row([name, &address.to_string(), &key]);
+        }
+        let (api, data, coins) = (&file.api, self.data.display(), self.coins);
+        let lasts = match self.folder {
+            Some(_) => "deleted on exit; use --data FOLDER to keep it",
+            None => "kept after exit",
+        };
+        Ok(output::line(&format!(
+            "\n{}\n\n\
+             Each started with {coins} coins. Anyone can derive the keys: never reuse them.\n\
+             \n\
+             ledger     {NAME} ({id})\n\
+             api        {api}\n\
+             explorer   {api}/explorer\n\
+             data       {data}: {lasts}\n\
+             \n\
+             try        export AETHER_DATA={data} AETHER_PASSWORD={PASSWORD}\n\
+             \x20          aether ledger send {NAME} bob 5 --from alice\n\
+             \x20          aether ledger balance {NAME} bob\n\
+             stop       Ctrl-C\n",
+            table.trim_fmt(),
+        ))?)
+    }
+}
+
+fn hex(key: &SecretKey) -> String {
+    data_encoding::HEXLOWER.encode(&key.to_bytes())
+}

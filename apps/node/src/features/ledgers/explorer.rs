@@ -1,0 +1,47 @@
+//! The ledger explorer's web pages. They are static and load all data from the API, which enforces
+//! access, so the pages themselves require no role.
+
+use axum::{Router, extract::Path, http::StatusCode, response::IntoResponse, routing::get};
+
+use super::Api;
+use crate::server::Problem;
+
+const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
+
+/// The static assets: name, content type and content.
+const FILES: [(&str, &str, &str); 10] = [
+    ("", "text/html; charset=utf-8", include_str!("explorer/index.html")),
+    ("style.css", "text/css; charset=utf-8", include_str!("explorer/style.css")),
+    ("app.js", JAVASCRIPT, include_str!("explorer/app.js")),
+    ("ask.js", JAVASCRIPT, include_str!("explorer/ask.js")),
+    ("parts.js", JAVASCRIPT, include_str!("explorer/parts.js")),
+    ("ledger.js", JAVASCRIPT, include_str!("explorer/ledger.js")),
+    ("light.js", JAVASCRIPT, include_str!("explorer/light.js")),
+    ("blake3.js", JAVASCRIPT, include_str!("explorer/blake3.js")),
+    ("cbor.js", JAVASCRIPT, include_str!("explorer/cbor.js")),
+    ("nacl-fast.js", JAVASCRIPT, include_str!("explorer/tweetnacl/nacl-fast.js")),
+];
+
+/// Content security policy: no cross-origin loads or requests, whatever a page displays.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+                      img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+pub(super) fn pages() -> Router<Api> {
+    Router::new()
+        .route("/explorer", get(|| async { file("") }))
+        .route("/explorer/{name}", get(|Path(name): Path<String>| async move { file(&name) }))
+}
+
+fn file(wanted: &str) -> Result<impl IntoResponse + use<>, Problem> {
+    let found = FILES.into_iter().find(|(name, ..)| *name == wanted);
+    let missing = || Problem::new(StatusCode::NOT_FOUND, "explorer file not found");
+    let (_, kind, content) = found.ok_or_else(missing)?;
+    let headers = [
+        ("content-type", kind),
+        ("content-security-policy", POLICY),
+        ("x-content-type-options", "nosniff"),
+        ("referrer-policy", "no-referrer"),
+        ("cache-control", "no-cache"),
+    ];
+    Ok((headers, content))
+}

@@ -1,0 +1,142 @@
+//! Account keys, stored in the data folder of the command-line user.
+
+use std::{
+    fs,
+    io::{self, IsTerminal as _},
+    path::{Path, PathBuf},
+};
+
+use aether_core::SecretKey;
+use aether_ledger::{Address, KdfParams, KeyFile, Signers};
+use aether_mesh::identity;
+use aether_store::files::{self, Readers};
+use anyhow::{Context as _, bail, ensure};
+
+use crate::terminal::output;
+
+/// The variable that supplies the password non-interactively.
+const PASSWORD: &str = "AETHER_PASSWORD";
+
+const EXTENSION: &str = "key";
+
+/// A folder of keys, each in a password-encrypted file.
+pub(crate) struct Wallet {
+    folder: PathBuf,
+}
+
+impl Wallet {
+    /// Returns the wallet in a data folder.
+    pub(crate) fn new(data: &Path) -> Self {
+        Self { folder: data.join("wallet") }
+    }
+
+    fn file(&self, name: &str) -> anyhow::Result<PathBuf> {
+        let is_letter = |one: char| one.is_ascii_alphanumeric() || one == '-' || one == '_';
+        let is_name = !name.is_empty() && name.len() <= 64 && name.chars().all(is_letter);
+        ensure!(
+            is_name,
+            "invalid address or key name {name:?}: a name has 1 to 64 characters of a-z 0-9 - _"
+        );
+        Ok(self.folder.join(name).with_extension(EXTENSION))
+    }
+
+    /// Whether there is a key of this name.
+    pub(crate) fn has(&self, name: &str) -> anyhow::Result<bool> {
+        Ok(self.file(name)?.exists())
+    }
+
+    /// Generates a key and stores it, prompting for a password.
+    pub(crate) fn generate(&self, name: &str) -> anyhow::Result<Address> {
+        ensure!(!self.has(name)?, "key {name} already exists and won't be overwritten");
+        let password = password("password for the new key: ")?;
+        if std::env::var_os(PASSWORD).is_none() {
+            ensure!(
+                password == self::password("repeat the password: ")?,
+                "the passwords don't match"
+            );
+        }
+        self.store(name, &identity::generate()?, &password, KdfParams::default())
+    }
+
+    /// Encrypts and stores a key. Never overwrites an existing one.
+    pub(crate) fn store(
+        &self,
+        name: &str,
+        key: &SecretKey,
+        password: &str,
+        effort: KdfParams,
+    ) -> anyhow::Result<Address> {
+        let path = self.file(name)?;
+        let file = KeyFile::seal(key, password, effort)?;
+        let write = || {
+            files::create_private_dir(&self.folder)?;
+            files::write_new(&path, &file.encode(), Readers::Owner)
+        };
+        write().with_context(|| format!("can't write {}", path.display()))?;
+        Ok(address(&file))
+    }
+
+    fn read(&self, name: &str) -> anyhow::Result<KeyFile> {
+        let path = self.file(name)?;
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => bail!(
+                "key {name} not found; create it with `aether ledger keys new {name}`, or see \
+                 `aether ledger keys list`"
+            ),
+            read => read.with_context(|| format!("can't read {}", path.display()))?,
+        };
+        KeyFile::decode(&bytes).with_context(|| path.display().to_string())
+    }
+
+    /// Decrypts the named key for signing.
+    pub(crate) fn open(&self, name: &str) -> anyhow::Result<SecretKey> {
+        let file = self.read(name)?;
+        let password = password(&format!("password for key {name}: "))?;
+        Ok(file.open(&password)?)
+    }
+
+    /// Resolves a literal address or a key name to an address.
+    pub(crate) fn address(&self, who: &str) -> anyhow::Result<Address> {
+        if let Ok(address) = who.parse() {
+            return Ok(address);
+        }
+        // Text with the address prefix was meant as an address.
+        ensure!(!who.contains("aeth1"), "invalid address {who}: wrong checksum, check for typos");
+        self.read(who).map(|file| address(&file))
+    }
+
+    /// Lists all keys, ordered by name.
+    pub(crate) fn list(&self) -> anyhow::Result<Vec<(String, Address)>> {
+        let entries = match fs::read_dir(&self.folder) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            read => read.with_context(|| format!("can't read {}", self.folder.display()))?,
+        };
+        let mut keys = Vec::new();
+        for entry in entries {
+            let path = entry?.path();
+            let name = path.file_stem().and_then(|name| name.to_str());
+            if let Some(name) = name
+                && path.extension().is_some_and(|ending| ending == EXTENSION)
+            {
+                match self.read(name) {
+                    Ok(file) => keys.push((name.to_owned(), address(&file))),
+                    Err(error) => output::note(&format!("skipped {}: {error:#}", path.display())),
+                }
+            }
+        }
+        keys.sort();
+        Ok(keys)
+    }
+}
+
+fn address(file: &KeyFile) -> Address {
+    Signers::one(*file.public()).address()
+}
+
+fn password(prompt: &str) -> anyhow::Result<String> {
+    match std::env::var(PASSWORD) {
+        Ok(password) => Ok(password),
+        Err(_) if io::stdin().is_terminal() => Ok(rpassword::prompt_password(prompt)?),
+        Err(_) => bail!("can't prompt for a password without a terminal: set {PASSWORD}"),
+    }
+}

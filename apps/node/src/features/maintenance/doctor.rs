@@ -1,0 +1,120 @@
+//! `aether doctor`.
+
+use std::{io, path::PathBuf, time::Duration};
+
+use aether_mesh::{Config, Multiaddr, Node, SpawnError};
+use aether_store::CloseWaiter;
+use anyhow::Context as _;
+use tokio::runtime::Runtime;
+
+use super::{cli::Doctor, start};
+use crate::{
+    feature::Finding,
+    features::node::{
+        doctor::{self, Facts},
+        types::Diagnosis,
+    },
+    settings::NodeSettings,
+    terminal::{Common, Connected, NetworkProblem, NoNode, Output, output},
+};
+
+/// The interval for checking whether the probe is complete.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Prints a network diagnosis from the running node, or else from a temporary node that runs for a
+/// few seconds.
+pub(crate) fn doctor(runtime: Runtime, common: &Common, args: &Doctor) -> anyhow::Result<()> {
+    let diagnosis = match runtime.block_on(query_node(common, args)) {
+        Err(error) if args.remote.api.is_none() && error.is::<NoNode>() => {
+            let settings = common.settings_with(args.overrides())?.node;
+            if common.output == Output::Table {
+                output::note(&format!("no node is running; probing for up to {:?}", args.time));
+            }
+            let (diagnosis, ending) = runtime.block_on(probe(&settings, args.time))?;
+            // Cancel the remaining tasks, which may hold the store open.
+            drop(runtime);
+            if !ending.wait(start::STORE_CLOSE_TIMEOUT) {
+                output::note("timed out waiting for the store to close");
+            }
+            diagnosis
+        }
+        asked => asked?,
+    };
+    match common.output {
+        Output::Json => output::json(&diagnosis)?,
+        Output::Table => table(&diagnosis)?,
+    }
+    if diagnosis.ok { Ok(()) } else { Err(NetworkProblem.into()) }
+}
+
+async fn query_node(common: &Common, args: &Doctor) -> anyhow::Result<Diagnosis> {
+    let node = Connected::new(common, &args.remote)?;
+    let diagnosis = node.explain(node.client.doctor().await)?;
+    anyhow::ensure!(
+        args.overrides().is_empty(),
+        "a node is already running on this data folder with its own settings: omit --preset, \
+         --mesh and --seed, or choose another folder with --data"
+    );
+    Ok(diagnosis)
+}
+
+/// Runs a node for at most `time` and returns its diagnosis.
+async fn probe(
+    settings: &NodeSettings,
+    time: Duration,
+) -> anyhow::Result<(Diagnosis, CloseWaiter)> {
+    let (node, in_use) = spawn(settings).await?;
+    let facts = async {
+        let is_internet = node.status().await?.reachability.is_some();
+        let probing = async {
+            // Where no NAT is expected, one connected peer is conclusive.
+            while is_internet || node.status().await?.connections.is_empty() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            Ok::<_, aether_mesh::Closed>(())
+        };
+        let _ = tokio::time::timeout(time, probing).await;
+        Facts::collect(&node).await
+    };
+    let facts = Facts { in_use, ..facts.await? };
+    let ending = node.store().ending();
+    node.shutdown().await;
+    Ok((doctor::diagnose(&facts), ending))
+}
+
+/// Starts a node like `aether run`, but on other ports if the configured ones are in use, and
+/// returns the addresses that were in use. Leaves no files if no node has run here before.
+async fn spawn(settings: &NodeSettings) -> anyhow::Result<(Node, Vec<Multiaddr>)> {
+    let data: Option<PathBuf> =
+        settings.data.join(start::KEY).exists().then(|| settings.data.clone());
+    let mut taken: Vec<Multiaddr> = Vec::new();
+    loop {
+        let change = |config: &mut Config| {
+            config.data = data.clone();
+            config.listen.retain(|address| !taken.contains(address));
+        };
+        let error = match start::spawn(settings, change).await {
+            Ok(node) => return Ok((node, taken)),
+            Err(error) => error,
+        };
+        match error.downcast_ref::<SpawnError>() {
+            Some(SpawnError::Listen { address, source })
+                if source.kind() == io::ErrorKind::AddrInUse && !taken.contains(address) =>
+            {
+                taken.push(address.clone());
+            }
+            _ => return Err(error).context("failed to start a node to probe the network"),
+        }
+    }
+}
+
+fn table(diagnosis: &Diagnosis) -> io::Result<()> {
+    for Finding { about, hinders, says, advice } in &diagnosis.findings {
+        let mark = if *hinders { "!!" } else { "ok" };
+        output::line(&format!("{mark}  {about:<9} {}", output::sanitize(says)))?;
+        if let Some(advice) = advice {
+            output::line(&format!("    {:<9} -> {}", "", output::sanitize(advice)))?;
+        }
+    }
+    Ok(())
+}

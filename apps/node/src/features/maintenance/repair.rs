@@ -1,0 +1,318 @@
+//! `aether repair`.
+//!
+//! A new store is built next to the damaged one, and replaces it once complete and synced. Between
+//! the two renames there is no store: in that state a node refuses to start, and running the
+//! command again finishes the repair.
+
+use std::{
+    fs,
+    io::{self, IsTerminal as _},
+    path::{Path, PathBuf},
+};
+
+use aether_consensus::raft;
+use aether_crdt::{REPAIRED, Repaired, StartError, repair_spaces};
+use aether_mesh::{access::SecretKey, identity};
+use aether_store::{CopyStats, DamagedStore, Options, Store, files};
+use anyhow::{Context as _, ensure};
+use indicatif::{ProgressBar, ProgressStyle};
+use serde::Serialize;
+
+use crate::{
+    replication::{Kind, ReplicationKind},
+    terminal::{Common, Output, output},
+};
+
+const STORE: &str = "store";
+
+/// Suffixes of the new store while it is being built, and once it is complete.
+const NEW: &str = ".repairing";
+
+const COMPLETE: &str = ".repaired";
+
+/// The suffix of the damaged store. A number is appended if the name is taken.
+const DAMAGED: &str = ".damaged";
+
+#[derive(Serialize)]
+struct Report {
+    /// The new path of the damaged store; `None` for a dry run.
+    damaged: Option<PathBuf>,
+    /// Whether the storage engine could be opened. If not, only the logs are recovered.
+    engine: bool,
+    /// The number of engine journals whose tail was discarded.
+    journals: usize,
+    rows: Vec<Rows>,
+    spaces: Vec<Space>,
+    /// The replicas that were left out whole.
+    dropped: Vec<Dropped>,
+}
+
+/// A replica of a Raft application that the new store lacks.
+#[derive(Debug, PartialEq, Serialize)]
+struct Dropped {
+    /// `None` if the record with its name is unreadable, or another program has stored it.
+    kind: Option<ReplicationKind>,
+    name: Option<String>,
+    advice: String,
+}
+
+/// Counts of the rows that were copied verbatim.
+#[derive(Serialize)]
+struct Rows {
+    name: String,
+    kept: u64,
+    lost: u64,
+}
+
+#[derive(Serialize)]
+struct Space {
+    id: String,
+    name: String,
+    kept: u64,
+    lost: u64,
+    waiting: u64,
+}
+
+impl From<CopyStats> for Rows {
+    fn from(CopyStats { name, copied, lost }: CopyStats) -> Self {
+        Self { name, kept: copied, lost }
+    }
+}
+
+impl From<Repaired> for Space {
+    fn from(Repaired { space, name, entries, lost, left }: Repaired) -> Self {
+        Self { id: space.to_string(), name, kept: entries, lost, waiting: left }
+    }
+}
+
+/// Returns the store's path plus a suffix. A store symlinked to another disk is repaired there.
+fn store(data: &Path, suffix: &str) -> PathBuf {
+    let path = data.join(fs::read_link(data.join(STORE)).unwrap_or_else(|_| STORE.into()));
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(suffix);
+    path.with_file_name(name)
+}
+
+/// Whether a repair was interrupted between the two renames, leaving no store.
+pub(crate) fn is_interrupted(data: &Path) -> bool {
+    !data.join(STORE).exists() && store(data, COMPLETE).exists()
+}
+
+pub(crate) fn repair(common: &Common, kinds: &[&Kind], is_dry: bool) -> anyhow::Result<()> {
+    let data = common.data_folder()?;
+    #[cfg(unix)]
+    crate::system::raise_file_limit();
+    let key = data.join("identity.key");
+    let [old, new, whole] = ["", NEW, COMPLETE].map(|suffix| store(&data, suffix));
+    if is_interrupted(&data) {
+        rename(&whole, &old)?;
+        output::note(
+            "an interrupted repair is finished now; run the command again for a new repair",
+        );
+        return Ok(());
+    }
+    ensure!(old.exists(), "there is nothing to repair: {} does not exist", old.display());
+    let key = identity::load(&key)?;
+    // The damaged store stays locked until the new one has replaced it.
+    let damaged_store = DamagedStore::open(&old, &Options::default())?;
+    for left in [&new, &whole] {
+        remove(left)?;
+    }
+    let made = rebuild(&damaged_store, &new, &key, kinds);
+    if is_dry || made.is_err() {
+        let removed = remove(&new);
+        let report = made?;
+        removed?;
+        return show(common, &report);
+    }
+    // The repair may run as root, and the node as another user.
+    #[cfg(unix)]
+    crate::system::give(&new, &fs::metadata(&old)?).with_context(|| {
+        format!("failed to change the owner of {} to the node's user", new.display())
+    })?;
+    // Windows can't rename a folder with open files, which also protects a running node's store.
+    #[cfg(windows)]
+    drop(damaged_store);
+    let damaged = unused_path(&data);
+    rename(&new, &whole)?;
+    rename(&old, &damaged).with_context(|| {
+        let (old, whole) = (old.display(), whole.display());
+        format!("if {old} is a mount point, move its files away and those of {whole} into it")
+    })?;
+    rename(&whole, &old)?;
+    show(common, &Report { damaged: Some(damaged), ..made? })
+}
+
+/// Removes a folder, if it exists.
+fn remove(folder: &Path) -> anyhow::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("can't remove {}", folder.display())),
+    }
+}
+
+/// Copies the rows that need no rebuilding. Those of Raft groups are copied whole or not at all: a
+/// replica with holes in its state would serve them as the truth. Returns the names of the groups
+/// that were left out.
+fn copy(
+    damaged_store: &DamagedStore,
+    new: &Path,
+) -> anyhow::Result<(Store, Vec<CopyStats>, Vec<Option<String>>)> {
+    let store = Store::open(new, Options::default())?;
+    let mut rows = damaged_store.copy(&store, &REPAIRED)?;
+    let is_raft = |stats: &CopyStats| raft::KEYSPACES.contains(&stats.name.as_str());
+    if !rows.iter().any(|stats| is_raft(stats) && (stats.lost > 0 || damaged_store.journals() > 0))
+    {
+        return Ok((store, rows, Vec::new()));
+    }
+    drop(store);
+    remove(new)?;
+    let store = Store::open(new, Options::default())?;
+    damaged_store.copy(&store, &[&REPAIRED[..], &raft::KEYSPACES].concat())?;
+    for stats in rows.iter_mut().filter(|stats| is_raft(stats)) {
+        stats.lost += std::mem::take(&mut stats.copied);
+    }
+    Ok((store, rows, damaged_store.store().map(raft::salvage_names).unwrap_or_default()))
+}
+
+/// Describes the replicas that consist of these Raft groups.
+fn dropped(groups: &[Option<String>], kinds: &[&Kind]) -> Vec<Dropped> {
+    let mut all = Vec::new();
+    for group in groups {
+        let owner =
+            kinds.iter().find_map(|kind| Some((kind, kind.namespace?.owner(group.as_ref()?)?)));
+        let replica = match owner {
+            Some((kind, name)) => Dropped {
+                kind: Some(kind.id),
+                name: Some(name.to_owned()),
+                advice: format!(
+                    "join it again with `{0} join`, or run `{0} restore`",
+                    kind.command
+                ),
+            },
+            None => Dropped {
+                kind: None,
+                name: group.clone(),
+                advice: "join it again, or restore a backup".to_owned(),
+            },
+        };
+        // A sharded map consists of many groups.
+        if replica.name.is_none() || !all.contains(&replica) {
+            all.push(replica);
+        }
+    }
+    all
+}
+
+fn rebuild(
+    damaged_store: &DamagedStore,
+    new: &Path,
+    key: &SecretKey,
+    kinds: &[&Kind],
+) -> anyhow::Result<Report> {
+    let failed = || format!("failed to create the new store in {}", new.display());
+    let (store, rows, groups) = copy(damaged_store, new).with_context(failed)?;
+    let bar = bar();
+    let spaces = repair_spaces(damaged_store.store(), &store, key, |progress| {
+        if progress.done % 256 == 0 {
+            bar.set_length(progress.of);
+            bar.set_position(progress.done);
+            bar.set_message(output::sanitize(progress.name));
+        }
+    });
+    bar.finish_and_clear();
+    let spaces = spaces.with_context(failed)?;
+    let engine = damaged_store.store().is_some();
+    let journals = damaged_store.journals();
+    Ok(Report {
+        damaged: None,
+        engine,
+        journals,
+        rows: rows.into_iter().map(Rows::from).collect(),
+        spaces: spaces.into_iter().map(Space::from).collect(),
+        dropped: dropped(&groups, kinds),
+    })
+}
+
+fn bar() -> ProgressBar {
+    if !io::stderr().is_terminal() {
+        return ProgressBar::hidden();
+    }
+    let style = "repairing {msg} {wide_bar} {pos} of {len} entries, {eta} left";
+    let style = ProgressStyle::with_template(style).expect("the template is valid");
+    ProgressBar::new(0).with_style(style)
+}
+
+/// Returns an unused path for the damaged store.
+fn unused_path(data: &Path) -> PathBuf {
+    let names = (1_u32..).map(|number| match number {
+        1 => DAMAGED.to_owned(),
+        _ => format!("{DAMAGED}-{number}"),
+    });
+    let mut paths = names.map(|suffix| store(data, &suffix));
+    paths.find(|path| !path.exists()).expect("some number is unused")
+}
+
+/// Renames a folder durably.
+fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let renamed = fs::rename(from, to).and_then(|()| files::sync_dir(files::parent(to)));
+    renamed.with_context(|| format!("can't rename {} to {}", from.display(), to.display()))
+}
+
+fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
+    if common.output == Output::Json {
+        return Ok(output::json(report)?);
+    }
+    let mut table = output::table(&["WHAT", "KEPT", "LOST", "WAITING"]);
+    for Rows { name, kept, lost } in &report.rows {
+        table.add_row([&format!("rows of {name}"), &kept.to_string(), &lost.to_string(), ""]);
+    }
+    for Space { name, kept, lost, waiting, .. } in &report.spaces {
+        let what = format!("entries of space {}", output::sanitize(name));
+        table.add_row([&what, &kept.to_string(), &lost.to_string(), &waiting.to_string()]);
+    }
+    output::line(&table.to_string())?;
+    for Dropped { kind, name, advice } in &report.dropped {
+        let kind = kind.map_or_else(|| "Raft group".to_owned(), |kind| kind.to_string());
+        let name =
+            name.as_deref().map_or_else(|| "with an unreadable name".to_owned(), output::sanitize);
+        output::note(&format!("dropped this node's copy of the {kind} {name}: {advice}"));
+    }
+    if !report.engine {
+        output::note(
+            "the storage engine's files are unreadable, so only the logs of spaces were recovered: \
+             this node's copies of all stores, sharded maps, brokers, groups and ledgers are lost",
+        );
+    } else if report.journals > 0 {
+        output::note("a journal is corrupt: the latest writes may be lost");
+    }
+    let Some(damaged) = &report.damaged else {
+        output::note("nothing was changed; without --dry-run this is what a repair keeps");
+        return Ok(());
+    };
+    output::note(&format!(
+        "spaces fetch their lost and waiting entries from other members once the node runs; the \
+         corrupt files are kept in {}: delete them when you no longer need them",
+        damaged.display()
+    ));
+    Ok(())
+}
+
+/// Whether a repair might fix this error.
+pub(crate) fn may_help(error: &anyhow::Error) -> bool {
+    use aether_store::{LogError, OpenError, ReadError};
+    error.chain().any(|cause| {
+        matches!(
+            cause.downcast_ref::<OpenError>(),
+            Some(OpenError::Damaged { .. } | OpenError::Engine { .. } | OpenError::Missing { .. })
+        ) || matches!(cause.downcast_ref::<LogError>(), Some(LogError::Corrupt { .. }))
+            || matches!(
+                cause.downcast_ref::<StartError>(),
+                Some(StartError::Log(LogError::Corrupt { .. }))
+            )
+            || matches!(
+                cause.downcast_ref::<ReadError>(),
+                Some(ReadError::Corrupt { .. } | ReadError::Engine { .. })
+            )
+    })
+}

@@ -1,0 +1,38 @@
+//! The node itself: its status, peers, health and diagnosis.
+
+mod client;
+pub(crate) mod commands;
+pub(crate) mod doctor;
+pub(crate) mod routes;
+pub(crate) mod types;
+
+use tokio::time::Instant;
+
+use crate::{
+    feature::{Feature, Features, Startup},
+    replication::Kind,
+    server::{self, Routes},
+};
+
+type Api = server::Api<NodeFeature>;
+
+pub(crate) struct NodeFeature {
+    started: Instant,
+    /// All other features.
+    features: Features,
+    raft_kinds: &'static [&'static Kind],
+}
+
+impl NodeFeature {
+    pub(crate) fn new(start: &Startup<'_>) -> Self {
+        #[expect(clippy::disallowed_methods, reason = "the uptime is the program's own")]
+        let started = Instant::now();
+        Self { started, features: start.features.clone(), raft_kinds: start.raft_kinds }
+    }
+}
+
+impl Feature for NodeFeature {
+    fn routes(&self) -> Routes<Self> {
+        routes::table()
+    }
+}

@@ -1,0 +1,243 @@
+//! Routes for the node itself and its peers.
+
+mod health;
+pub(crate) mod replication;
+
+use std::collections::BTreeMap;
+
+use aether_mesh::{
+    Connection, Member, MemberEvent, NetworkStatus, PeerId,
+    access::{self, AccessStatus},
+};
+use axum::{
+    Json,
+    extract::State,
+    http::StatusCode,
+    response::sse::{Event, Sse},
+};
+use futures::{Stream, stream};
+use utoipa_axum::routes;
+
+use self::replication::Selection;
+use super::{
+    Api, NodeFeature,
+    doctor::{self, Facts, RelayFacts},
+    types::{
+        Access, Diagnosis, Dial, MemberChange, Mesh, Peer, PeerAccess, PeerPath, PeerState, Status,
+    },
+};
+use crate::{
+    server::{Problem, Routes, Tag, openapi},
+    settings::parse_address,
+};
+
+const NODE_TAG: Tag = Tag::new("node", "The node itself, and its peers.");
+
+const HEALTH_TAG: Tag = Tag::new("health", "Health checks and Prometheus metrics.");
+
+pub(super) fn table() -> Routes<NodeFeature> {
+    Routes::new(&NODE_TAG)
+        .reader(routes!(status))
+        .reader(routes!(peers))
+        .reader(routes!(doctor))
+        .reader(routes!(member_events))
+        .reader(routes!(replication::list))
+        .admin(routes!(dial))
+        .admin(routes!(replication::namesakes))
+        .public(routes!(openapi::document))
+        .tag(&HEALTH_TAG)
+        .public(routes!(health::live))
+        .public(routes!(health::ready))
+        .public(routes!(health::health))
+        .reader(routes!(health::metrics))
+}
+
+/// Returns the node's current status.
+#[utoipa::path(get, path = "/v1/status", responses(
+    (status = 200, body = Status),
+    (status = 503, description = "The node is stopping.", body = Problem),
+))]
+async fn status(State(api): State<Api>) -> Result<Json<Status>, Problem> {
+    let node = api.node();
+    let network = node.status().await?;
+    let config = node.config();
+    let mesh = Mesh { name: config.genesis.name().to_owned(), id: node.mesh().to_string() };
+    Ok(Json(Status {
+        peer: node.id(),
+        mesh,
+        access: node.access().map(own_access),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        agent: config.agent.clone(),
+        uptime_seconds: api.started.elapsed().as_secs_f64(),
+        addresses: network.addresses,
+        roles: config.roles.names(),
+        topics: node.topics_joined().await?,
+        connections: network.connections.len(),
+        members: node.members().await?.len(),
+        reachability: network.reachability,
+    }))
+}
+
+/// Diagnoses the node's connectivity from past observations, and the health of its stores, sharded
+/// maps, broker, groups and ledgers as in `/v1/replication`. Findings include advice.
+#[utoipa::path(get, path = "/v1/doctor", responses(
+    (status = 200, body = Diagnosis),
+    (status = 503, description = "The node is stopping.", body = Problem),
+))]
+async fn doctor(State(api): State<Api>) -> Result<Json<Diagnosis>, Problem> {
+    let facts = Facts::collect(api.node()).await?;
+    let mut diagnosis = doctor::diagnose(&facts);
+    let replicated = replication::describe(&api, &Selection::default()).await?;
+    diagnosis.findings.extend(replicated.iter().map(doctor::replication_finding));
+    diagnosis.findings.extend(api.features.diagnose().await);
+    diagnosis.ok = !diagnosis.findings.iter().any(|finding| finding.hinders);
+    Ok(Json(diagnosis))
+}
+
+/// Lists mesh members and connected peers together, ordered by peer id.
+#[utoipa::path(get, path = "/v1/peers", responses(
+    (status = 200, body = Vec<Peer>),
+    (status = 503, description = "The node is stopping.", body = Problem),
+))]
+async fn peers(State(api): State<Api>) -> Result<Json<Vec<Peer>>, Problem> {
+    let members = api.node().members().await?;
+    let network = api.node().status().await?;
+    Ok(Json(join(members, network)))
+}
+
+fn join(members: Vec<Member>, network: NetworkStatus) -> Vec<Peer> {
+    let symmetric: BTreeMap<PeerId, Option<bool>> =
+        members.iter().map(|member| (member.peer, member.is_symmetric)).collect();
+    let mut peers: BTreeMap<PeerId, Peer> =
+        members.into_iter().map(|member| (member.peer, from_member(member))).collect();
+    for connection in network.connections {
+        let relayed = connection.relayed.then(|| RelayFacts {
+            own: network.reachability,
+            is_symmetric: symmetric.get(&connection.peer).copied().flatten(),
+            udp: network.outward.udp,
+            failed: (connection.failed_punches, connection.last_punch),
+        });
+        let peer = peers.entry(connection.peer).or_insert_with(|| from_connection(&connection));
+        peer.connected = true;
+        peer.direction = Some(connection.direction);
+        peer.relayed = Some(connection.relayed);
+        peer.meshes = Some(connection.meshes);
+        // JSON has no infinities.
+        peer.score = Some(connection.score).filter(|score| score.is_finite());
+        peer.access = connection.access.map(peer_access);
+        peer.path = Some(match (connection.relayed, connection.punched) {
+            (true, _) => PeerPath::Relayed,
+            (false, true) => PeerPath::Punched,
+            (false, false) => PeerPath::Direct,
+        });
+        peer.relay = connection.relay;
+        peer.why_relayed = relayed.as_ref().map(doctor::why_relayed);
+    }
+    peers.into_values().collect()
+}
+
+fn from_member(member: Member) -> Peer {
+    Peer {
+        peer: member.peer,
+        state: if member.suspect { PeerState::Suspect } else { PeerState::Alive },
+        connected: false,
+        addresses: member.addresses,
+        agent: member.agent,
+        roles: member.roles,
+        latency_ms: member.latency.map(|latency| latency.as_secs_f64() * 1e3),
+        last_seen_seconds: Some(member.last_seen.as_secs_f64()),
+        direction: None,
+        relayed: None,
+        meshes: None,
+        score: None,
+        access: None,
+        path: None,
+        relay: None,
+        why_relayed: None,
+    }
+}
+
+fn from_connection(connection: &Connection) -> Peer {
+    Peer {
+        peer: connection.peer,
+        state: PeerState::Connected,
+        connected: true,
+        addresses: vec![connection.address.clone()],
+        agent: connection.agent.clone(),
+        roles: Vec::new(),
+        latency_ms: None,
+        last_seen_seconds: None,
+        direction: None,
+        relayed: None,
+        meshes: None,
+        score: None,
+        access: None,
+        path: None,
+        relay: None,
+        why_relayed: None,
+    }
+}
+
+/// Adds an address as a seed, and dials it if the node still needs peers.
+///
+/// Responds before the connection is established; check `/v1/peers` for the result.
+#[utoipa::path(post, path = "/v1/peers/dial", request_body = Dial, responses(
+    (status = 202, description = "The address will be tried."),
+    (status = 422, description = "Invalid address.", body = Problem),
+    (status = 503, description = "The node is stopping.", body = Problem),
+))]
+async fn dial(State(api): State<Api>, Json(dial): Json<Dial>) -> Result<StatusCode, Problem> {
+    let address = parse_address(&dial.address)
+        .map_err(|detail| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail))?;
+    api.node().dial(address).await?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+/// Streams future membership changes as server-sent events named `joined`, `updated`, `left`,
+/// `failed` and `missed`. Comments keep an idle stream alive.
+#[utoipa::path(get, path = "/v1/members/events", responses(
+    (status = 200, content_type = "text/event-stream", body = MemberChange),
+    (status = 503, description = "Too many streams are open.", body = Problem),
+))]
+async fn member_events(
+    State(api): State<Api>,
+) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
+    let permit = api.stream_permit()?;
+    let changes = stream::unfold(api.node().member_events(), |mut events| async move {
+        loop {
+            if let Some(change) = change(events.next().await?) {
+                return Some((change, events));
+            }
+        }
+    });
+    Ok(api.events(permit, changes))
+}
+
+fn change(event: MemberEvent) -> Option<(&'static str, MemberChange)> {
+    Some(match event {
+        MemberEvent::Joined(peer) => ("joined", MemberChange::Joined { peer }),
+        MemberEvent::Updated(peer) => ("updated", MemberChange::Updated { peer }),
+        MemberEvent::Left(peer) => ("left", MemberChange::Left { peer }),
+        MemberEvent::Failed(peer) => ("failed", MemberChange::Failed { peer }),
+        MemberEvent::Missed(count) => ("missed", MemberChange::Missed { count }),
+        // Skip event kinds added by later releases of the library.
+        _ => return None,
+    })
+}
+
+fn own_access(status: AccessStatus) -> Access {
+    Access {
+        role: status.role.to_string(),
+        expires: status.expires.as_secs(),
+        provisional: status.provisional,
+        admits: status.admits,
+        revocations: status.revocations,
+        refused: status.refused,
+        is_in: status.is_in,
+        warning: status.warning,
+    }
+}
+
+fn peer_access(access: access::PeerAccess) -> PeerAccess {
+    PeerAccess { role: access.role.to_string(), expires: access.expires.as_secs() }
+}

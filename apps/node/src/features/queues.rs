@@ -1,0 +1,58 @@
+//! The broker: task queues and streams, with listeners for NATS, Faktory and beanstalkd.
+
+mod broker;
+pub(crate) mod cli;
+mod client;
+pub(crate) mod commands;
+pub(crate) mod config;
+pub(crate) mod listeners;
+mod routes;
+pub(crate) mod types;
+
+use aether_queue::{Broker, BrokerSlot};
+use anyhow::Context as _;
+use futures::future::{BoxFuture, FutureExt as _};
+
+pub(crate) use self::broker::BROKER;
+use crate::{
+    feature::{Endpoint, Feature, Report, Startup},
+    raft::Registry,
+    server::{self, Routes},
+};
+
+type Api = server::Api<QueuesFeature>;
+
+pub(crate) struct QueuesFeature {
+    /// The node's broker. It has at most one.
+    brokers: Registry<Broker>,
+    endpoints: Vec<Endpoint>,
+}
+
+impl QueuesFeature {
+    pub(crate) async fn open(start: &mut Startup<'_>) -> anyhow::Result<Self> {
+        let settings: config::Queue = start.settings.section()?;
+        let slot = BrokerSlot::default();
+        let observer = listeners::follow_broker(start.node, slot.clone(), settings.gateway);
+        let brokers = Registry::open_observed(start.node, start.raft_kinds, observer).await;
+        let brokers = brokers.context("failed to open the broker")?;
+        let endpoints = listeners::listen(start, &slot, &settings).await?;
+        Ok(Self { brokers, endpoints })
+    }
+}
+
+impl Feature for QueuesFeature {
+    fn routes(&self) -> Routes<Self> {
+        routes::table()
+    }
+
+    fn report(&self) -> BoxFuture<'_, Report> {
+        let replicas = self.brokers.replicas();
+        async { Report { replicas, endpoints: self.endpoints.clone(), ..Report::default() } }
+            .boxed()
+    }
+
+    /// A Raft group without handles closes at once, before its leader could hand over.
+    fn outlives_node(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,94 @@
+//! The broker as a Raft application.
+
+use aether_consensus::raft::{Health, Ticket};
+use aether_core::PublicKey;
+use aether_mesh::Node;
+use aether_queue::{Broker, Error, OpenError, Options};
+
+use crate::{
+    raft::{self, LocalStatus, RaftApp, SingleGroup},
+    replication::{
+        Cluster, Kind, Membership, Replication, ReplicationKind, Selector, Stopped, Subject,
+    },
+    server::Problem,
+};
+
+/// The name of the broker that `aether queue create` makes.
+pub(super) const DEFAULT_BROKER: &str = "default";
+
+pub(crate) const BROKER: Kind = Kind {
+    id: ReplicationKind::Broker,
+    command: "aether queue",
+    path: "broker",
+    selector: Selector::Single,
+    membership: Membership::Voters,
+    namespace: Some(Broker::NAMESPACE),
+};
+
+impl Cluster<'static> {
+    /// Refers to the node's broker.
+    pub const BROKER: Self = Self { kind: &BROKER, name: DEFAULT_BROKER };
+}
+
+impl RaftApp for Broker {
+    const KIND: &'static Kind = &BROKER;
+
+    async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
+        Self::open(node, name, Options::default()).await
+    }
+
+    async fn join(node: &Node, ticket: &Ticket) -> Result<Self, OpenError> {
+        Self::join(node, ticket, Options::default()).await
+    }
+
+    async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
+        Self::forget(node, name).await
+    }
+
+    async fn ticket(&self, node: &Node) -> Result<Ticket, Problem> {
+        Ok(self.ticket(node).await?)
+    }
+
+    fn is_removed(&self) -> bool {
+        self.is_removed()
+    }
+
+    fn stopped(&self) -> Option<Stopped> {
+        let error = self.status().err()?;
+        let unexplained = || Stopped { why: error.to_string(), successor: None };
+        Some(self.stop_reason().map_or_else(unexplained, |reason| Stopped::by(&reason)))
+    }
+
+    async fn is_ready(&self) -> bool {
+        self.ready().await.is_ok()
+    }
+
+    async fn describe(&self, subject: Subject<'_>) -> Replication {
+        raft::health::describe(subject, self).await
+    }
+}
+
+impl SingleGroup for Broker {
+    type Error = Error;
+
+    async fn recover(node: &Node, name: &str) -> Result<Self, OpenError> {
+        Self::recover(node, name, Options::default()).await
+    }
+
+    fn local_status(&self) -> Result<LocalStatus, Error> {
+        let aether_queue::Status { group, size, quota, .. } = self.status()?;
+        Ok(LocalStatus { group, size, quota })
+    }
+
+    async fn health(&self) -> Result<Health, Error> {
+        self.health().await
+    }
+
+    async fn remove_member(&self, node: &PublicKey) -> Result<(), Error> {
+        self.remove_member(node).await
+    }
+
+    async fn move_leader(&self, node: &PublicKey) -> Result<(), Error> {
+        self.transfer_leadership(node).await
+    }
+}

@@ -1,0 +1,172 @@
+//! The tables of `aether queue`.
+
+use aether_mesh::Clock;
+use indicatif::HumanBytes;
+use serde::Serialize;
+
+use crate::{
+    features::queues::types::{
+        MessageStream, Queue, QueueSettings, Schedule, Task, TaskContent, TaskState, Worker,
+    },
+    terminal::{
+        Common, Output,
+        output::{self, sanitize},
+    },
+};
+
+/// Prints rows under a header of space-separated column names.
+pub(super) fn table<const N: usize>(
+    header: &str,
+    rows: impl Iterator<Item = [String; N]>,
+) -> anyhow::Result<()> {
+    let mut table = output::table(&header.split(' ').collect::<Vec<_>>());
+    table.add_rows(rows.map(|row| row.map(|cell| sanitize(&cell))));
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+/// Formats a timestamp relative to now, such as `5m 3s ago`.
+pub(super) fn relative(millis: u64) -> String {
+    let now = Clock::wall_millis();
+    let time = output::duration(now.abs_diff(millis) as f64 / 1000.0);
+    if millis > now { format!("in {time}") } else { format!("{time} ago") }
+}
+
+/// Formats a duration setting in the syntax that its flag accepts.
+pub(super) fn time(seconds: Option<f64>) -> Option<String> {
+    let time = std::time::Duration::try_from_secs_f64(seconds?).ok()?;
+    Some(humantime::format_duration(time).to_string())
+}
+
+fn word(value: &impl std::fmt::Debug) -> String {
+    format!("{value:?}").to_lowercase()
+}
+
+pub(super) fn text(content: &TaskContent) -> String {
+    let len = || content.clone().into_bytes().unwrap_or_default().len();
+    content.text.clone().unwrap_or_else(|| format!("({} of binary data)", HumanBytes(len() as u64)))
+}
+
+/// Truncates a text to fit a table cell.
+pub(super) fn short(text: &str) -> String {
+    let line: String = text.lines().next().unwrap_or_default().chars().take(60).collect();
+    if line.len() < text.trim_end().len() { line + "…" } else { line }
+}
+
+/// What `aether queue list` shows.
+#[derive(Serialize)]
+pub(super) struct Overview {
+    pub(super) queues: Vec<Queue>,
+    pub(super) streams: Vec<MessageStream>,
+}
+
+pub(super) fn overview(Overview { queues, streams }: &Overview) -> anyhow::Result<()> {
+    if queues.is_empty() && streams.is_empty() {
+        output::note("no queues or streams yet: try `aether queue push mail hello`");
+    }
+    let rows = queues.iter().map(|it| {
+        let counts = [it.ready + it.waiting, it.delayed, it.leased, it.dead, it.completed];
+        let [a, b, c, d, e] = counts.map(|count| count.to_string());
+        let oldest = if it.ready > 0 { output::duration(it.oldest_seconds) } else { String::new() };
+        [it.name.clone(), a, b, c, d, e, oldest, it.stall.clone().unwrap_or_default()]
+    });
+    if !queues.is_empty() {
+        table("QUEUE READY DELAYED LEASED DEAD DONE OLDEST STALL", rows)?;
+    }
+    let rows = streams.iter().flat_map(|stream| {
+        let mut head: [String; 8] = Default::default();
+        (head[0], head[1]) = (stream.name.clone(), stream.messages.to_string());
+        head[2] = HumanBytes(stream.bytes).to_string();
+        [head].into_iter().chain(stream.consumers.iter().map(|it| {
+            let [a, b, c] = [it.pending, it.unacked, it.dead].map(|count| count.to_string());
+            let idle = (it.pending > 0).then(|| format!("last used {}", relative(it.active)));
+            let stall = it.stall.clone().or(idle).unwrap_or_default();
+            [String::new(), String::new(), String::new(), it.name.clone(), a, b, c, stall]
+        }))
+    });
+    if !streams.is_empty() {
+        table("STREAM MESSAGES SIZE CONSUMER PENDING UNACKED DEAD STALL", rows)?;
+    }
+    Ok(())
+}
+
+pub(super) fn tasks(tasks: &[Task]) -> anyhow::Result<()> {
+    let rows = tasks.iter().map(|it| {
+        let (worker, error) = (it.worker.clone(), it.error.as_deref().map(short));
+        let (number, attempts, payload) =
+            (it.task.to_string(), it.attempts.to_string(), text(&it.payload));
+        let (worker, error) = (worker.unwrap_or_default(), error.unwrap_or_default());
+        [number, relative(it.since), attempts, worker, short(&payload), error]
+    });
+    table("TASK SINCE ATTEMPTS WORKER PAYLOAD ERROR", rows)
+}
+
+pub(super) fn task(common: &Common, task: &Task) -> anyhow::Result<()> {
+    if common.output == Output::Json {
+        return Ok(output::json(task)?);
+    }
+    let is_due = task.due > Clock::wall_millis() && task.state != TaskState::Dead;
+    let due = if is_due { format!(", ends {}", relative(task.due)) } else { String::new() };
+    let fields = [
+        ("queue", Some(task.queue.clone())),
+        ("state", Some(format!("{} since {}{due}", word(&task.state), relative(task.since)))),
+        ("attempts", Some(task.attempts.to_string())),
+        ("id", task.id.clone()),
+        ("kind", task.kind.clone()),
+        ("key", task.key.clone()),
+        ("worker", task.worker.clone()),
+        ("payload", Some(text(&task.payload))),
+        ("error", task.error.clone()),
+        ("result", task.result.as_ref().map(text)),
+    ];
+    let lines = fields.iter().flat_map(|(name, text)| {
+        let lines = text.iter().flat_map(|text| text.lines()).enumerate();
+        lines.map(|(at, line)| (if at == 0 { *name } else { "" }, sanitize(line)))
+    });
+    Ok(output::fields(lines)?)
+}
+
+pub(super) fn settings(common: &Common, it: &QueueSettings) -> anyhow::Result<()> {
+    if common.output == Output::Json {
+        return Ok(output::json(it)?);
+    }
+    let count = |it: Option<u32>| it.map(|it| it.to_string());
+    let rate = |it: Option<f64>| it.map(|it| format!("{} per second", it as f32));
+    let rows = [
+        ("lease", time(it.lease_seconds)),
+        ("max-attempts", count(it.max_attempts)),
+        ("backoff", time(it.backoff_seconds)),
+        ("max-backoff", time(it.max_backoff_seconds)),
+        ("retention", time(it.retention_seconds)),
+        ("max-depth", it.max_depth.map(|it| it.to_string())),
+        ("concurrency", count(it.concurrency)),
+        ("rate", rate(it.rate)),
+        ("key-concurrency", count(it.key_concurrency)),
+        ("key-rate", rate(it.key_rate)),
+    ];
+    let rows = rows.map(|(name, value)| [name.to_owned(), value.unwrap_or_else(|| "none".into())]);
+    table("SETTING VALUE", rows.into_iter())
+}
+
+pub(super) fn workers(workers: &[Worker]) -> anyhow::Result<()> {
+    let rows = workers.iter().map(|it| {
+        let (queues, task) = (it.queues.join(" "), it.last_lease.map(relative).unwrap_or_default());
+        [
+            it.name.clone(),
+            short(&queues),
+            word(&it.signal),
+            relative(it.seen),
+            task,
+            short(&it.about),
+        ]
+    });
+    table("WORKER QUEUES SIGNAL SEEN LAST-TASK ABOUT", rows)
+}
+
+pub(super) fn schedules(schedules: &[Schedule]) -> anyhow::Result<()> {
+    let rows = schedules.iter().map(|it| {
+        let (times, next) = (format!("{} {}", it.cron, it.zone), it.next.map(relative));
+        let [fired, skipped] = [it.fired, it.skipped].map(|count| count.to_string());
+        [it.name.clone(), times, it.queue.clone(), next.unwrap_or_default(), fired, skipped]
+    });
+    table("SCHEDULE TIMES QUEUE NEXT FIRED SKIPPED", rows)
+}

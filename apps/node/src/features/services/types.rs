@@ -1,0 +1,68 @@
+//! API types for services.
+
+use aether_mesh::PeerId;
+
+use serde::{Deserialize, Serialize};
+
+use utoipa::ToSchema;
+
+/// Instances of services.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ServiceList)]
+pub struct Services {
+    /// One instance per service and node.
+    pub instances: Vec<Instance>,
+}
+
+/// An instance of a service, as its node announces it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Instance {
+    /// The service's name.
+    pub service: String,
+    /// The node that runs the instance.
+    #[schema(value_type = String)]
+    pub peer: PeerId,
+    /// The advertised version.
+    pub version: String,
+    /// The callable endpoints.
+    pub endpoints: Vec<String>,
+    /// `serving`, `draining` or `unhealthy`.
+    pub health: String,
+    /// Number of calls in progress, as last reported.
+    pub in_flight: u32,
+    /// Maximum concurrent calls; 0 if unlimited.
+    pub capacity: u32,
+}
+
+/// One instance's reply or error, from a call to every instance.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct NodeReply {
+    /// The node.
+    #[schema(value_type = String)]
+    pub peer: PeerId,
+    /// The reply, on success.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reply: Option<serde_json::Value>,
+    /// The error, on failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub error: Option<String>,
+}
+
+/// An item or the end of a streamed reply, sent as an event of the same name.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "event", rename_all = "lowercase")]
+pub enum Item {
+    /// An item.
+    Item {
+        /// The item's value.
+        value: serde_json::Value,
+    },
+    /// The stream is complete.
+    End,
+    /// The call failed; no more items follow.
+    Failed {
+        /// The error message.
+        error: String,
+    },
+}

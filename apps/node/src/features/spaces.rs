@@ -1,0 +1,67 @@
+//! Spaces, which are replicated state that converges, and the maps in them.
+
+pub(crate) mod cli;
+mod client;
+pub(crate) mod commands;
+pub(crate) mod map_commands;
+pub(crate) mod routes;
+pub(crate) mod types;
+
+use std::collections::BTreeSet;
+
+use aether_crdt::Spaces;
+use aether_mesh::Node;
+use anyhow::Context as _;
+use futures::future::{BoxFuture, FutureExt as _};
+
+use crate::{
+    feature::{Feature, Finding},
+    server::{self, Routes},
+};
+
+type Api = server::Api<SpacesFeature>;
+
+pub(crate) struct SpacesFeature {
+    pub(crate) spaces: Spaces,
+}
+
+impl SpacesFeature {
+    pub(crate) async fn open(node: &Node) -> anyhow::Result<Self> {
+        Ok(Self { spaces: Spaces::open(node).await.context("failed to open the spaces")? })
+    }
+}
+
+impl Feature for SpacesFeature {
+    fn routes(&self) -> Routes<Self> {
+        routes::table()
+    }
+
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        async {
+            let mut warnings = Vec::new();
+            for space in self.spaces.list().await.unwrap_or_default() {
+                warnings.extend(space.warnings().await.unwrap_or_default());
+            }
+            findings(warnings)
+        }
+        .boxed()
+    }
+}
+
+/// Returns a finding for each distinct warning: several spaces may have the same.
+fn findings(warnings: Vec<String>) -> Vec<Finding> {
+    let finding = |says| Finding { about: "spaces".to_owned(), hinders: true, says, advice: None };
+    BTreeSet::from_iter(warnings).into_iter().map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_distinct_warning_is_a_problem() {
+        let found = findings(vec!["clocks differ".into(), "clocks differ".into()]);
+        assert_eq!(found.len(), 1);
+        assert!(found[0].hinders && found[0].about == "spaces" && found[0].says == "clocks differ");
+    }
+}

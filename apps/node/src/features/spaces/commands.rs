@@ -1,0 +1,203 @@
+//! `aether space`.
+
+mod archive;
+
+use std::{
+    io::{self, BufRead as _, IsTerminal as _},
+    time::Duration,
+};
+
+use anyhow::{Context as _, bail};
+use comfy_table::{Cell, Color};
+use indicatif::HumanBytes;
+
+use super::{cli::Space, types};
+use crate::terminal::{Common, Connected, Output, Remote, output, read_ticket, until_stopped};
+
+pub(crate) async fn space(common: &Common, command: Space) -> anyhow::Result<()> {
+    until_stopped(false, run(common, command)).await
+}
+
+async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
+    match command {
+        Space::Create { name, access, remote } => {
+            let node = Connected::new(common, &remote)?;
+            let created = node.client.create_space_as(&name, access).await;
+            print_id(common, &node.explain(created)?)
+        }
+        Space::Join { ticket, remote } => {
+            let ticket = read_ticket(ticket)?;
+            let node = Connected::new(common, &remote)?;
+            print_id(common, &node.explain(node.client.join_space(&ticket).await)?)
+        }
+        Space::List(remote) => list(common, &remote).await,
+        Space::Show { space, remote } => show(common, &remote, &space).await,
+        Space::Members { space, remote } => members(common, &remote, &space).await,
+        Space::Grant { space, peer, role, remote } => {
+            let node = Connected::new(common, &remote)?;
+            node.explain(node.client.grant_space(&space, &peer, role).await)
+        }
+        Space::Expel { space, peer, remote } => {
+            let node = Connected::new(common, &remote)?;
+            node.explain(node.client.expel_space(&space, &peer).await)
+        }
+        Space::Export { space, file, force, remote } => {
+            archive::export(common, &remote, &space, &file, force).await
+        }
+        Space::Import { file, remote } => archive::import(common, &remote, &file).await,
+        Space::Compact { space, dry_run, remote } => {
+            compact(common, &remote, &space, dry_run).await
+        }
+        Space::Close { space, remote } => {
+            let node = Connected::new(common, &remote)?;
+            node.explain(node.client.close_space(&space).await)
+        }
+        Space::Open { space, remote } => {
+            let node = Connected::new(common, &remote)?;
+            print_id(common, &node.explain(node.client.open_space(&space).await)?)
+        }
+        Space::Delete { space, yes, remote } => {
+            let node = Connected::new(common, &remote)?;
+            if !yes {
+                confirm(&space)?;
+            }
+            node.explain(node.client.delete_space(&space).await)
+        }
+        Space::Ticket { space, remote } => {
+            let node = Connected::new(common, &remote)?;
+            let ticket = node.explain(node.client.space_ticket(&space).await)?;
+            match common.output {
+                Output::Json => Ok(output::json(&ticket)?),
+                Output::Table => Ok(output::line(&ticket.ticket)?),
+            }
+        }
+    }
+}
+
+/// Prints the id of a space that was just created, joined or opened.
+fn print_id(common: &Common, space: &types::Space) -> anyhow::Result<()> {
+    match common.output {
+        Output::Json => Ok(output::json(space)?),
+        Output::Table => Ok(output::line(&space.id)?),
+    }
+}
+
+async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let spaces = node.explain(node.client.spaces().await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&spaces)?);
+    }
+    if spaces.spaces.is_empty() && spaces.closed.is_empty() {
+        output::note("no spaces yet; `aether space create NAME` creates one");
+        return Ok(());
+    }
+    let mut table = output::table(&["NAME", "ENTRIES", "FEEDS", "PEERS", "ID"]);
+    for space in &spaces.spaces {
+        let status = &space.status;
+        table.add_row([
+            Cell::new(output::sanitize(&space.name)),
+            Cell::new(status.entries),
+            Cell::new(status.feeds),
+            Cell::new(status.peers),
+            Cell::new(&space.id),
+        ]);
+    }
+    for space in &spaces.closed {
+        let closed = Cell::new("closed").fg(Color::Yellow);
+        let name = Cell::new(output::sanitize(&space.name));
+        table.add_row([name, closed, Cell::new("-"), Cell::new("-"), Cell::new(&space.id)]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn members(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let members = node.explain(node.client.space_members(space).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&members)?);
+    }
+    if members.members.is_empty() {
+        output::note("no roles granted yet; see `aether space grant`");
+        return Ok(());
+    }
+    let mut table = output::table(&["PEER ID", "ROLE"]);
+    for member in &members.members {
+        let role = match member.role {
+            types::SpaceRole::Reader => "reader",
+            types::SpaceRole::Writer => "writer",
+            types::SpaceRole::Admin => "admin",
+        };
+        table.add_row([Cell::new(member.peer), Cell::new(role)]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn compact(
+    common: &Common,
+    remote: &Remote,
+    space: &str,
+    dry_run: bool,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let bar = archive::spinner("{spinner} looking for reclaimable data, {elapsed}");
+    bar.enable_steady_tick(Duration::from_millis(100));
+    let compacted = node.client.compact_space(space, dry_run).await;
+    bar.finish_and_clear();
+    let compacted = node.explain(compacted)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&compacted)?);
+    }
+    let types::SpaceCompacted { entries, bytes } = compacted;
+    let goes = if dry_run { "would remove" } else { "removing" };
+    output::note(&format!("{goes} the payloads of {entries} entries ({})", HumanBytes(bytes)));
+    Ok(())
+}
+
+/// Prompts the user to confirm the deletion of a space.
+fn confirm(space: &str) -> anyhow::Result<()> {
+    if !io::stdin().is_terminal() {
+        bail!("can't confirm deleting {space:?} without a terminal; pass --yes");
+    }
+    output::note(&format!(
+        "This deletes the node's copy of the space. Data that no other node has is lost \
+         permanently.\nType {space} again to delete it:"
+    ));
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer).context("can't read the answer")?;
+    if answer.trim() != space {
+        bail!("input doesn't match {space:?}: nothing was deleted");
+    }
+    Ok(())
+}
+
+async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let space = node.explain(node.client.space(space, true).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&space)?);
+    }
+    let status = &space.status;
+    let disk = match status.has_failed {
+        true => Cell::new("failed: writes are disabled until a restart").fg(Color::Red),
+        false => Cell::new("ok").fg(Color::Green),
+    };
+    let mut table = output::table(&["SPACE", &output::sanitize(&space.name)]);
+    for (name, value) in [
+        ("id", Cell::new(&space.id)),
+        ("entries", Cell::new(status.entries)),
+        ("feeds", Cell::new(status.feeds)),
+        ("forked", Cell::new(status.forked)),
+        ("peers", Cell::new(status.peers)),
+        ("role", Cell::new(status.role.as_deref().unwrap_or("none: ask an admin for one"))),
+        ("compacting", Cell::new(if status.is_compacting { "yes" } else { "no" })),
+        ("disk", disk),
+        ("digest", Cell::new(&status.digest)),
+        ("state", Cell::new(space.state.as_deref().unwrap_or("-"))),
+    ] {
+        table.add_row([Cell::new(name), value]);
+    }
+    output::line(&table.trim_fmt())?;
+    status.warnings.iter().for_each(|warning| output::note(&output::sanitize(warning)));
+    Ok(())
+}

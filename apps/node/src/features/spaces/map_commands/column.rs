@@ -1,0 +1,250 @@
+//! Type inference for a table's columns: the cells of a column are all numbers or all text.
+//! Inferring per cell would mix types, such as the number 123 among the strings 007 and 12a.
+
+use serde_json::{Value, json};
+
+use super::text::Diagnostic;
+use crate::{exact_json, features::spaces::cli::Decimal};
+
+/// The byte offset of a cell's row, and the cell's text.
+type Cell = (u64, String);
+
+/// The type of a column's cells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Human-formatted numbers with this decimal separator.
+    Number(Decimal),
+    /// JSON, as `map export` writes it.
+    Json,
+    /// `TRUE` or `FALSE`, case-insensitive.
+    Bool,
+    Text,
+}
+
+impl Kind {
+    /// Parses a cell as this type.
+    pub(super) fn read(self, cell: &str) -> Option<Value> {
+        match self {
+            Self::Number(decimal) => number(cell, decimal),
+            Self::Json => exact_json::value(cell.as_bytes()).ok(),
+            Self::Bool => boolean(cell),
+            Self::Text => Some(Value::String(cell.to_owned())),
+        }
+    }
+}
+
+/// Evidence for a column's type: the first cell that suggests or rules out each type.
+#[derive(Debug, Default)]
+pub(super) struct Column {
+    no_number: [Option<Cell>; 2],
+    no_json: Option<Cell>,
+    no_bool: Option<Cell>,
+    number: Option<Cell>,
+    /// A JSON string, array or object, which shows that JSON is intended.
+    json: Option<Cell>,
+    /// A number whose value depends on the decimal separator.
+    ambiguous: Option<Cell>,
+    /// A number with an exponent, which may have been rounded or may not be meant as a number.
+    scientific: Option<(Cell, Value)>,
+}
+
+impl Column {
+    /// Records a cell's evidence. Empty cells fit any type.
+    pub(super) fn observe(&mut self, at: u64, cell: &str) {
+        if cell.trim().is_empty() {
+            return;
+        }
+        let keep = |first: &mut Option<Cell>| {
+            first.get_or_insert_with(|| (at, cell.to_owned()));
+        };
+        let numbers = [Decimal::Point, Decimal::Comma].map(|decimal| number(cell, decimal));
+        for (number, no_number) in numbers.iter().zip(&mut self.no_number) {
+            if number.is_none() {
+                keep(no_number);
+            }
+        }
+        match &numbers {
+            [Some(one), Some(other)] if one != other => keep(&mut self.ambiguous),
+            _ => {}
+        }
+        if let Some(number) = numbers.into_iter().flatten().next() {
+            keep(&mut self.number);
+            let printed = number.to_string();
+            if cell.contains(['e', 'E']) && printed != cell.trim() {
+                self.scientific.get_or_insert_with(|| ((at, cell.to_owned()), number));
+            }
+        }
+        match exact_json::value(cell.as_bytes()) {
+            Ok(Value::String(_) | Value::Array(_) | Value::Object(_)) => keep(&mut self.json),
+            Ok(_) => {}
+            Err(_) => keep(&mut self.no_json),
+        }
+        if boolean(cell).is_none() {
+            keep(&mut self.no_bool);
+        }
+    }
+
+    /// Whether all cells are JSON.
+    pub(super) const fn is_json(&self) -> bool {
+        self.no_json.is_none()
+    }
+
+    /// Returns the decimal separator, if all cells are numbers under exactly one separator.
+    pub(super) fn inferred_decimal(&self) -> Option<Decimal> {
+        match &self.no_number {
+            [None, Some(_)] => Some(Decimal::Point),
+            [Some(_), None] => Some(Decimal::Comma),
+            _ => None,
+        }
+    }
+
+    /// Infers the column's type, using `decimal` for ambiguous numbers.
+    pub(super) fn kind(&self, decimal: Option<Decimal>) -> Result<Kind, Diagnostic> {
+        if let [None, None] = &self.no_number {
+            return match (&self.ambiguous, decimal) {
+                (None, _) => Ok(Kind::Number(Decimal::Point)),
+                (Some(_), Some(decimal)) => Ok(Kind::Number(decimal)),
+                (Some((at, cell)), None) => Err(Diagnostic::new(
+                    *at,
+                    format!("ambiguous number {cell}: pass --decimal comma or point"),
+                )),
+            };
+        }
+        Ok(match (self.inferred_decimal(), &self.no_json, &self.json, &self.no_bool) {
+            (Some(decimal), ..) => Kind::Number(decimal),
+            (None, None, ..) => Kind::Json,
+            (None, Some((at, cell)), Some((_, json)), _) => {
+                let why = format!(
+                    "invalid JSON {cell:?} in a column with JSON such as {json}; pass --text to \
+                     import all cells as text"
+                );
+                return Err(Diagnostic::new(*at, why));
+            }
+            (.., None) => Kind::Bool,
+            _ => Kind::Text,
+        })
+    }
+
+    /// Returns a warning if reading the cells as `kind` may surprise the user.
+    pub(super) fn warning(&self, kind: Kind) -> Option<Diagnostic> {
+        match (kind, &self.number, &self.scientific) {
+            (Kind::Text, Some((_, number)), _) => {
+                // The cell that ruled out numbers for the last remaining separator.
+                let (at, cell) = self.no_number.iter().flatten().max_by_key(|(at, _)| *at)?;
+                let why = format!(
+                    "{cell:?} is not a number, so {number} and the rest of the column are \
+                     imported as text"
+                );
+                Some(Diagnostic::new(*at, why))
+            }
+            (Kind::Number(_) | Kind::Json, _, Some(((at, cell), number))) => {
+                let why = format!(
+                    "{cell} is imported as {number}: check that a spreadsheet hasn't rounded it; \
+                     pass --text if it isn't a number"
+                );
+                Some(Diagnostic::new(*at, why))
+            }
+            _ => None,
+        }
+    }
+}
+
+fn boolean(cell: &str) -> Option<Value> {
+    let cell = cell.trim();
+    let is = |word: &str| cell.eq_ignore_ascii_case(word);
+    (is("true") || is("false")).then(|| Value::Bool(is("true")))
+}
+
+/// Parses a human-formatted number: `1234.5`, `1,234.50`, `1'234.5`, `1.2345E+03`. Rejects extra
+/// leading zeros and numbers that can't be stored exactly.
+fn number(cell: &str, decimal: Decimal) -> Option<Value> {
+    let cell = cell.trim().replace('\u{2212}', "-");
+    let (sign, cell) = cell.strip_prefix('-').map_or(("", &cell[..]), |cell| ("-", cell));
+    let (cell, exponent) = cell.split_at(cell.find(['e', 'E']).unwrap_or(cell.len()));
+    let (mark, other) = match decimal {
+        Decimal::Point => ('.', ','),
+        Decimal::Comma => (',', '.'),
+    };
+    let (whole, fraction) = match cell.split_once(mark) {
+        Some((whole, fraction)) => (whole, format!(".{fraction}")),
+        None => (cell, String::new()),
+    };
+    let whole = ungrouped(whole, other)?;
+    let json = format!("{sign}{whole}{fraction}{exponent}");
+    let number = exact_json::value(json.as_bytes()).ok().filter(Value::is_number)?;
+    // In a narrow column, a spreadsheet writes 36 as 3.6E+01.
+    let short = exponent.starts_with('E').then(|| number.as_f64()).flatten();
+    let short = short.filter(|number| number.fract() == 0.0 && number.abs() < 1e15);
+    Some(short.map_or(number, |number| json!(number as i64)))
+}
+
+/// Strips the thousands separators from an integer. An ordinary space doesn't count as one, because
+/// it also separates the parts of phone numbers and postcodes.
+fn ungrouped(whole: &str, mark: char) -> Option<String> {
+    let Some(apart) = whole.chars().find(|c| !c.is_ascii_digit()) else {
+        return Some(whole.to_owned());
+    };
+    let is_known = [mark, '\'', '’', '\u{a0}', '\u{202f}', '\u{2009}'].contains(&apart);
+    let mut groups = whole.split(apart);
+    let first = groups.next()?;
+    let is_sound = is_known
+        && matches!(first.len(), 1..=3)
+        && !first.starts_with('0')
+        && groups.all(|group| group.len() == 3 && group.bytes().all(|it| it.is_ascii_digit()));
+    is_sound.then(|| whole.replace(apart, ""))
+}
+
+#[cfg(test)]
+mod tests {
+    use Decimal::{Comma, Point};
+
+    use super::*;
+
+    #[test]
+    fn numbers_are_read_as_people_write_them() {
+        for (cell, point, comma) in [
+            ("36", "36", "36"),
+            (" -5 ", "-5", "-5"),
+            ("\u{2212}5", "-5", "-5"),
+            ("36.5", "36.5", ""),
+            ("36,5", "", "36.5"),
+            ("0.125", "0.125", ""),
+            ("1.234", "1.234", "1234"),
+            ("1,234", "1234", "1.234"),
+            ("1,234,567", "1234567", ""),
+            ("1.234.567,50", "", "1234567.5"),
+            ("1'234.5", "1234.5", ""),
+            ("12\u{202f}345,6", "", "12345.6"),
+            ("3.6E+01", "36", ""),
+            ("1,23457E+12", "", "1234570000000"),
+            ("1e5", "100000.0", "100000.0"),
+            ("18446744073709551615", "18446744073709551615", "18446744073709551615"),
+        ] {
+            let read = |decimal| number(cell, decimal).map_or(String::new(), |it| it.to_string());
+            assert_eq!((&*read(Point), &*read(Comma)), (point, comma), "{cell}");
+        }
+        for text in [
+            "",
+            "-",
+            "007",
+            "+49 30 1234",
+            "030-1234",
+            "12 345",
+            "12%",
+            "1.2.2024",
+            "12:30",
+            "1/2",
+            "12a",
+            "18446744073709551616",
+            "1,23,456",
+            "0x10",
+            "NaN",
+            "inf",
+            "1e400",
+            "1e",
+            "true",
+        ] {
+            assert_eq!((number(text, Point), number(text, Comma)), (None, None), "{text}");
+        }
+    }
+}

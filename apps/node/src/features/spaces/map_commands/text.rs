@@ -1,0 +1,242 @@
+//! Decoding of text files, whichever program saved them.
+
+use std::{
+    fs::File,
+    io::{self, BufReader, BufWriter, Read, Seek as _, Write as _},
+    str::from_utf8,
+};
+
+use anyhow::{Context as _, bail};
+
+use crate::{features::spaces::cli::Encoding, terminal::output};
+
+/// The number of bytes per read.
+const CHUNK: u64 = 64 << 10;
+
+/// An error or warning about a text, at or after the byte offset `at`.
+#[derive(Debug)]
+pub(super) struct Diagnostic {
+    at: u64,
+    why: String,
+}
+
+impl Diagnostic {
+    pub(super) fn new(at: u64, why: impl Into<String>) -> Self {
+        Self { at, why: why.into() }
+    }
+}
+
+/// A temporary copy of a text, in UTF-8 without a byte-order mark. The text is read several times
+/// and fully validated before the import, so it must not change in between.
+#[derive(Debug)]
+pub(super) struct Text(File);
+
+impl Text {
+    /// Copies a text, decoding it with the detected encoding or else the `given` one.
+    pub(super) fn copy(mut from: impl Read, given: Option<Encoding>) -> anyhow::Result<Self> {
+        let file = tempfile::tempfile().context("failed to create a temporary copy")?;
+        let mut to = BufWriter::new(&file);
+        let (mut bytes, mut line, mut charset, mut has_only_cr) = (Vec::new(), 1, None, false);
+        loop {
+            let is_last = from.by_ref().take(CHUNK).read_to_end(&mut bytes)? == 0;
+            let charset = match charset {
+                Some(charset) => charset,
+                None => *charset.insert(Charset::detect(&mut bytes, given)?),
+            };
+            let mut text = String::new();
+            let Some(used) = charset.decode(&bytes, is_last, &mut text) else {
+                let line = line + newlines(text.as_bytes());
+                if let Charset::Utf16 { .. } = charset {
+                    bail!("invalid UTF-16 at or after line {line}: the file may be truncated");
+                }
+                bail!(no_utf8(&bytes, line, text.len()));
+            };
+            // Old Mac programs end lines with a lone CR; elsewhere CR is part of CRLF.
+            has_only_cr |= line == 1 && text.contains('\r') && !text.contains('\n');
+            if has_only_cr {
+                text = text.replace('\r', "\n");
+            }
+            line += newlines(text.as_bytes());
+            to.write_all(text.as_bytes())?;
+            bytes.drain(..used);
+            if is_last {
+                break;
+            }
+        }
+        to.flush()?;
+        drop(to);
+        Ok(Self(file))
+    }
+
+    pub(super) fn size(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    /// Returns a reader from the start. Readers share the file position, so use one at a time.
+    pub(super) fn reader(&self) -> io::Result<BufReader<&File>> {
+        (&self.0).rewind()?;
+        Ok(BufReader::new(&self.0))
+    }
+
+    /// Formats a diagnostic with its line number.
+    pub(super) fn render(&self, Diagnostic { at, why }: &Diagnostic) -> io::Result<String> {
+        Ok(format!("line {}: {}", self.line(*at)?, output::sanitize(why)))
+    }
+
+    /// Returns the number of the line at a byte offset, skipping any empty lines there.
+    fn line(&self, at: u64) -> io::Result<u64> {
+        let mut line = 1;
+        for (place, byte) in (0_u64..).zip(self.reader()?.bytes()) {
+            match byte? {
+                b'\n' => line += 1,
+                b'\r' => {}
+                _ if place >= at => break,
+                _ => {}
+            }
+        }
+        Ok(line)
+    }
+}
+
+fn newlines(text: &[u8]) -> u64 {
+    text.iter().filter(|byte| **byte == b'\n').count() as u64
+}
+
+/// A character encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Charset {
+    Utf8,
+    Utf16 { is_big: bool },
+    Windows1252,
+}
+
+impl Charset {
+    /// Detects the encoding from the first bytes, and strips the byte-order mark, if any.
+    fn detect(bytes: &mut Vec<u8>, given: Option<Encoding>) -> anyhow::Result<Self> {
+        let (charset, mark) = match bytes[..] {
+            [0xef, 0xbb, 0xbf, ..] => (Self::Utf8, 3),
+            [0xff, 0xfe, ..] => (Self::Utf16 { is_big: false }, 2),
+            [0xfe, 0xff, ..] => (Self::Utf16 { is_big: true }, 2),
+            // Key-value text never starts with NUL, and usually starts with an ASCII letter.
+            [1..=u8::MAX, 0, ..] => (Self::Utf16 { is_big: false }, 0),
+            [0, 1..=u8::MAX, ..] => (Self::Utf16 { is_big: true }, 0),
+            [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
+                bail!(
+                    "the file is a spreadsheet workbook, not text: save the sheet as \"CSV UTF-8\""
+                );
+            }
+            _ if given == Some(Encoding::Windows1252) => (Self::Windows1252, 0),
+            _ => (Self::Utf8, 0),
+        };
+        bytes.drain(..mark);
+        Ok(charset)
+    }
+
+    /// Decodes `bytes` into `text` and returns the number consumed: the last character may be
+    /// incomplete. Returns `None` if the bytes are invalid in this encoding.
+    fn decode(self, bytes: &[u8], is_last: bool, text: &mut String) -> Option<usize> {
+        match self {
+            Self::Utf8 => {
+                let (used, is_whole) = match from_utf8(bytes) {
+                    Ok(all) => (all.len(), true),
+                    Err(error) => (error.valid_up_to(), error.error_len().is_none() && !is_last),
+                };
+                text.push_str(from_utf8(&bytes[..used]).unwrap_or_default());
+                is_whole.then_some(used)
+            }
+            Self::Utf16 { is_big } => {
+                let read = if is_big { u16::from_be_bytes } else { u16::from_le_bytes };
+                let (pairs, rest) = bytes.as_chunks::<2>();
+                let mut units: Vec<u16> = pairs.iter().map(|pair| read(*pair)).collect();
+                if !is_last && units.last().is_some_and(|last| (0xd800..0xdc00).contains(last)) {
+                    units.pop();
+                }
+                text.push_str(&String::from_utf16(&units).ok()?);
+                (!is_last || rest.is_empty()).then_some(2 * units.len())
+            }
+            Self::Windows1252 => {
+                text.extend(bytes.iter().copied().map(windows_1252));
+                Some(bytes.len())
+            }
+        }
+    }
+}
+
+/// Decodes a byte of Windows-1252, which equals Latin-1 except for 0x80 to 0x9f.
+fn windows_1252(byte: u8) -> char {
+    const OTHERS: [char; 32] = [
+        '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž',
+        '\u{8f}', '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}',
+        'ž', 'Ÿ',
+    ];
+    match byte {
+        0x80..=0x9f => OTHERS[usize::from(byte - 0x80)],
+        _ => char::from(byte),
+    }
+}
+
+/// Returns a message that locates invalid UTF-8 and suggests a fix.
+fn no_utf8(bytes: &[u8], line: u64, at: usize) -> String {
+    let (before, after) = bytes.split_at(at.min(bytes.len()));
+    let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r' | 0);
+    let begin = before.iter().rposition(is_end).map_or(0, |end| end + 1).max(at.max(20) - 20);
+    let end = at + after.iter().take(20).position(is_end).unwrap_or(after.len().min(20));
+    let shown: String = bytes[begin..end].iter().copied().map(windows_1252).collect();
+    format!(
+        "line {line}: invalid UTF-8: save the file as \"CSV UTF-8\", or pass --encoding \
+         windows-1252 if `{}` looks right",
+        output::sanitize(&shown)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn copied(bytes: &[u8], given: Option<Encoding>) -> Result<String, String> {
+        let text = Text::copy(bytes, given).map_err(|error| error.to_string())?;
+        let mut found = String::new();
+        text.reader().unwrap().read_to_string(&mut found).unwrap();
+        Ok(found)
+    }
+
+    #[test]
+    fn a_text_is_the_same_in_every_encoding() {
+        let text = "key;value\nZoë 👩‍🔬;36\n".repeat(10_000);
+        let wide: Vec<u16> = text.encode_utf16().collect();
+        let little: Vec<u8> = wide.iter().flat_map(|unit| unit.to_le_bytes()).collect();
+        let big: Vec<u8> = wide.iter().flat_map(|unit| unit.to_be_bytes()).collect();
+        for (mark, bytes) in [
+            (&[][..], text.as_bytes()),
+            (&[0xef, 0xbb, 0xbf], text.as_bytes()),
+            (&[], &little),
+            (&[0xff, 0xfe], &little),
+            (&[], &big),
+            (&[0xfe, 0xff], &big),
+        ] {
+            assert!(copied(&[mark, bytes].concat(), None).unwrap() == text, "{mark:?}");
+        }
+        assert_eq!(copied(b"a\rb\r", None).unwrap(), "a\nb\n");
+        assert_eq!(copied(b"a\r\n\"b\rc\"\r\n", None).unwrap(), "a\r\n\"b\rc\"\r\n");
+        assert_eq!(copied(b"", None).unwrap(), "");
+    }
+
+    #[test]
+    fn what_is_no_utf_8_is_not_guessed_but_asked_for() {
+        let bytes = b"key,value\nada,36\nZo\xeb,\x80 12\n";
+        let wrong = copied(bytes, None).unwrap_err();
+        assert!(wrong.contains("line 3") && wrong.contains("if `Zoë,€ 12` looks right"), "{wrong}");
+        let found = copied(bytes, Some(Encoding::Windows1252)).unwrap();
+        assert_eq!(found, "key,value\nada,36\nZoë,€ 12\n");
+        assert!(copied(b"PK\x03\x04", None).unwrap_err().contains("save the sheet"));
+        assert!(copied(b"cut off \xc3", None).is_err());
+        assert!(copied(b"\xff\xfea\0\n\0b", None).is_err());
+    }
+
+    #[test]
+    fn a_line_is_found_by_its_place() {
+        let text = Text::copy(&b"a\r\nb\n\n\r\nc"[..], None).unwrap();
+        let lines = [0, 1, 2, 3, 5, 6, 8].map(|at| text.line(at).unwrap());
+        assert_eq!(lines, [1, 2, 2, 2, 5, 5, 5]);
+    }
+}

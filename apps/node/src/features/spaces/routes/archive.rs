@@ -1,0 +1,150 @@
+//! Export and import of space archives.
+
+use std::{
+    io::{self, Write},
+    mem,
+    time::Duration,
+};
+
+use aether_crdt::{ExportError, ImportError, Imported};
+use axum::{
+    Json,
+    body::{Body, Bytes},
+    extract::{Path, State},
+    http::{StatusCode, header},
+    response::{IntoResponse as _, Response},
+};
+use futures::stream;
+use tokio::{
+    runtime::Handle,
+    sync::mpsc::{self, error::SendTimeoutError},
+};
+
+use super::{describe, open, open_problem};
+use crate::{
+    errors::error_chain,
+    features::{
+        blobs::routes::body::BodyReader,
+        spaces::{Api, types::SpaceImported},
+    },
+    server::Problem,
+};
+
+/// Approximate number of bytes sent at a time.
+const CHUNK_SIZE: usize = 64 * 1024;
+
+/// Maximum number of chunks buffered for a slow client.
+const MAX_CHUNKS: usize = 4;
+
+/// Time a client may stall. Overwritten data stays on disk for as long as the export runs.
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Exports the node's current copy of a space as an archive: a backup that another node can import.
+/// The archive has an end record, without which it is incomplete.
+#[utoipa::path(get, path = "/v1/spaces/{space}/archive",
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "Ambiguous name, or the space is closed.", body = Problem),
+    ))]
+pub(super) async fn archive(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+) -> Result<Response, Problem> {
+    let permit = api.transfer_permit().await?;
+    let space = open(&api.spaces, &space).await?;
+    let (chunks, mut taken) = mpsc::channel(MAX_CHUNKS);
+    let runtime = Handle::current();
+    let writer =
+        ChunkWriter { runtime, chunks: chunks.clone(), chunk: Vec::with_capacity(CHUNK_SIZE) };
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the task ends when the response body is dropped"
+    )]
+    tokio::spawn(async move {
+        if let Err(error) = space.export(writer, |_| {}).await {
+            if !matches!(error, ExportError::Write(_)) {
+                let error = error_chain(&error);
+                tracing::error!(space = %space.id(), error, "failed to export space");
+            }
+            drop(permit);
+            // Abort the body to mark it incomplete, unless the client has already gone.
+            let _ = chunks.send(Err(io::Error::other(error))).await;
+        }
+    });
+    let body = Body::from_stream(stream::poll_fn(move |context| taken.poll_recv(context)));
+    let mut response = body.into_response();
+    let octets = "the media type is a valid header value".parse().expect("it is a header's value");
+    response.headers_mut().insert(header::CONTENT_TYPE, octets);
+    Ok(response)
+}
+
+/// A writer that sends chunks to a channel, for use on a blocking thread.
+struct ChunkWriter {
+    runtime: Handle,
+    chunks: mpsc::Sender<io::Result<Bytes>>,
+    chunk: Vec<u8>,
+}
+
+impl Write for ChunkWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.chunk.extend_from_slice(bytes);
+        if self.chunk.len() >= CHUNK_SIZE {
+            self.flush()?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if self.chunk.is_empty() {
+            return Ok(());
+        }
+        let chunk = mem::replace(&mut self.chunk, Vec::with_capacity(CHUNK_SIZE));
+        let sent = self.chunks.send_timeout(Ok(chunk.into()), SEND_TIMEOUT);
+        self.runtime.block_on(sent).map_err(|error| match error {
+            SendTimeoutError::Timeout(_) => io::ErrorKind::TimedOut.into(),
+            SendTimeoutError::Closed(_) => io::ErrorKind::BrokenPipe.into(),
+        })
+    }
+}
+
+/// Imports an archive: opens its space and adds the missing entries, validating them like entries
+/// from a peer. A damaged archive is imported up to the damage.
+#[utoipa::path(post, path = "/v1/spaces/import",
+    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    responses(
+        (status = 200, body = SpaceImported),
+        (status = 400, description = "The upload was interrupted.", body = Problem),
+        (status = 422, description = "The archive is invalid, truncated or forged.",
+            body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
+    ))]
+pub(super) async fn import(
+    State(api): State<Api>,
+    body: Body,
+) -> Result<Json<SpaceImported>, Problem> {
+    let _permit = api.transfer_permit().await?;
+    let mut body = body.into_data_stream();
+    let (reader, feeding) = BodyReader::new(&mut body);
+    let (fed, imported) = tokio::join!(feeding, api.spaces.import(reader));
+    fed?;
+    let (space, imported) = imported.map_err(import_problem)?;
+    let Imported { taken, known, left, bytes } = imported;
+    let space = describe(&space).await?;
+    Ok(Json(SpaceImported { space, taken, known, left, bytes }))
+}
+
+fn import_problem(error: ImportError) -> Problem {
+    let status = match error {
+        ImportError::Open(error) => return open_problem(error),
+        ImportError::Read { .. } => StatusCode::BAD_REQUEST,
+        ImportError::Write { source: aether_crdt::WriteFailed::Refused(_), .. } => {
+            StatusCode::INSUFFICIENT_STORAGE
+        }
+        ImportError::Write { source: aether_crdt::WriteFailed::Left, .. } => StatusCode::CONFLICT,
+        ImportError::Write { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::UNPROCESSABLE_ENTITY,
+    };
+    Problem::new(status, error_chain(&error))
+}

@@ -1,0 +1,104 @@
+//! Routes for the members of a space and their roles.
+
+use aether_crdt::{ChangeAccessError, Role, WriteError};
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::StatusCode,
+};
+
+use super::{open, open_problem, write_problem};
+use crate::{
+    features::spaces::{
+        Api,
+        types::{SpaceMember, SpaceMembers, SpaceRole},
+    },
+    server::{Problem, parse_peer},
+};
+
+/// Lists a space's members: the nodes that were granted a role. A space with open access may have
+/// none.
+#[utoipa::path(get, path = "/v1/spaces/{space}/members",
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
+    responses(
+        (status = 200, body = SpaceMembers),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+    ))]
+pub(super) async fn members(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+) -> Result<Json<SpaceMembers>, Problem> {
+    let members = open(&api.spaces, &space).await?.members().await.map_err(open_problem)?;
+    let described = members.iter().filter_map(|member| {
+        let role = match member.role {
+            Role::Reader => SpaceRole::Reader,
+            Role::Writer => SpaceRole::Writer,
+            Role::Admin => SpaceRole::Admin,
+            // Owners aren't nodes.
+            Role::Owner => return None,
+        };
+        Some(SpaceMember { peer: member.peer(), role })
+    });
+    Ok(Json(SpaceMembers { members: described.collect() }))
+}
+
+/// Durably grants a node a role in a space. Requires the owner's node, or an admin for roles up to
+/// writer.
+#[utoipa::path(put, path = "/v1/spaces/{space}/members/{peer}",
+    params(
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
+        ("peer" = String, Path, description = "The node's peer id."),
+    ),
+    request_body = SpaceRole,
+    responses(
+        (status = 204),
+        (status = 403, description = "This node may not grant the role.", body = Problem),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+        (status = 422, description = "Invalid peer id.", body = Problem),
+    ))]
+pub(super) async fn grant(
+    State(api): State<Api>,
+    Path((space, peer)): Path<(String, String)>,
+    Json(role): Json<SpaceRole>,
+) -> Result<StatusCode, Problem> {
+    let role = match role {
+        SpaceRole::Reader => Role::Reader,
+        SpaceRole::Writer => Role::Writer,
+        SpaceRole::Admin => Role::Admin,
+    };
+    let (space, peer) = (open(&api.spaces, &space).await?, parse_peer(&peer)?);
+    space.grant(&peer, role).await.map_err(access_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Durably removes a member from a space. The member's entries that this node already holds remain
+/// valid; any others never take effect.
+#[utoipa::path(delete, path = "/v1/spaces/{space}/members/{peer}",
+    params(
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
+        ("peer" = String, Path, description = "The node's peer id."),
+    ),
+    responses(
+        (status = 204),
+        (status = 403, description = "This node may not remove the member.", body = Problem),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+        (status = 422, description = "Invalid peer id.", body = Problem),
+    ))]
+pub(super) async fn expel(
+    State(api): State<Api>,
+    Path((space, peer)): Path<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    let (space, peer) = (open(&api.spaces, &space).await?, parse_peer(&peer)?);
+    space.remove(&peer).await.map_err(access_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn access_problem(error: ChangeAccessError) -> Problem {
+    match error {
+        ChangeAccessError::Write(failed) => write_problem(WriteError::Failed(failed)),
+        error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
+    }
+}

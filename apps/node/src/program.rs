@@ -1,0 +1,288 @@
+//! The list of features: their settings, the order in which they open, and their commands.
+//!
+//! This is the only file that names all features. `run.rs` runs whatever is listed here.
+
+mod banner;
+mod flags;
+mod http;
+mod log;
+mod reload;
+mod run;
+#[cfg(test)]
+mod tests;
+
+use std::{io, process::ExitCode};
+
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use tokio::runtime::Runtime;
+
+use self::{
+    flags::{ApiFlags, LogFlags, NodeFlags},
+    run::Running,
+};
+use crate::{
+    feature::{Endpoint, Startup},
+    features::{
+        access, blobs, documents, groups, kv, ledgers, maintenance, node, pmaps, queues, services,
+        sites, spaces, topics,
+    },
+    replication::Kind,
+    settings::{self, Flags, Override, Schema},
+    terminal::{Common, Remote, exit, output},
+};
+
+/// The sections of the config file after those of the mesh node, in order.
+pub(crate) const SECTIONS: &[Schema] = &[
+    Schema::of::<groups::config::Groups>(),
+    Schema::of::<kv::config::Kv>(),
+    Schema::of::<queues::config::nats::Nats>(),
+    Schema::of::<queues::config::Queue>(),
+    Schema::of::<sites::config::Cdn>(),
+    Schema::of::<sites::config::edge::EdgeSettings>(),
+    Schema::of::<settings::Api>(),
+    Schema::of::<settings::Log>(),
+];
+
+/// The kinds of Raft groups.
+const RAFT_KINDS: &[&Kind] = &[&kv::STORE, &kv::maps::MAP, &queues::BROKER];
+
+/// Opens all features, each after those that it builds on.
+async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
+    start.add(access::AccessFeature);
+    start.add(topics::TopicsFeature::default());
+    start.add(services::ServicesFeature);
+    start.add(blobs::BlobsFeature::new());
+    let spaces = spaces::SpacesFeature::open(start.node).await?;
+    let spaces = start.add(spaces).spaces.clone();
+    start.add(documents::DocumentsFeature::new(&spaces));
+    start.add(pmaps::PmapsFeature::new(&spaces));
+    let groups = groups::GroupsFeature::open(start).await?;
+    let groups = start.add(groups).groups.clone();
+    start.add(ledgers::LedgersFeature::new(&groups));
+    let kv = kv::KvFeature::open(start).await?;
+    start.add(kv);
+    let queues = queues::QueuesFeature::open(start).await?;
+    start.add(queues);
+    let sites = Box::pin(sites::SitesFeature::open(start, &spaces)).await?;
+    start.add(sites);
+    // It comes last, because it reports on the others.
+    let node = node::NodeFeature::new(start);
+    start.add(node);
+    Ok(())
+}
+
+/// Logs the JSON line that scripts wait for. The names of its fields must be literals.
+fn log_start(
+    running: &Running<'_>,
+    mesh: &str,
+    addresses: &[aether_mesh::Multiaddr],
+    endpoints: &[Endpoint],
+) {
+    let of = |protocol| endpoints.iter().filter(move |endpoint| endpoint.protocol == protocol);
+    let url = |protocol| of(protocol).next().map(|endpoint| &endpoint.url);
+    let etcd: Vec<_> = of("etcd")
+        .filter_map(|endpoint| Some((&endpoint.resource.as_ref()?.1, &endpoint.url)))
+        .collect();
+    tracing::info!(
+        peer = %running.node.id(), mesh, ?addresses, api = running.api_file.api,
+        site = url("site"), ?etcd, nats = url("nats"), faktory = url("faktory"),
+        beanstalkd = url("beanstalkd"), "node is up"
+    );
+}
+
+const AFTER_HELP: &str = "\
+Exit codes: 0 success, 1 failure, 2 invalid command line or settings, 3 node unreachable,
+4 timed out, 5 `aether doctor` found a problem, 130 interrupted (the command may have taken effect).
+
+Settings come from defaults, then the config file, then variables such as
+AETHER_NETWORK__SEEDS, then flags. A later source overrides an earlier one, and replaces lists
+whole. `aether config default` prints a file with every key.";
+
+/// A node of an Aether mesh: peers that discover each other and communicate without a server.
+#[derive(Debug, Parser)]
+#[command(name = "aether", version, after_help = AFTER_HELP)]
+struct Cli {
+    #[command(flatten)]
+    common: Common,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a node until Ctrl-C or SIGTERM
+    Run(Box<Run>),
+    /// Create or show an identity
+    #[command(subcommand)]
+    Key(maintenance::cli::Key),
+    /// Show the status of the running node
+    Status(Remote),
+    /// Show the members of the mesh and the connected peers
+    Peers(Remote),
+    /// Diagnose network connectivity and suggest fixes; exits with 5 if there is a problem
+    ///
+    /// Queries the running node. If none is running, starts one with the same settings for a few
+    /// seconds. Contacts only the seeds and peers that the node would use anyway.
+    Doctor(Box<maintenance::cli::Doctor>),
+    /// Publish and subscribe to topics
+    #[command(subcommand)]
+    Topic(topics::cli::Topic),
+    /// List and call services
+    #[command(subcommand)]
+    Service(services::cli::Service),
+    /// Add, fetch and pin content-addressed blobs
+    #[command(subcommand)]
+    Blob(blobs::cli::Blob),
+    /// Create and join spaces: replicated state that all members write to and that converges
+    #[command(subcommand)]
+    Space(spaces::cli::Space),
+    /// Read and write the maps of spaces
+    #[command(subcommand)]
+    Map(Box<spaces::cli::Map>),
+    /// Create, serve and use partitioned maps: each serving node stores a part of the map
+    #[command(subcommand)]
+    Pmap(Box<pmaps::cli::Pmap>),
+    /// Create and use groups: nodes that agree on an order of changes, even if some are malicious
+    #[command(subcommand)]
+    Group(Box<groups::cli::Group>),
+    /// Create and use strongly consistent key-value stores, with an etcd-compatible API
+    #[command(subcommand)]
+    Kv(Box<kv::cli::Kv>),
+    /// Create and use task queues and streams, also from NATS, Faktory and beanstalkd clients
+    Queue(Box<queues::cli::Queue>),
+    /// Create and use ledgers: accounts with signed payments, and tokens that anyone can issue
+    #[command(subcommand)]
+    Ledger(Box<ledgers::cli::Ledger>),
+    /// Serve a site from an edge cache, alone or together with other nodes
+    #[command(subcommand)]
+    Cdn(sites::cli::Cdn<Run>),
+    /// Read and edit the documents of spaces: texts that several people can edit concurrently
+    #[command(subcommand)]
+    Doc(Box<documents::cli::Doc>),
+    /// Create a closed mesh and manage its members
+    #[command(subcommand)]
+    Mesh(Box<access::cli::Mesh>),
+    /// Manage access to this node's HTTP API
+    #[command(subcommand)]
+    Api(Box<access::cli::Api>),
+    /// Check and show settings
+    #[command(subcommand)]
+    Config(maintenance::cli::Config),
+    /// Rebuild a corrupted store from the data that is still readable; the node must be stopped
+    ///
+    /// The corrupted store is kept next to the new one. Missing data of spaces is fetched from
+    /// their other members once the node runs again. Missing data that only this node had is lost.
+    Repair {
+        /// Report what would be recovered, without changing anything
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Print completions for a shell
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+}
+
+/// Flags of `aether run`. Each sets the config key named in its help.
+#[derive(Debug, Args)]
+struct Run {
+    #[command(flatten)]
+    node: NodeFlags,
+    #[command(flatten)]
+    kv: kv::cli::EtcdFlags,
+    #[command(flatten)]
+    queues: queues::cli::ListenerFlags,
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    log: LogFlags,
+}
+
+impl Run {
+    fn overrides(&self) -> Vec<Override> {
+        let Self { node, kv, queues, api, log } = self;
+        let all = [node.flags(), kv.flags(), queues.flags(), api.flags(), log.flags()];
+        all.into_iter().flat_map(Flags::into_overrides).collect()
+    }
+}
+
+/// Runs the program.
+pub fn main() -> ExitCode {
+    let Cli { mut common, command } = Cli::parse();
+    common.sections = SECTIONS;
+    match dispatch(&common, command) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) if exit::is_broken_pipe(&error) => ExitCode::SUCCESS,
+        Err(error) => {
+            output::report(&error);
+            exit::exit_code(&error)
+        }
+    }
+}
+
+fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Run(args) => run::run(runtime()?, common, &args.overrides(), banner::print),
+        Command::Key(key) => maintenance::key::key(common, key),
+        Command::Status(remote) => block_on(node::commands::status(common, &remote)),
+        Command::Peers(remote) => block_on(node::commands::peers(common, &remote)),
+        Command::Doctor(args) => maintenance::doctor::doctor(runtime()?, common, &args),
+        Command::Topic(topic) => block_on_stdin(topics::commands::topic(common, topic)),
+        Command::Service(service) => block_on(services::commands::service(common, service)),
+        Command::Blob(blob) => block_on(blobs::commands::blob(common, blob)),
+        Command::Space(space) => block_on(spaces::commands::space(common, space)),
+        Command::Map(map) => block_on_stdin(spaces::map_commands::map(common, *map)),
+        Command::Pmap(pmap) => block_on(pmaps::commands::pmap(common, *pmap)),
+        Command::Group(group) => block_on(groups::commands::group(common, *group)),
+        Command::Kv(kv) => block_on(kv::commands::kv(common, *kv)),
+        Command::Queue(queue) => {
+            queue.check().unwrap_or_else(|error| error.exit());
+            block_on(queues::commands::queue(common, *queue))
+        }
+        Command::Ledger(ledger) => match *ledger {
+            ledgers::cli::Ledger::Dev(dev) => {
+                let chain = ledgers::commands::dev::Chain::new(common, dev)?;
+                let start =
+                    async |up: &Running<'_>| chain.start(up.node, up.features, up.api_file).await;
+                run::run(runtime()?, common, &chain.settings(), start)
+            }
+            ledgers::cli::Ledger::Client(args) => {
+                block_on(ledgers::commands::ledger(common, *args))
+            }
+        },
+        Command::Cdn(sites::cli::Cdn::Run(serve)) => {
+            let flags = [serve.node.overrides(), serve.flags().into_overrides()].concat();
+            run::run(runtime()?, common, &flags, banner::print)
+        }
+        Command::Cdn(sites::cli::Cdn::Client(args)) => {
+            block_on(sites::commands::cdn(common, *args))
+        }
+        Command::Doc(doc) => block_on_stdin(documents::commands::doc(common, *doc)),
+        Command::Mesh(mesh) => block_on(access::commands::mesh(common, *mesh)),
+        Command::Api(api) => block_on(access::tokens::api(common, *api)),
+        Command::Config(config) => maintenance::config::config(common, &config),
+        Command::Repair { dry_run } => maintenance::repair::repair(common, RAFT_KINDS, dry_run),
+        Command::Completions { shell } => {
+            let mut text = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "aether", &mut text);
+            Ok(io::Write::write_all(&mut io::stdout(), &text)?)
+        }
+    }
+}
+
+fn runtime() -> io::Result<Runtime> {
+    tokio::runtime::Builder::new_multi_thread().enable_all().build()
+}
+
+fn block_on(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    runtime()?.block_on(command)
+}
+
+/// Runs a command without waiting for a thread that is blocked on stdin, which can't be cancelled.
+fn block_on_stdin(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    let runtime = runtime()?;
+    let result = runtime.block_on(command);
+    runtime.shutdown_background();
+    result
+}

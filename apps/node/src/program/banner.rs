@@ -1,0 +1,66 @@
+//! The announcement that a node is up.
+
+use super::{log_start, run::Running};
+use crate::{
+    feature::{Endpoint, Report},
+    settings::{Log, LogFormat, default_data},
+    terminal::output,
+};
+
+/// The line break within a value of the banner.
+const CONTINUED: &str = "\n           ";
+
+/// Reports the node's addresses, and suggests next steps.
+pub(super) async fn print(running: &Running<'_>) -> anyhow::Result<()> {
+    let Running { node, settings, features, api_file } = *running;
+    let Report { endpoints, suggestions, .. } = features.report().await;
+    let addresses = node.addresses().await?;
+    let mesh = match node.access() {
+        Some(own) => format!("{}, closed, as {}", node.config().genesis.name(), own.role),
+        None => node.config().genesis.name().to_owned(),
+    };
+    if settings.section::<Log>()?.format == LogFormat::Json {
+        log_start(running, &mesh, &addresses, &endpoints);
+        return Ok(());
+    }
+    let data = &settings.node.data;
+    let program = match default_data().is_some_and(|default| default == *data) {
+        true => "aether".to_owned(),
+        false => format!("aether --data {}", data.display()),
+    };
+    let mut commands: Vec<_> = suggestions.iter().map(|next| format!("{program} {next}")).collect();
+    if commands.is_empty() {
+        commands = vec![
+            format!("{program} status"),
+            format!("{program} topic subscribe greetings"),
+            format!("echo hello | {program} topic publish greetings"),
+        ];
+    }
+    let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+    output::note(&format!(
+        "\n\
+         {endpoints}\
+         peer       {peer}\n\
+         mesh       {mesh}\n\
+         addresses  {addresses}\n\
+         api        {api}\n\
+         data       {data}\n\
+         \n\
+         try        {commands}\n\
+         stop       Ctrl-C\n",
+        endpoints = endpoints.iter().map(line).collect::<String>(),
+        peer = node.id(),
+        addresses = addresses.join(CONTINUED),
+        api = api_file.api,
+        data = data.display(),
+        commands = commands.join(CONTINUED),
+    ));
+    Ok(())
+}
+
+fn line(Endpoint { protocol, url, resource }: &Endpoint) -> String {
+    match resource {
+        Some((kind, name)) => format!("{protocol:<10} {url}, {kind} {name}\n"),
+        None => format!("{protocol:<10} {url}\n"),
+    }
+}

@@ -1,0 +1,186 @@
+//! HTTP API setup for `aether run`: the socket, certificates, and the file through which the same
+//! user's commands find the API.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+use aether_listener::Tls;
+use aether_mesh::{
+    PeerId,
+    access::{MAX_TERM, Role, SecretKey, Wall, wall_now},
+};
+use anyhow::Context as _;
+use tokio::net::TcpListener;
+
+use crate::{
+    client::ApiFile,
+    server::tokens,
+    settings::Api,
+    tls::{Certificates, ClientCa, Source},
+};
+
+/// The API's name among the listeners that have certificates.
+const LISTENER: &str = "api";
+
+/// Binds the API's listening socket.
+pub(super) async fn bind(api: &Api) -> anyhow::Result<TcpListener> {
+    let address = api.listen;
+    let listener = TcpListener::bind(address).await.with_context(|| {
+        format!(
+            "failed to bind the HTTP API to {address}; choose another address with --api, or \
+             a free port with --api 127.0.0.1:0"
+        )
+    })?;
+    if !address.ip().is_loopback() && !api.is_tls() {
+        tracing::warn!(
+            %address,
+            "the HTTP API is reachable from other machines without TLS, so tokens are sent in \
+             cleartext and can be stolen; set api.tls = true"
+        );
+    }
+    Ok(listener)
+}
+
+/// Returns the API's TLS configuration, if TLS is enabled.
+pub(super) fn setup_tls(
+    api: &Api,
+    data: &Path,
+    certificates: &Certificates,
+    peer: PeerId,
+) -> anyhow::Result<Option<Tls>> {
+    if !api.is_tls() {
+        return Ok(None);
+    }
+    let source = Source::files(api.certificate.as_deref(), api.key.as_deref())
+        .unwrap_or_else(|| Source::SelfSigned { data: data.to_owned(), peer, names: api.names() });
+    // Optional at the TLS layer, because health probes have no client certificate.
+    let client_ca = api.client_ca.clone().map(|file| ClientCa { file, is_optional: true });
+    let tls = certificates.add(LISTENER, source, client_ca, |config| {
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    });
+    tls.map(Some).context("failed to set up TLS for the HTTP API")
+}
+
+/// Returns the URL at which this machine can reach the API.
+pub(super) fn url(bound: SocketAddr, is_tls: bool) -> String {
+    let scheme = if is_tls { "https" } else { "http" };
+    format!("{scheme}://{}", reachable(bound))
+}
+
+/// Returns an address at which this machine can reach the API.
+fn reachable(mut bound: SocketAddr) -> SocketAddr {
+    if bound.ip().is_unspecified() {
+        bound.set_ip(match bound.ip() {
+            IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        });
+    }
+    bound
+}
+
+/// The writer that keeps `api.json` up to date while the node runs.
+pub(super) struct ApiFileWriter {
+    file: ApiFile,
+    data: PathBuf,
+    /// The key that signs the token, if the API requires one.
+    key: Option<SecretKey>,
+    issued: Wall,
+    certificates: Certificates,
+}
+
+impl ApiFileWriter {
+    /// Writes the file, with a fresh token if a key is given.
+    pub(super) fn write(
+        file: ApiFile,
+        data: PathBuf,
+        key: Option<SecretKey>,
+        certificates: Certificates,
+    ) -> anyhow::Result<Self> {
+        let mut writer = Self { file, data, key, issued: Wall::default(), certificates };
+        writer.rewrite(wall_now()).context("can't write api.json into the data folder")?;
+        Ok(writer)
+    }
+
+    fn rewrite(&mut self, now: Wall) -> anyhow::Result<()> {
+        let mut file = self.file.clone();
+        if let Some(key) = &self.key {
+            let token = tokens::token(key, Role::Admin, now, now + MAX_TERM)?;
+            file.token = Some(token.to_text());
+        }
+        file.certificate = self.certificates.shown_by(LISTENER);
+        file.write(&self.data)?;
+        (self.file, self.issued) = (file, now);
+        Ok(())
+    }
+
+    /// Whether half the token's lifetime has passed, or the clock was set to before its issue.
+    fn is_due(&self, now: Wall) -> bool {
+        self.key.is_some() && (now < self.issued || now.since(self.issued) > MAX_TERM / 2)
+    }
+
+    /// Writes the file again if the certificate has changed, or the token is due.
+    pub(super) fn refresh(&mut self, now: Wall) {
+        if self.certificates.shown_by(LISTENER) == self.file.certificate && !self.is_due(now) {
+            return;
+        }
+        match self.rewrite(now) {
+            Ok(()) => tracing::info!("refreshed api.json"),
+            Err(error) => tracing::warn!(%error, "failed to refresh api.json"),
+        }
+    }
+
+    pub(super) const fn file(&self) -> &ApiFile {
+        &self.file
+    }
+
+    /// Removes the file.
+    pub(super) fn remove(&self) {
+        self.file.remove(&self.data);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn an_unspecified_address_is_reached_over_loopback() {
+        let reached = |text: &str, tls| url(text.parse().unwrap(), tls);
+        assert_eq!(reached("0.0.0.0:1", false), "http://127.0.0.1:1");
+        assert_eq!(reached("[::]:1", true), "https://[::1]:1");
+        assert_eq!(reached("10.0.0.1:1", false), "http://10.0.0.1:1");
+    }
+
+    #[test]
+    fn the_token_of_the_file_is_replaced_in_time() {
+        let data = tempfile::tempdir().unwrap();
+        let (api, peer) = ("http://a".to_owned(), "p".to_owned());
+        let file = ApiFile { api, pid: 1, peer, token: None, certificate: None };
+        let key = SecretKey::from_bytes([1; 32]);
+        let mut writer = ApiFileWriter::write(
+            file.clone(),
+            data.path().into(),
+            Some(key),
+            Certificates::default(),
+        )
+        .unwrap();
+        let first = ApiFile::read(data.path()).unwrap().unwrap().token.unwrap();
+        let now = writer.issued;
+        assert!(!writer.is_due(now) && !writer.is_due(now + MAX_TERM / 3));
+        assert!(writer.is_due(now - Duration::from_secs(1)) && writer.is_due(now + MAX_TERM));
+        let late = now + (MAX_TERM / 2 + Duration::from_secs(1));
+        assert!(writer.is_due(late));
+        writer.rewrite(late).unwrap();
+        assert!(!writer.is_due(late));
+        assert_ne!(ApiFile::read(data.path()).unwrap().unwrap().token.unwrap(), first);
+        writer.remove();
+        assert_eq!(ApiFile::read(data.path()).unwrap(), None);
+        let open =
+            ApiFileWriter::write(file, data.path().into(), None, Certificates::default()).unwrap();
+        assert!(!open.is_due(late) && open.file().token.is_none());
+    }
+}

@@ -1,0 +1,65 @@
+//! The node's log.
+
+use std::{
+    io::{self, IsTerminal as _},
+    sync::mpsc,
+    thread,
+    time::Duration,
+};
+
+use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::{
+    EnvFilter, Layer as _, Registry, layer::SubscriberExt as _, reload,
+    util::SubscriberInitExt as _,
+};
+
+use crate::{
+    settings::{LogFormat, log},
+    terminal::output,
+};
+
+/// The maximum number of log lines waiting to be written. Further lines are dropped.
+const MAX_BACKLOG: usize = 16_384;
+
+/// The time limit for writing those lines at exit.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The running log, which is flushed on drop. Lines are written by a thread of their own, so that a
+/// reader that stops, such as a paused terminal, can't block the node.
+pub(super) struct Log {
+    filter: reload::Handle<EnvFilter, Registry>,
+    guard: Option<WorkerGuard>,
+}
+
+impl Log {
+    pub(super) fn start(settings: &log::Log) -> Self {
+        let queue = NonBlockingBuilder::default().buffered_lines_limit(MAX_BACKLOG);
+        let (writer, guard) = queue.thread_name("aether-log").finish(io::stderr());
+        let lines = tracing_subscriber::fmt::layer()
+            .with_writer(writer)
+            .with_ansi(io::stderr().is_terminal() && !output::no_color());
+        let lines = match settings.format {
+            LogFormat::Human => lines.boxed(),
+            LogFormat::Json => lines.json().boxed(),
+        };
+        let (layer, filter) = reload::Layer::new(EnvFilter::new(&settings.filter));
+        Registry::default().with(layer).with(lines).init();
+        Self { filter, guard: Some(guard) }
+    }
+
+    pub(super) fn set_filter(&self, filter: &str) {
+        // Reloading fails only if the subscriber was dropped, and the global one never is.
+        let _ = self.filter.reload(EnvFilter::new(filter));
+    }
+}
+
+impl Drop for Log {
+    /// Flushes the log, unless its reader has stalled. The guard itself would then complain on
+    /// standard output, which may be stalled too.
+    fn drop(&mut self) {
+        let (guard, (flushing, flushed)) = (self.guard.take(), mpsc::channel::<()>());
+        if thread::Builder::new().spawn(move || drop((guard, flushing))).is_ok() {
+            let _ = flushed.recv_timeout(FLUSH_TIMEOUT);
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The checks before a node leaves, recovers or restores, and the texts of their refusals.
+
+use std::{error::Error, fs::File, path::PathBuf};
+
+use aether_consensus::raft::{self, Health, MemberState, OpenError};
+use aether_mesh::{Closed, identity::peer_id};
+use axum::http::StatusCode;
+
+use crate::{errors::error_chain, replication::Subject, server::Problem};
+
+impl From<OpenError> for Problem {
+    fn from(error: OpenError) -> Self {
+        let status = match &error {
+            OpenError::Exists { .. } | OpenError::Taken => StatusCode::CONFLICT,
+            OpenError::NotFound { .. } => StatusCode::NOT_FOUND,
+            OpenError::Name { .. }
+            | OpenError::Voters { .. }
+            | OpenError::Invalid { .. }
+            | OpenError::NoTicket
+            | OpenError::Ticket(_)
+            | OpenError::Mesh => StatusCode::UNPROCESSABLE_ENTITY,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error_chain(&error))
+    }
+}
+
+/// Returns the refusal to leave a group that has stopped on this node.
+pub(super) fn stopped_leaver(subject: Subject<'_>, why: &str) -> Problem {
+    Problem::busy(format!("{why}; {} deletes this node's copy", subject.forget_command()))
+}
+
+/// How a node leaves without `force`.
+pub(super) enum Leave {
+    /// It asks the other members to remove it.
+    Ask,
+    /// It never became a member and has no copy, so it only deletes its record.
+    Forget,
+}
+
+pub(super) fn check_leave(subject: Subject<'_>, health: &Health) -> Result<Leave, Problem> {
+    let Subject { kind, me, .. } = subject;
+    let is_self = |member: &&raft::Member| member.id.node == me;
+    let mut own = health.members.iter().filter(is_self);
+    let force = subject.forget_command();
+    if own.clone().next().is_none() && !health.copies.contains_key(&me) {
+        Ok(Leave::Forget)
+    } else if own.clone().count() == health.members.len() {
+        Err(Problem::conflict(format!(
+            "this node is the last member, so leaving would delete the {kind}: confirm with {force}"
+        )))
+    } else if own.any(|member| member.state == MemberState::Stopped) {
+        Err(stopped_leaver(subject, &format!("the {kind} has stopped on this node")))
+    } else if !health.has_majority() {
+        let why = format!(
+            "no majority of the voters is up to remove this node: {force} deletes its copy without \
+             telling them"
+        );
+        Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, why))
+    } else {
+        Ok(Leave::Ask)
+    }
+}
+
+/// Refuses to recover from this node's copy of a group if another survivor has a better one.
+pub(crate) fn check_copy(
+    subject: Subject<'_>,
+    health: &Health,
+    force: bool,
+) -> Result<(), Problem> {
+    let best = health.best_copy(&subject.me).filter(|best| *best != subject.me);
+    if !health.copies.contains_key(&subject.me) {
+        let elsewhere = best.map(|node| format!(": recover at {}, which has one", peer_id(&node)));
+        let why = format!("this node has no copy{}", elsewhere.unwrap_or_default());
+        return Err(Problem::conflict(why));
+    }
+    match (health.successor, best) {
+        _ if force => Ok(()),
+        (Some(node), _) => Err(Problem::conflict(format!(
+            "the {} was already recovered or restored at {}: join it with that node's ticket",
+            subject.kind,
+            peer_id(&node)
+        ))),
+        (None, Some(node)) => Err(Problem::conflict(format!(
+            "{} has writes that this node lacks: recover there, or discard them with --force",
+            peer_id(&node)
+        ))),
+        (None, None) => Ok(()),
+    }
+}
+
+/// Refuses to recover a group that doesn't need it, or from the wrong node.
+pub(super) fn check_recovery(
+    subject: Subject<'_>,
+    health: &Health,
+    force: bool,
+) -> Result<(), Problem> {
+    let kind = subject.kind;
+    // A recovery that crashed halfway has left this node alone, and must be repeatable.
+    let is_alone = health.members.iter().all(|member| member.id.node == subject.me);
+    if !is_alone && health.is_available() {
+        let replace = subject.command("join", "TICKET --replace PEER");
+        return Err(Problem::conflict(format!(
+            "the {kind} is available and needs no recovery: replace lost members with {replace}"
+        )));
+    }
+    if !is_alone && health.has_majority() && !force {
+        return Err(Problem::conflict(format!(
+            "a majority of the {kind}'s voters is up, and should soon elect a leader: see {}, or \
+             recover anyway with --force",
+            subject.command("status", "")
+        )));
+    }
+    check_copy(subject, health, force)
+}
+
+/// Opens and verifies a backup on a thread that may block.
+pub(crate) async fn check_backup<T: Send + 'static, E: Error + Send + 'static>(
+    path: PathBuf,
+    check: fn(File) -> Result<T, E>,
+) -> Result<T, Problem> {
+    let checked = tokio::task::spawn_blocking(move || {
+        let file = File::open(&path).map_err(|error| error.to_string());
+        let checked = file.and_then(|file| check(file).map_err(|error| error_chain(&error)));
+        checked.map_err(|why| format!("can't restore {}: {why}", path.display()))
+    });
+    let checked = checked.await.map_err(|_| Closed)?;
+    checked.map_err(|why| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why))
+}

@@ -1,0 +1,125 @@
+//! Client methods that all Raft applications share: members, backups and recovery.
+
+use std::io;
+
+use aether_mesh::PeerId;
+use reqwest::Method;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+
+use super::{KvQuota, KvTicket};
+use crate::{
+    client::{Client, ClientError, Query, TIMEOUT},
+    replication::{Cluster, Kind},
+};
+
+/// The copies that a backup is read from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BackupSource {
+    /// Copies that have every acknowledged write. This needs a majority.
+    Current,
+    /// Any copies that are reachable. They may lack the latest writes.
+    Local,
+    /// Like `Local`, but shards without a reachable copy are left out instead of failing.
+    Partial,
+}
+
+impl Client {
+    /// Returns the other nodes that are in an unrelated cluster of the same kind and name.
+    pub async fn namesakes(&self, cluster: Cluster<'_>) -> Result<Vec<PeerId>, ClientError> {
+        let query: Query<'_> = &[("kind", &cluster.kind.id.as_str()), ("name", &cluster.name)];
+        let request = self.request(Method::GET, &["replication", "namesakes"], query)?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Writes a backup. The outer error is the node's, and the inner one the writer's.
+    pub async fn back_up(
+        &self,
+        cluster: Cluster<'_>,
+        source: BackupSource,
+        to: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<io::Result<()>, ClientError> {
+        let query: Query<'_> = match source {
+            BackupSource::Current => &[],
+            BackupSource::Local => &[("local", &true)],
+            BackupSource::Partial => &[("local", &true), ("partial", &true)],
+        };
+        let request = self.request(Method::GET, &cluster.path(&["backup"]), query)?;
+        let mut response = self.send(request).await?;
+        while let Some(chunk) = response.chunk().await.map_err(|error| self.broken(error))? {
+            if let Err(error) = to.write_all(&chunk).await {
+                return Ok(Err(error));
+            }
+        }
+        Ok(to.flush().await)
+    }
+
+    /// Transfers the leadership to a voter.
+    pub async fn move_leader(&self, cluster: Cluster<'_>, peer: PeerId) -> Result<(), ClientError> {
+        let peer = peer.to_string();
+        self.done(self.request(Method::POST, &cluster.path(&["members", &peer, "lead"]), &[])?)
+            .await
+    }
+
+    /// Recovers from the node's copy after a majority was lost for good. With `force`, it does so
+    /// even if another survivor has more data.
+    pub async fn recover(&self, cluster: Cluster<'_>, force: bool) -> Result<(), ClientError> {
+        self.recover_as(cluster, force).await.map(|serde::de::IgnoredAny| ())
+    }
+
+    /// Like [`recover`](Self::recover), and returns the node's response.
+    pub(crate) async fn recover_as<T: DeserializeOwned>(
+        &self,
+        cluster: Cluster<'_>,
+        force: bool,
+    ) -> Result<T, ClientError> {
+        let request =
+            self.request(Method::POST, &cluster.path(&["recover"]), &[("force", &force)])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Joins a ticket without waiting to catch up, and returns the node's response.
+    pub(crate) async fn join_cluster<T: DeserializeOwned>(
+        &self,
+        kind: &Kind,
+        ticket: &str,
+    ) -> Result<T, ClientError> {
+        let request = self.request(Method::POST, &[kind.path, "join"], &[])?;
+        self.json(request.json(&KvTicket { ticket: ticket.to_owned() }).timeout(2 * TIMEOUT)).await
+    }
+
+    pub(crate) async fn cluster_ticket(
+        &self,
+        cluster: Cluster<'_>,
+    ) -> Result<KvTicket, ClientError> {
+        self.json(self.request(Method::GET, &cluster.path(&["ticket"]), &[])?.timeout(TIMEOUT))
+            .await
+    }
+
+    pub(crate) async fn remove_cluster_member(
+        &self,
+        cluster: Cluster<'_>,
+        peer: PeerId,
+    ) -> Result<(), ClientError> {
+        let peer = peer.to_string();
+        self.done(self.request(Method::DELETE, &cluster.path(&["members", &peer]), &[])?).await
+    }
+
+    pub(crate) async fn leave_cluster(
+        &self,
+        cluster: Cluster<'_>,
+        force: bool,
+    ) -> Result<(), ClientError> {
+        self.done(self.request(Method::DELETE, &cluster.path(&[]), &[("force", &force)])?).await
+    }
+
+    pub(crate) async fn set_cluster_quota(
+        &self,
+        cluster: Cluster<'_>,
+        bytes: u64,
+    ) -> Result<(), ClientError> {
+        let request = self.request(Method::PUT, &cluster.path(&["quota"]), &[])?;
+        self.done(request.json(&KvQuota { bytes })).await
+    }
+}

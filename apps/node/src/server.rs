@@ -1,0 +1,120 @@
+//! The HTTP server that all features share: authorization, limits, errors, event streams and the
+//! OpenAPI document. Features [mount](Server::mount) their [`Routes`] on it.
+
+mod auth;
+pub(crate) mod conditions;
+mod drain;
+pub(crate) mod form;
+mod guard;
+pub(crate) mod json;
+pub(crate) mod limiter;
+pub(crate) mod listeners;
+pub(crate) mod media;
+mod memory;
+pub(crate) mod openapi;
+pub(crate) mod params;
+mod problem;
+mod routes;
+pub(crate) mod serve;
+mod shutdown;
+mod state;
+pub(crate) mod tokens;
+
+use std::sync::Arc;
+
+use aether_mesh::Node;
+use axum::{
+    Extension, Router,
+    http::{HeaderValue, header},
+    middleware,
+    response::Response,
+};
+use utoipa_axum::router::OpenApiRouter;
+
+pub use self::problem::Problem;
+use self::{auth::Auth, guard::Allowed, state::Shared, tokens::ApiTokens};
+pub(crate) use self::{
+    listeners::Listeners,
+    media::{Binary, binary, download},
+    params::{last_event_id, parse_peer},
+    routes::{Input, Route, Routes, Tag, When},
+    serve::NO_CERTIFICATE,
+    shutdown::Shutdown,
+    state::Api,
+};
+use crate::settings;
+
+/// The API while it is being assembled.
+pub(crate) struct Server {
+    shared: Arc<Shared>,
+    auth: Auth,
+    allowed: Allowed,
+    compresses: bool,
+    router: OpenApiRouter,
+    routes: Vec<Route>,
+}
+
+impl Server {
+    pub(crate) fn new(
+        node: &Node,
+        tokens: ApiTokens,
+        settings: &settings::Api,
+        shutdown: Shutdown,
+    ) -> Self {
+        let tokens = Arc::new(tokens);
+        let needs_token = settings.auth == settings::Auth::Token;
+        Self {
+            auth: Auth::new(node.clone(), Arc::clone(&tokens), needs_token),
+            shared: Arc::new(Shared::new(node.clone(), tokens, shutdown)),
+            allowed: Allowed { hosts: settings.hosts.clone(), pages: Vec::new() },
+            // On loopback, compressing a response takes longer than sending it.
+            compresses: !settings.listen.ip().is_loopback(),
+            router: OpenApiRouter::default(),
+            routes: Vec::new(),
+        }
+    }
+
+    /// Adds a feature's routes.
+    pub(crate) fn mount<F: Send + Sync + 'static>(&mut self, routes: Routes<F>, feature: Arc<F>) {
+        self.routes.extend_from_slice(&routes.table);
+        self.allowed.pages.extend_from_slice(&routes.pages);
+        let state = Api::new(Arc::clone(&self.shared), feature);
+        let router = routes.into_router(&self.auth).with_state(state);
+        self.router = std::mem::take(&mut self.router).merge(router);
+    }
+
+    /// Returns all routes that were mounted.
+    #[cfg(test)]
+    pub(crate) fn routes(&self) -> &[Route] {
+        &self.routes
+    }
+
+    /// Returns the router with all routes and middleware.
+    pub(crate) fn into_router(self) -> Router {
+        let (router, mut openapi) = self.router.split_for_parts();
+        auth::describe_scheme(&mut openapi);
+        // The last layer sees requests first.
+        let router = router
+            .layer(Extension(openapi::finish(openapi, &self.routes)))
+            .layer(middleware::from_fn(conditions::evaluate))
+            .layer(middleware::from_fn(media::normalize))
+            .layer(middleware::from_fn(memory::reserve_response))
+            .layer(middleware::map_response(problem::unify))
+            .layer(middleware::map_response(disable_buffering))
+            .layer(middleware::from_fn_with_state(Arc::new(self.allowed), guard::guard))
+            .layer(middleware::from_fn(drain::drain_rejected));
+        if self.compresses { router.layer(media::compression()) } else { router }
+    }
+}
+
+/// Tells proxies not to delay event streams: nginx buffers responses by default, and other proxies
+/// buffer while compressing.
+async fn disable_buffering(mut response: Response) -> Response {
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
+        let headers = response.headers_mut();
+        headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, no-transform"));
+    }
+    response
+}

@@ -1,0 +1,186 @@
+//! A feature's route table. No route can be added without a role and a limit on its body.
+
+use std::collections::BTreeMap;
+
+use aether_mesh::access::Role;
+use axum::{Router, extract::DefaultBodyLimit, middleware};
+use utoipa::ToSchema;
+use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter, UtoipaMethodRouterExt as _};
+
+use super::{Api, auth::Auth, form, memory, openapi};
+
+/// Maximum size in bytes of a call's JSON arguments, or of one write to a map or document.
+const MAX_ARGUMENTS: usize = 4 << 20;
+
+/// A group of operations in the OpenAPI document.
+#[derive(Debug)]
+pub(crate) struct Tag {
+    pub(crate) name: &'static str,
+    pub(crate) description: &'static str,
+    /// The errors that its operations have in common: their condition, status and description.
+    pub(crate) errors: &'static [(When, &'static str, &'static str)],
+}
+
+impl Tag {
+    /// Creates a tag whose operations have no errors in common.
+    pub(crate) const fn new(name: &'static str, description: &'static str) -> Self {
+        Self { name, description, errors: &[] }
+    }
+
+    /// Creates a tag whose paths select a resource by its name or id.
+    pub(crate) const fn of_resources(name: &'static str, description: &'static str) -> Self {
+        let errors = &[
+            (When::PathHasName, "404", "Not found."),
+            (When::PathHasName, "409", "The name is ambiguous, or the resource is closed."),
+        ];
+        Self { name, description, errors }
+    }
+}
+
+/// The operations that can fail with one of a tag's errors.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum When {
+    Always,
+    PathHasName,
+    HasBody,
+}
+
+/// The request body and preconditions that a route accepts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Input {
+    /// The maximum size in bytes; `None` if the handler streams the body.
+    pub(crate) limit: Option<usize>,
+    reserves_memory: bool,
+    is_file: bool,
+    pub(super) is_conditional: bool,
+}
+
+impl Input {
+    /// No body, or a small JSON document.
+    pub(crate) const SMALL: Self = Self::up_to(16 << 10);
+    /// A value or arguments, which count against the node's memory limit while they are handled.
+    pub(crate) const LARGE: Self = Self { reserves_memory: true, ..Self::up_to(MAX_ARGUMENTS) };
+    /// A body of any length, which the handler streams.
+    pub(crate) const STREAMED: Self = Self { limit: None, ..Self::SMALL };
+
+    /// A body of at most this many bytes.
+    pub(crate) const fn up_to(bytes: usize) -> Self {
+        Self { limit: Some(bytes), reserves_memory: false, is_file: false, is_conditional: false }
+    }
+
+    /// Also accepts the body as the only file of a multipart form.
+    pub(crate) const fn or_form(self) -> Self {
+        Self { is_file: true, ..self }
+    }
+
+    /// Documents that the handler evaluates `If-Match` and `If-None-Match`.
+    pub(crate) const fn conditional(self) -> Self {
+        Self { is_conditional: true, ..self }
+    }
+}
+
+/// A row of the route table.
+#[derive(Clone, Debug)]
+pub(crate) struct Route {
+    /// The method, in lower case.
+    pub(crate) method: &'static str,
+    pub(crate) path: String,
+    /// The required role, or `None` if no token is needed.
+    #[cfg_attr(not(test), expect(dead_code, reason = "the golden table of routes reads it"))]
+    pub(crate) role: Option<Role>,
+    pub(crate) input: Input,
+    pub(super) tag: &'static Tag,
+}
+
+/// The routes of the feature `F`.
+pub(crate) struct Routes<F> {
+    tag: &'static Tag,
+    by_role: BTreeMap<Option<Role>, OpenApiRouter<Api<F>>>,
+    pub(super) table: Vec<Route>,
+    /// The path prefixes of web pages.
+    pub(super) pages: Vec<&'static str>,
+}
+
+/// The result of `utoipa_axum::routes!`.
+type Handlers<F> = UtoipaMethodRouter<Api<F>>;
+
+impl<F: Send + Sync + 'static> Routes<F> {
+    /// Starts a table whose routes have a tag.
+    pub(crate) const fn new(tag: &'static Tag) -> Self {
+        Self { tag, by_role: BTreeMap::new(), table: Vec::new(), pages: Vec::new() }
+    }
+
+    /// Sets the tag of the routes that follow.
+    pub(crate) fn tag(self, tag: &'static Tag) -> Self {
+        Self { tag, ..self }
+    }
+
+    /// Adds routes that need no token.
+    pub(crate) fn public(self, handlers: Handlers<F>) -> Self {
+        self.add(None, Input::SMALL, handlers)
+    }
+
+    /// Adds routes that only read.
+    pub(crate) fn reader(self, handlers: Handlers<F>) -> Self {
+        self.with(Role::Reader, Input::SMALL, handlers)
+    }
+
+    /// Adds routes that send to the mesh or store content, and take a small body at most.
+    pub(crate) fn writer(self, handlers: Handlers<F>) -> Self {
+        self.with(Role::Writer, Input::SMALL, handlers)
+    }
+
+    /// Adds routes that change the node's peers or memberships, delete data, or access local
+    /// files, and take a small body at most.
+    pub(crate) fn admin(self, handlers: Handlers<F>) -> Self {
+        self.with(Role::Admin, Input::SMALL, handlers)
+    }
+
+    /// Adds routes with any role and input.
+    pub(crate) fn with(self, role: Role, input: Input, handlers: Handlers<F>) -> Self {
+        self.add(Some(role), input, handlers)
+    }
+
+    /// Adds a schema that only parameters use, and that is therefore not found by itself.
+    pub(crate) fn schema<T: ToSchema>(mut self) -> Self {
+        let openapi = self.by_role.entry(None).or_default().get_openapi_mut();
+        openapi.components.get_or_insert_default().schemas.insert(T::name().into(), T::schema());
+        self
+    }
+
+    /// Adds static web pages under a path. They need no token, and other sites may link to them.
+    pub(crate) fn pages(mut self, prefix: &'static str, pages: Router<Api<F>>) -> Self {
+        self.pages.push(prefix);
+        let public = self.by_role.entry(None).or_default();
+        *public = std::mem::take(public).merge(pages.into());
+        self
+    }
+
+    fn add(mut self, role: Option<Role>, input: Input, mut handlers: Handlers<F>) -> Self {
+        for (path, item) in &mut handlers.1.paths {
+            for (method, _) in openapi::operations(item) {
+                self.table.push(Route { method, path: path.clone(), role, input, tag: self.tag });
+            }
+        }
+        if input.is_file {
+            handlers = handlers.layer(middleware::from_fn(form::single_file));
+        }
+        let limit = input.limit.map_or_else(DefaultBodyLimit::disable, DefaultBodyLimit::max);
+        handlers = handlers.layer(limit);
+        if input.reserves_memory {
+            handlers = handlers.layer(middleware::from_fn(memory::reserve_request));
+        }
+        let router = self.by_role.entry(role).or_default();
+        *router = std::mem::take(router).routes(handlers);
+        self
+    }
+
+    /// Returns the routes, each behind the check of its role.
+    pub(super) fn into_router(self, auth: &Auth) -> OpenApiRouter<Api<F>> {
+        let guarded = self.by_role.into_iter().map(|(role, router)| match role {
+            Some(role) => auth.require(role, router),
+            None => router,
+        });
+        guarded.fold(OpenApiRouter::default(), OpenApiRouter::merge)
+    }
+}

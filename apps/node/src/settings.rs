@@ -1,0 +1,166 @@
+//! Reading settings from a file, the environment and flags.
+//!
+//! The settings of the mesh node itself are [`NodeSettings`]. Everything else is a [`Section`],
+//! which its feature defines and reads from the [`Sources`].
+
+pub(crate) mod api;
+pub(crate) mod keys;
+mod layers;
+pub(crate) mod log;
+pub(crate) mod node;
+pub(crate) mod values;
+
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
+
+use figment::Figment;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
+
+pub use self::{
+    api::{Api, Auth},
+    keys::Key,
+    layers::{Override, SettingsError},
+    log::{Log, LogFormat},
+    node::{Eviction, Preset},
+};
+pub(crate) use self::{
+    keys::key,
+    layers::Flags,
+    node::NodeSettings,
+    values::{parse_address, parse_size},
+};
+
+/// A section of the config file.
+pub(crate) trait Section: Default + Serialize + DeserializeOwned {
+    const NAME: &'static str;
+    /// The section's keys, in the order of the default file.
+    const KEYS: &'static [Key];
+
+    /// Rejects values that are invalid together, with [`Sources::invalid`].
+    fn check(&self, _sources: &Sources) -> Result<(), SettingsError> {
+        Ok(())
+    }
+}
+
+/// A [`Section`] without its type, so that all sections fit in one list.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Schema {
+    name: &'static str,
+    keys: &'static [Key],
+    /// Validates the section, and returns its effective values.
+    read: fn(&Sources) -> Result<Value, SettingsError>,
+}
+
+impl Schema {
+    pub(crate) const fn of<S: Section>() -> Self {
+        let read = |sources: &Sources| {
+            let section: S = sources.section()?;
+            section.check(sources)?;
+            serde_json::to_value(section).map_err(|error| sources.invalid(S::NAME, error))
+        };
+        Self { name: S::NAME, keys: S::KEYS, read }
+    }
+}
+
+/// The merged and validated settings, with the origin of each value.
+#[derive(Debug)]
+pub(crate) struct Sources {
+    pub(crate) node: NodeSettings,
+    /// The file that was read, if any.
+    pub(crate) file: Option<PathBuf>,
+    schemas: &'static [Schema],
+    figment: Figment,
+}
+
+impl Sources {
+    /// Merges the file, the environment and the flags, in that order, and validates every section.
+    ///
+    /// Without `file`, [`default_path`] is read if it exists.
+    pub(crate) fn load(
+        schemas: &'static [Schema],
+        file: Option<&Path>,
+        environment: impl IntoIterator<Item = (OsString, OsString)>,
+        flags: Vec<Override>,
+    ) -> Result<Self, SettingsError> {
+        let file = match file {
+            Some(file) => Some(file.to_path_buf()),
+            None => default_path().filter(|path| path.exists()),
+        };
+        let mut given = match &file {
+            Some(path) => layers::from_file(path)?,
+            None => Vec::new(),
+        };
+        let known = keys::all(schemas);
+        given.extend(layers::from_environment(&known, environment)?);
+        given.extend(flags);
+        for value in &given {
+            layers::check_key(&known, value)?;
+        }
+        let figment = given.into_iter().fold(Figment::new(), Figment::merge);
+        let mut node: NodeSettings = figment.extract().map_err(SettingsError::value)?;
+        if node.data.as_os_str().is_empty() {
+            node.data = default_data().ok_or(SettingsError::NoHome)?;
+        }
+        let sources = Self { node, file, schemas, figment };
+        for schema in schemas {
+            (schema.read)(&sources)?;
+        }
+        sources.node.check(&sources)?;
+        Ok(sources)
+    }
+
+    /// Reads a section.
+    pub(crate) fn section<S: Section>(&self) -> Result<S, SettingsError> {
+        if !self.figment.contains(S::NAME) {
+            return Ok(S::default());
+        }
+        self.figment.extract_inner(S::NAME).map_err(|mut error| {
+            // Figment appends the section's name to the path, instead of prepending it.
+            error.path.rotate_right(1);
+            SettingsError::value(error)
+        })
+    }
+
+    /// Returns the origin of a key's value: a file and line, a variable, a flag, or `default`.
+    pub(crate) fn origin(&self, key: &str) -> String {
+        match self.figment.find_metadata(key) {
+            Some(metadata) => metadata.name.to_string(),
+            None => "default".to_owned(),
+        }
+    }
+
+    /// Returns the effective values of all keys as JSON, with secrets redacted.
+    pub(crate) fn to_json(&self) -> anyhow::Result<Value> {
+        let mut all = serde_json::to_value(&self.node)?;
+        for schema in self.schemas {
+            all[schema.name] = (schema.read)(self)?;
+        }
+        Ok(all)
+    }
+
+    /// Returns the keys that `other` sets differently.
+    pub(crate) fn changed_keys(&self, other: &Self) -> Vec<&'static str> {
+        let given = |sources: &Self, key| sources.figment.find_value(key).ok();
+        let names = keys::all(self.schemas).into_iter().map(|key| key.name);
+        names.filter(|key| given(self, key) != given(other, key)).collect()
+    }
+
+    /// Builds the error for a key's invalid value, including the value's origin.
+    pub(crate) fn invalid(&self, key: &str, message: impl ToString) -> SettingsError {
+        let origin = self.origin(key);
+        SettingsError::Value { origin, key: key.to_owned(), message: message.to_string() }
+    }
+}
+
+/// `$XDG_CONFIG_HOME/aether/config.toml`, or under `~/.config`; on Windows under `%APPDATA%`.
+pub fn default_path() -> Option<PathBuf> {
+    Some(crate::system::config_home()?.join("aether/config.toml"))
+}
+
+/// `$XDG_DATA_HOME/aether`, or under `~/.local/share`; on Windows under `%LOCALAPPDATA%`.
+pub fn default_data() -> Option<PathBuf> {
+    Some(crate::system::data_home()?.join("aether"))
+}
