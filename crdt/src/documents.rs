@@ -14,6 +14,8 @@ mod history;
 mod open_document;
 pub mod proto;
 #[cfg(feature = "net")]
+mod replace_text;
+#[cfg(feature = "net")]
 mod task;
 
 #[cfg(feature = "net")]

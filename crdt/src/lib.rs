@@ -33,6 +33,7 @@
 //!   [`View`](document::View) write and read a document; [`Patches`] reports changes.
 //!   [`Document::update`] is for your own types. A [`Draft`] is a branch that is private until it
 //!   is merged, and [`Document::copy_to`] copies the content without its history.
+//!   [`Document::replace_text`] merges a text that was edited outside the document.
 //! - [`Presence`]: the peers that are online, and their [cursors](Cursor).
 //! - [`PartitionedMap`], [`Partitioning`], [`Level`]: a map that is split among members, each of
 //!   which holds a part of it.
@@ -74,7 +75,7 @@
 //! | `log` | entries and their operations, feeds, access control, the entry store |
 //! | `replication` | replicas, anti-entropy, the driver and the handle to a space |
 //! | `maps` | typed maps, sets, counters and registers, and watching them |
-//! | `documents` | Automerge documents: edits, undo, drafts and snapshots |
+//! | `documents` | Automerge documents: edits, text merges, undo, drafts and snapshots |
 //! | `presence` | ephemeral state of online peers, and cursors |
 //! | `partitioned` | maps that are sharded across members |
 //! | `spaces` | creating, joining, closing, exporting and compacting spaces |

@@ -6,6 +6,7 @@ mod sse;
 
 use std::{error::Error, pin::Pin, sync::Arc, time::Duration};
 
+use aether_tables::exact_json;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -15,7 +16,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::{file::ApiFile, options::ClientOptions};
 use self::{options::TlsFailure, sse::EventReader};
-use crate::{exact_json, server::Problem, tls::TlsFileError};
+use crate::{server::Problem, tls::TlsFileError};
 
 /// Timeout for connecting to the API.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -358,7 +359,7 @@ mod tests {
                 assert_eq!(found, name);
             }
         }
-        exact_json::cases::each(|cases| {
+        crate::json_cases::each(|cases| {
             let name = cases.text();
             let Ok(url) = client.path(["v1", &name, "end"]) else {
                 return assert!(name.starts_with('.'));

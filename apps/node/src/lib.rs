@@ -35,7 +35,8 @@
 //! | `system` | signals, limits and folders of the operating system |
 //! | `errors` | an error with its causes, on one line |
 //! | `child` | child processes |
-//! | `exact_json` | JSON whose numbers are exact |
+//! | `exact_json` | a re-export from `aether_tables` |
+//! | `json_cases` | generated JSON values for tests |
 //! | `tls` | certificates, and reloading them |
 //! | `settings` | the config file, variables and flags |
 //! | `server` | the HTTP server: roles, limits, errors, event streams, OpenAPI |
@@ -56,9 +57,10 @@ pub mod cli;
 mod client;
 pub mod config;
 mod errors;
-mod exact_json;
 mod feature;
 mod features;
+#[cfg(test)]
+mod json_cases;
 mod program;
 mod raft;
 mod replication;
@@ -69,6 +71,8 @@ mod settings;
 mod system;
 mod terminal;
 mod tls;
+
+use aether_tables::exact_json;
 
 pub use self::{
     client::{ApiFile, Client, ClientError, ClientOptions, Events},

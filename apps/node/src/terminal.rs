@@ -1,13 +1,14 @@
 //! What all commands share: flags, the connection to a node, input, output and exit codes.
 
 mod connected;
-pub(crate) mod csv_writer;
 pub(crate) mod exit;
 mod flags;
 pub(crate) mod input;
 pub(crate) mod output;
 mod remote;
 mod waiting;
+
+pub(crate) use aether_tables::csv_writer;
 
 pub(crate) use self::{
     connected::Connected,

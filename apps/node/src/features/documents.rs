@@ -4,7 +4,6 @@ pub(crate) mod cache;
 pub(crate) mod cli;
 mod client;
 pub(crate) mod commands;
-mod merge;
 pub(crate) mod presence;
 mod routes;
 pub(crate) mod types;

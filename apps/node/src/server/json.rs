@@ -1,5 +1,6 @@
 //! Lossless parsing of JSON bodies, and conversion of CBOR to JSON (RFC 8949, section 6.1).
 
+use aether_tables::exact_json;
 use axum::{
     body::{Body, Bytes},
     extract::{FromRequest, Request},
@@ -11,7 +12,6 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Map, Number, Value as Json};
 
 use super::Problem;
-use crate::exact_json;
 
 /// A JSON body extractor that rejects numbers which wouldn't round-trip.
 pub(crate) struct ExactJson<T>(pub(crate) T);

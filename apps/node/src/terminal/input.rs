@@ -2,10 +2,9 @@
 
 use std::io::{self, Read as _};
 
+use aether_tables::exact_json;
 use anyhow::Context as _;
 use serde_json::Value;
-
-use crate::exact_json;
 
 /// Reads stdin, but stops one byte past `limit`, which is enough for the node to refuse it.
 pub(crate) fn read_stdin(limit: usize) -> anyhow::Result<Vec<u8>> {

@@ -37,7 +37,6 @@ use utoipa_axum::routes;
 
 use super::{
     Api, DocumentsFeature,
-    merge::{Merge, Text},
     types::{Document, DocumentChange, DocumentSplice, DocumentTurn, DocumentVersion},
 };
 use crate::{
@@ -185,54 +184,13 @@ async fn replace(
     let _permit = api.work_permit().await?;
     let _guard = api.lock_if_conditional(&headers).await;
     let handle = open_document(&api, &space, &document).await?;
-    let base = match version.or(etag::check(&handle, &headers).await?) {
-        None => None,
-        Some(version) => {
-            let found = handle.view_at(version, |view| Text::new(view, text_of(view)?)).await;
-            Some(found.map_err(read_problem)?.map_err(|error| read_problem(error.into()))?)
-        }
-    };
-    write(&handle, base, body).await.map_err(|error| match error {
+    let base = version.or(etag::check(&handle, &headers).await?);
+    handle.replace_text(TEXT, base, body).await.map_err(|error| match error {
         // The write is split into parts that fit an edit, so the document must be full.
         ChangeError::Edit(EditError::TooLarge) => full_problem(&space, &document),
         error => change_problem(error),
     })?;
     write_response(&handle).await
-}
-
-/// Replaces the text. The diff is computed inside the edit, so that concurrent replacements are
-/// serialized rather than interleaved.
-async fn write(document: &Handle, base: Option<Text>, new: String) -> Result<(), ChangeError> {
-    let weight = document.weight().await?;
-    let begin = move |edit: &mut Edit<'_>| -> Result<(ObjId, Merge), EditError> {
-        let view = edit.view()?;
-        let text = text_of(&view)?;
-        let base = base.clone().map_or_else(|| Text::new(&view, text), Ok)?;
-        Ok((text, Merge::new(base, &new, weight)))
-    };
-    let small = move |edit: &mut Edit<'_>| {
-        let (text, mut merge) = begin(edit)?;
-        if !merge.is_small() {
-            return Ok(Some((merge.size(), begin)));
-        }
-        merge.step(edit, text)?;
-        Ok(None)
-    };
-    let Some((size, begin)) = document.commit(small).await? else { return Ok(()) };
-    if is_full(document, size).await? {
-        // Fail now rather than after doing all the work.
-        return Err(EditError::TooLarge.into());
-    }
-    let mut begun = None;
-    let part = move |edit: &mut Edit<'_>| {
-        let (text, merge) = match &mut begun {
-            Some(begun) => begun,
-            None => begun.insert(begin(edit)?),
-        };
-        merge.step(edit, *text)?;
-        Ok(merge.is_done())
-    };
-    document.commit_in_parts(part).await
 }
 
 /// Applies insertions and deletions to a document's text, in order and atomically. Responds once

@@ -2,6 +2,7 @@
 
 use std::io::Read as _;
 
+use aether_tables::exact_json;
 use anyhow::Context as _;
 use comfy_table::{Cell, Color};
 use futures::StreamExt as _;
@@ -11,10 +12,7 @@ use super::{
     client,
     types::{Instance, Item, NodeReply},
 };
-use crate::{
-    exact_json,
-    terminal::{Common, Connected, NoNode, Output, Remote, output, until_stopped},
-};
+use crate::terminal::{Common, Connected, NoNode, Output, Remote, output, until_stopped};
 
 pub(crate) async fn service(common: &Common, command: Service) -> anyhow::Result<()> {
     let work = async {

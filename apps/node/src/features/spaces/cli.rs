@@ -249,6 +249,17 @@ pub(crate) struct Columns {
     pub(crate) encoding: Option<Encoding>,
 }
 
+impl Columns {
+    pub(crate) fn to_options(&self, is_text: bool) -> aether_tables::Options {
+        let mut options = aether_tables::Options::default();
+        options.key_column.clone_from(&self.key_column);
+        options.value_column.clone_from(&self.value_column);
+        options.decimal = self.decimal.map(Into::into);
+        options.is_text = is_text;
+        options
+    }
+}
+
 /// A decimal separator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Decimal {
@@ -258,12 +269,29 @@ pub(crate) enum Decimal {
     Comma,
 }
 
+impl From<Decimal> for aether_tables::Decimal {
+    fn from(decimal: Decimal) -> Self {
+        match decimal {
+            Decimal::Point => Self::Point,
+            Decimal::Comma => Self::Comma,
+        }
+    }
+}
+
 /// A text encoding that can't be detected from the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Encoding {
     /// The Windows "ANSI" code page of Western Europe and America; a superset of Latin-1.
     #[value(name = "windows-1252", aliases = ["latin1", "latin-1", "iso-8859-1", "cp1252"])]
     Windows1252,
+}
+
+impl From<Encoding> for aether_tables::Encoding {
+    fn from(encoding: Encoding) -> Self {
+        match encoding {
+            Encoding::Windows1252 => Self::Windows1252,
+        }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -300,7 +328,8 @@ pub(crate) enum Format {
 impl FormatArgs {
     /// Returns the format given by the flag or else by the file's extension, if any.
     pub(crate) fn format_of(self, file: &Path) -> Option<Format> {
-        let is = |known: &str| file.extension().is_some_and(|it| it.eq_ignore_ascii_case(known));
+        let is =
+            |known: &str| file.extension().is_some_and(|ending| ending.eq_ignore_ascii_case(known));
         let csv = is("csv").then_some(Format::Csv);
         self.format.or(csv).or(is("jsonl").then_some(Format::Jsonl))
     }

@@ -1,9 +1,6 @@
 //! `aether map`.
 
-mod column;
 mod file;
-mod table;
-mod text;
 
 use anyhow::bail;
 use comfy_table::{Cell, Table};

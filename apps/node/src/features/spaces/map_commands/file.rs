@@ -10,28 +10,23 @@ use std::{
 
 use aether_crdt::proto::map::{MAX_KEY, MAX_VALUE};
 use aether_store::files;
-use anyhow::{Context as _, anyhow, bail};
+use aether_tables::{
+    Error, Table, Text,
+    csv_writer::{CsvWriter, escape},
+    exact_json,
+};
+use anyhow::{Context as _, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use super::{
-    PAGE, page,
-    table::Table,
-    text::{Diagnostic, Text},
-    warn_unreadable,
-};
+use super::{PAGE, page, warn_unreadable};
 use crate::{
-    exact_json,
     features::spaces::{
         cli::{Columns, ExportArgs, Format, FormatArgs, ImportArgs, MapArgs},
         types::{MapBatch, MapEntry},
     },
-    terminal::{
-        Common, Connected, Output,
-        csv_writer::{CsvWriter, escape},
-        output,
-    },
+    terminal::{Common, Connected, Output, output},
 };
 
 /// The maximum number of keys per batch.
@@ -46,10 +41,7 @@ pub(super) async fn import(common: &Common, args: &ImportArgs) -> anyhow::Result
     let ImportArgs { place, file, table: form, columns } = args;
     let found = Source::detect(open(file)?, form.format_of(file), form.text, columns);
     let (source, warnings) = found.with_context(unread)?;
-    let keys = match source.check() {
-        Ok(keys) => keys,
-        Err(problem) => return Err(source.to_error(&problem)).with_context(unread),
-    };
+    let keys = source.check().with_context(unread)?;
     warnings.iter().for_each(|warning| output::note(warning));
     put(&node, place, &source, keys).await?;
     match common.output {
@@ -76,14 +68,14 @@ async fn put(
     keys: usize,
 ) -> anyhow::Result<()> {
     let bar = bar(source.text().size()?);
-    let mut entries = source.entries().map_err(|problem| source.to_error(&problem))?;
+    let mut entries = source.entries()?;
     let mut done = 0;
     loop {
-        let (mut batch, mut bytes) = (MapBatch::default(), 0);
+        let mut batch = MapBatch::default();
+        let mut bytes = 0;
         while batch.put.len() < BATCH && bytes < BATCH_BYTES {
             let Some(entry) = entries.next() else { break };
-            let (at, MapEntry { key, value }) =
-                entry.map_err(|problem| source.to_error(&problem))?;
+            let (at, MapEntry { key, value }) = entry?;
             bar.set_position(at);
             bytes += key.len() + value.to_string().len();
             // The last value of a key wins, as if the entries were written one by one.
@@ -114,7 +106,7 @@ fn bar(size: u64) -> ProgressBar {
     ProgressBar::new(size).with_style(style)
 }
 
-type Entries<'a> = Box<dyn Iterator<Item = Result<(u64, MapEntry), Diagnostic>> + 'a>;
+type Entries<'a> = Box<dyn Iterator<Item = Result<(u64, MapEntry), Error>> + 'a>;
 
 /// An input file, by format.
 enum Source {
@@ -129,12 +121,12 @@ impl Source {
         format: Option<Format>,
         is_text: bool,
         columns: &Columns,
-    ) -> anyhow::Result<(Self, Vec<String>)> {
-        let text = Text::copy(from, columns.encoding)?;
+    ) -> Result<(Self, Vec<String>), Error> {
+        let text = Text::copy(from, columns.encoding.map(Into::into))?;
         if format == Some(Format::Jsonl) || (format.is_none() && is_json(&text)?) {
             return Ok((Self::Lines(text), Vec::new()));
         }
-        let (table, warnings) = Table::find(text, columns, is_text)?;
+        let (table, warnings) = Table::find(text, &columns.to_options(is_text))?;
         Ok((Self::Table(table), warnings))
     }
 
@@ -145,41 +137,37 @@ impl Source {
         }
     }
 
-    fn to_error(&self, problem: &Diagnostic) -> anyhow::Error {
-        self.text().render(problem).map_or_else(Into::into, |message| anyhow!(message))
-    }
-
     /// Iterates over all entries from the start, with their byte offsets.
-    fn entries(&self) -> Result<Entries<'_>, Diagnostic> {
+    fn entries(&self) -> Result<Entries<'_>, Error> {
         Ok(match self {
             Self::Lines(text) => Box::new(lines(text)?),
-            Self::Table(table) => Box::new(table.entries()?),
+            Self::Table(table) => Box::new(table.entries()?.map(|entry| {
+                entry.map(|entry| (entry.offset, MapEntry { key: entry.key, value: entry.value }))
+            })),
         })
     }
 
     /// Validates all entries before any is written, and returns the number of keys.
-    fn check(&self) -> Result<usize, Diagnostic> {
+    fn check(&self) -> Result<usize, Error> {
         let mut keys = BTreeMap::new();
         for entry in self.entries()? {
             let (at, MapEntry { key, value }) = entry?;
             if key.len() > MAX_KEY {
                 let why = format!("key too long: {} bytes, the limit is {MAX_KEY}", key.len());
-                return Err(Diagnostic::new(at, why));
+                return Err(self.text().error_at(at, &why));
             }
             let json = value.to_string();
             // A value's JSON is never shorter than a third of its stored size.
             if json.len() > MAX_VALUE / 3 && stored_size(&value) > MAX_VALUE {
-                return Err(Diagnostic::new(
-                    at,
-                    format!("value too large: the limit is {MAX_VALUE} bytes"),
-                ));
+                let why = format!("value too large: the limit is {MAX_VALUE} bytes");
+                return Err(self.text().error_at(at, &why));
             }
             let before = keys.insert(hash(&key), hash(&json));
             // JSON lines may be a change log, but conflicting rows in a table are a mistake.
             let is_table = matches!(self, Self::Table(_));
             if is_table && before.is_some_and(|before| before != hash(&json)) {
                 let why = format!("duplicate key {key:?} with a different value: remove one row");
-                return Err(Diagnostic::new(at, why));
+                return Err(self.text().error_at(at, &why));
             }
         }
         Ok(keys.len())
@@ -208,14 +196,15 @@ fn is_json(text: &Text) -> io::Result<bool> {
     Ok(true)
 }
 
-fn lines(
-    text: &Text,
-) -> Result<impl Iterator<Item = Result<(u64, MapEntry), Diagnostic>> + '_, Diagnostic> {
-    let problem = |error: io::Error| Diagnostic::new(0, error.to_string());
-    let (mut from, mut next) = (text.reader().map_err(problem)?, 0);
+/// Iterates over JSON lines, with their byte offsets. Callers must stop at the first error.
+fn lines(text: &Text) -> Result<impl Iterator<Item = Result<(u64, MapEntry), Error>> + '_, Error> {
+    let problem = |error: io::Error| text.error_at(0, &error.to_string());
+    let mut from = text.reader().map_err(problem)?;
+    let mut next = 0;
     Ok(std::iter::from_fn(move || {
         loop {
-            let (mut line, at) = (String::new(), next);
+            let mut line = String::new();
+            let at = next;
             match from.read_line(&mut line) {
                 Ok(0) => return None,
                 Ok(length) => next += length as u64,
@@ -226,7 +215,7 @@ fn lines(
                 return Some(entry.map_err(|error| {
                     let why = error.to_string().replace(" at line 1 column ", " at column ");
                     let why = format!("expected {{\"key\": \"...\", \"value\": ...}}: {why}");
-                    Diagnostic::new(at, why)
+                    text.error_at(at, &why)
                 }));
             }
         }
@@ -269,7 +258,9 @@ async fn write(
     form: FormatArgs,
 ) -> anyhow::Result<usize> {
     let mut sink = Sink::new(out, format, form)?;
-    let (mut after, mut done, mut unreadable) = (None::<String>, 0, 0);
+    let mut after = None::<String>;
+    let mut done = 0;
+    let mut unreadable = 0;
     loop {
         let page = page(node, place, "", after.as_deref(), PAGE).await?;
         unreadable += page.unreadable;

@@ -20,6 +20,7 @@ impl<'de> Deserialize<'de> for AnyJson {
 mod tests {
     use std::fmt::Debug;
 
+    use aether_tables::exact_json;
     use axum::{
         body::Body,
         extract::{FromRequest as _, Request},
@@ -31,10 +32,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        exact_json::{
-            self,
-            cases::{Cases, each},
-        },
+        json_cases::{Cases, each},
         server::json::ExactJson,
         terminal::input::read_value,
     };

@@ -1,4 +1,4 @@
-//! Tests for importing tables in the forms that real programs save.
+//! Tests for import and export: format detection, flags, error messages and round trips.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::*;
 use crate::{
-    exact_json::cases::each,
     features::spaces::cli::{Decimal, Encoding},
+    json_cases::each,
 };
 
 type Found = Result<(BTreeMap<String, Value>, Vec<String>), String>;
@@ -16,7 +16,7 @@ type Found = Result<(BTreeMap<String, Value>, Vec<String>), String>;
 fn read(bytes: &[u8], format: Option<Format>, is_text: bool, columns: &Columns) -> Found {
     let (source, warnings) =
         Source::detect(bytes, format, is_text, columns).map_err(|error| error.to_string())?;
-    let message = |wrong: Diagnostic| source.to_error(&wrong).to_string();
+    let message = |error: Error| error.to_string();
     let keys = source.check().map_err(message)?;
     let entries = source.entries().map_err(message)?;
     let entries = entries.map(|entry| entry.map(|(_, MapEntry { key, value })| (key, value)));
@@ -44,41 +44,11 @@ fn map(value: Value) -> BTreeMap<String, Value> {
 }
 
 #[test]
-fn a_table_is_the_same_map_however_it_is_saved() {
+fn the_format_is_detected_in_every_encoding() {
     let expected = map(json!({"ada": 36, "smith": 12}));
     for text in [
         "key,value\nada,36\nsmith,12\n",
-        "key,value\nada,36\nsmith,12",
-        "key,value\r\nada,36\r\nsmith,12\r\n",
-        "key,value\rada,36\rsmith,12\r",
-        "key,value\r\nada,36\nsmith,12\n",
-        "key;value\nada;36\nsmith;12\n",
-        "key\tvalue\nada\t36\nsmith\t12\n",
-        "key|value\nada|36\nsmith|12\n",
-        "Key,Value\nada,36\nsmith,12\n",
-        "KEY;VALUE\nada;36\nsmith;12\n",
-        " key , value \nada,36\nsmith,12\n",
-        "value,key\n36,ada\n12,smith\n",
-        "key,note,value\nada,,36\nsmith,new,12\n",
-        "\"key\",\"value\"\n\"ada\",\"36\"\n\"smith\",\"12\"\n",
-        "key, value\nada, 36\nsmith, 12\n",
-        "key , value\nada , 36\nsmith , 12\n",
-        "key,value\nada,36\n  \nsmith,12\n",
-        "key,value\n\n\nada,36\n\nsmith,12\n\n\n",
-        "key,value\n,\nada,36\n,\nsmith,12\n,\n,\n",
-        "key,value,\nada,36,\nsmith,12,\n",
-        "key;value;;\nada;36;;\nsmith;12;;\n",
-        "key,value\nada,36,\nsmith,12,,\n",
-        ",key,value\n,ada,36\n,smith,12\n",
-        "sep=,\nkey,value\nada,36\nsmith,12\n",
-        "sep=;\r\nkey;value\r\nada;36\r\nsmith;12\r\n",
-        "\"sep=^\"\nkey^value\nada^36\nsmith^12\n",
-        "Guests of the year\nkey,value\nada,36\nsmith,12\n",
-        "Guests;\n;\nkey;value\nada;36\nsmith;12\n",
-        "# made by a program, 2026\n# on a Monday\nkey\tvalue\nada\t36\nsmith\t12\n",
         "key,value\nada,36\nada,36\nsmith,12\n",
-        "key,value\nada,3.6E+01\nsmith,1.2E+01\n",
-        "key;value\nada;3,6E+01\nsmith;1,2E+01\n",
         "{\"key\":\"ada\",\"value\":36}\n{\"key\":\"smith\",\"value\":12}\n",
         "\n{\"key\": \"smith\", \"value\": 12}\r\n\r\n{\"value\": 36, \"key\": \"ada\"}",
     ] {
@@ -89,44 +59,6 @@ fn a_table_is_the_same_map_however_it_is_saved() {
         {
             let (found, _) = read(bytes, None, false, &Columns::default()).unwrap();
             assert_eq!(found, expected, "{text:?}");
-        }
-    }
-}
-
-#[test]
-fn values_are_what_they_look_like_column_by_column() {
-    for (cells, expected) in [
-        (["36,5", "12,25"], json!([36.5, 12.25])),
-        (["36.5", "12.25"], json!([36.5, 12.25])),
-        (["1.234,50", "2.000"], json!([1234.5, 2000])),
-        (["1,234.50", "2,000"], json!([1234.5, 2000])),
-        (["1'234.5", "12"], json!([1234.5, 12])),
-        (["1\u{202f}234,5", "12"], json!([1234.5, 12])),
-        (["-5", "\u{2212}7"], json!([-5, -7])),
-        (["007", "123"], json!(["007", "123"])),
-        (["01234", "90210"], json!(["01234", "90210"])),
-        (["+49 30 1234", "0301234"], json!(["+49 30 1234", "0301234"])),
-        (["FF01AA", "314659"], json!(["FF01AA", "314659"])),
-        (["31.01.2026", "2026-01-31"], json!(["31.01.2026", "2026-01-31"])),
-        (["1/2/2026", "12:30"], json!(["1/2/2026", "12:30"])),
-        (["12%", "7,5%"], json!(["12%", "7,5%"])),
-        (["9007199254740993", "1"], json!([9_007_199_254_740_993_u64, 1])),
-        (["12345678901234567890123", "1"], json!(["12345678901234567890123", "1"])),
-        (["TRUE", "False"], json!([true, false])),
-        (["true", "36"], json!([true, 36])),
-        (["yes", "no"], json!(["yes", "no"])),
-        (["Ada Lovelace", " Smith "], json!(["Ada Lovelace", "Smith"])),
-        (["two\nlines", "say \"no\""], json!(["two\nlines", "say \"no\""])),
-        (["{\"a\": 1}", "null"], json!([{"a": 1}, null])),
-        (["\"36\"", "36"], json!(["36", 36])),
-        (["https://example.org", "a;b,c"], json!(["https://example.org", "a;b,c"])),
-    ] {
-        for separator in [',', ';', '\t', '|'] {
-            let cell = |cell: &str| format!("\"{}\"", cell.replace('"', "\"\""));
-            let rows = [("key", "value"), ("a", cells[0]), ("b", cells[1])];
-            let rows = rows.map(|(key, value)| format!("{key}{separator}{}\n", cell(value)));
-            let (found, _) = table(&rows.concat()).unwrap();
-            assert_eq!(found, map(json!({"a": expected[0], "b": expected[1]})), "{rows:?}");
         }
     }
 }
@@ -163,22 +95,6 @@ fn what_is_doubtful_is_refused_with_its_line_and_the_way_out() {
     );
     let large = format!("key,value\na,{}\n", "v".repeat(1_100_000));
     assert!(table(&large).unwrap_err().contains("line 2: value too large"));
-}
-
-#[test]
-fn what_is_taken_in_one_of_several_ways_is_said() {
-    for (text, message) in [
-        ("key,value\nada,36\nbob,n/a\n", "line 3: \"n/a\" is not a number, so 36"),
-        ("key,value\nada,1.23457E+12\n", "line 2: 1.23457E+12 is imported as 1234570000000"),
-        ("key,value\nada,36\nTotal,36\n", "line 3: \"Total\" is imported as a key"),
-        ("Guests\nkey,value\nada,36\n", "line 2: header found here"),
-        ("key,value\n ada ,36\n", "line 2: whitespace around keys"),
-    ] {
-        let (_, warnings) = table(text).unwrap();
-        assert!(warnings.len() == 1 && warnings[0].starts_with(message), "{text:?}: {warnings:?}");
-    }
-    let (_, warnings) = table("key,value\nada,36\nsmith,1.5\nbob,1e+300\n").unwrap();
-    assert_eq!(warnings, Vec::<String>::new());
 }
 
 #[test]
@@ -285,7 +201,7 @@ fn whatever_is_exported_is_imported_as_it_was() {
             (&entries, Format::Csv, false),
             (&texts, Format::Csv, true),
         ] {
-            let all: Vec<_> = entries.iter().map(|(key, it)| (&**key, it.clone())).collect();
+            let all: Vec<_> = entries.iter().map(|(key, value)| (&**key, value.clone())).collect();
             let text = exported(&all, format, is_text);
             let (found, _) =
                 read(text.as_bytes(), Some(format), is_text, &Columns::default()).unwrap();
@@ -293,12 +209,6 @@ fn whatever_is_exported_is_imported_as_it_was() {
             assert_eq!(json!(found).to_string(), json!(entries).to_string(), "{text}");
         }
     });
-}
-
-#[test]
-fn a_key_says_nothing_about_values() {
-    let (found, _) = table("key,value\n\"1,5\",1.234\n").unwrap();
-    assert_eq!(found, map(json!({"1,5": 1.234})));
 }
 
 #[test]

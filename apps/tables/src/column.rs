@@ -3,18 +3,27 @@
 
 use serde_json::{Value, json};
 
-use super::text::Diagnostic;
-use crate::{exact_json, features::spaces::cli::Decimal};
+use crate::{exact_json, text::Diagnostic};
+
+/// A decimal separator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Decimal {
+    /// `1.5`
+    Point,
+    /// `1,5`
+    Comma,
+}
 
 /// The byte offset of a cell's row, and the cell's text.
 type Cell = (u64, String);
 
 /// The type of a column's cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// Human-formatted numbers with this decimal separator.
     Number(Decimal),
-    /// JSON, as `map export` writes it.
+    /// JSON, as `aether map export` writes it.
     Json,
     /// `TRUE` or `FALSE`, case-insensitive.
     Bool,
@@ -23,7 +32,7 @@ pub(super) enum Kind {
 
 impl Kind {
     /// Parses a cell as this type.
-    pub(super) fn read(self, cell: &str) -> Option<Value> {
+    pub(crate) fn read(self, cell: &str) -> Option<Value> {
         match self {
             Self::Number(decimal) => number(cell, decimal),
             Self::Json => exact_json::value(cell.as_bytes()).ok(),
@@ -35,7 +44,7 @@ impl Kind {
 
 /// Evidence for a column's type: the first cell that suggests or rules out each type.
 #[derive(Debug, Default)]
-pub(super) struct Column {
+pub(crate) struct Column {
     no_number: [Option<Cell>; 2],
     no_json: Option<Cell>,
     no_bool: Option<Cell>,
@@ -50,7 +59,7 @@ pub(super) struct Column {
 
 impl Column {
     /// Records a cell's evidence. Empty cells fit any type.
-    pub(super) fn observe(&mut self, at: u64, cell: &str) {
+    pub(crate) fn observe(&mut self, at: u64, cell: &str) {
         if cell.trim().is_empty() {
             return;
         }
@@ -85,12 +94,12 @@ impl Column {
     }
 
     /// Whether all cells are JSON.
-    pub(super) const fn is_json(&self) -> bool {
+    pub(crate) const fn is_json(&self) -> bool {
         self.no_json.is_none()
     }
 
     /// Returns the decimal separator, if all cells are numbers under exactly one separator.
-    pub(super) fn inferred_decimal(&self) -> Option<Decimal> {
+    pub(crate) fn inferred_decimal(&self) -> Option<Decimal> {
         match &self.no_number {
             [None, Some(_)] => Some(Decimal::Point),
             [Some(_), None] => Some(Decimal::Comma),
@@ -99,7 +108,7 @@ impl Column {
     }
 
     /// Infers the column's type, using `decimal` for ambiguous numbers.
-    pub(super) fn kind(&self, decimal: Option<Decimal>) -> Result<Kind, Diagnostic> {
+    pub(crate) fn kind(&self, decimal: Option<Decimal>) -> Result<Kind, Diagnostic> {
         if let [None, None] = &self.no_number {
             return match (&self.ambiguous, decimal) {
                 (None, _) => Ok(Kind::Number(Decimal::Point)),
@@ -126,7 +135,7 @@ impl Column {
     }
 
     /// Returns a warning if reading the cells as `kind` may surprise the user.
-    pub(super) fn warning(&self, kind: Kind) -> Option<Diagnostic> {
+    pub(crate) fn warning(&self, kind: Kind) -> Option<Diagnostic> {
         match (kind, &self.number, &self.scientific) {
             (Kind::Text, Some((_, number)), _) => {
                 // The cell that ruled out numbers for the last remaining separator.
@@ -190,7 +199,7 @@ fn ungrouped(whole: &str, mark: char) -> Option<String> {
     let is_sound = is_known
         && matches!(first.len(), 1..=3)
         && !first.starts_with('0')
-        && groups.all(|group| group.len() == 3 && group.bytes().all(|it| it.is_ascii_digit()));
+        && groups.all(|group| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit()));
     is_sound.then(|| whole.replace(apart, ""))
 }
 
@@ -220,7 +229,8 @@ mod tests {
             ("1e5", "100000.0", "100000.0"),
             ("18446744073709551615", "18446744073709551615", "18446744073709551615"),
         ] {
-            let read = |decimal| number(cell, decimal).map_or(String::new(), |it| it.to_string());
+            let read =
+                |decimal| number(cell, decimal).map_or(String::new(), |value| value.to_string());
             assert_eq!((&*read(Point), &*read(Comma)), (point, comma), "{cell}");
         }
         for text in [

@@ -6,22 +6,28 @@ use std::{
     str::from_utf8,
 };
 
-use anyhow::{Context as _, bail};
-
-use crate::{features::spaces::cli::Encoding, terminal::output};
+use crate::error::{Error, sanitize};
 
 /// The number of bytes per read.
 const CHUNK: u64 = 64 << 10;
 
+/// A text encoding that can't be detected from the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Encoding {
+    /// The Windows "ANSI" code page of Western Europe and America; a superset of Latin-1.
+    Windows1252,
+}
+
 /// An error or warning about a text, at or after the byte offset `at`.
 #[derive(Debug)]
-pub(super) struct Diagnostic {
+pub(crate) struct Diagnostic {
     at: u64,
     why: String,
 }
 
 impl Diagnostic {
-    pub(super) fn new(at: u64, why: impl Into<String>) -> Self {
+    pub(crate) fn new(at: u64, why: impl Into<String>) -> Self {
         Self { at, why: why.into() }
     }
 }
@@ -29,14 +35,20 @@ impl Diagnostic {
 /// A temporary copy of a text, in UTF-8 without a byte-order mark. The text is read several times
 /// and fully validated before the import, so it must not change in between.
 #[derive(Debug)]
-pub(super) struct Text(File);
+pub struct Text(File);
 
 impl Text {
     /// Copies a text, decoding it with the detected encoding or else the `given` one.
-    pub(super) fn copy(mut from: impl Read, given: Option<Encoding>) -> anyhow::Result<Self> {
-        let file = tempfile::tempfile().context("failed to create a temporary copy")?;
+    ///
+    /// # Errors
+    /// The input can't be read or copied, or is not text in that encoding.
+    pub fn copy(mut from: impl Read, given: Option<Encoding>) -> Result<Self, Error> {
+        let file = tempfile::tempfile().map_err(Error::TempFile)?;
         let mut to = BufWriter::new(&file);
-        let (mut bytes, mut line, mut charset, mut has_only_cr) = (Vec::new(), 1, None, false);
+        let mut bytes = Vec::new();
+        let mut line = 1;
+        let mut charset = None;
+        let mut has_only_cr = false;
         loop {
             let is_last = from.by_ref().take(CHUNK).read_to_end(&mut bytes)? == 0;
             let charset = match charset {
@@ -47,9 +59,9 @@ impl Text {
             let Some(used) = charset.decode(&bytes, is_last, &mut text) else {
                 let line = line + newlines(text.as_bytes());
                 if let Charset::Utf16 { .. } = charset {
-                    bail!("invalid UTF-16 at or after line {line}: the file may be truncated");
+                    return Err(Error::InvalidUtf16 { line });
                 }
-                bail!(no_utf8(&bytes, line, text.len()));
+                return Err(invalid_utf8(&bytes, line, text.len()));
             };
             // Old Mac programs end lines with a lone CR; elsewhere CR is part of CRLF.
             has_only_cr |= line == 1 && text.contains('\r') && !text.contains('\n');
@@ -68,19 +80,40 @@ impl Text {
         Ok(Self(file))
     }
 
-    pub(super) fn size(&self) -> io::Result<u64> {
+    /// Returns the size of the decoded text, in bytes.
+    ///
+    /// # Errors
+    /// The temporary copy can't be accessed.
+    pub fn size(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }
 
     /// Returns a reader from the start. Readers share the file position, so use one at a time.
-    pub(super) fn reader(&self) -> io::Result<BufReader<&File>> {
+    ///
+    /// # Errors
+    /// The temporary copy can't be accessed.
+    pub fn reader(&self) -> io::Result<BufReader<&File>> {
         (&self.0).rewind()?;
         Ok(BufReader::new(&self.0))
     }
 
-    /// Formats a diagnostic with its line number.
-    pub(super) fn render(&self, Diagnostic { at, why }: &Diagnostic) -> io::Result<String> {
-        Ok(format!("line {}: {}", self.line(*at)?, output::sanitize(why)))
+    /// Returns an [`Error::InvalidLine`] for the line at a byte offset, such as an
+    /// [entry's](crate::Entry::offset). Moves the file position, so discard any reader afterwards.
+    pub fn error_at(&self, offset: u64, message: &str) -> Error {
+        match self.line(offset) {
+            Ok(line) => Error::InvalidLine { line, message: sanitize(message) },
+            Err(error) => error.into(),
+        }
+    }
+
+    /// Converts a diagnostic to an error.
+    pub(crate) fn error(&self, Diagnostic { at, why }: &Diagnostic) -> Error {
+        self.error_at(*at, why)
+    }
+
+    /// Formats a diagnostic as a warning, with its line number.
+    pub(crate) fn warning(&self, Diagnostic { at, why }: &Diagnostic) -> io::Result<String> {
+        Ok(format!("line {}: {}", self.line(*at)?, sanitize(why)))
     }
 
     /// Returns the number of the line at a byte offset, skipping any empty lines there.
@@ -112,7 +145,7 @@ enum Charset {
 
 impl Charset {
     /// Detects the encoding from the first bytes, and strips the byte-order mark, if any.
-    fn detect(bytes: &mut Vec<u8>, given: Option<Encoding>) -> anyhow::Result<Self> {
+    fn detect(bytes: &mut Vec<u8>, given: Option<Encoding>) -> Result<Self, Error> {
         let (charset, mark) = match bytes[..] {
             [0xef, 0xbb, 0xbf, ..] => (Self::Utf8, 3),
             [0xff, 0xfe, ..] => (Self::Utf16 { is_big: false }, 2),
@@ -121,9 +154,7 @@ impl Charset {
             [1..=u8::MAX, 0, ..] => (Self::Utf16 { is_big: false }, 0),
             [0, 1..=u8::MAX, ..] => (Self::Utf16 { is_big: true }, 0),
             [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
-                bail!(
-                    "the file is a spreadsheet workbook, not text: save the sheet as \"CSV UTF-8\""
-                );
+                return Err(Error::Workbook);
             }
             _ if given == Some(Encoding::Windows1252) => (Self::Windows1252, 0),
             _ => (Self::Utf8, 0),
@@ -175,18 +206,14 @@ fn windows_1252(byte: u8) -> char {
     }
 }
 
-/// Returns a message that locates invalid UTF-8 and suggests a fix.
-fn no_utf8(bytes: &[u8], line: u64, at: usize) -> String {
+/// Returns an error that shows the text around the invalid UTF-8 at offset `at`.
+fn invalid_utf8(bytes: &[u8], line: u64, at: usize) -> Error {
     let (before, after) = bytes.split_at(at.min(bytes.len()));
     let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r' | 0);
     let begin = before.iter().rposition(is_end).map_or(0, |end| end + 1).max(at.max(20) - 20);
     let end = at + after.iter().take(20).position(is_end).unwrap_or(after.len().min(20));
     let shown: String = bytes[begin..end].iter().copied().map(windows_1252).collect();
-    format!(
-        "line {line}: invalid UTF-8: save the file as \"CSV UTF-8\", or pass --encoding \
-         windows-1252 if `{}` looks right",
-        output::sanitize(&shown)
-    )
+    Error::InvalidUtf8 { line, excerpt: sanitize(&shown) }
 }
 
 #[cfg(test)]

@@ -22,13 +22,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use aether_crdt::proto::document::{
-    anchor::{Anchor, Bias},
-    content::{ObjId, OpRef},
-    edit::{Edit, EditError},
-    view::{View, ViewError},
-};
 use similar::{DiffTag, TextDiff};
+
+use super::{
+    ChangeError, Document, DocumentError,
+    proto::{
+        ChangeHash,
+        anchor::{Anchor, Bias},
+        content::{Node, ObjId, OpRef},
+        edit::{Edit, EditError},
+        view::{View, ViewError},
+        weight::DEFAULT_LIMIT,
+    },
+};
 
 /// Maximum operations per edit. Together with any pending operations, they fit in one change.
 const MAX_OPS: usize = 50_000;
@@ -38,6 +44,90 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bound on the number of hunks times the elements scanned per hunk: a few seconds of work.
 const MAX_SCANNED: usize = 1 << 28;
+
+impl Document {
+    /// Replaces the text at the top-level `key` with `new`, writing only the difference. The edit
+    /// is atomic, on peers too, and durable when this returns.
+    ///
+    /// `base` is the [version](Self::version) that `new` was edited from, for example in an
+    /// external editor. Insertions and deletions made since then are preserved, and repeating the
+    /// call on this node doesn't insert the same text twice. Without `base`, the text becomes
+    /// exactly `new`.
+    ///
+    /// Diffing needs about 50 times the size of the text in memory, and blocks other uses of the
+    /// document for up to a few seconds.
+    ///
+    /// ```no_run
+    /// # async fn example(space: aether_crdt::Space) -> Result<(), aether_crdt::ChangeError> {
+    /// use aether_crdt::document::{TEXT, Template};
+    ///
+    /// let notes = space.document_from("notes", &Template::text());
+    /// notes.replace_text(TEXT, None, "milk\n".into()).await?;
+    /// let base = notes.version().await?;
+    /// // Two independent edits of the same version: both lines are kept.
+    /// notes.replace_text(TEXT, Some(base.clone()), "eggs\nmilk\n".into()).await?;
+    /// notes.replace_text(TEXT, Some(base), "milk\ntea\n".into()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The document doesn't have the version `base`, has no text at `key`, or would exceed its size
+    /// limit ([`EditError::TooLarge`]); or as [`commit`](Self::commit).
+    pub async fn replace_text(
+        &self,
+        key: &str,
+        base: Option<Vec<ChangeHash>>,
+        new: String,
+    ) -> Result<(), ChangeError> {
+        let base = match base {
+            Some(version) => Some(self.text_at(key.to_owned(), version).await?),
+            None => None,
+        };
+        let key = key.to_owned();
+        let weight = self.weight().await?;
+        // The diff is computed inside the edit, so that concurrent replacements are serialized
+        // rather than interleaved.
+        let begin = move |edit: &mut Edit<'_>| -> Result<(ObjId, Merge), EditError> {
+            let view = edit.view()?;
+            let text = object_at(&view, &key)?;
+            let base = base.clone().map_or_else(|| Text::new(&view, text), Ok)?;
+            Ok((text, Merge::new(base, &new, weight)))
+        };
+        let small = move |edit: &mut Edit<'_>| {
+            let (text, mut merge) = begin(edit)?;
+            if !merge.is_small() {
+                return Ok(Some((merge.size(), begin)));
+            }
+            merge.step(edit, text)?;
+            Ok(None)
+        };
+        let Some((size, begin)) = self.commit(small).await? else { return Ok(()) };
+        if self.weight().await?.saturating_add(size as u64) >= DEFAULT_LIMIT {
+            // Fail before doing all the work.
+            return Err(EditError::TooLarge.into());
+        }
+        let mut begun = None;
+        let part = move |edit: &mut Edit<'_>| {
+            let (text, merge) = match &mut begun {
+                Some(begun) => begun,
+                None => begun.insert(begin(edit)?),
+            };
+            merge.step(edit, *text)?;
+            Ok(merge.is_done())
+        };
+        self.commit_in_parts(part).await
+    }
+
+    async fn text_at(&self, key: String, version: Vec<ChangeHash>) -> Result<Text, DocumentError> {
+        Ok(self.view_at(version, move |view| Text::new(view, object_at(view, &key)?)).await??)
+    }
+}
+
+/// Returns the object at a top-level key.
+fn object_at(view: &View<'_>, key: &str) -> Result<ObjId, ViewError> {
+    view.get(ObjId::Root, key)?.as_ref().and_then(Node::object).ok_or(ViewError::NotFound)
+}
 
 /// A range of the base and its replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,12 +141,15 @@ struct Hunk {
 impl Hunk {
     /// Creates a hunk without the common prefix and suffix; `None` if nothing remains.
     fn new(from: usize, old: &str, new: &str) -> Option<Self> {
-        let (old, new): (Vec<char>, Vec<char>) = (old.chars().collect(), new.chars().collect());
+        let old: Vec<char> = old.chars().collect();
+        let new: Vec<char> = new.chars().collect();
         let head = old.iter().zip(&new).take_while(|(one, other)| one == other).count();
-        let (old, new) = (&old[head..], &new[head..]);
+        let old = &old[head..];
+        let new = &new[head..];
         let pairs = old.iter().rev().zip(new.iter().rev());
         let tail = pairs.take_while(|(one, other)| one == other).count();
-        let (old, new) = (old.len() - tail, &new[..new.len() - tail]);
+        let old = old.len() - tail;
+        let new = &new[..new.len() - tail];
         let range = from + head..from + head + old;
         (old > 0 || !new.is_empty()).then(|| Self { old: range, new: new.into(), before: None })
     }
@@ -64,7 +157,7 @@ impl Hunk {
 
 /// A text at a version.
 #[derive(Clone, Debug)]
-pub(super) struct Text {
+struct Text {
     text: String,
     /// The ids of the characters.
     elements: Vec<OpRef>,
@@ -73,15 +166,16 @@ pub(super) struct Text {
 }
 
 impl Text {
-    pub(super) fn new(view: &View<'_>, text: ObjId) -> Result<Self, ViewError> {
-        let (elements, has_marks) = (view.elements(text)?, view.has_marks());
+    fn new(view: &View<'_>, text: ObjId) -> Result<Self, ViewError> {
+        let elements = view.elements(text)?;
+        let has_marks = view.has_marks();
         Ok(Self { text: view.text(text)?, elements, has_marks })
     }
 }
 
 /// An edit that is applied in one or more steps.
 #[derive(Debug)]
-pub(super) struct Merge {
+struct Merge {
     /// The characters of the base.
     base: Vec<OpRef>,
     /// The remaining hunks, in order.
@@ -91,7 +185,7 @@ pub(super) struct Merge {
 
 impl Merge {
     /// Prepares the edit from `base` to `to`, in a document of the given weight.
-    pub(super) fn new(base: Text, to: &str, weight: u64) -> Self {
+    fn new(base: Text, to: &str, weight: u64) -> Self {
         let weight = usize::try_from(weight).unwrap_or(usize::MAX);
         // Each hunk scans the whole history or, with marks, only the text but more slowly.
         let scanned = if base.has_marks { base.elements.len() } else { weight };
@@ -99,22 +193,22 @@ impl Merge {
         Self { base: base.elements, hunks, has_started: false }
     }
 
-    pub(super) const fn is_done(&self) -> bool {
+    const fn is_done(&self) -> bool {
         self.hunks.is_empty()
     }
 
     /// Returns the number of characters to delete and insert.
-    pub(super) fn size(&self) -> usize {
+    fn size(&self) -> usize {
         self.hunks.iter().map(|hunk| hunk.old.len() + hunk.new.len()).sum()
     }
 
     /// Whether the merge fits in one step.
-    pub(super) fn is_small(&self) -> bool {
+    fn is_small(&self) -> bool {
         self.size() <= MAX_OPS
     }
 
     /// Applies as much as fits in one edit, back to front so that earlier positions stay valid.
-    pub(super) fn step(&mut self, edit: &mut Edit<'_>, text: ObjId) -> Result<(), EditError> {
+    fn step(&mut self, edit: &mut Edit<'_>, text: ObjId) -> Result<(), EditError> {
         let now = edit.view()?.elements(text)?;
         let positions = Positions::new(&self.base, &now);
         if !std::mem::replace(&mut self.has_started, true) && now != self.base {
@@ -266,7 +360,8 @@ fn deadline() -> Instant {
 /// Diffs by line, refining to words where the lines are similar.
 fn diff_lines(from: &str, to: &str, deadline: Instant) -> Vec<Hunk> {
     let lines = TextDiff::configure().deadline(deadline).diff_lines(from, to);
-    let (mut hunks, mut at) = (Vec::new(), 0);
+    let mut hunks = Vec::new();
+    let mut at = 0;
     for op in lines.ops() {
         let old: Vec<&str> = op.old_range().filter_map(|line| lines.old_slice(line)).collect();
         let new: Vec<&str> = op.new_range().filter_map(|line| lines.new_slice(line)).collect();
@@ -279,14 +374,16 @@ fn diff_lines(from: &str, to: &str, deadline: Instant) -> Vec<Hunk> {
             true => old.iter().zip(new).map(|(old, new)| ((*old).into(), new.into())).collect(),
             false => vec![(old.concat(), new.concat())],
         };
-        let (mut old_rest, mut new_rest) = (String::new(), String::new());
+        let mut old_rest = String::new();
+        let mut new_rest = String::new();
         for (old, new) in pairs {
             let fine = diff_words(at, &old, &new, deadline);
             at += length(&old);
             if let Some(fine) = fine {
                 let before = at - length(&old) - length(&old_rest);
                 hunks.extend(Hunk::new(before, &old_rest, &new_rest));
-                (old_rest, new_rest) = (String::new(), String::new());
+                old_rest.clear();
+                new_rest.clear();
                 hunks.extend(fine);
             } else {
                 old_rest += &old;
@@ -305,9 +402,12 @@ fn length(text: &str) -> usize {
 /// Diffs lines by word. Returns `None` if less than half of the text matches, since such matches
 /// are coincidental.
 fn diff_words(at: usize, old: &str, new: &str, deadline: Instant) -> Option<Vec<Hunk>> {
-    let (old_words, new_words) = (words(old), words(new));
+    let old_words = words(old);
+    let new_words = words(new);
     let diff = TextDiff::configure().deadline(deadline).diff_slices(&old_words, &new_words);
-    let (mut hunks, mut begin, mut alike) = (Vec::new(), at, 0);
+    let mut hunks = Vec::new();
+    let mut begin = at;
+    let mut alike = 0;
     for op in diff.ops() {
         let was = old_words[op.old_range()].concat();
         match op.tag() {
@@ -322,7 +422,8 @@ fn diff_words(at: usize, old: &str, new: &str, deadline: Instant) -> Option<Vec<
 /// Splits a text into words. Separators and scripts without spaces are split by character.
 fn words(text: &str) -> Vec<&str> {
     let is_word = |char: char| char.is_alphanumeric() && char < '\u{2e80}';
-    let (mut words, mut rest) = (Vec::new(), text);
+    let mut words = Vec::new();
+    let mut rest = text;
     while let Some(first) = rest.chars().next() {
         let end = match is_word(first) {
             true => rest.find(|char| !is_word(char)).unwrap_or(rest.len()),
@@ -337,14 +438,13 @@ fn words(text: &str) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
-    use aether_crdt::proto::document::{
+    use super::*;
+    use crate::documents::proto::{
         ActorId, Kind,
         body::{Body, Settings},
         content::TextUnit,
         weight::DEFAULT_LIMIT,
     };
-
-    use super::*;
 
     fn body(actor: u8) -> Body {
         let unit = TextUnit::CodePoint;
@@ -457,7 +557,8 @@ mod tests {
         assert_eq!(changed, 90, "a digit each");
         assert!(of(&report(90, 1), &report(91, 2)).len() >= 90, "all digits and a line");
         // Hunks are coalesced to fit the edit's time budget.
-        let (from, to) = (report(90, 1), report(90, 2));
+        let from = report(90, 1);
+        let to = report(90, 2);
         let few = hunks(&from, &to, 7);
         assert!((2..=7).contains(&few.len()));
         let mut made: Vec<char> = from.chars().collect();

@@ -5,20 +5,14 @@
 
 use std::io::{self, Read as _};
 
-use anyhow::{anyhow, bail};
 use csv::StringRecord;
 use serde_json::{Map, Value};
 
-use super::{
-    column::{Column, Kind},
-    text::{Diagnostic, Text},
-};
 use crate::{
-    features::spaces::{
-        cli::{Columns, Decimal},
-        types::MapEntry,
-    },
-    terminal::{csv_writer::needs_escape, output},
+    column::{Column, Decimal, Kind},
+    csv_writer::needs_escape,
+    error::{Error, sanitize},
+    text::{Diagnostic, Text},
 };
 
 /// The number of leading rows that are searched for the header.
@@ -31,9 +25,39 @@ const SEPARATORS: [u8; 4] = *b",;\t|";
 const TOTALS: [&str; 8] =
     ["total", "totals", "grand total", "sum", "summe", "gesamt", "somme", "totale"];
 
+/// Options that can't be inferred from a table. By default, the columns `key` and `value` are read.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// The name of the key column; `key` by default.
+    pub key_column: Option<String>,
+    /// The name of the value column. By default it is `value`, or, if `key_column` is set, the
+    /// value is the whole row as an object.
+    pub value_column: Option<String>,
+    /// The decimal separator of ambiguous numbers, such as `1.234`.
+    pub decimal: Option<Decimal>,
+    /// Whether to read all cells as strings instead of inferring their types.
+    pub is_text: bool,
+}
+
+/// A row of a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry {
+    /// The row's byte offset in the decoded text, for progress reports and [`Text::error_at`].
+    pub offset: u64,
+    /// The cell in the key column.
+    pub key: String,
+    /// The cell in the value column, or the whole row as an object.
+    pub value: Value,
+}
+
 /// A table, with the columns to import and their types.
+///
+/// The separator is a comma, semicolon, tab or `|`, or is declared in a first line like `sep=;`.
+/// The header is the first of the leading 20 rows that has the requested columns.
 #[derive(Debug)]
-pub(super) struct Table {
+pub struct Table {
     text: Text,
     header: Header,
     /// The type of each column.
@@ -50,7 +74,7 @@ struct Header {
     key: usize,
     /// The value column; `None` if the value is the whole row.
     value: Option<usize>,
-    /// Whether the columns are those that `map export` writes.
+    /// Whether the columns are those that `aether map export` writes.
     is_exported: bool,
     /// Whether rows above the header are skipped.
     has_title: bool,
@@ -59,31 +83,32 @@ struct Header {
 type Row = Result<(u64, StringRecord), Diagnostic>;
 
 impl Table {
-    /// Locates the table in a text and infers its column types. Also returns any warnings.
-    pub(super) fn find(
-        text: Text,
-        columns: &Columns,
-        is_text: bool,
-    ) -> anyhow::Result<(Self, Vec<String>)> {
-        let header = Header::find(&text, columns)?;
+    /// Locates the table in a text and infers its column types, which reads the whole text. Also
+    /// returns any warnings, each of which starts with its line number.
+    ///
+    /// # Errors
+    /// The header is not found, a row is malformed, or a column's type is ambiguous.
+    pub fn find(text: Text, options: &Options) -> Result<(Self, Vec<String>), Error> {
+        let header = Header::find(&text, options)?;
         let kinds = vec![Kind::Text; header.names.len()];
-        let mut table = Self { text, header, kinds, is_text };
-        let warnings = match table.infer_kinds(columns.decimal) {
-            Ok(warnings) => warnings,
-            Err(problem) => bail!(table.text.render(&problem)?),
-        };
+        let mut table = Self { text, header, kinds, is_text: options.is_text };
         let warnings =
-            warnings.iter().map(|warning| table.text.render(warning)).collect::<Result<_, _>>()?;
+            table.infer_kinds(options.decimal).map_err(|problem| table.text.error(&problem))?;
+        let warnings =
+            warnings.iter().map(|warning| table.text.warning(warning)).collect::<Result<_, _>>()?;
         Ok((table, warnings))
     }
 
-    pub(super) const fn text(&self) -> &Text {
+    /// Returns the text that contains the table.
+    pub const fn text(&self) -> &Text {
         &self.text
     }
 
     /// Scans all cells to infer each column's type, and returns any warnings.
     fn infer_kinds(&mut self, given: Option<Decimal>) -> Result<Vec<Diagnostic>, Diagnostic> {
-        let (mut columns, mut warnings, mut last) = (Vec::new(), Vec::new(), None);
+        let mut columns = Vec::new();
+        let mut warnings = Vec::new();
+        let mut last = None;
         columns.resize_with(self.header.names.len(), Column::default);
         if self.header.has_title {
             let why = "header found here; the lines above it are skipped";
@@ -115,7 +140,7 @@ impl Table {
         let others = columns.iter().enumerate().filter(|(index, _)| *index != self.header.key);
         let proved: Vec<Decimal> =
             others.filter_map(|(_, column)| column.inferred_decimal()).collect();
-        let proved = proved.first().copied().filter(|one| proved.iter().all(|it| it == one));
+        let proved = proved.first().copied().filter(|one| proved.iter().all(|other| other == one));
         for (index, column) in columns.iter().enumerate() {
             if self.header.value.is_some_and(|value| value != index) {
                 continue;
@@ -137,17 +162,27 @@ impl Table {
         Ok(rows.map(|row| row.and_then(|(at, row)| header.fit(at, row))))
     }
 
-    /// Iterates over the table's entries, with their byte offsets.
-    pub(super) fn entries(
-        &self,
-    ) -> Result<impl Iterator<Item = Result<(u64, MapEntry), Diagnostic>> + '_, Diagnostic> {
-        Ok(self.rows()?.map(|row| {
-            let (at, row) = row?;
-            Ok((at, self.entry(at, &row)?))
+    /// Iterates over the table's entries from the start, and ends after the first error. Keys may
+    /// repeat. Iterators share the text's file position, so use one at a time.
+    ///
+    /// # Errors
+    /// The text can't be read. An item is an error if its row has no key or no value.
+    pub fn entries(&self) -> Result<impl Iterator<Item = Result<Entry, Error>> + '_, Error> {
+        let rows = self.rows().map_err(|problem| self.text.error(&problem))?;
+        let mut entries = rows.map(|row| row.and_then(|(at, row)| self.entry(at, &row)));
+        let mut has_failed = false;
+        Ok(std::iter::from_fn(move || {
+            // Finding an error's line number moves the file position.
+            if has_failed {
+                return None;
+            }
+            let entry = entries.next()?;
+            has_failed = entry.is_err();
+            Some(entry.map_err(|problem| self.text.error(&problem)))
         }))
     }
 
-    fn entry(&self, at: u64, row: &StringRecord) -> Result<MapEntry, Diagnostic> {
+    fn entry(&self, at: u64, row: &StringRecord) -> Result<Entry, Diagnostic> {
         let header = &self.header;
         let key = match (header.unescape(&row[header.key]), row[header.key].trim()) {
             (Some(key), _) => key,
@@ -174,7 +209,7 @@ impl Table {
                 Value::Object(value)
             }
         };
-        Ok(MapEntry { key: key.to_owned(), value })
+        Ok(Entry { offset: at, key: key.to_owned(), value })
     }
 
     fn read(&self, at: u64, index: usize, cell: &str) -> Result<Value, Diagnostic> {
@@ -195,17 +230,18 @@ impl Table {
 }
 
 impl Header {
-    fn find(text: &Text, columns: &Columns) -> anyhow::Result<Self> {
-        let (mut found, mut widest) = (None::<Self>, StringRecord::new());
+    fn find(text: &Text, options: &Options) -> Result<Self, Error> {
+        let mut found = None::<Self>;
+        let mut widest = StringRecord::new();
         let separators = separators(text)?;
         for &separator in &separators {
             let rows = rows(text, separator)
-                .map_err(|problem| to_error(text, &problem))?
+                .map_err(|problem| text.error(&problem))?
                 .take(HEADER_SEARCH_ROWS);
             for (above, row) in rows.enumerate() {
                 let Ok((at, row)) = row else { break };
-                let header = Self::from_row(at, separator, &row, columns)
-                    .map_err(|it| to_error(text, &it))?;
+                let header = Self::from_row(at, separator, &row, options)
+                    .map_err(|problem| text.error(&problem))?;
                 // A `sep=` line doesn't count as a title.
                 let has_title = above > usize::from(separators.len() == 1);
                 let header = header.map(|header| Self { has_title, ..header });
@@ -218,7 +254,7 @@ impl Header {
                 widest = if row.len() > widest.len() { row } else { widest };
             }
         }
-        found.ok_or_else(|| missing(&widest, columns))
+        found.ok_or_else(|| missing(&widest, options))
     }
 
     /// Parses a row as the header, if it has the requested columns.
@@ -226,9 +262,9 @@ impl Header {
         at: u64,
         separator: u8,
         row: &StringRecord,
-        columns: &Columns,
+        options: &Options,
     ) -> Result<Option<Self>, Diagnostic> {
-        let wanted = (columns.key_column.as_deref(), columns.value_column.as_deref());
+        let wanted = (options.key_column.as_deref(), options.value_column.as_deref());
         let is_exported = wanted == (None, None);
         let Some(key) = column_index(at, row, wanted.0.unwrap_or("key"))? else { return Ok(None) };
         let value = match wanted {
@@ -248,7 +284,7 @@ impl Header {
         Ok(Some(Self { at, separator, names, key, value, is_exported, has_title: false }))
     }
 
-    /// Unescapes a cell that `map export` has [escaped](crate::terminal::csv_writer::escape).
+    /// Unescapes a cell that `aether map export` has [escaped](crate::csv_writer::escape).
     fn unescape<'a>(&self, cell: &'a str) -> Option<&'a str> {
         cell.strip_prefix('\'').filter(|text| self.is_exported && needs_escape(text))
     }
@@ -305,25 +341,19 @@ fn column_index(at: u64, row: &StringRecord, wanted: &str) -> Result<Option<usiz
     }
 }
 
-/// Returns an error that lists the available columns and suggests flags.
-fn missing(widest: &StringRecord, columns: &Columns) -> anyhow::Error {
-    let names: Vec<&str> = widest.iter().map(str::trim).filter(|name| !name.is_empty()).collect();
-    let Some(first) = names.first() else { return anyhow!("the table is empty") };
-    let listed = output::sanitize(&names.join(", "));
-    if columns.key_column.is_some() || columns.value_column.is_some() {
-        let wanted = [columns.key_column.as_deref(), columns.value_column.as_deref()];
-        let wanted: Vec<&str> = wanted.into_iter().flatten().collect();
-        return anyhow!("column {} not found; the columns are: {listed}", wanted.join(" or "));
+/// Returns the error for a missing header, which lists the cells of the widest row.
+fn missing(widest: &StringRecord, options: &Options) -> Error {
+    let names = widest.iter().map(str::trim).filter(|name| !name.is_empty());
+    let found: Vec<String> = names.map(sanitize).collect();
+    let wanted: Vec<String> =
+        options.key_column.iter().chain(&options.value_column).cloned().collect();
+    if found.is_empty() {
+        Error::Empty
+    } else if wanted.is_empty() {
+        Error::HeaderNotFound { found }
+    } else {
+        Error::ColumnNotFound { wanted, found }
     }
-    let first = match first.contains(|c: char| !c.is_alphanumeric() && !"_-.".contains(c)) {
-        true => format!("'{}'", output::sanitize(first)),
-        false => (*first).to_owned(),
-    };
-    anyhow!(
-        "expected the columns key and value, found {listed}: select the key column, as in \
-         --key-column {first}; the value is then the whole row, or the cell in --value-column. If \
-         the table has no header row, add one"
-    )
 }
 
 /// Returns the candidate separators. Some spreadsheets declare theirs in the first line.
@@ -333,7 +363,7 @@ fn separators(text: &Text) -> io::Result<Vec<u8>> {
     let start = start.strip_prefix(b"\"").unwrap_or(&start);
     let named = start.split_at_checked(4).filter(|(sep, _)| sep.eq_ignore_ascii_case(b"sep="));
     let named =
-        named.and_then(|(_, rest)| rest.first()).filter(|it| matches!(it, b'\t' | b' '..=b'~'));
+        named.and_then(|(_, rest)| rest.first()).filter(|byte| matches!(byte, b'\t' | b' '..=b'~'));
     Ok(named.map_or(SEPARATORS.to_vec(), |separator| vec![*separator]))
 }
 
@@ -362,7 +392,8 @@ fn check_quotes(text: &Text, header: &Header) -> Result<(), Diagnostic> {
         Closed,
     }
     let unread = |error: io::Error| Diagnostic::new(header.at, error.to_string());
-    let (mut cell, mut start) = (Cell::Start, header.at);
+    let mut cell = Cell::Start;
+    let mut start = header.at;
     let bytes = (0..).zip(text.reader().map_err(unread)?.bytes());
     for (at, byte) in bytes.skip_while(|(at, _)| *at < header.at) {
         let byte = byte.map_err(unread)?;
@@ -391,6 +422,5 @@ fn check_quotes(text: &Text, header: &Header) -> Result<(), Diagnostic> {
     }
 }
 
-fn to_error(text: &Text, problem: &Diagnostic) -> anyhow::Error {
-    text.render(problem).map_or_else(Into::into, |message| anyhow!(message))
-}
+#[cfg(test)]
+mod tests;

@@ -5,9 +5,6 @@
 //! path gets the last bit of many floats wrong. Each number is therefore parsed again from the
 //! source text.
 
-#[cfg(test)]
-pub(crate) mod cases;
-
 use std::{fmt, str::from_utf8};
 
 use serde::de::{
@@ -16,12 +13,18 @@ use serde::de::{
 use serde_json::{Map, Number, Value};
 
 /// Deserializes a type from JSON.
-pub(crate) fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> {
+///
+/// # Errors
+/// As [`value`], or the JSON doesn't match the type.
+pub fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> {
     serde_json::from_value(value(json)?)
 }
 
 /// Parses an arbitrary JSON value.
-pub(crate) fn value(json: &[u8]) -> Result<Value, serde_json::Error> {
+///
+/// # Errors
+/// The JSON is invalid, repeats a key in an object, or has a number that can't be stored exactly.
+pub fn value(json: &[u8]) -> Result<Value, serde_json::Error> {
     let mut from = serde_json::Deserializer::from_slice(json);
     let value = ExactVisitor(&mut Numbers { json, at: 0 }).deserialize(&mut from)?;
     from.end()?;

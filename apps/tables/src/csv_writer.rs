@@ -1,33 +1,50 @@
 //! CSV output that every spreadsheet interprets as intended.
 
-use std::io::{self, Write};
+use std::{
+    fmt,
+    io::{self, Write},
+};
 
 /// A writer of CSV tables.
-pub(crate) struct CsvWriter(Box<csv::Writer<Box<dyn Write + Send>>>);
+pub struct CsvWriter(Box<csv::Writer<Box<dyn Write + Send>>>);
 
 impl CsvWriter {
-    pub(crate) fn new(out: Box<dyn Write + Send>, header: &[&str]) -> io::Result<Self> {
+    /// Starts a table by writing its header.
+    ///
+    /// # Errors
+    /// Writing to the output failed.
+    pub fn new(out: Box<dyn Write + Send>, header: &[&str]) -> io::Result<Self> {
         let mut writer = Self(Box::new(csv::Writer::from_writer(out)));
         writer.write(header)?;
         Ok(writer)
     }
 
     /// Writes a row. User-supplied text must first go through [escape].
-    pub(crate) fn write<T: AsRef<[u8]>>(
-        &mut self,
-        cells: impl IntoIterator<Item = T>,
-    ) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// Writing to the output failed, or the row's length differs from the header's.
+    pub fn write<T: AsRef<[u8]>>(&mut self, cells: impl IntoIterator<Item = T>) -> io::Result<()> {
         self.0.write_record(cells).map_err(io_error)
     }
 
-    pub(crate) fn finish(&mut self) -> io::Result<()> {
+    /// Flushes the buffered rows.
+    ///
+    /// # Errors
+    /// Writing to the output failed.
+    pub fn finish(&mut self) -> io::Result<()> {
         self.0.flush()
+    }
+}
+
+impl fmt::Debug for CsvWriter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CsvWriter").finish_non_exhaustive()
     }
 }
 
 /// Escapes a cell so that spreadsheets treat it as text and an import restores it exactly. Prefixes
 /// an apostrophe to text that a spreadsheet would evaluate or an import would trim.
-pub(crate) fn escape(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     if needs_escape(text) { format!("'{text}") } else { text.to_owned() }
 }
 
