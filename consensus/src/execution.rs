@@ -13,6 +13,8 @@ pub(crate) mod parts;
 pub(crate) mod pool;
 pub mod proto;
 #[cfg(feature = "net")]
+pub(crate) mod read_rows;
+#[cfg(feature = "net")]
 pub(crate) mod replies;
 #[cfg(feature = "net")]
 pub(crate) mod subscriber;

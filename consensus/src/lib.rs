@@ -51,6 +51,7 @@
 //! In reading order:
 //!
 //! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application.
+//!   [`ReadRows`] reads a state and a view alike.
 //! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::commands`].
 //! - [`Group::changes`], [`RowChanges`]: following the rows of a key range from a height on.
 //! - [`Group::found`], [`Group::join`], [`Charter`] and [`Ticket`]: starting a group.
@@ -111,6 +112,7 @@ pub use self::{
     execution::{
         changes::{ChangeSet, ChangesError, RowChanges},
         machine::{Applied, Context, Prepare, State, StateMachine, View},
+        read_rows::{KeyValues, ReadRows},
         subscriber::Lagged,
     },
     founding::{

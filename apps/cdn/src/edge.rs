@@ -35,6 +35,7 @@ use tokio::{
     sync::{Notify, watch},
     task::JoinSet,
 };
+use tracing::Instrument as _;
 
 pub use self::{
     error::EdgeError,
@@ -201,8 +202,9 @@ impl Edge {
             }
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn(edge.clone().apply_changes(changes));
-        tasks.spawn(edge.clone().poll_peers());
+        let span = tracing::info_span!(parent: None, "edge", service = edge.inner.service);
+        tasks.spawn(edge.clone().apply_changes(changes).instrument(span.clone()));
+        tasks.spawn(edge.clone().poll_peers().instrument(span));
         Ok((edge, EdgeGuard { _service: service, _tasks: tasks, sharing: (sharing, is_stopping) }))
     }
 

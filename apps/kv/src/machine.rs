@@ -13,7 +13,7 @@ mod validate;
 
 use std::sync::LazyLock;
 
-use aether_consensus::{Context, State, StateMachine};
+use aether_consensus::{Context, ReadRows as _, State, StateMachine};
 use aether_core::Domain;
 use aether_mesh::memory::{Budget, Reservation};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ pub(crate) use self::{
 use self::{
     meter::{Cost, Meter},
     range::Ties,
-    rows::{Meta, Rows as _, Writer},
+    rows::{Meta, Writer},
     shard::{Handoff, Slots},
 };
 use crate::{

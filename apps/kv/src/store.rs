@@ -6,16 +6,12 @@ use aether_consensus::{
     SubmitError,
     raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
 };
-
 use aether_core::PublicKey;
-
 use aether_mesh::{Closed, Node, memory::Reservation};
-
 use bytes::Bytes;
-
 use futures::FutureExt as _;
-
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
+use tracing::Instrument as _;
 
 use crate::{
     error::Error,
@@ -191,9 +187,13 @@ impl Store {
         let (running, stopped) = watch::channel(());
         // The hub's task ends when the member stops, which closes `stopped`.
         let follow = Arc::clone(&hub).run(group.clone());
-        tasks.spawn_on(follow.map(|()| drop(running)), &runtime);
-        tasks.spawn_on(Arc::clone(&timers).run(group.clone()), &runtime);
-        tasks.spawn_on(maintenance::compact(group.clone(), options.history), &runtime);
+        let span = tracing::info_span!(parent: None, "store", group = group.name());
+        tasks.spawn_on(follow.map(|()| drop(running)).instrument(span.clone()), &runtime);
+        tasks.spawn_on(Arc::clone(&timers).run(group.clone()).instrument(span.clone()), &runtime);
+        tasks.spawn_on(
+            maintenance::compact(group.clone(), options.history).instrument(span),
+            &runtime,
+        );
         Self(Arc::new(Inner {
             #[cfg(feature = "door")]
             cluster_id: group

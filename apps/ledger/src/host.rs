@@ -1,8 +1,8 @@
 //! The environment in which an application executes a call.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
-use aether_consensus::{State, View};
+use aether_consensus::{KeyValues, ReadRows};
 use aether_core::wire::{Reader, Writer};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -10,49 +10,11 @@ use crate::{address::Address, events::MAX_TAG, params::Params, transaction::Tran
 
 /// The key prefixes of account rows and of application rows.
 pub(crate) const ACCOUNTS: u8 = b'a';
+
 pub(crate) const APP_ROWS: u8 = b'x';
 
 /// Changed rows: the new value, or `None` for a removed row.
 pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
-
-/// Read access to rows, either a group's or in memory.
-pub(crate) trait Rows {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
-
-    /// Returns all rows with this key prefix, in ascending order.
-    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>>;
-}
-
-impl Rows for View<'_> {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        View::get(self, key)
-    }
-
-    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        View::scan(self, prefix)
-    }
-}
-
-impl Rows for State<'_> {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        State::get(self, key)
-    }
-
-    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        State::scan(self, prefix)
-    }
-}
-
-impl Rows for BTreeMap<Vec<u8>, Vec<u8>> {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        Self::get(self, key).cloned()
-    }
-
-    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let from = self.range(prefix.to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
-        from.map(|(key, value)| (key.clone(), value.clone())).collect()
-    }
-}
 
 /// The state of an account.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -100,7 +62,7 @@ pub struct BlockInfo {
 /// an overflow is harmless in builds that check for it. Not all builds do, so use `checked_add` and
 /// similar methods on user-controlled values.
 pub struct Host<'a> {
-    rows: &'a dyn Rows,
+    rows: &'a dyn ReadRows,
     changes: Changes,
     caller: Caller,
     block: BlockInfo,
@@ -128,7 +90,7 @@ pub(crate) struct Effects {
 
 impl<'a> Host<'a> {
     pub(crate) const fn new(
-        rows: &'a dyn Rows,
+        rows: &'a dyn ReadRows,
         params: Params,
         caller: Caller,
         block: BlockInfo,
@@ -211,7 +173,7 @@ impl<'a> Host<'a> {
 
     /// Collects all application rows with this key prefix into memory, in ascending order.
     pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let found = Rows::scan(self, &row_key(prefix));
+        let found = ReadRows::scan(self, &row_key(prefix));
         found.into_iter().map(|(key, value)| (key[1..].to_vec(), value)).collect()
     }
 
@@ -259,22 +221,35 @@ impl<'a> Host<'a> {
     }
 }
 
-impl Rows for Host<'_> {
+impl ReadRows for Host<'_> {
     fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
         self.row(key)
     }
 
-    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let mut found = self.rows.scan(prefix);
-        let changes = self.changes.range(prefix.to_vec()..);
-        for (key, value) in changes.take_while(|(key, _)| key.starts_with(prefix)) {
-            match value {
-                Some(value) => found.insert(key.clone(), value.clone()),
-                None => found.remove(key),
-            };
-        }
-        found
+    fn range(&self, range: Range<&[u8]>) -> KeyValues<'_> {
+        let changes = self.changes.range(range.start.to_vec()..);
+        let changes = changes.take_while(|(key, _)| key[..] < *range.end);
+        Box::new(overlay(self.rows.range(range.clone()).collect(), changes).into_iter())
     }
+
+    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        let changes = self.changes.range(prefix.to_vec()..);
+        overlay(self.rows.scan(prefix), changes.take_while(|(key, _)| key.starts_with(prefix)))
+    }
+}
+
+/// Applies changes to rows.
+fn overlay<'a>(
+    mut rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    changes: impl Iterator<Item = (&'a Vec<u8>, &'a Option<Vec<u8>>)>,
+) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    for (key, value) in changes {
+        match value {
+            Some(value) => rows.insert(key.clone(), value.clone()),
+            None => rows.remove(key),
+        };
+    }
+    rows
 }
 
 impl std::fmt::Debug for Host<'_> {

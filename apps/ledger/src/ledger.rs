@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use aether_consensus::{Context, Prepare, State, StateMachine, View};
+use aether_consensus::{Context, Prepare, ReadRows, State, StateMachine, View};
 use aether_core::{
     Hash, PublicKey,
     wire::{Reader, Writer},
@@ -24,7 +24,7 @@ use crate::{
     address::{Address, Signers},
     events::{self, Event, EventPosition},
     genesis::{GenesisConfig, GenesisConfigError},
-    host::{self, Account, BlockInfo, Caller, Changes, Effects, Host, Rows},
+    host::{self, Account, BlockInfo, Caller, Changes, Effects, Host},
     params::Params,
     receipt::{RECEIPTS, Receipt},
     refused::Refused,
@@ -252,7 +252,7 @@ impl<A: Application> Ledger<A> {
     }
 
     /// Runs `read` on the current rows, or on the genesis rows before the first block.
-    fn read<T>(&self, view: &View<'_>, read: impl FnOnce(&dyn Rows) -> T) -> T {
+    fn read<T>(&self, view: &View<'_>, read: impl FnOnce(&dyn ReadRows) -> T) -> T {
         if view.height() > 0 { read(view) } else { read(&self.genesis_rows()) }
     }
 
@@ -295,7 +295,7 @@ impl<A: Application> Ledger<A> {
     pub(crate) fn execute(
         &self,
         transaction: &Transaction,
-        rows: &dyn Rows,
+        rows: &dyn ReadRows,
         at: (BlockInfo, &Address),
     ) -> Result<Executed, Refused<A::Error>> {
         self.execute_with(transaction, rows, at, self.config.params())
@@ -304,7 +304,7 @@ impl<A: Application> Ledger<A> {
     fn execute_with(
         &self,
         transaction: &Transaction,
-        rows: &dyn Rows,
+        rows: &dyn ReadRows,
         (moment, proposer): (BlockInfo, &Address),
         params: Params,
     ) -> Result<Executed, Refused<A::Error>> {
@@ -342,7 +342,7 @@ impl<A: Application> Ledger<A> {
     pub(crate) fn admit(
         &self,
         transaction: &Transaction,
-        rows: &dyn Rows,
+        rows: &dyn ReadRows,
         moment: BlockInfo,
     ) -> Result<(), Refused<A::Error>> {
         // The proposer is unknown. Assume it isn't the sender, who can't rely on the fee.
@@ -373,7 +373,7 @@ impl<A: Application> Ledger<A> {
     pub(crate) fn slash(
         &self,
         offender: &PublicKey,
-        rows: &dyn Rows,
+        rows: &dyn ReadRows,
         moment: BlockInfo,
     ) -> Effects {
         let mut host = Host::new(rows, self.config.params(), null_caller(), moment);
@@ -383,7 +383,7 @@ impl<A: Application> Ledger<A> {
 }
 
 impl BlockUsage {
-    fn of(rows: &dyn Rows, height: u64) -> Self {
+    fn of(rows: &dyn ReadRows, height: u64) -> Self {
         let row = rows.get(WORK).unwrap_or_default();
         let mut reader = Reader::new(&row);
         match (reader.u64(), reader.u64(), reader.u32()) {
@@ -440,7 +440,7 @@ fn null_caller() -> Caller {
     Caller { sender: Address::from_bytes(none), id: TransactionId(Hash::from_bytes(none)) }
 }
 
-pub(crate) fn account(rows: &dyn Rows, address: &Address) -> Account {
+pub(crate) fn account(rows: &dyn ReadRows, address: &Address) -> Account {
     Host::new(rows, Params::default(), null_caller(), BlockInfo { height: 0, time: 0 })
         .account(address)
 }

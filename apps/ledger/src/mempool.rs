@@ -15,6 +15,7 @@ use tokio::{
     sync::{mpsc, watch},
     time::Instant,
 };
+use tracing::Instrument as _;
 
 use self::queue::{Entry, Queue};
 use crate::{
@@ -29,9 +30,11 @@ use crate::{
 
 /// The capacity of the request channels.
 const MAX_REQUESTS: usize = 1024;
+
 /// The maximum bytes of transactions in flight to the group. The group takes them in arrival order,
 /// so a higher limit would leave fewer in the fee-ordered queue.
 const MAX_IN_FLIGHT: usize = 1 << 20;
+
 /// The maximum number of transaction outcomes retained.
 const MAX_OUTCOMES: usize = 1 << 14;
 
@@ -140,13 +143,14 @@ impl<A: Application> Mempool<A> {
             started: now(),
         };
         let (verifier, asked) = mpsc::channel(MAX_REQUESTS);
+        let span = tracing::info_span!(parent: None, "mempool", ledger = %group.id());
         #[expect(
             clippy::disallowed_methods,
             reason = "the tasks end with the last handle, or with the group"
         )]
         drop((
-            tokio::spawn(driver.run(receiver, height)),
-            tokio::spawn(signatures.run(group.id(), asked)),
+            tokio::spawn(driver.run(receiver, height).instrument(span.clone())),
+            tokio::spawn(signatures.run(group.id(), asked).instrument(span)),
         ));
         Ok(Self { group, verifier, requests })
     }
@@ -325,6 +329,10 @@ impl<A: Application> MempoolTask<A> {
 
     /// Publishes the outcome of a transaction.
     fn resolve(&mut self, id: TransactionId, outcome: Result<Receipt, CallError<A::Error>>) {
+        match &outcome {
+            Ok(_) => tracing::trace!(transaction = %id, "transaction is final"),
+            Err(error) => tracing::debug!(transaction = %id, %error, "transaction failed"),
+        }
         if let Some(channel) = self.outcomes.get(&id) {
             channel.send_replace(Some(outcome.map_err(Arc::new)));
             self.resolved.push_back(id);

@@ -10,6 +10,7 @@
 
 use std::cmp::Reverse;
 
+use aether_consensus::ReadRows;
 use aether_core::PublicKey;
 use aether_light::{Validator, Validators};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
@@ -17,7 +18,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use crate::{
     address::Address,
     date::Date,
-    host::{Host, Overdraft, Rows},
+    host::{Host, Overdraft},
     octets,
     params::Staking,
 };
@@ -239,7 +240,7 @@ impl Host<'_> {
 }
 
 /// Returns the validator set chosen by stake, or `None` if it would be empty.
-pub(crate) fn elect(rows: &dyn Rows) -> Option<Validators> {
+pub(crate) fn elect(rows: &dyn ReadRows) -> Option<Validators> {
     let stakes = rows.scan(&[STAKES]).into_iter().filter_map(|(key, value)| {
         let stake: Stake = ciborium::from_reader(&value[..]).ok()?;
         let key = PublicKey::from_bytes(key[1..].try_into().ok()?);

@@ -5,12 +5,10 @@
 //! by the ledger's governor account. A member whose program lacks the new rules halts before that
 //! block, and resumes from it once upgraded.
 
+use aether_consensus::ReadRows;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    address::Address,
-    host::{Host, Rows},
-};
+use crate::{address::Address, host::Host};
 
 /// The row key of the most recently scheduled upgrade.
 const RULES: &[u8] = b"u";
@@ -58,12 +56,12 @@ pub enum UpgradeError {
     },
 }
 
-fn read_schedule(rows: &dyn Rows) -> Option<Schedule> {
+fn read_schedule(rows: &dyn ReadRows) -> Option<Schedule> {
     ciborium::from_reader(&rows.get(RULES)?[..]).ok()
 }
 
 /// Returns the rules version at `height`.
-pub(crate) fn rules(rows: &dyn Rows, height: u64) -> u32 {
+pub(crate) fn rules(rows: &dyn ReadRows, height: u64) -> u32 {
     match read_schedule(rows) {
         Some(Schedule { next, .. }) if height >= next.height => next.rules,
         Some(Schedule { before, .. }) => before,
@@ -72,7 +70,7 @@ pub(crate) fn rules(rows: &dyn Rows, height: u64) -> u32 {
 }
 
 /// Returns the most recently scheduled upgrade.
-pub(crate) fn newest(rows: &dyn Rows) -> Option<Upgrade> {
+pub(crate) fn newest(rows: &dyn ReadRows) -> Option<Upgrade> {
     Some(read_schedule(rows)?.next)
 }
 

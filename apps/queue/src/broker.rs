@@ -1,19 +1,12 @@
 //! The broker handle: opening a broker, managing its members, and reading its rows.
 
 mod backup;
-
 mod batcher;
-
 pub(crate) mod dead_letters;
-
 mod demands;
-
 mod maintenance;
-
 mod metrics;
-
 mod usage;
-
 mod waiting;
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
@@ -22,19 +15,14 @@ use aether_consensus::{
     SubmitError,
     raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
 };
-
 use aether_core::PublicKey;
-
 use aether_mesh::{Closed, Node};
-
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
+use tracing::Instrument as _;
 
 pub use self::backup::{Backup, RestoreError};
-
 pub(crate) use self::batcher::{Pending, max_fetches};
-
 use self::{batcher::Batcher, demands::Demands, usage::Usage};
-
 use crate::{
     error::Error,
     machine::{
@@ -226,10 +214,11 @@ impl Broker {
         let group = open(Machine(Arc::clone(&signals))).await?;
         let mut _tasks = JoinSet::new();
         let runtime = node.runtime().clone();
-        _tasks.spawn_on(Arc::clone(&batcher).run(group.clone()), &runtime);
+        let span = tracing::info_span!(parent: None, "broker", group = group.name());
+        _tasks.spawn_on(Arc::clone(&batcher).run(group.clone()).instrument(span.clone()), &runtime);
         let maintenance =
             maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
-        _tasks.spawn_on(maintenance, &runtime);
+        _tasks.spawn_on(maintenance.instrument(span), &runtime);
         let inner = Inner {
             group,
             signals,

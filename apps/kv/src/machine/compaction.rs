@@ -1,5 +1,7 @@
 //! Compaction. Old revisions are first marked as compacted, and then deleted (purged) in batches.
 
+use aether_consensus::ReadRows as _;
+
 use super::rows::{
     OVERHEAD, Record, Rows, Version, Writer, index_key, record_key, result_key, result_time_key,
 };
@@ -7,17 +9,23 @@ use crate::error::Error;
 
 /// The maximum number of records, and of stored responses, that one purge visits.
 const MAX_PURGE_ROWS: usize = 1024;
+
 /// The bytes of visited records at which a purge stops.
 const MAX_PURGE_BYTES: u64 = 8 << 20;
+
 /// How long a response is stored for retries, in milliseconds.
 const RESPONSE_TTL_MILLIS: u64 = 3_600_000;
+
 /// How many revisions a restore skips if the clock is behind: more than a store creates in a day.
 const LEAP: i64 = 1 << 34;
+
 /// The start of the clock that restores derive revisions from: 2025-01-01, in Unix milliseconds.
 const EPOCH: u64 = 1_735_689_600_000;
+
 /// Revisions per millisecond on that clock: faster than a store can sustain, and slow enough for
 /// revisions to fit in 14 digits until 2056.
 const PER_MILLISECOND: u64 = 100;
+
 /// The lowest 16-digit revision. A store only gets this far through [`leap`].
 const LEAPT: i64 = 1_000_000_000_000_000;
 

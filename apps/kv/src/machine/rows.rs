@@ -15,9 +15,9 @@
 //! history. Each record links to the previous record of the same key. A deleted key keeps a
 //! tombstone (version 0) until the deletion is compacted.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
-use aether_consensus::{State, View};
+use aether_consensus::{KeyValues, ReadRows, State, View};
 use bytes::Bytes;
 use prost::Message;
 
@@ -25,7 +25,9 @@ use super::shard::Slots;
 use crate::{error::Error, rpc::KeyValue};
 
 const META: &[u8] = b"m";
+
 const DEFAULT_QUOTA: u64 = 8 << 30;
+
 /// The bytes that each record or lease counts against the quota, in addition to its key and value.
 pub(super) const OVERHEAD: u64 = 64;
 
@@ -36,9 +38,6 @@ const MOVED: u64 = 1 << 62;
 /// The position of a change in the history: its revision, and its sub-revision (the index within
 /// that revision).
 pub(crate) type Position = (i64, u64);
-
-/// Keys and values, in ascending order.
-pub(crate) type RowIter<'a> = Box<dyn Iterator<Item = (Vec<u8>, Vec<u8>)> + 'a>;
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Meta {
@@ -219,11 +218,8 @@ fn lease_id(bytes: &[u8]) -> i64 {
 }
 
 /// Read access to a store's rows, either in a snapshot or during a command.
-pub(crate) trait Rows {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
-
-    fn range(&self, range: Range<&[u8]>) -> RowIter<'_>;
-
+/// The store's typed reads.
+pub(crate) trait Rows: ReadRows {
     fn meta(&self) -> Meta {
         Meta::from_row(self.get(META))
     }
@@ -284,15 +280,7 @@ pub(crate) trait Rows {
     }
 }
 
-impl Rows for View<'_> {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.get(key)
-    }
-
-    fn range(&self, range: Range<&[u8]>) -> RowIter<'_> {
-        Box::new(self.range(range))
-    }
-}
+impl Rows for View<'_> {}
 
 /// Write access to the rows during one command. All keys that the command changes share one new
 /// revision.
@@ -305,15 +293,21 @@ pub(crate) struct Writer<'s, 'a> {
     changes: u64,
 }
 
-impl Rows for Writer<'_, '_> {
+impl ReadRows for Writer<'_, '_> {
     fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
         self.state.get(key)
     }
 
-    fn range(&self, range: Range<&[u8]>) -> RowIter<'_> {
+    fn range(&self, range: Range<&[u8]>) -> KeyValues<'_> {
         Box::new(self.state.range(range))
     }
 
+    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        self.state.scan(prefix)
+    }
+}
+
+impl Rows for Writer<'_, '_> {
     fn meta(&self) -> Meta {
         self.meta
     }

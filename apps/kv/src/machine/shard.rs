@@ -7,6 +7,7 @@
 //! Slots move to another shard in three steps: the source releases them, the target adopts their
 //! rows, and the source discards those rows. Each step tolerates being repeated or applied late.
 
+use aether_consensus::ReadRows as _;
 use bytes::Bytes;
 
 use super::{
@@ -20,6 +21,7 @@ use crate::{
 
 /// The number of hash slots.
 pub(crate) const SLOTS: u64 = 1 << 32;
+
 /// The length of the hash prefix of a stored key, in bytes.
 pub(crate) const HASH_PREFIX_LEN: usize = 4;
 

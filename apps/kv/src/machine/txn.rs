@@ -6,14 +6,15 @@
 //! A transaction's changes depend only on the state and on fixed limits. A member without enough
 //! memory for the response omits the response, but makes the same changes.
 
-use std::{cmp::Ordering, ops::Range};
+use std::{cmp::Ordering, collections::BTreeMap, ops::Range};
 
+use aether_consensus::{KeyValues, ReadRows};
 use bytes::Bytes;
 
 use super::{
     meter::Meter,
     range::{self, Selection, Ties, live},
-    rows::{Meta, RowIter, Rows, Version, Writer},
+    rows::{Meta, Rows, Version, Writer},
 };
 use crate::{
     error::Error,
@@ -53,11 +54,14 @@ const fn branch(request: &TxnRequest, succeeded: bool) -> &Vec<RequestOp> {
 
 /// The maximum response size of a read-only transaction, in bytes.
 pub(crate) const MAX_QUERY: u64 = 1 << 30;
+
 /// The maximum response size of a transaction that may write, in bytes. All members must use the
 /// same value, because it decides whether a logged command is applied.
 pub(crate) const MAX_UPDATE: u64 = 128 << 20;
+
 /// The fixed memory overhead of a changed key until it is written to disk.
 const CHANGE_OVERHEAD: u64 = 512;
+
 /// How often a changed key or value is copied before it is written to disk.
 const CHANGE_COPIES: u64 = 4;
 
@@ -145,15 +149,21 @@ struct ReadOnly<'a, R> {
     meta: Meta,
 }
 
-impl<R: Rows> Rows for ReadOnly<'_, R> {
+impl<R: Rows> ReadRows for ReadOnly<'_, R> {
     fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
         self.rows.get(key)
     }
 
-    fn range(&self, range: Range<&[u8]>) -> RowIter<'_> {
+    fn range(&self, range: Range<&[u8]>) -> KeyValues<'_> {
         self.rows.range(range)
     }
 
+    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        self.rows.scan(prefix)
+    }
+}
+
+impl<R: Rows> Rows for ReadOnly<'_, R> {
     fn meta(&self) -> Meta {
         self.meta
     }

@@ -17,6 +17,7 @@ use aether_mesh::{
     identity::{peer_id, public_key},
 };
 use tokio::task::JoinSet;
+use tracing::Instrument as _;
 
 use super::{
     replica::Replica,
@@ -32,8 +33,10 @@ use crate::{
 
 /// The delay between rounds for a shard that is changing.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
+
 /// The delay between rounds for a settled shard, and after an error.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// How often calls retry nodes that had failed, and preferred leaders reclaim their shards.
 const FAILBACK_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -118,7 +121,8 @@ pub(super) async fn run(router: Arc<Router>) {
     let mut last_failback = clock.now();
     while let Ok(table) = directory.table() {
         for number in shards.len()..table.shards.len() {
-            shards.spawn(run_shard(Arc::clone(&router), number));
+            let span = tracing::info_span!("shard", number);
+            shards.spawn(run_shard(Arc::clone(&router), number).instrument(span));
         }
         if let Err(error) = plan(&router, &table).await {
             tracing::debug!(map = directory.group.name(), %error, "failed to update shard table");

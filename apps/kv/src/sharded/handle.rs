@@ -9,12 +9,10 @@ use aether_consensus::{
     SubmitError,
     raft::{self, OpenError, RaftGroup, Ticket},
 };
-
 use aether_core::PublicKey;
-
 use aether_mesh::{Closed, Node, PeerId, ServeError, ServiceHandle};
-
 use tokio::task::JoinSet;
+use tracing::Instrument as _;
 
 use super::{
     agent,
@@ -22,7 +20,6 @@ use super::{
     router::Router,
     table::{Layout, Table},
 };
-
 use crate::{error::Error, store::Options};
 
 /// A handle to a map whose keys are spread over shards. Every node accepts every call. Cloning is
@@ -142,7 +139,8 @@ impl ShardedMap {
             },
         })?;
         let mut tasks = JoinSet::new();
-        tasks.spawn_on(agent::run(Arc::clone(&router)), node.runtime());
+        let span = tracing::info_span!(parent: None, "map", group = router.directory.group.name());
+        tasks.spawn_on(agent::run(Arc::clone(&router)).instrument(span), node.runtime());
         Ok(Self(Arc::new(Inner { router, running: Mutex::new(Some((tasks, service))) })))
     }
 

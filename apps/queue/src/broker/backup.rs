@@ -23,14 +23,16 @@ use crate::{
     error::Error,
     machine::{
         op::Op,
-        rows::{META, Meta, Rows, decode, encode},
+        rows::{META, Meta, decode, encode},
     },
 };
 
 const LINE: &str = "aether queue backup 1";
+
 /// An upper bound on the sustained rate at which a broker issues task ids and lease tokens. It is
 /// low enough that they still fit in 14 digits after thirty years.
 const MAX_PER_MILLISECOND: u64 = 100;
+
 /// A time before any broker's first change, 2025-01-01, in milliseconds since 1970.
 const EARLIEST: u64 = 1_735_689_600_000;
 
@@ -125,7 +127,7 @@ fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option
     let send = |chunk: Vec<u8>| chunks.blocking_send(Ok(chunk.into())).ok();
     let (mut encoder, start) = Encoder::start(LINE, &[]);
     send(start)?;
-    let mut rows = Rows::range(view, &[0], &[u8::MAX]).peekable();
+    let mut rows = view.range(&[0][..]..&[u8::MAX]).peekable();
     while rows.peek().is_some() {
         let mut part = minicbor::Encoder::new(Vec::new());
         while let Some((key, value)) = rows.next_if(|_| part.writer().len() < FULL_PART) {

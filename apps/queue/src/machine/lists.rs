@@ -199,7 +199,7 @@ impl Tx<'_> {
         let prefix = Key::new(b'k').name(queue);
         let start = prefix.clone().bytes(from.as_bytes());
         let end = prefix.clone().bytes(&[u8::MAX]);
-        let some: Vec<_> = self.view().range(&start, &end).take(KEYS_PER_TIMER + 1).collect();
+        let some: Vec<_> = self.view().range(&start..&end).take(KEYS_PER_TIMER + 1).collect();
         for (at, (name, bytes)) in some.into_iter().enumerate() {
             let name = String::from_utf8_lossy(&name[prefix.len()..]).into_owned();
             if at == KEYS_PER_TIMER {

@@ -160,7 +160,7 @@ impl Log {
         let skipped = Key::table(0, 0).len();
         let start = start.bytes(stem(pattern).as_bytes());
         let end = start.clone().bytes(if is_literal(pattern.as_bytes()) { &[0] } else { &[255] });
-        rows.range(&start, &end).map(move |(key, row)| {
+        rows.range(&start..&end).map(move |(key, row)| {
             let subject = String::from_utf8_lossy(&key[skipped..]).into_owned();
             let is_match = matches(pattern, &subject);
             (subject, decode(&row), is_match)

@@ -33,43 +33,20 @@
 
 use std::collections::BTreeMap;
 
-use aether_consensus::{State, View};
+use aether_consensus::{KeyValues, ReadRows, State};
 use minicbor::{Decode, Encode};
 
 pub(crate) const META: &[u8] = b"M";
+
 const DEFAULT_QUOTA: u64 = 8 << 30;
 
-/// Keys and values, in ascending order.
-pub(crate) type RowIter<'a> = Box<dyn Iterator<Item = (Vec<u8>, Vec<u8>)> + 'a>;
+/// Rows with the broker's typed reads, which are methods of `dyn Rows`.
+pub(crate) trait Rows: ReadRows {}
 
-pub(crate) trait Rows {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
-
-    fn range(&self, start: &[u8], end: &[u8]) -> RowIter<'_>;
-}
+impl<T: ReadRows> Rows for T {}
 
 pub(crate) trait RowsMut: Rows {
     fn set(&mut self, key: &[u8], value: Option<Vec<u8>>);
-}
-
-impl Rows for View<'_> {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.get(key)
-    }
-
-    fn range(&self, start: &[u8], end: &[u8]) -> RowIter<'_> {
-        Box::new(self.range(start..end))
-    }
-}
-
-impl Rows for State<'_> {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.get(key)
-    }
-
-    fn range(&self, start: &[u8], end: &[u8]) -> RowIter<'_> {
-        Box::new(self.range(start..end))
-    }
 }
 
 impl RowsMut for State<'_> {
@@ -149,13 +126,13 @@ impl dyn Rows + '_ {
     }
 
     /// Iterates over the rows whose key is `prefix` followed by text.
-    pub(crate) fn under(&self, prefix: Key) -> RowIter<'_> {
-        self.range(&prefix.clone(), &prefix.bytes(&[u8::MAX]))
+    pub(crate) fn under(&self, prefix: Key) -> KeyValues<'_> {
+        self.range(&prefix.clone()..&prefix.bytes(&[u8::MAX]))
     }
 
     /// Iterates over the rows whose key is `prefix` followed by a number in `from..below`.
-    pub(crate) fn numbered(&self, prefix: Key, from: u64, below: u64) -> RowIter<'_> {
-        self.range(&prefix.clone().number(from), &prefix.number(below))
+    pub(crate) fn numbered(&self, prefix: Key, from: u64, below: u64) -> KeyValues<'_> {
+        self.range(&prefix.clone().number(from)..&prefix.number(below))
     }
 
     /// Iterates over the decoded values of all rows with a tag.

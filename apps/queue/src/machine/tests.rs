@@ -5,16 +5,19 @@ mod simulation;
 mod streams;
 mod tasks;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use aether_consensus::{KeyValues, ReadRows};
 
 use super::{
     op::{Op, Reply},
-    rows::{RowIter, Rows, RowsMut, decode, encode},
+    rows::{Rows, RowsMut, decode, encode},
 };
 use crate::{Error, tasks::ScheduleStatus};
 
 /// Midnight in UTC, in milliseconds since 1970.
 const START: u64 = 20_000 * DAY;
+
 const DAY: u64 = 24 * 3600 * 1000;
 
 const fn ms(millis: u64) -> Duration {
@@ -28,14 +31,17 @@ struct World {
     elapsed: u64,
 }
 
-impl Rows for World {
+impl ReadRows for World {
     fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.rows.get(key).cloned()
+        ReadRows::get(&self.rows, key)
     }
 
-    fn range(&self, start: &[u8], end: &[u8]) -> RowIter<'_> {
-        let rows = self.rows.range(start.to_vec()..end.max(start).to_vec());
-        Box::new(rows.map(|(key, value)| (key.clone(), value.clone())))
+    fn range(&self, range: Range<&[u8]>) -> KeyValues<'_> {
+        ReadRows::range(&self.rows, range)
+    }
+
+    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        self.rows.scan(prefix)
     }
 }
 

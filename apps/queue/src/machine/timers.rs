@@ -134,7 +134,7 @@ impl Tx<'_> {
         while self.meta.next_due <= self.now() && self.work_left() > 0 {
             let mut due = Vec::new();
             let mut next_due = u64::MAX;
-            for (key, value) in self.view().range(&from, b"U") {
+            for (key, value) in self.view().range(&from..b"U") {
                 let time = last_number(&key[..key.len() - 8]);
                 if time > self.now() || due.len() == 64 {
                     next_due = time;
@@ -203,7 +203,7 @@ impl Tx<'_> {
         let mut keys = Vec::new();
         let mut left = self.work_left();
         let mut rest = None;
-        for (key, value) in self.view().range(from, &Key::table(table, u8::MAX)) {
+        for (key, value) in self.view().range(from..&Key::table(table, u8::MAX)) {
             if left == 0 {
                 rest = Some(key);
                 break;
