@@ -46,6 +46,10 @@ pub(crate) const SECTIONS: &[Schema] = &[
 /// The kinds of Raft groups.
 const RAFT_KINDS: &[&Kind] = &[&kv::STORE, &kv::maps::MAP, &queues::BROKER];
 
+/// The applications that a group can run.
+const GROUP_APPLICATIONS: &[&dyn groups::Application] =
+    &[&groups::RegistryApplication, &ledgers::LedgerApplication];
+
 /// Opens all features, each after those that it builds on.
 async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     start.add(access::AccessFeature);
@@ -56,7 +60,7 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     let spaces = start.add(spaces).spaces.clone();
     start.add(documents::DocumentsFeature::new(&spaces));
     start.add(pmaps::PmapsFeature::new(&spaces));
-    let groups = groups::GroupsFeature::open(start).await?;
+    let groups = groups::GroupsFeature::open(start, GROUP_APPLICATIONS).await?;
     let groups = start.add(groups).groups.clone();
     start.add(ledgers::LedgersFeature::new(&groups));
     let kv = kv::KvFeature::open(start).await?;

@@ -1,21 +1,34 @@
 //! Groups: nodes that agree on an order of changes, even if some of them are malicious.
+//!
+//! Each group runs an [`Application`]: the registry, or one that another feature provides.
 
+mod application;
 pub(crate) mod cli;
 pub(crate) mod client;
 pub(crate) mod commands;
 pub(crate) mod config;
+mod entry;
+mod error;
 mod health;
-pub(crate) mod manager;
-pub(crate) mod proof;
+mod manager;
+mod proof;
 mod registry;
-pub(crate) mod routes;
+mod routes;
 pub(crate) mod types;
 
 use aether_consensus::Options;
 use anyhow::Context as _;
 use futures::future::{BoxFuture, FutureExt as _};
 
-use self::manager::Groups;
+pub(crate) use self::{
+    application::{Application, BallotResult, Member},
+    entry::GroupEntry,
+    health::GROUP,
+    manager::Groups,
+    proof::{ProofFile, Proved},
+    registry::application::RegistryApplication,
+    routes::{archive::octets, found, group_problem, items::with_deadline, submit_problem},
+};
 use crate::{
     feature::{Feature, Report, Startup, StopStage},
     replication::Replicated,
@@ -29,11 +42,15 @@ pub(crate) struct GroupsFeature {
 }
 
 impl GroupsFeature {
-    pub(crate) async fn open(start: &mut Startup<'_>) -> anyhow::Result<Self> {
+    /// Reopens the node's groups, each with the first of `applications` that recognizes it.
+    pub(crate) async fn open(
+        start: &mut Startup<'_>,
+        applications: &'static [&'static dyn Application],
+    ) -> anyhow::Result<Self> {
         let settings: config::Groups = start.settings.section()?;
         let options = Options { archives: settings.archive, ..Options::default() };
-        let groups =
-            Groups::open(start.node, options).await.context("failed to open the groups")?;
+        let groups = Groups::open(start.node, options, applications).await;
+        let groups = groups.context("failed to open the groups")?;
         start.listeners.spawn(groups.clone().run(start.listeners.stop()));
         Ok(Self { groups })
     }

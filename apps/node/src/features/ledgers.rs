@@ -1,5 +1,6 @@
 //! Ledgers: groups whose state is accounts and tokens, and the explorer that shows them.
 
+mod application;
 pub(crate) mod cli;
 mod client;
 pub(crate) mod commands;
@@ -8,7 +9,8 @@ mod routes;
 pub(crate) mod types;
 mod wallet;
 
-use super::groups::manager::Groups;
+pub(crate) use self::application::LedgerApplication;
+use super::groups::Groups;
 use crate::{
     feature::Feature,
     server::{self, Routes},

@@ -61,20 +61,20 @@ impl NewGroupArgs {
 pub(crate) struct CasCondition {
     /// Require this current value, as JSON
     #[arg(long, value_name = "JSON", allow_negative_numbers = true)]
-    pub(crate) is: Option<String>,
+    pub(super) is: Option<String>,
     /// Require this current version, as printed by `get -o json`
     #[arg(long = "at", id = "at", value_name = "VERSION")]
-    pub(crate) version: Option<u64>,
+    pub(super) version: Option<u64>,
     /// Require that the name has no value
     #[arg(long)]
-    pub(crate) absent: bool,
+    pub(super) absent: bool,
 }
 
 /// The position of a finalized command: block height and index within the block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
-    pub(crate) height: u64,
-    pub(crate) index: u32,
+    pub(super) height: u64,
+    pub(super) index: u32,
 }
 
 fn position(text: &str) -> Result<Position, String> {

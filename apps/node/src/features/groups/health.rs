@@ -1,16 +1,17 @@
-//! The health of a group or a ledger, based on the validators that this node is connected to.
+//! The health of a group, based on the validators that this node is connected to.
 
 use aether_consensus::Status;
 use aether_mesh::identity::peer_id;
 use futures::future::{BoxFuture, FutureExt as _};
 
-use super::manager::entry::GroupEntry;
+use super::GroupEntry;
 use crate::replication::{
     Cluster, Kind, Membership, Replicated, Replication, ReplicationKind, ReplicationState,
     Selector, Subject, Verdict, spare_text,
 };
 
-const GROUP: Kind = Kind {
+/// The kind of a registry, and of any group whose application isn't known.
+pub(crate) const GROUP: Kind = Kind {
     id: ReplicationKind::Group,
     command: "aether group",
     path: "groups",
@@ -19,17 +20,14 @@ const GROUP: Kind = Kind {
     namespace: None,
 };
 
-const LEDGER: Kind =
-    Kind { id: ReplicationKind::Ledger, command: "aether ledger", path: "ledgers", ..GROUP };
-
 impl Replicated for GroupEntry {
     fn cluster(&self) -> Cluster<'_> {
-        Cluster { kind: if self.ledger().is_ok() { &LEDGER } else { &GROUP }, name: self.name() }
+        Cluster { kind: self.kind(), name: self.name() }
     }
 
     fn has_stopped(&self) -> BoxFuture<'_, bool> {
         async {
-            self.failure().is_some() || (self.check_open().is_ok() && self.status().await.is_none())
+            self.failure().is_some() || (self.member().is_ok() && self.status().await.is_none())
         }
         .boxed()
     }
@@ -63,7 +61,8 @@ fn describe(subject: Subject<'_>, status: &Status) -> Replication {
         (0..).zip(validators.iter()).partition(|(index, _)| is_linked(*index));
     let stakes: Vec<u64> = linked.iter().map(|(_, validator)| validator.stake).collect();
     let links = format!("connected to {} of {} validators", linked.len(), validators.len());
-    let absent: Vec<_> = absent.iter().map(|(_, it)| peer_id(&it.key).to_string()).collect();
+    let absent: Vec<_> =
+        absent.iter().map(|(_, validator)| peer_id(&validator.key).to_string()).collect();
     let start = format!(
         "start these validators, or check the connection to them: {}",
         absent.join(" and ")

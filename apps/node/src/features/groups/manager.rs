@@ -1,9 +1,5 @@
-//! The node's consensus groups: opens each of its [`Memberships`] as a registry or a ledger.
+//! The node's consensus groups: opens each of its [`Memberships`] with its [`Application`].
 
-mod elections;
-pub(crate) mod entry;
-pub(super) mod error;
-pub(crate) mod initial_state;
 mod restore;
 
 use std::{
@@ -16,14 +12,18 @@ use aether_consensus::{
     Charter, FoundingError, Membership, Memberships, Options, Ticket, TicketTarget,
 };
 use aether_core::{Hash, PublicKey};
+use aether_light::Genesis;
 use aether_mesh::Node;
+use futures::future::join_all;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use self::{
-    entry::{GroupEntry, Member},
+use super::{
+    Application, GROUP,
+    entry::{GroupEntry, State},
     error::GroupsError,
-    initial_state::InitialState,
+    registry::archive::Archive,
 };
+use crate::errors::error_chain;
 
 /// The interval between rounds of background work.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,9 +35,10 @@ pub(crate) struct Groups(Arc<Inner>);
 struct Inner {
     node: Node,
     options: Options,
+    applications: &'static [&'static dyn Application],
     memberships: Memberships,
     /// The groups that have started, by [key](Membership::key).
-    members: Arc<Mutex<BTreeMap<Hash, Member>>>,
+    states: Arc<Mutex<BTreeMap<Hash, State>>>,
     /// Held while an archive is pinned but not yet listed, so that it isn't unpinned as unused.
     pinning: Mutex<()>,
 }
@@ -46,11 +47,21 @@ impl Groups {
     /// Reopens all groups that the node belongs to.
     ///
     /// A group that fails to open is listed with its error, and does not affect the others.
-    pub(crate) async fn open(node: &Node, options: Options) -> Result<Self, GroupsError> {
+    pub(super) async fn open(
+        node: &Node,
+        options: Options,
+        applications: &'static [&'static dyn Application],
+    ) -> Result<Self, GroupsError> {
         let memberships = Memberships::open(node).await?;
-        let (node, members, pinning) = (node.clone(), Arc::default(), Mutex::default());
-        let groups = Self(Arc::new(Inner { node, options, memberships, members, pinning }));
-        drop(groups.members().await);
+        let groups = Self(Arc::new(Inner {
+            node: node.clone(),
+            options,
+            applications,
+            memberships,
+            states: Arc::default(),
+            pinning: Mutex::default(),
+        }));
+        drop(groups.states().await);
         // A crash may have left pinned archives that the list does not reference.
         groups.unpin_unused().await;
         Ok(groups)
@@ -58,11 +69,11 @@ impl Groups {
 
     /// Runs the background work of all groups until shutdown: opening those that start, restoring
     /// initial state, and consenting to become a validator.
-    pub(crate) async fn run(self, stopping: impl Future<Output = ()>) {
+    pub(super) async fn run(self, stopping: impl Future<Output = ()>) {
         let opening = async {
             let mut memberships = self.0.memberships.clone();
             while memberships.changed().await.is_ok() {
-                drop(self.members().await);
+                drop(self.states().await);
             }
         };
         let restoring = async {
@@ -87,17 +98,20 @@ impl Groups {
 
     /// Founds a group of `validators` validators, including this node. A group of one starts
     /// immediately. If `allowed` is not empty, only those keys can join as validators.
-    pub(crate) async fn create(
+    /// `application` goes into the genesis, and `archive` is restored once a registry has started.
+    pub(super) async fn create(
         &self,
         name: &str,
         validators: u16,
         allowed: BTreeSet<PublicKey>,
-        initial: InitialState<'_>,
+        application: Vec<u8>,
+        archive: Option<&Archive>,
     ) -> Result<GroupEntry, GroupsError> {
         let mut charter = Charter::new(name, validators);
-        (charter.allowed, charter.application) = (allowed, initial.encode());
+        charter.allowed = allowed;
+        charter.application = application;
         let pinning = self.0.pinning.lock().await;
-        if let InitialState::Restore(archive) = initial {
+        if let Some(archive) = archive {
             charter.archive = Some(self.pin_archive(archive).await?);
         }
         let founded = self.0.memberships.found(&charter).await;
@@ -114,45 +128,47 @@ impl Groups {
         follows: bool,
     ) -> Result<GroupEntry, GroupsError> {
         let ticket = Ticket::decode(ticket)?;
-        initial_state::check(match &ticket.target {
+        let bytes = match &ticket.target {
             TicketTarget::Draft(draft) => &draft.application,
             TicketTarget::Genesis(genesis) => &genesis.application,
-        })?;
+        };
+        let application = self.application(bytes).ok_or(GroupsError::UnknownApplication)?;
+        application.validate(bytes).map_err(GroupsError::InvalidGenesis)?;
         Ok(self.entry(self.0.memberships.join(&ticket, !follows).await?).await)
     }
 
     /// Leaves a group. Its data, most importantly the votes, stays in the store and is reused on
     /// rejoining. Requires `force` while others may rely on this node's vote: from when it signs
     /// the validator list until it is replaced.
-    pub(crate) async fn leave(&self, which: &str, force: bool) -> Result<(), GroupsError> {
+    pub(super) async fn leave(&self, which: &str, force: bool) -> Result<(), GroupsError> {
         let entry = self.get(which).await?;
-        if !force && entry.is_needed().await {
-            let name = entry.name().to_owned();
-            return Err(match entry.member {
-                Member::Ledger(_) => GroupsError::NeededInLedger { name },
-                _ => GroupsError::Needed { name },
-            });
+        if !force {
+            entry.check_not_needed().await?;
         }
         match self.0.memberships.leave(&entry.record, force).await {
             Err(FoundingError::Signed(signed)) => return Err(signed.into()),
             left => left?,
         }
-        drop(self.members().await);
-        entry.member.shutdown().await;
+        drop(self.states().await);
+        if let Ok(member) = entry.member() {
+            member.shutdown().await;
+        }
         self.unpin_unused().await;
         Ok(())
     }
 
     /// Returns a ticket for the group.
-    pub(crate) async fn ticket(&self, which: &str) -> Result<Ticket, GroupsError> {
+    pub(super) async fn ticket(&self, which: &str) -> Result<Ticket, GroupsError> {
         let ticket = self.get(which).await?.record.ticket(&self.0.node).await;
         Ok(ticket.map_err(FoundingError::from)?)
     }
 
     /// Returns all groups, sorted by name.
     pub(crate) async fn list(&self) -> Vec<GroupEntry> {
-        let (records, members) = (self.0.memberships.list(), self.members().await);
-        let mut all: Vec<_> = records.into_iter().map(|it| GroupEntry::new(it, &members)).collect();
+        let records = self.0.memberships.list();
+        let states = self.states().await;
+        let mut all: Vec<_> =
+            records.into_iter().map(|record| GroupEntry::new(record, &states)).collect();
         all.sort_by(|one, next| (one.name(), one.id()).cmp(&(next.name(), next.id())));
         all
     }
@@ -167,19 +183,47 @@ impl Groups {
     }
 
     /// Shuts down all groups gracefully.
-    pub(crate) async fn shutdown(&self) {
-        for member in self.0.members.lock().await.values() {
-            member.clone().shutdown().await;
+    pub(super) async fn shutdown(&self) {
+        for state in self.0.states.lock().await.values() {
+            if let State::Open { member, .. } = state {
+                member.shutdown().await;
+            }
         }
     }
 
     /// Returns the key that this node votes with.
-    pub(crate) fn me(&self) -> PublicKey {
+    pub(super) fn me(&self) -> PublicKey {
         self.0.node.secret_key().public()
     }
 
+    /// Returns the application that the application bytes of a genesis belong to.
+    fn application(&self, bytes: &[u8]) -> Option<&'static dyn Application> {
+        self.0.applications.iter().copied().find(|application| application.recognizes(bytes))
+    }
+
+    /// Does this node's part in the validator elections of all open groups.
+    async fn drive_elections(&self) {
+        let entries = self.list().await;
+        let tasks = entries.iter().map(|entry| async move {
+            let Ok(member) = entry.member() else { return };
+            match member.consent(entry.record.wants_vote).await {
+                Ok(Ok(())) => {}
+                Ok(Err(refused)) => {
+                    tracing::debug!(refused, "consent to become a validator was rejected")
+                }
+                Err(error) => {
+                    tracing::debug!(
+                        error = error_chain(&error),
+                        "failed to consent to become a validator"
+                    )
+                }
+            }
+        });
+        join_all(tasks).await;
+    }
+
     async fn entry(&self, record: Arc<Membership>) -> GroupEntry {
-        GroupEntry::new(record, &*self.members().await)
+        GroupEntry::new(record, &*self.states().await)
     }
 
     /// Opens the groups that have started, drops those that the node has left, and returns the
@@ -188,27 +232,38 @@ impl Groups {
         clippy::disallowed_methods,
         reason = "`shutdown` waits for the lock that the task holds"
     )]
-    async fn members(&self) -> OwnedMutexGuard<BTreeMap<Hash, Member>> {
-        let mut members = Arc::clone(&self.0.members).lock_owned().await;
+    async fn states(&self) -> OwnedMutexGuard<BTreeMap<Hash, State>> {
+        let mut states = Arc::clone(&self.0.states).lock_owned().await;
         let records = self.0.memberships.list();
-        members.retain(|key, _| records.iter().any(|record| record.key() == *key));
+        states.retain(|key, _| records.iter().any(|record| record.key() == *key));
         for record in records {
             let key = record.key();
-            let unopened = record.genesis.as_ref().filter(|_| !members.contains_key(&key));
+            let unopened = record.genesis.as_ref().filter(|_| !states.contains_key(&key));
             let Some(genesis) = unopened.cloned() else { continue };
-            let (node, options) = (self.0.node.clone(), self.0.options);
+            let groups = self.clone();
             // In a task, because a cancelled request would leave the group half open.
             let opening = tokio::spawn(async move {
-                let opened = Box::pin(initial_state::open(&node, &genesis, options)).await;
-                let member = opened.unwrap_or_else(|why| {
+                let state = groups.open_group(&genesis).await;
+                if let State::Failed { why, .. } = &state {
                     tracing::error!(name = genesis.name, why, "failed to open group");
-                    Member::Failed(why)
-                });
-                members.insert(key, member);
-                members
+                }
+                states.insert(key, state);
+                states
             });
-            members = opening.await.expect("opening a group doesn't panic");
+            states = opening.await.expect("opening a group doesn't panic");
         }
-        members
+        states
+    }
+
+    async fn open_group(&self, genesis: &Genesis) -> State {
+        // Founding and joining check the genesis, so only another release can have stored it.
+        let Some(application) = self.application(&genesis.application) else {
+            let why = "the group is not a ledger, or was created by a newer release".to_owned();
+            return State::Failed { kind: &GROUP, why };
+        };
+        match application.open(&self.0.node, genesis, self.0.options).await {
+            Ok(member) => State::Open { application, member },
+            Err(why) => State::Failed { kind: application.kind(), why },
+        }
     }
 }

@@ -49,7 +49,7 @@ impl ProofFile {
             Proved::Row { proof, .. } => &proof.finality,
         };
         let epoch = finality.finalization.vote().epoch;
-        let before = handovers.into_iter().take_while(|it| it.header.epoch < epoch);
+        let before = handovers.into_iter().take_while(|handover| handover.header.epoch < epoch);
         Self { handovers: before.collect(), proved }
     }
 
@@ -70,14 +70,14 @@ impl ProofFile {
     }
 
     /// Returns the validators of an epoch, up to the epoch of the proof.
-    pub(crate) fn validators<'a>(
+    pub(super) fn validators<'a>(
         &'a self,
         genesis: &'a Genesis,
         epoch: u64,
     ) -> Option<&'a Validators> {
         match usize::try_from(epoch).ok()?.checked_sub(1) {
             None => Some(&genesis.validators),
-            Some(before) => self.handovers.get(before).map(|it| &it.next),
+            Some(before) => self.handovers.get(before).map(|handover| &handover.next),
         }
     }
 
@@ -152,7 +152,8 @@ mod tests {
 
     /// A final block with two items, and its certificate.
     fn block(group: &GroupId, epoch: u8, next: Option<Hash>) -> (Header, Certificate) {
-        let (height, zero) = (u64::from(epoch) + 1, Hash::from_bytes([0; 32]));
+        let height = u64::from(epoch) + 1;
+        let zero = Hash::from_bytes([0; 32]);
         let header = Header {
             height,
             epoch: epoch.into(),

@@ -16,6 +16,7 @@
 //! A release that adds commands founds groups with a new [format version](RegistryInit), because
 //! members that can't decode a command would diverge.
 
+pub(super) mod application;
 pub(super) mod archive;
 pub(super) mod error;
 pub(super) mod init;
@@ -30,14 +31,14 @@ use tokio::sync::broadcast;
 use self::{error::Refused, init::RegistryInit};
 
 /// Maximum length of a name, in bytes.
-pub(crate) const MAX_NAME: usize = 256;
+pub(super) const MAX_NAME: usize = 256;
 
 /// Maximum length of a value, in bytes of JSON. Two values fit in a command.
-pub(crate) const MAX_VALUE: usize = 16 << 10;
+pub(super) const MAX_VALUE: usize = 16 << 10;
 
 /// Maximum total size of the names and values, plus 12 bytes per entry. In the worst case a query
 /// loads them all into memory.
-pub(crate) const MAX_BYTES: u64 = 16 << 20;
+pub(super) const MAX_BYTES: u64 = 16 << 20;
 
 /// Changes buffered for a slow subscriber. Beyond this it misses changes and is notified.
 const MAX_UNREAD: usize = 1024;
@@ -52,7 +53,7 @@ const ELECTION: &[u8] = b"v";
 
 /// A command that the group orders and applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Command {
+pub(super) enum Command {
     /// Sets a name to a value.
     Put { name: String, value: String },
     /// Removes a name. Succeeds even if the name doesn't exist.
@@ -75,7 +76,7 @@ pub(crate) enum Command {
 
 /// The condition of a swap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Expected {
+pub(super) enum Expected {
     /// The entry must not exist.
     Nothing,
     /// The entry must have this version.
@@ -88,30 +89,30 @@ pub(crate) enum Expected {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     /// The version of the change that wrote the entry.
-    pub(crate) version: u64,
+    pub(super) version: u64,
     /// The height of the block with that change.
-    pub(crate) height: u64,
+    pub(super) height: u64,
     /// The value, as JSON.
-    pub(crate) value: String,
+    pub(super) value: String,
 }
 
 /// A command's effect on an entry; empty if it affected none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Change {
-    pub(crate) before: Option<Entry>,
-    pub(crate) after: Option<Entry>,
+pub(super) struct Change {
+    pub(super) before: Option<Entry>,
+    pub(super) after: Option<Entry>,
 }
 
 /// A change, as sent to subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RegistryEvent {
-    pub(crate) name: String,
-    pub(crate) version: u64,
-    pub(crate) height: u64,
+pub(super) struct RegistryEvent {
+    pub(super) name: String,
+    pub(super) version: u64,
+    pub(super) height: u64,
     /// The block's time, in milliseconds since 1970.
-    pub(crate) time: u64,
+    pub(super) time: u64,
     /// The new value; `None` if the name was removed.
-    pub(crate) value: Option<String>,
+    pub(super) value: Option<String>,
 }
 
 /// Registry-wide metadata.
@@ -125,7 +126,7 @@ struct Meta {
 
 /// The state machine.
 #[derive(Debug)]
-pub(crate) struct Registry {
+pub(super) struct Registry {
     group: GroupId,
     first_part: Option<[u8; 32]>,
     events: broadcast::Sender<RegistryEvent>,
@@ -133,13 +134,13 @@ pub(crate) struct Registry {
 
 impl Registry {
     /// Creates a group's registry from its genesis parameters.
-    pub(crate) fn new(group: GroupId, init: &RegistryInit) -> Self {
+    pub(super) fn new(group: GroupId, init: &RegistryInit) -> Self {
         let first_part = init.first_part.map(|hash| *hash.as_bytes());
         Self { group, first_part, events: broadcast::Sender::new(MAX_UNREAD) }
     }
 
     /// Subscribes to future changes.
-    pub(crate) fn watch(&self) -> broadcast::Receiver<RegistryEvent> {
+    pub(super) fn watch(&self) -> broadcast::Receiver<RegistryEvent> {
         self.events.subscribe()
     }
 
@@ -149,12 +150,12 @@ impl Registry {
     }
 
     /// Returns the number of changes so far.
-    pub(crate) fn version(&self, view: &View<'_>) -> u64 {
+    pub(super) fn version(&self, view: &View<'_>) -> u64 {
         self.meta(view.get(META)).version
     }
 
     /// Returns the hash of the next part to restore; `None` once the registry is complete.
-    pub(crate) fn next_part(&self, view: &View<'_>) -> Option<Hash> {
+    pub(super) fn next_part(&self, view: &View<'_>) -> Option<Hash> {
         self.meta(view.get(META)).restores.map(Hash::from_bytes)
     }
 
@@ -182,7 +183,8 @@ impl Registry {
             return Err(Refused::Full);
         }
         meta.version += 1;
-        let (version, height) = (meta.version, context.height);
+        let version = meta.version;
+        let height = context.height;
         state.write(META, &meta);
         let after = value.map(|value| Entry { version, height, value });
         match &after {

@@ -1,8 +1,8 @@
 //! Routes for groups, whose members agree on the order of changes to a registry.
 
-pub(crate) mod archive;
+pub(super) mod archive;
 mod events;
-pub(crate) mod items;
+pub(super) mod items;
 mod members;
 
 use aether_consensus::{FoundingError, Status, SubmitError};
@@ -22,13 +22,19 @@ use serde::Deserialize;
 use utoipa_axum::routes;
 
 use super::{
-    Api, GroupsFeature,
-    manager::{self, entry::GroupEntry, error::GroupsError, initial_state::InitialState},
-    registry::{archive::MAX_ARCHIVE, query},
+    Api, GroupEntry, GroupsFeature,
+    error::GroupsError,
+    manager,
+    registry::{
+        archive::{Archive, MAX_ARCHIVE},
+        init::RegistryInit,
+        query,
+    },
     types::{Group, GroupAgreed, GroupLiar, GroupStatus, GroupTicket, Groups, NewGroup},
 };
 use crate::{
     errors::error_chain,
+    replication::ReplicationKind,
     server::{Input, Problem, Routes, Tag},
 };
 
@@ -76,16 +82,19 @@ async fn create(
     State(api): State<Api>,
     Json(new): Json<NewGroup>,
 ) -> Result<(StatusCode, Json<Group>), Problem> {
-    found(&api.groups, &new, InitialState::Empty).await
+    found(&api.groups, &new, RegistryInit::default().encode(), None).await
 }
 
+/// Founds a group with the given application bytes. Only a registry can have an `archive`.
 pub(crate) async fn found(
     groups: &manager::Groups,
     NewGroup { name, validators, allow }: &NewGroup,
-    begins: InitialState<'_>,
+    application: Vec<u8>,
+    archive: Option<&Archive>,
 ) -> Result<(StatusCode, Json<Group>), Problem> {
     let allowed = allow.iter().map(key_of).collect::<Result<_, _>>()?;
-    let joined = groups.create(name, *validators, allowed, begins).await.map_err(group_problem)?;
+    let joined = groups.create(name, *validators, allowed, application, archive).await;
+    let joined = joined.map_err(group_problem)?;
     Ok((StatusCode::CREATED, Json(describe(&joined).await)))
 }
 
@@ -141,14 +150,14 @@ async fn status(
     Path(group): Path<String>,
 ) -> Result<Json<GroupStatus>, Problem> {
     let joined = api.groups.get(&group).await.map_err(group_problem)?;
-    let agreed = match joined.group() {
+    let agreed = match joined.registry() {
         Ok(group) => {
             let status = group.status().await.map_err(submit_problem)?;
             let known = group.query_local(|machine, view| {
                 (machine.version(view), machine.next_part(view).is_some(), query::offenders(view))
             });
-            let (version, is_restoring, liars) = known.await.map_err(submit_problem)?;
-            Some(consensus_status(&status, version, is_restoring, &liars))
+            let (version, is_restoring, offenders) = known.await.map_err(submit_problem)?;
+            Some(consensus_status(&status, version, is_restoring, &offenders))
         }
         Err(_) => joined.status().await.map(|status| consensus_status(&status, 0, false, &[])),
     };
@@ -165,7 +174,7 @@ fn consensus_status(
         let query::Offender { key, epoch, view, height } = offender;
         GroupLiar { peer: peer_id(key), epoch: *epoch, view: *view, height: *height }
     });
-    let peer = |place: u16| status.validators.get(place).map(|it| peer_id(&it.key));
+    let peer = |place: u16| status.validators.get(place).map(|validator| peer_id(&validator.key));
     GroupAgreed {
         height: status.height,
         block: status.block.to_string(),
@@ -230,7 +239,7 @@ async fn describe(joined: &GroupEntry) -> Group {
         id: joined.id().to_string(),
         name: joined.name().to_owned(),
         has_begun: joined.genesis().is_some(),
-        is_ledger: joined.ledger().is_ok(),
+        is_ledger: joined.kind().id == ReplicationKind::Ledger,
         validators,
         next: next.or_else(|| joined.next_step()),
     }
@@ -240,15 +249,15 @@ pub(crate) fn group_problem(error: GroupsError) -> Problem {
     let status = match &error {
         GroupsError::Missing { .. } => StatusCode::NOT_FOUND,
         GroupsError::Ambiguous { .. }
-        | GroupsError::Ledger { .. }
-        | GroupsError::NoLedger { .. }
+        | GroupsError::NotRegistry { .. }
         | GroupsError::NotStarted { .. }
         | GroupsError::Needed { .. }
-        | GroupsError::NeededInLedger { .. }
         | GroupsError::Signed(_) => StatusCode::CONFLICT,
         GroupsError::Failed { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         GroupsError::Archive { .. } => StatusCode::INSUFFICIENT_STORAGE,
-        GroupsError::Ticket(_) | GroupsError::Beginning(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        GroupsError::Ticket(_)
+        | GroupsError::UnknownApplication
+        | GroupsError::InvalidGenesis(_) => StatusCode::UNPROCESSABLE_ENTITY,
         GroupsError::Founding(error) => match error {
             FoundingError::Full { .. } => StatusCode::CONFLICT,
             FoundingError::Closed(_) | FoundingError::Serve(_) => StatusCode::SERVICE_UNAVAILABLE,

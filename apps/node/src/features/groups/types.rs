@@ -315,7 +315,7 @@ pub enum GroupEvent {
 
 impl GroupEvent {
     /// Returns the event's name.
-    pub(crate) const fn name(&self) -> &'static str {
+    pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Begun { .. } => "begun",
             Self::Put { .. } => "put",

@@ -14,17 +14,17 @@ use crate::features::groups::cli::{GroupArgs, GroupCallArgs, NewGroupArgs};
 pub(crate) struct SignArgs {
     /// Name of the signing key
     #[arg(long, value_name = "KEY", default_value = "main")]
-    pub(crate) from: String,
+    pub(super) from: String,
     /// Sign with an external program that has the key, such as `ssh vault aether ledger keys sign`
     #[arg(long, value_name = "COMMAND", conflicts_with = "from")]
-    pub(crate) signer: Option<String>,
+    pub(super) signer: Option<String>,
     /// Transaction fee [default: the minimum required]
     #[arg(long, value_name = "COINS")]
-    pub(crate) fee: Option<u64>,
+    pub(super) fee: Option<u64>,
     /// Idempotency key, such as an invoice number: the same request with the same id takes effect
     /// once per account, no matter how often, when or where it is submitted
     #[arg(long, value_name = "ID", conflicts_with = "fee")]
-    pub(crate) id: Option<RequestId>,
+    pub(super) id: Option<RequestId>,
 }
 
 /// Arguments that configure stake-based validator selection.
@@ -33,18 +33,18 @@ pub(crate) struct StakingArgs {
     /// Select validators by stake. This node starts as the only validator, with a stake of one coin
     /// that belongs to this account: an address or key name
     #[arg(long, value_name = "WHO")]
-    pub(crate) staked_by: Option<String>,
+    pub(super) staked_by: Option<String>,
     /// Minimum stake of a validator
     #[arg(long, value_name = "COINS", default_value_t = 1, requires = "staked_by")]
-    pub(crate) least_stake: u64,
+    pub(super) least_stake: u64,
     /// How long coins stay staked after their validator has left
     #[arg(long, value_name = "TIME", default_value = "7d", requires = "staked_by")]
     #[arg(value_parser = humantime::parse_duration)]
-    pub(crate) term: Duration,
+    pub(super) term: Duration,
     /// Percentage of its stake that a malicious validator loses
     #[arg(long, value_name = "PERCENT", default_value_t = 10, requires = "staked_by")]
     #[arg(value_parser = clap::value_parser!(u8).range(0..=100))]
-    pub(crate) lost: u8,
+    pub(super) lost: u8,
 }
 
 /// Arguments that select a validator and the account that stakes for it.
@@ -52,9 +52,9 @@ pub(crate) struct StakingArgs {
 pub(crate) struct ValidatorArgs {
     /// The validator's peer id [default: the node that receives the request]
     #[arg(long, value_name = "PEER")]
-    pub(crate) node: Option<PeerId>,
+    pub(super) node: Option<PeerId>,
     #[command(flatten)]
-    pub(crate) signed: SignArgs,
+    pub(super) signed: SignArgs,
 }
 
 /// Flags of `aether ledger dev`.
@@ -62,16 +62,16 @@ pub(crate) struct ValidatorArgs {
 pub(crate) struct Dev {
     /// Seed for the keys: the same seed gives the same accounts and the same ledger
     #[arg(long, default_value = "dev")]
-    pub(crate) seed: String,
+    pub(super) seed: String,
     /// Number of accounts
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=200))]
-    pub(crate) accounts: u16,
+    pub(super) accounts: u16,
     /// Initial balance of each account
     #[arg(long, default_value_t = 1_000_000)]
-    pub(crate) coins: u64,
+    pub(super) coins: u64,
     /// Address that the API listens on [default: 127.0.0.1:7070]
     #[arg(long, value_name = "ADDR")]
-    pub(crate) api: Option<String>,
+    pub(super) api: Option<String>,
 }
 
 /// Commands of `aether ledger`.
@@ -223,32 +223,32 @@ pub(crate) enum LedgerCommand {
 pub(crate) struct Period {
     /// Maximum number of payments, fees and other rows [default: 50, or all with --month or --csv]
     #[arg(long, value_name = "PAYMENTS")]
-    pub(crate) limit: Option<usize>,
+    pub(super) limit: Option<usize>,
     /// Only this month (UTC), such as 2026-12
     #[arg(long, value_name = "MONTH", value_parser = month)]
-    pub(crate) month: Option<Range<u64>>,
+    pub(super) month: Option<Range<u64>>,
     /// Print CSV for spreadsheets, oldest first
     #[arg(long)]
-    pub(crate) csv: bool,
+    pub(super) csv: bool,
 }
 
 /// Flags of `aether ledger faucet`.
 #[derive(Debug, Args)]
 pub(crate) struct Faucet {
     #[command(flatten)]
-    pub(crate) asked: GroupCallArgs,
+    pub(super) asked: GroupCallArgs,
     /// Number of coins per request
     #[arg(long, value_name = "COINS", default_value_t = 100)]
-    pub(crate) give: u64,
+    pub(super) give: u64,
     /// Minimum time between payouts to the same account or IP address
     #[arg(long, value_name = "TIME", default_value = "1d")]
     #[arg(value_parser = humantime::parse_duration)]
-    pub(crate) every: Duration,
+    pub(super) every: Duration,
     /// Address to listen on
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7071")]
-    pub(crate) listen: SocketAddr,
+    pub(super) listen: SocketAddr,
     #[command(flatten)]
-    pub(crate) signed: SignArgs,
+    pub(super) signed: SignArgs,
 }
 
 /// Commands of `aether ledger keys`.

@@ -32,9 +32,9 @@ use super::{
 };
 use crate::{
     features::groups::{
+        ProofFile, Proved,
         cli::{GroupArgs, GroupCallArgs},
         commands::{file, members, print_ticket},
-        proof::{ProofFile, Proved},
         types::GroupMembers,
     },
     terminal::{Common, Connected, Interrupted, Output, output, read_ticket, until_stopped},
@@ -65,7 +65,8 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
     let wallet = || anyhow::Ok(Wallet::new(&common.data_folder()?));
     match command {
         LedgerCommand::Init { new, fund, accounts_of, fee, fee_per_byte, staking, governor } => {
-            let (wallet, node) = (wallet()?, Connected::new(common, &new.remote)?);
+            let wallet = wallet()?;
+            let node = Connected::new(common, &new.remote)?;
             let mut accounts = match accounts_of {
                 Some(other) => accounts::spendable(&node, &other).await?,
                 None => BTreeMap::new(),
@@ -115,7 +116,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
         LedgerCommand::History { target, who, period } => {
             let wallet = wallet()?;
             let who = wallet.address(&who)?;
-            history::show(common, &target, &wallet, (&who, &period)).await
+            history::show(common, &target, &wallet, &who, &period).await
         }
         LedgerCommand::Tx { target, id } => {
             let node = Connected::new(common, &target.remote)?;
@@ -142,10 +143,8 @@ async fn keys(common: &Common, wallet: &Wallet, command: &Keys) -> anyhow::Resul
         Keys::List => wallet.list()?,
     };
     if common.output == Output::Json {
-        let key = |(name, address)| json!({ "name": name, "address": address });
-        return Ok(output::json(
-            &keys.iter().map(|(name, it)| key((name, it))).collect::<Vec<_>>(),
-        )?);
+        let keys = keys.iter().map(|(name, address)| json!({ "name": name, "address": address }));
+        return Ok(output::json(&keys.collect::<Vec<_>>())?);
     }
     if keys.is_empty() {
         output::note("no keys yet; `aether ledger keys new` creates one");
@@ -166,7 +165,8 @@ async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     }
     let mut table = output::table(&["LEDGER", &output::sanitize(&ledger.name)]);
     let validators: Vec<_> = ledger.validators.iter().map(ToString::to_string).collect();
-    let (fee, byte) = (ledger.fee, ledger.fee_per_byte);
+    let fee = ledger.fee;
+    let byte = ledger.fee_per_byte;
     let members = node.client.group_members(&target.group).await.ok();
     let lost: Vec<_> = members.iter().flat_map(unlinked).map(ToString::to_string).collect();
     let lost = if lost.is_empty() { "-".to_owned() } else { lost.join("\n") };
@@ -189,15 +189,16 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let blocks =
         node.explain(node.client.ledger_blocks(&target.group, None, UPTIME_WINDOW).await)?.blocks;
     let turns = ledger.validators.iter().map(|peer| {
-        let led = blocks.iter().filter(|it| it.proposer == *peer).count();
-        (peer, led, blocks.iter().filter(|it| it.missed.contains(peer)).count())
+        let led = blocks.iter().filter(|block| block.proposer == *peer).count();
+        (peer, led, blocks.iter().filter(|block| block.missed.contains(peer)).count())
     });
     // Nodes of earlier releases don't report the members.
     let members = node.client.group_members(&target.group).await.ok();
     let lost: Vec<&PeerId> = members.iter().flat_map(unlinked).collect();
     if common.output == Output::Json {
         let turn = |(peer, led, missed): (&PeerId, usize, usize)| {
-            let (is_linked, peer) = (!lost.contains(&peer), peer.to_string());
+            let is_linked = !lost.contains(&peer);
+            let peer = peer.to_string();
             json!({ "peer": peer, "blocks": led, "missed": missed, "is_linked": is_linked })
         };
         return Ok(turns.map(turn).try_for_each(|turn| output::json(&turn))?);
@@ -227,15 +228,16 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
 
 /// Returns the validators that the queried node has no link to.
 fn unlinked(members: &GroupMembers) -> impl Iterator<Item = &PeerId> {
-    let lost = members.members.iter().filter(|it| !it.is_linked && !it.is_self);
-    lost.map(|it| &it.peer)
+    let lost = members.members.iter().filter(|member| !member.is_linked && !member.is_self);
+    lost.map(|member| &member.peer)
 }
 
 /// Returns a new ledger's staking parameters, if its validators are selected by stake.
 fn staking_of(wallet: &Wallet, stakes: &StakingArgs) -> anyhow::Result<Option<NewStaking>> {
     let StakingArgs { staked_by, least_stake: least, term, lost } = stakes;
     let Some(founder) = staked_by else { return Ok(None) };
-    let (founder, term_seconds) = (wallet.address(founder)?, term.as_secs());
+    let founder = wallet.address(founder)?;
+    let term_seconds = term.as_secs();
     Ok(Some(NewStaking { founder, least: *least, term_seconds, lost_percent: *lost }))
 }
 
@@ -272,7 +274,8 @@ fn parse_call(text: &str) -> anyhow::Result<Call> {
     {
         bail!("the escrow's deadline is in the past: {}", Wall::from_secs(until / 1000));
     }
-    let (given, read) = (serde_json::from_str(text)?, serde_json::to_value(&call)?);
+    let given = serde_json::from_str(text)?;
+    let read = serde_json::to_value(&call)?;
     match unknown_key(&given, &read) {
         Some(key) => bail!("unknown field {key:?} in the call: remove it, or check for a typo"),
         None => Ok(call),
@@ -304,7 +307,8 @@ async fn submit(
     call: &Call,
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.target.remote)?;
-    let (once, id) = (id.is_some(), id.clone().unwrap_or_else(RequestId::random));
+    let once = id.is_some();
+    let id = id.clone().unwrap_or_else(RequestId::random);
     let request = Request { call, id: &id, once, fee: *fee };
     let work = async {
         let done = match signer {
@@ -372,13 +376,15 @@ async fn prove(
     file: &Path,
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.target.remote)?;
-    let (ledger, call) = (&args.target.group, args.call(false));
+    let ledger = &args.target.group;
+    let call = args.call(false);
     let proof = match what.parse().map(TransactionId) {
         Ok(id) => node.client.transaction_proof(ledger, &id, call).await,
         Err(_) => node.client.ledger_proof(ledger, &wallet.address(what)?, call).await,
     };
     file::write(file, &node.explain(proof)?)?;
-    let (ledger, file) = (output::sanitize(ledger), file.display());
+    let ledger = output::sanitize(ledger);
+    let file = file.display();
     output::note(&format!(
         "anyone can verify the proof with `aether ledger verify {file} --ticket TICKET`, using \
          the ticket from `aether group ticket {ledger}`"
@@ -400,7 +406,8 @@ fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
     };
     let known = ProvedRow::read(key, proof.value.as_deref());
     let known = known.context("the proof is not about an account or a transaction")?;
-    let (height, time) = (header.applied.height, Wall::from_secs(header.time / 1000));
+    let height = header.applied.height;
+    let time = Wall::from_secs(header.time / 1000);
     if common.output == Output::Json {
         let mut object = json!({
             "ledger": genesis.id()?.to_string(),
@@ -432,7 +439,8 @@ enum ProvedRow {
 impl ProvedRow {
     fn read(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let name: [u8; 32] = key.get(1..)?.try_into().ok()?;
-        let (address, id) = (Address::from_bytes(name), TransactionId(Hash::from_bytes(name)));
+        let address = Address::from_bytes(name);
+        let id = TransactionId(Hash::from_bytes(name));
         if Account::row(&address) == key {
             return Account::read(value).map(|account| Self::Account(address, account));
         }
@@ -454,7 +462,7 @@ impl ProvedRow {
                 })
             }
             Self::Transaction(id, receipt) => {
-                json!({ "transaction": id, "final_in": receipt.map(|it| it.height) })
+                json!({ "transaction": id, "final_in": receipt.map(|receipt| receipt.height) })
             }
         };
         serde_json::from_value(object).expect("built as a JSON object above")
@@ -467,7 +475,7 @@ impl ProvedRow {
             }
             Self::Transaction(id, receipt) => {
                 let what = match receipt {
-                    Some(it) => format!("took effect in block {}", it.height),
+                    Some(receipt) => format!("took effect in block {}", receipt.height),
                     None => "has had no effect".to_owned(),
                 };
                 (what, ("transaction", id.to_string()))

@@ -8,18 +8,30 @@ use crate::server::Problem;
 
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// The static assets: name, content type and content.
-const FILES: [(&str, &str, &str); 10] = [
-    ("", "text/html; charset=utf-8", include_str!("explorer/index.html")),
-    ("style.css", "text/css; charset=utf-8", include_str!("explorer/style.css")),
-    ("app.js", JAVASCRIPT, include_str!("explorer/app.js")),
-    ("ask.js", JAVASCRIPT, include_str!("explorer/ask.js")),
-    ("parts.js", JAVASCRIPT, include_str!("explorer/parts.js")),
-    ("ledger.js", JAVASCRIPT, include_str!("explorer/ledger.js")),
-    ("light.js", JAVASCRIPT, include_str!("explorer/light.js")),
-    ("blake3.js", JAVASCRIPT, include_str!("explorer/blake3.js")),
-    ("cbor.js", JAVASCRIPT, include_str!("explorer/cbor.js")),
-    ("nacl-fast.js", JAVASCRIPT, include_str!("explorer/tweetnacl/nacl-fast.js")),
+/// A static file of the explorer.
+struct Asset {
+    name: &'static str,
+    content_type: &'static str,
+    content: &'static str,
+}
+
+impl Asset {
+    const fn new(name: &'static str, content_type: &'static str, content: &'static str) -> Self {
+        Self { name, content_type, content }
+    }
+}
+
+const ASSETS: [Asset; 10] = [
+    Asset::new("", "text/html; charset=utf-8", include_str!("explorer/index.html")),
+    Asset::new("style.css", "text/css; charset=utf-8", include_str!("explorer/style.css")),
+    Asset::new("app.js", JAVASCRIPT, include_str!("explorer/app.js")),
+    Asset::new("ask.js", JAVASCRIPT, include_str!("explorer/ask.js")),
+    Asset::new("parts.js", JAVASCRIPT, include_str!("explorer/parts.js")),
+    Asset::new("ledger.js", JAVASCRIPT, include_str!("explorer/ledger.js")),
+    Asset::new("light.js", JAVASCRIPT, include_str!("explorer/light.js")),
+    Asset::new("blake3.js", JAVASCRIPT, include_str!("explorer/blake3.js")),
+    Asset::new("cbor.js", JAVASCRIPT, include_str!("explorer/cbor.js")),
+    Asset::new("nacl-fast.js", JAVASCRIPT, include_str!("explorer/tweetnacl/nacl-fast.js")),
 ];
 
 /// Content security policy: no cross-origin loads or requests, whatever a page displays.
@@ -33,11 +45,11 @@ pub(super) fn pages() -> Router<Api> {
 }
 
 fn file(wanted: &str) -> Result<impl IntoResponse + use<>, Problem> {
-    let found = FILES.into_iter().find(|(name, ..)| *name == wanted);
+    let found = ASSETS.into_iter().find(|asset| asset.name == wanted);
     let missing = || Problem::new(StatusCode::NOT_FOUND, "explorer file not found");
-    let (_, kind, content) = found.ok_or_else(missing)?;
+    let Asset { content_type, content, .. } = found.ok_or_else(missing)?;
     let headers = [
-        ("content-type", kind),
+        ("content-type", content_type),
         ("content-security-policy", POLICY),
         ("x-content-type-options", "nosniff"),
         ("referrer-policy", "no-referrer"),

@@ -25,7 +25,9 @@ use serde::Deserialize;
 use utoipa_axum::routes;
 
 use super::{
-    Api, LedgersFeature, explorer,
+    Api, LedgersFeature,
+    application::LedgerMember,
+    explorer,
     types::{
         Ledger, LedgerAccount, LedgerPayment, LedgerPayments, LedgerQuery, LedgerStanding,
         LedgerTransaction, Ledgers, NewLedger, NewStaking,
@@ -34,16 +36,17 @@ use super::{
 use crate::{
     errors::error_chain,
     features::groups::{
-        manager::{entry::GroupEntry, initial_state::InitialState},
-        proof::{ProofFile, Proved},
-        routes::{archive::octets, found, group_problem, items::with_deadline, submit_problem},
-        types::Group,
+        GroupEntry, ProofFile, Proved, found, group_problem, octets, submit_problem, types::Group,
+        with_deadline,
     },
     server::{Input, Problem, Routes, Tag, params},
 };
 
-/// Default and maximum number of payments per page.
-const PAYMENT_LIMITS: (usize, usize) = (50, 1000);
+/// Default number of payments per page.
+const DEFAULT_PAYMENTS: usize = 50;
+
+/// Maximum number of payments per page.
+const MAX_PAYMENTS: usize = 1000;
 
 /// Maximum staking term, in seconds.
 const MAX_TERM: u64 = 10 * 366 * 86_400;
@@ -85,14 +88,14 @@ async fn create(
 ) -> Result<(StatusCode, Json<Group>), Problem> {
     let wrong =
         |error: &dyn ToString| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string());
-    let staker = staking.as_ref().map(|it| it.founder);
+    let staker = staking.as_ref().map(|staking| staking.founder);
     let lost = accounts.keys().copied().chain(governor).chain(staker).find(Address::is_lost);
     if let Some(account) = lost {
         return Err(wrong(&Refusal::Lost { account }));
     }
     let prices = Prices { base: fee, byte: fee_per_byte, ..Prices::default() };
     let accounts = accounts.into_iter().collect();
-    let mut beginning = GenesisConfig { prices, accounts, governor, ..GenesisConfig::default() };
+    let mut config = GenesisConfig { prices, accounts, governor, ..GenesisConfig::default() };
     if let Some(NewStaking { founder, least, term_seconds, lost_percent: lost }) = staking {
         if group.validators != 1 {
             return Err(wrong(&"a ledger with staking must start with exactly one validator"));
@@ -101,12 +104,12 @@ async fn create(
             return Err(wrong(&"staking term too long: `term_seconds` must be at most 10 years"));
         }
         let term = term_seconds * 1000;
-        beginning.staking = Some(Staking { least, term, lost });
-        beginning.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
+        config.staking = Some(Staking { least, term, lost });
+        config.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
     }
-    let encoded = beginning.encode();
+    let encoded = config.encode();
     if encoded.len() > Genesis::MAX_APPLICATION {
-        let count = beginning.accounts.len();
+        let count = config.accounts.len();
         let most = count * Genesis::MAX_APPLICATION / encoded.len();
         return Err(wrong(&format!(
             "too many initial accounts: {count}, the limit is about {most}; fund one account and \
@@ -116,7 +119,7 @@ async fn create(
     // Reject an initial state that can't be decoded again.
     let checked = GenesisConfig::decode(&encoded);
     checked.map_err(|error| wrong(&error))?;
-    found(&api.groups, &group, InitialState::Ledger(&beginning)).await
+    found(&api.groups, &group, encoded, None).await
 }
 
 /// Lists the node's ledgers that have started.
@@ -140,7 +143,7 @@ async fn show(State(api): State<Api>, Path(ledger): Path<String>) -> Result<Json
 }
 
 async fn describe(joined: &GroupEntry) -> Result<Ledger, Problem> {
-    let group = joined.ledger().map_err(group_problem)?.group();
+    let group = mempool_of(joined)?.group();
     let status = group.status().await.map_err(submit_problem)?;
     let prices = group.query_local(|ledger, _| ledger.beginning().prices);
     let Prices { base, byte, work, .. } = prices.await.map_err(submit_problem)?;
@@ -152,7 +155,7 @@ async fn describe(joined: &GroupEntry) -> Result<Ledger, Problem> {
         fee: base,
         fee_per_byte: byte,
         fee_per_work: work,
-        validators: status.validators.iter().map(|it| peer_id(&it.key)).collect(),
+        validators: status.validators.iter().map(|validator| peer_id(&validator.key)).collect(),
     })
 }
 
@@ -178,7 +181,8 @@ async fn account(
     let address = parse_address(&address)?;
     let found = read_state(&api, &ledger, query, move |ledger, view| {
         let Account { nonce, coins } = ledger.account(view, &address);
-        let (tokens, height) = (holdings(view, &address), view.height());
+        let tokens = holdings(view, &address);
+        let height = view.height();
         LedgerAccount { address, coins, tokens, nonce, height }
     });
     found.await.map(Json)
@@ -222,7 +226,7 @@ async fn payments(
         )
     };
     let before = before.map(|text| place(&text).ok_or_else(wrong)).transpose()?;
-    let limit = limit.unwrap_or(PAYMENT_LIMITS.0).clamp(1, PAYMENT_LIMITS.1);
+    let limit = limit.unwrap_or(DEFAULT_PAYMENTS).clamp(1, MAX_PAYMENTS);
     let query = LedgerQuery { local: true, deadline_seconds: None };
     let events = read_state(&api, &ledger, query, move |ledger, view| {
         ledger.newest(view, address.as_bytes(), before, limit + 1)
@@ -270,7 +274,7 @@ async fn row_proof(
     deadline_seconds: Option<f64>,
 ) -> Result<impl IntoResponse + use<>, Problem> {
     let joined = api.groups.get(ledger).await.map_err(group_problem)?;
-    let group = joined.ledger().map_err(group_problem)?.group();
+    let group = mempool_of(&joined)?.group();
     let proof = with_deadline(deadline_seconds, group.prove_row(&key)).await?;
     let handovers = group.handovers().await.map_err(submit_problem)?;
     Ok(octets(ProofFile::new(Proved::Row { key, proof }, handovers).encode()))
@@ -339,9 +343,9 @@ async fn submit(
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
     }
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let mempool = joined.ledger().map_err(group_problem)?;
+    let mempool = mempool_of(&joined)?;
     let deadline = deadline_seconds.unwrap_or(10.0);
-    let joined = async {
+    let submitting = async {
         staking::check_liveness(api.node(), mempool, &transaction, once).await?;
         match once {
             true => mempool.submit_once(transaction).await,
@@ -351,7 +355,7 @@ async fn submit(
     // Allow extra time: a transaction that appears invalid is rechecked once peers have reported
     // their latest state, and searching a busy account's history is slow.
     let timeout = if once { deadline.max(10.0) } else { 10.0 };
-    let accepted = tokio::time::timeout(params::deadline(timeout), joined).await;
+    let accepted = tokio::time::timeout(params::deadline(timeout), submitting).await;
     let accepted = accepted.unwrap_or_else(|_| Err(SubmitError::Expired.into()));
     let pending = accepted.map_err(|error| call_problem(&error, is_request))?;
     let id = *pending.id();
@@ -361,7 +365,8 @@ async fn submit(
             Ok((StatusCode::ACCEPTED, Json(LedgerTransaction { id, standing })))
         }
         Ok(Ok(receipt)) => {
-            let (height, time_ms) = (receipt.height, receipt.time);
+            let height = receipt.height;
+            let time_ms = receipt.time;
             let standing = LedgerStanding::Final { height, time_ms };
             Ok((StatusCode::OK, Json(LedgerTransaction { id, standing })))
         }
@@ -385,7 +390,7 @@ async fn transaction(
 ) -> Result<Json<LedgerTransaction>, Problem> {
     let id = parse_id(&name)?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let found = joined.ledger().map_err(group_problem)?.find(&id).await.map_err(submit_problem)?;
+    let found = mempool_of(&joined)?.find(&id).await.map_err(submit_problem)?;
     let standing = transaction_status(&found.ok_or_else(|| unknown(&name))?);
     Ok(Json(LedgerTransaction { id, standing }))
 }
@@ -446,6 +451,20 @@ fn call_problem(error: &CallError<Refusal>, is_request: bool) -> Problem {
     }
 }
 
+/// Returns the mempool of a group, which must be an open ledger.
+fn mempool_of(joined: &GroupEntry) -> Result<&Mempool<Tokens>, Problem> {
+    let Some(LedgerMember { mempool, .. }) = joined.downcast().map_err(group_problem)? else {
+        let detail = format!(
+            "{:?} is not a ledger: use the `{}` commands, or create a ledger with \
+             `aether ledger init`",
+            joined.name(),
+            joined.kind().command,
+        );
+        return Err(Problem::new(StatusCode::CONFLICT, detail));
+    };
+    Ok(mempool)
+}
+
 fn parse_address(text: &str) -> Result<Address, Problem> {
     text.parse().map_err(|error: aether_ledger::AddressError| {
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
@@ -459,7 +478,7 @@ async fn read_state<T: Send + 'static>(
     read: impl FnOnce(&Machine<Tokens>, &View<'_>) -> T + Send + 'static,
 ) -> Result<T, Problem> {
     let joined = api.groups.get(ledger).await.map_err(group_problem)?;
-    let group = joined.ledger().map_err(group_problem).map(Mempool::group)?;
+    let group = mempool_of(&joined)?.group();
     match local {
         true => group.query_local(read).await.map_err(submit_problem),
         false => with_deadline(deadline_seconds, group.query(read)).await,

@@ -89,7 +89,9 @@ pub struct Ledger {
 impl Ledger {
     /// Returns the minimum fee for a transaction that hasn't been signed yet.
     pub fn least_fee(&self, transaction: &Transaction, call: &Call) -> u64 {
-        let (base, byte, work) = (self.fee, self.fee_per_byte, self.fee_per_work);
+        let base = self.fee;
+        let byte = self.fee_per_byte;
+        let work = self.fee_per_work;
         let prices = Prices { base, byte, work, ..Prices::default() };
         prices.least(transaction.signed_len(), Tokens.cost(call))
     }
@@ -335,7 +337,7 @@ impl LedgerKind {
 #[into_params(parameter_in = Query)]
 pub(super) struct LedgerQuery {
     /// Read this node's state, which may be stale, without consulting other nodes.
-    pub(crate) local: bool,
+    pub(super) local: bool,
     /// Deadline in seconds: 10 by default, a day at most.
-    pub(crate) deadline_seconds: Option<f64>,
+    pub(super) deadline_seconds: Option<f64>,
 }

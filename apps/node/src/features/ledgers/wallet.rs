@@ -20,13 +20,13 @@ const PASSWORD: &str = "AETHER_PASSWORD";
 const EXTENSION: &str = "key";
 
 /// A folder of keys, each in a password-encrypted file.
-pub(crate) struct Wallet {
+pub(super) struct Wallet {
     folder: PathBuf,
 }
 
 impl Wallet {
     /// Returns the wallet in a data folder.
-    pub(crate) fn new(data: &Path) -> Self {
+    pub(super) fn new(data: &Path) -> Self {
         Self { folder: data.join("wallet") }
     }
 
@@ -41,12 +41,12 @@ impl Wallet {
     }
 
     /// Whether there is a key of this name.
-    pub(crate) fn has(&self, name: &str) -> anyhow::Result<bool> {
+    pub(super) fn has(&self, name: &str) -> anyhow::Result<bool> {
         Ok(self.file(name)?.exists())
     }
 
     /// Generates a key and stores it, prompting for a password.
-    pub(crate) fn generate(&self, name: &str) -> anyhow::Result<Address> {
+    pub(super) fn generate(&self, name: &str) -> anyhow::Result<Address> {
         ensure!(!self.has(name)?, "key {name} already exists and won't be overwritten");
         let password = password("password for the new key: ")?;
         if std::env::var_os(PASSWORD).is_none() {
@@ -59,7 +59,7 @@ impl Wallet {
     }
 
     /// Encrypts and stores a key. Never overwrites an existing one.
-    pub(crate) fn store(
+    pub(super) fn store(
         &self,
         name: &str,
         key: &SecretKey,
@@ -89,14 +89,14 @@ impl Wallet {
     }
 
     /// Decrypts the named key for signing.
-    pub(crate) fn open(&self, name: &str) -> anyhow::Result<SecretKey> {
+    pub(super) fn open(&self, name: &str) -> anyhow::Result<SecretKey> {
         let file = self.read(name)?;
         let password = password(&format!("password for key {name}: "))?;
         Ok(file.open(&password)?)
     }
 
     /// Resolves a literal address or a key name to an address.
-    pub(crate) fn address(&self, who: &str) -> anyhow::Result<Address> {
+    pub(super) fn address(&self, who: &str) -> anyhow::Result<Address> {
         if let Ok(address) = who.parse() {
             return Ok(address);
         }
@@ -106,7 +106,7 @@ impl Wallet {
     }
 
     /// Lists all keys, ordered by name.
-    pub(crate) fn list(&self) -> anyhow::Result<Vec<(String, Address)>> {
+    pub(super) fn list(&self) -> anyhow::Result<Vec<(String, Address)>> {
         let entries = match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             read => read.with_context(|| format!("can't read {}", self.folder.display()))?,

@@ -35,7 +35,8 @@ pub(super) async fn prove(
     let node = Connected::new(common, &target.remote)?;
     let proof = node.client.group_proof(&target.group, place.height, place.index).await;
     write(file, &node.explain(proof)?)?;
-    let (group, file) = (output::sanitize(&target.group), file.display());
+    let group = output::sanitize(&target.group);
+    let file = file.display();
     output::note(&format!(
         "anyone can verify the proof with `aether group verify {file} --ticket TICKET`, using the \
          ticket from `aether group ticket {group}`"
@@ -59,7 +60,8 @@ pub(super) async fn snapshot(
     })?;
     let archive = Archive::decode(&found)?;
     write(file, &found)?;
-    let (names, height) = (archive.entry_count(), archive.height);
+    let names = archive.entry_count();
+    let height = archive.height;
     output::note(&format!("saved {names} names as of block {height}"));
     Ok(())
 }
@@ -68,7 +70,9 @@ pub(super) async fn snapshot(
 pub(super) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     let bytes = fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
     let archive = Archive::decode(&bytes).with_context(|| file.display().to_string())?;
-    let (names, group, height) = (archive.entry_count(), archive.group, archive.height);
+    let names = archive.entry_count();
+    let group = archive.group;
+    let height = archive.height;
     output::note(&format!("read {names} names of group {group} as of block {height}"));
     Ok(bytes)
 }
@@ -98,12 +102,15 @@ pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Re
     let item = Item::decode(&proof.item).context("failed to decode the proved item")?;
     let peer = |epoch, place| {
         let validators = file.validators(&genesis, epoch)?;
-        validators.get(place).map(|it| peer_id(&it.key).to_string())
+        validators.get(place).map(|validator| peer_id(&validator.key).to_string())
     };
     let proposer = peer(header.epoch, header.proposer)
         .context("the block's proposer is not a known validator")?;
-    let (what, group) = (describe(&item, peer), genesis.id()?);
-    let (height, index, time) = (header.height, proof.inclusion.index, header.time);
+    let what = describe(&item, peer);
+    let group = genesis.id()?;
+    let height = header.height;
+    let index = proof.inclusion.index;
+    let time = header.time;
     if common.output == Output::Json {
         return Ok(output::json(&json!({
             "group": group.to_string(),
@@ -133,8 +140,10 @@ pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Re
 fn describe(item: &Item<'_>, peer: impl Fn(u64, u16) -> Option<String>) -> Vec<Value> {
     match item {
         Item::Lot { commands, .. } => commands.iter().map(command).collect(),
-        Item::Evidence(lie) => {
-            vec![json!({ "do": "accuse", "validator": peer(lie.epoch(), lie.offender()) })]
+        Item::Evidence(evidence) => {
+            vec![
+                json!({ "do": "accuse", "validator": peer(evidence.epoch(), evidence.offender()) }),
+            ]
         }
         Item::Barrier { .. } => vec![json!({ "do": "ask" })],
     }

@@ -134,9 +134,11 @@ async fn scan(
     let GroupArgs { group, remote } = &args.target;
     let node = Connected::new(common, remote)?;
     let mut table = output::table(&["NAME", "VALUE", "VERSION"]);
-    let (mut left, mut after) = (limit, None::<String>);
+    let mut left = limit;
+    let mut after = None::<String>;
     while left > 0 {
-        let (from, most) = (after.as_deref(), left.min(PAGE));
+        let from = after.as_deref();
+        let most = left.min(PAGE);
         let page = node.client.group_page(group, prefix, from, most, args.call(local)).await;
         let page = node.explain(page)?;
         left -= page.entries.len().min(left);
@@ -182,7 +184,8 @@ async fn print(
                 output::note(&format!("watching from version {version}"));
             }
             (GroupEvent::Put { name, value, .. }, _) => {
-                let (name, value) = (output::sanitize(name), output::sanitize(&value.to_string()));
+                let name = output::sanitize(name);
+                let value = output::sanitize(&value.to_string());
                 output::line(&format!("{name} {value}"))?;
             }
             (GroupEvent::Removed { name, .. }, _) => {

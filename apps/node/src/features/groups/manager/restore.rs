@@ -3,13 +3,16 @@
 use aether_consensus::Group;
 use aether_mesh::{BlobId, blobs::PinScope};
 
-use super::{Groups, entry::Member, error::GroupsError};
+use super::Groups;
 use crate::{
     errors::error_chain,
-    features::groups::registry::{
-        Command, Registry,
-        archive::{Archive, MAX_ARCHIVE},
-        error::Refused,
+    features::groups::{
+        error::GroupsError,
+        registry::{
+            Command, Registry,
+            archive::{Archive, MAX_ARCHIVE},
+            error::Refused,
+        },
     },
 };
 
@@ -43,10 +46,8 @@ impl Groups {
     /// Submits each pending archive to its group, part by part.
     pub(super) async fn restore(&self) {
         for entry in self.list().await {
-            let (Member::Registry(group), Some(blob)) = (&entry.member, entry.record.archive)
-            else {
-                continue;
-            };
+            let Some(blob) = entry.record.archive else { continue };
+            let Ok(group) = entry.registry() else { continue };
             if let Err(why) = self.submit_parts(group, blob).await {
                 tracing::warn!(name = entry.name(), why, "failed to restore group, will retry");
                 continue;

@@ -63,7 +63,8 @@ impl Part {
         }
         let mut reader = Reader::new(bytes);
         let next = if reader.u8().ok()? == 0 { None } else { Some(reader.array().ok()?) };
-        let (version, mut rows) = (reader.u64().ok()?, Vec::new());
+        let version = reader.u64().ok()?;
+        let mut rows = Vec::new();
         while reader.clone().end().is_err() {
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
             let name = text(reader.bytes16(MAX_NAME).ok()?)?;
@@ -105,7 +106,8 @@ impl Archive {
         version: u64,
         entries: impl IntoIterator<Item = (String, Entry)>,
     ) -> Self {
-        let (mut split, mut len) = (vec![Vec::new()], 0);
+        let mut split = vec![Vec::new()];
+        let mut len = 0;
         for (name, entry) in entries {
             if len >= PART_SIZE {
                 split.push(Vec::new());
@@ -116,7 +118,8 @@ impl Archive {
             last.push((name, entry.version, entry.value));
         }
         // Each part holds the hash of the next, so build them in reverse.
-        let (mut parts, mut next) = (Vec::new(), None);
+        let mut parts = Vec::new();
+        let mut next = None;
         for rows in split.into_iter().rev() {
             let part = Part { next, version, rows }.write();
             next = Some(*PART.hash(&part).as_bytes());
@@ -174,12 +177,14 @@ impl Archive {
             version => return Err(ArchiveError::Version { version }),
         }
         let group = GroupId::from_hash(Hash::from_bytes(reader.array()?));
-        let (height, first) = (reader.u64()?, Hash::from_bytes(reader.array()?));
+        let height = reader.u64()?;
+        let first = Hash::from_bytes(reader.array()?);
         let head = HEAD.hash(&bytes[..bytes.len() - reader.clone().rest().len()]);
         if head != Hash::from_bytes(reader.array()?) {
             return Err(ArchiveError::Damaged);
         }
-        let (mut parts, mut next) = (Vec::new(), Some(*first.as_bytes()));
+        let mut parts = Vec::new();
+        let mut next = Some(*first.as_bytes());
         while next.is_some() {
             let bytes = reader.bytes16(usize::from(u16::MAX))?;
             next = Part::read(bytes, next).ok_or(ArchiveError::Damaged)?.next;

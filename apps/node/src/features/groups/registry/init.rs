@@ -56,7 +56,7 @@ impl RegistryInit {
 /// An error decoding a registry's genesis parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RegistryInitError {
-    #[error("unsupported group: it belongs to an application other than `aether group`")]
+    #[error("the group's genesis does not belong to a registry")]
     BadMagic,
     #[error("unsupported registry format {form}, expected 1: upgrade to a newer release")]
     Format { form: u8 },

@@ -22,9 +22,8 @@ use crate::{
     errors::error_chain,
     features::groups::{
         Api,
-        manager::initial_state::InitialState,
         proof::{ProofFile, Proved},
-        registry::{Registry, archive::Archive, query},
+        registry::{Registry, archive::Archive, init::RegistryInit, query},
         types::{self, NewGroup},
     },
     server::{Problem, parse_peer},
@@ -72,7 +71,7 @@ pub(super) async fn prove(
     Query(ProofQuery { height, index }): Query<ProofQuery>,
 ) -> Result<impl IntoResponse, Problem> {
     let joined = api.groups.get(&group).await.map_err(group_problem)?;
-    let group = joined.group().map_err(group_problem)?;
+    let group = joined.registry().map_err(group_problem)?;
     let proof =
         wait_for_proof(group, ProofQuery { height, index }).await.map_err(submit_problem)?;
     let proof = proof.ok_or_else(|| {
@@ -126,7 +125,8 @@ pub(super) async fn snapshot(
     let joined = api.groups.get(&group).await.map_err(group_problem)?;
     let id = GroupId::from_hash(joined.id());
     let archive = read_state(&api, &group, local, deadline_seconds, move |registry, view| {
-        let (height, version) = (view.height(), registry.version(view));
+        let height = view.height();
+        let version = registry.version(view);
         Archive::new(id, height, version, query::entries(view, ""))
     });
     Ok(octets(archive.await?.encode()))
@@ -159,7 +159,8 @@ pub(super) async fn restore(
         .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)))?;
     let allow = allow.split(',').filter(|peer| !peer.is_empty()).map(parse_peer);
     let new = NewGroup { name, validators, allow: allow.collect::<Result<_, _>>()? };
-    found(&api.groups, &new, InitialState::Restore(&archive)).await
+    let init = RegistryInit { first_part: Some(archive.first()) };
+    found(&api.groups, &new, init.encode(), Some(&archive)).await
 }
 
 pub(crate) fn octets(bytes: Vec<u8>) -> impl IntoResponse {

@@ -56,7 +56,7 @@ pub(super) async fn watch(
     let begin = |registry: &Registry, view: &View<'_>| {
         (registry.watch(), registry.version(view), view.height())
     };
-    let begun = joined.group().map_err(group_problem)?.query_local(begin).await;
+    let begun = joined.registry().map_err(group_problem)?.query_local(begin).await;
     let (changes, version, height) = begun.map_err(submit_problem)?;
     let last = last_event_id(&headers)?.map_or(version, |last| last.min(version));
     let missed = (version > last).then(|| (version, GroupEvent::Missed { count: version - last }));

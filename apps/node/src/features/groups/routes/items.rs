@@ -22,8 +22,11 @@ use crate::{
     server::{Problem, json::ExactJson, params},
 };
 
-/// Default and maximum number of entries per page.
-const PAGE_LIMITS: (usize, usize) = (100, 1000);
+/// Default number of entries per page.
+const DEFAULT_ENTRIES: usize = 100;
+
+/// Maximum number of entries per page.
+const MAX_ENTRIES: usize = 1000;
 
 /// Default time allowed for reaching consensus.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -106,9 +109,10 @@ pub(super) async fn page(
     Path(group): Path<String>,
     Query(PageQuery { local, deadline_seconds, prefix, after, limit }): Query<PageQuery>,
 ) -> Result<Json<GroupPage>, Problem> {
-    let limit = limit.unwrap_or(PAGE_LIMITS.0).clamp(1, PAGE_LIMITS.1);
+    let limit = limit.unwrap_or(DEFAULT_ENTRIES).clamp(1, MAX_ENTRIES);
     let page = read_state(&api, &group, local, deadline_seconds, move |_, view| {
-        let is_after = |(name, _): &(String, Entry)| after.as_ref().is_none_or(|it| name > it);
+        let is_after =
+            |(name, _): &(String, Entry)| after.as_ref().is_none_or(|after| name > after);
         let mut found = query::entries(view, &prefix).filter(is_after);
         let entries: Vec<_> = found.by_ref().take(limit).collect();
         let last = entries.last().map(|(name, _)| name.clone());
@@ -241,7 +245,7 @@ pub(super) async fn read_state<T: Send + 'static>(
     ask: impl FnOnce(&Registry, &View<'_>) -> T + Send + 'static,
 ) -> Result<T, Problem> {
     let joined = api.groups.get(group).await.map_err(group_problem)?;
-    let group = joined.group().map_err(group_problem)?;
+    let group = joined.registry().map_err(group_problem)?;
     let ask = |registry: &Registry, view: &View<'_>| {
         registry.next_part(view).is_none().then(|| ask(registry, view))
     };
@@ -269,7 +273,8 @@ async fn submit(
     command: impl FnOnce(String) -> Command,
 ) -> Result<Json<GroupChange>, Problem> {
     let joined = api.groups.get(group).await.map_err(group_problem)?;
-    let (group, command) = (joined.group().map_err(group_problem)?, command(name.to_owned()));
+    let group = joined.registry().map_err(group_problem)?;
+    let command = command(name.to_owned());
     let applied = with_deadline(query.deadline_seconds, group.submit(&command)).await?;
     let Applied { height, index, reply, .. } = applied;
     let (is_done, before, after) = match reply {
@@ -278,7 +283,8 @@ async fn submit(
         Err(refused) => return Err(refusal_problem(&refused)),
     };
     let convert = |entry| api_entry(name.to_owned(), entry);
-    let (before, after) = (before.map(convert), after.map(convert));
+    let before = before.map(convert);
+    let after = after.map(convert);
     Ok(Json(GroupChange { is_done, before, after, height, index }))
 }
 

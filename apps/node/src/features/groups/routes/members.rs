@@ -23,8 +23,7 @@ use super::{
 };
 use crate::{
     features::groups::{
-        Api,
-        manager::entry::GroupEntry,
+        Api, GroupEntry,
         registry::query,
         types::{GroupMember, GroupMembers, GroupMotion, GroupSupport},
     },
@@ -76,8 +75,8 @@ pub(super) async fn vote(
     let comes = elect.as_ref().map(key_of).transpose()?.map(|key| Validator { key, stake });
     let motion = Motion { comes, leaves: expel.as_ref().map(key_of).transpose()? };
     let joined = api.groups.get(&group).await.map_err(group_problem)?;
-    joined.check_open().map_err(group_problem)?;
-    let voted = with_deadline(deadline_seconds, api.groups.vote(&joined, motion)).await?;
+    let voting = joined.member().map_err(group_problem)?.vote(motion);
+    let voted = with_deadline(deadline_seconds, voting).await?;
     voted.map_err(|uncounted| Problem::new(StatusCode::CONFLICT, uncounted))?;
     list_members(&api, &joined).await.map(Json)
 }
@@ -87,20 +86,19 @@ async fn list_members(api: &Api, joined: &GroupEntry) -> Result<GroupMembers, Pr
     if let (None, Some(founding)) = (joined.genesis(), joined.founding()) {
         return Ok(founding_members(founding, &me));
     }
-    joined.check_open().map_err(group_problem)?;
+    let running = joined.member().map_err(group_problem)?;
     let status = joined.status().await.ok_or(SubmitError::Closed).map_err(submit_problem)?;
-    let election = api.groups.election(joined, status.epoch).await.map_err(group_problem)?;
-    let election = election.map_err(submit_problem)?;
-    let liars = match joined.group() {
+    let election = running.election(status.epoch).await.map_err(submit_problem)?;
+    let offenders = match joined.registry() {
         Ok(group) => {
             group.query_local(|_, view| query::offenders(view)).await.map_err(submit_problem)?
         }
-        // Ledgers don't record equivocators.
+        // Only the registry records equivocators.
         Err(_) => Vec::new(),
     };
     let validators = &status.validators;
     let members = (0_u16..).zip(validators.iter()).map(|(place, Validator { key, stake })| {
-        let has_lied = liars.iter().any(|offender| offender.key == *key);
+        let has_lied = offenders.iter().any(|offender| offender.key == *key);
         GroupMember {
             stake: *stake,
             since: election.since(key),
@@ -150,7 +148,7 @@ fn member(key: &PublicKey, me: &PublicKey) -> GroupMember {
 fn support(motion: &Motion, election: &Election, validators: &Validators) -> GroupSupport {
     GroupSupport {
         motion: motion.into(),
-        voters: election.voters(motion, validators).map(|it| peer_id(&it.key)).collect(),
+        voters: election.voters(motion, validators).map(|voter| peer_id(&voter.key)).collect(),
         stake: election.stake(motion, validators),
         has_agreed: election.has_agreed(motion, validators),
     }
@@ -159,8 +157,8 @@ fn support(motion: &Motion, election: &Election, validators: &Validators) -> Gro
 impl From<&Motion> for GroupMotion {
     fn from(Motion { leaves, comes }: &Motion) -> Self {
         Self {
-            elect: comes.map(|it| peer_id(&it.key)),
-            stake: comes.map_or(1, |it| it.stake),
+            elect: comes.map(|validator| peer_id(&validator.key)),
+            stake: comes.map_or(1, |validator| validator.stake),
             expel: leaves.as_ref().map(peer_id),
         }
     }

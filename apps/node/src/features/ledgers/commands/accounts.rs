@@ -18,7 +18,8 @@ pub(super) async fn show(
     let node = Connected::new(common, &target.remote)?;
     let names: BTreeMap<Address, String> =
         wallet.list()?.into_iter().map(|(name, address)| (address, name)).collect();
-    let (mut after, mut sum) = (None, 0_u128);
+    let mut after = None;
+    let mut sum = 0_u128;
     let mut table = output::table(&["ACCOUNT", "NAME", "COINS"]);
     loop {
         let page = node.client.ledger_accounts(&target.group, after.as_ref()).await;
@@ -62,12 +63,14 @@ pub(super) async fn spendable(
     node: &Connected,
     ledger: &str,
 ) -> anyhow::Result<BTreeMap<Address, u64>> {
-    let (mut accounts, mut after) = (BTreeMap::new(), None);
+    let mut accounts = BTreeMap::new();
+    let mut after = None;
     loop {
         let page = node.explain(node.client.ledger_accounts(ledger, after.as_ref()).await)?;
         for holder in page.accounts {
             if holder.address.is_lost() {
-                let (coins, what) = (holder.coins, system_label(&holder.address));
+                let coins = holder.coins;
+                let what = system_label(&holder.address);
                 output::note(&format!("not copying {coins} unspendable coins of {ledger} {what}"));
             } else {
                 accounts.insert(holder.address, holder.coins);

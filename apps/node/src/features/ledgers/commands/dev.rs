@@ -30,7 +30,7 @@ const NAME: &str = "dev";
 /// The keys' password. It protects nothing, since anyone can derive the keys.
 const PASSWORD: &str = "dev";
 
-const EFFORT: KdfParams = KdfParams { memory: 8, passes: 1 };
+const KDF_PARAMS: KdfParams = KdfParams { memory: 8, passes: 1 };
 
 /// The names of the first accounts.
 const NAMES: [&str; 10] =
@@ -97,7 +97,8 @@ impl Chain {
 
     /// Writes the node's key and the accounts' keys to the data folder.
     fn prepare(&self) -> anyhow::Result<()> {
-        let (path, own) = (self.data.join("identity.key"), self.key("validator"));
+        let path = self.data.join("identity.key");
+        let own = self.key("validator");
         match identity::save(&path, &own) {
             Err(IdentityError::Exists { .. }) => {
                 let is_own = identity::load(&path)?.public() == own.public();
@@ -109,7 +110,7 @@ impl Chain {
         let wallet = Wallet::new(&self.data);
         for (name, key) in self.keys() {
             if !wallet.has(&name)? {
-                wallet.store(&name, &key, PASSWORD, EFFORT)?;
+                wallet.store(&name, &key, PASSWORD, KDF_PARAMS)?;
             }
         }
         Ok(())
@@ -126,29 +127,20 @@ impl Chain {
         let keys: Vec<(String, SecretKey)> = self.keys().collect();
         let address = |key: &SecretKey| Signers::one(key.public()).address();
         let accounts = keys.iter().map(|(_, key)| (address(key), self.coins)).collect();
-        let me = Validator { key: node.secret_key().public(), stake: 1 };
-        let genesis = Genesis {
-            mesh: node.mesh(),
-            name: NAME.to_owned(),
-            // A fixed time, so that the same seed gives the same chain.
-            time: 0,
-            validators: Validators::new([me])?,
-            application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
-        };
+        let genesis = genesis(node, accounts)?;
         let id = genesis.id()?;
         let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
-        let taking = groups.join(&ticket, false).await?;
-        taking.ledger()?;
+        // Joining succeeds even if the ledger fails to open.
+        groups.join(&ticket, false).await?.member()?;
         let keys = keys.iter().map(|(name, key)| (&name[..], address(key), hex(key)));
         let keys: Vec<(&str, Address, String)> = keys.collect();
         if self.output == Output::Json {
             let account = |(name, address, key): &(&str, Address, String)| {
-                let (coins, text) = (self.coins, self.coins.to_string());
                 json!({
                     "name": name,
                     "address": address,
-                    "coins": coins,
-                    "coins_text": text,
+                    "coins": self.coins,
+                    "coins_text": self.coins.to_string(),
                     "key": key,
                 })
             };
@@ -164,8 +156,10 @@ impl Chain {
         for (name, address, key) in keys {
             table.add_row([name, &address.to_string(), &key]);
         }
-        let (api, data, coins) = (&file.api, self.data.display(), self.coins);
-        let lasts = match self.folder {
+        let api = &file.api;
+        let data = self.data.display();
+        let coins = self.coins;
+        let lifetime = match self.folder {
             Some(_) => "deleted on exit; use --data FOLDER to keep it",
             None => "kept after exit",
         };
@@ -176,7 +170,7 @@ impl Chain {
              ledger     {NAME} ({id})\n\
              api        {api}\n\
              explorer   {api}/explorer\n\
-             data       {data}: {lasts}\n\
+             data       {data}: {lifetime}\n\
              \n\
              try        export AETHER_DATA={data} AETHER_PASSWORD={PASSWORD}\n\
              \x20          aether ledger send {NAME} bob 5 --from alice\n\
@@ -185,6 +179,19 @@ impl Chain {
             table.trim_fmt(),
         ))?)
     }
+}
+
+/// Returns the genesis of a ledger whose only validator is this node.
+fn genesis(node: &Node, accounts: Vec<(Address, u64)>) -> anyhow::Result<Genesis> {
+    let me = Validator { key: node.secret_key().public(), stake: 1 };
+    Ok(Genesis {
+        mesh: node.mesh(),
+        name: NAME.to_owned(),
+        // A fixed time, so that the same seed gives the same chain.
+        time: 0,
+        validators: Validators::new([me])?,
+        application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
+    })
 }
 
 fn hex(key: &SecretKey) -> String {

@@ -31,10 +31,13 @@ async fn opening(node: &Connected, ledger: &str) -> anyhow::Result<BTreeMap<Stri
 /// first line also carries the opening balances.
 pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;
-    let (mut full, mut next) = (Vec::new(), None);
+    let mut full = Vec::new();
+    let mut next = None;
     loop {
         let page = node.explain(node.client.ledger_blocks(&target.group, next, PAGE).await)?;
-        full.extend(page.blocks.iter().filter(|it| it.transactions > 0).map(|it| it.height));
+        full.extend(
+            page.blocks.iter().filter(|block| block.transactions > 0).map(|block| block.height),
+        );
         next = page.next;
         if next.is_none() {
             break;

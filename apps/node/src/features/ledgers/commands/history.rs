@@ -55,7 +55,8 @@ pub(super) async fn show(
     common: &Common,
     target: &GroupArgs,
     wallet: &Wallet,
-    (who, period): (&Address, &Period),
+    who: &Address,
+    period: &Period,
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;
     let rows = rows(&node, &target.group, who, period).await?;
@@ -107,13 +108,15 @@ async fn rows(
         account.tokens.into_iter().map(|(token, has)| (Some(token), has.into())).collect();
     balances.insert(None, account.coins.into());
     let is_whole = period.month.is_some() || period.csv;
-    let most = period.limit.unwrap_or(if is_whole { usize::MAX } else { DEFAULT_LIMIT });
+    let limit = period.limit.unwrap_or(if is_whole { usize::MAX } else { DEFAULT_LIMIT });
     let times = period.month.clone().unwrap_or(0..u64::MAX);
-    let (mut rows, mut before) = (Vec::new(), Some(account.height + 1));
+    let mut rows = Vec::new();
+    let mut before = Some(account.height + 1);
     // The height and time of the block at which the displayed history starts.
-    let mut start = (account.height, times.start);
+    let mut start_height = account.height;
+    let mut start_time = times.start;
     'all: while let Some(next) = before {
-        let page = node.client.ledger_statement(ledger, who, Some(next), PAGE.min(most)).await;
+        let page = node.client.ledger_statement(ledger, who, Some(next), PAGE.min(limit)).await;
         let page = match page {
             Err(ClientError::Refused(Problem { status: 404, .. })) => {
                 bail!("the node runs an older release: restart it with this release")
@@ -121,10 +124,11 @@ async fn rows(
             page => node.explain(page)?,
         };
         for change in page.changes {
-            if change.time_ms < times.start || rows.len() >= most {
+            if change.time_ms < times.start || rows.len() >= limit {
                 break 'all;
             }
-            start = (change.payment.height - 1, times.start.max(change.time_ms));
+            start_height = change.payment.height - 1;
+            start_time = times.start.max(change.time_ms);
             let row = Row::new(change);
             let balance = balances.entry(row.token.clone()).or_default();
             let after = *balance;
@@ -135,15 +139,17 @@ async fn rows(
         }
         before = page.next;
         if before.is_none() {
-            start = (page.begins_after, times.start.max(page.time_ms));
+            start_height = page.begins_after;
+            start_time = times.start.max(page.time_ms);
         }
     }
     if times.start > 0 {
-        start.1 = times.start;
+        start_time = times.start;
     }
-    rows.extend(opening_rows(node, ledger, who, (balances, start)).await?);
-    if before.is_none() && start.0 > 0 && times.start == 0 {
-        rows.extend(older(node, ledger, who, (start.0, most.saturating_sub(rows.len()))).await?);
+    rows.extend(opening_rows(node, ledger, who, balances, start_height, start_time).await?);
+    if before.is_none() && start_height > 0 && times.start == 0 {
+        let remaining = limit.saturating_sub(rows.len());
+        rows.extend(older(node, ledger, who, start_height, remaining).await?);
     }
     Ok(rows)
 }
@@ -153,7 +159,9 @@ async fn opening_rows(
     node: &Connected,
     ledger: &str,
     who: &Address,
-    (balances, (height, time_ms)): (Balances, (u64, u64)),
+    balances: Balances,
+    height: u64,
+    time_ms: u64,
 ) -> anyhow::Result<Vec<Row>> {
     let ledger = node.explain(node.client.ledger(ledger).await)?;
     let id: Hash = ledger.id.parse().context("the node returned an invalid ledger id")?;
@@ -177,12 +185,14 @@ async fn older(
     node: &Connected,
     ledger: &str,
     who: &Address,
-    (height, most): (u64, usize),
+    height: u64,
+    limit: usize,
 ) -> anyhow::Result<Vec<Row>> {
-    let (mut rows, mut before) = (Vec::new(), Some(format!("{}/0", height + 1)));
-    while let Some(next) = before.filter(|_| rows.len() < most) {
-        let limit = PAGE.min(most - rows.len());
-        let page = node.client.ledger_payments(ledger, who, Some(&next), limit).await;
+    let mut rows = Vec::new();
+    let mut before = Some(format!("{}/0", height + 1));
+    while let Some(next) = before.filter(|_| rows.len() < limit) {
+        let page_size = PAGE.min(limit - rows.len());
+        let page = node.client.ledger_payments(ledger, who, Some(&next), page_size).await;
         let page = node.explain(page)?;
         rows.extend(page.payments.into_iter().map(|payment| Row::of(payment, None, "payment")));
         before = page.next;
@@ -282,8 +292,8 @@ impl Row {
 pub(crate) fn month(text: &str) -> Result<Range<u64>, String> {
     let wrong = || "expected a month such as 2026-12".to_owned();
     let (year, month) = text.split_once('-').ok_or_else(wrong)?;
-    let (year, month): (u64, u64) =
-        (year.parse().map_err(|_| wrong())?, month.parse().map_err(|_| wrong())?);
+    let year: u64 = year.parse().map_err(|_| wrong())?;
+    let month: u64 = month.parse().map_err(|_| wrong())?;
     let start = |year: u64, month: u64| {
         let time = humantime::parse_rfc3339(&format!("{year:04}-{month:02}-01T00:00:00Z")).ok()?;
         let since = time.duration_since(std::time::UNIX_EPOCH).ok()?;
@@ -291,8 +301,8 @@ pub(crate) fn month(text: &str) -> Result<Range<u64>, String> {
     };
     // Validate the month first, so that computing the next one can't overflow.
     let first = start(year, month).ok_or_else(wrong)?;
-    let next = if month == 12 { (year + 1, 1) } else { (year, month + 1) };
-    Ok(first..start(next.0, next.1).ok_or_else(wrong)?)
+    let next = if month == 12 { start(year + 1, 1) } else { start(year, month + 1) };
+    Ok(first..next.ok_or_else(wrong)?)
 }
 
 #[cfg(test)]

@@ -141,7 +141,9 @@ async fn submit(
     transaction: &Transaction,
     once: bool,
 ) -> Outcome {
-    let (client, group, deadline) = (&node.client, &args.target.group, args.deadline);
+    let client = &node.client;
+    let group = &args.target.group;
+    let deadline = args.deadline;
     let mut outcome = Outcome::Refused("transaction not submitted".to_owned());
     let submitting = async {
         loop {

@@ -141,7 +141,8 @@ fn on_request(key: &SecretKey, line: &str) -> anyhow::Result<Response> {
     let (_, signature) = transaction.signatures[0];
     let call = ciborium::from_reader::<Call, _>(&transaction.call[..]);
     let call = call.context("the transaction has an unknown call")?;
-    let (fee, ledger) = (transaction.fee, request.ledger);
+    let fee = transaction.fee;
+    let ledger = request.ledger;
     let call = output::sanitize(&serde_json::to_string(&call)?);
     output::note(&format!("signed for the ledger {ledger}, with a fee of {fee}: {call}"));
     Ok(Response::Signature(HEXLOWER.encode(signature.as_bytes())))

@@ -14,13 +14,10 @@ use axum::{
 };
 use serde::Deserialize;
 
-use super::{parse_id, unknown};
+use super::{mempool_of, parse_id, unknown};
 use crate::{
     features::{
-        groups::{
-            manager::entry::GroupEntry,
-            routes::{archive::octets, group_problem, items::with_deadline, submit_problem},
-        },
+        groups::{GroupEntry, group_problem, octets, submit_problem, with_deadline},
         ledgers::{
             Api,
             types::{LedgerBlock, LedgerBlocks, LedgerCall, LedgerContent},
@@ -29,8 +26,11 @@ use crate::{
     server::Problem,
 };
 
-/// Default and maximum number of blocks per page.
-const BLOCK_LIMITS: (u64, u64) = (20, 200);
+/// Default number of blocks per page.
+const DEFAULT_BLOCKS: u64 = 20;
+
+/// Maximum number of blocks per page.
+const MAX_BLOCKS: u64 = 200;
 
 /// Query parameters for a page of blocks.
 #[derive(Debug, Default, Deserialize)]
@@ -58,14 +58,15 @@ pub(super) async fn blocks(
     Query(BlocksQuery { before, limit }): Query<BlocksQuery>,
 ) -> Result<Json<LedgerBlocks>, Problem> {
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let mempool = joined.ledger().map_err(group_problem)?;
+    let mempool = mempool_of(&joined)?;
     let status = mempool.group().status().await.map_err(submit_problem)?;
     let newest = before.map_or(status.height, |before| before.saturating_sub(1).min(status.height));
-    let limit = limit.unwrap_or(BLOCK_LIMITS.0).clamp(1, BLOCK_LIMITS.1);
+    let limit = limit.unwrap_or(DEFAULT_BLOCKS).clamp(1, MAX_BLOCKS);
     let after = newest.saturating_sub(limit).max(status.begins_after);
     let mut found = read_blocks(mempool, after, newest).await?;
     found.reverse();
-    let epochs = Epochs::load(&joined, found.first().map_or(0, |it| it.header().epoch)).await?;
+    let epochs =
+        Epochs::load(&joined, found.first().map_or(0, |block| block.header().epoch)).await?;
     Ok(Json(LedgerBlocks {
         blocks: found.iter().map(|block| epochs.describe(block)).collect(),
         next: (after > status.begins_after).then_some(after + 1),
@@ -88,18 +89,19 @@ pub(super) async fn block(
     Path((ledger, height)): Path<(String, u64)>,
 ) -> Result<Json<LedgerContent>, Problem> {
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let mempool = joined.ledger().map_err(group_problem)?;
+    let mempool = mempool_of(&joined)?;
     let block = block_at(mempool, height).await?;
     let chain = mempool.group().id();
-    let held: Vec<(TransactionId, Transaction)> =
-        aether_ledger::transactions(&block).map(|it| (it.id(&chain), it)).collect();
-    let ids: Vec<TransactionId> = held.iter().map(|(id, _)| *id).collect();
+    let included: Vec<(TransactionId, Transaction)> = aether_ledger::transactions(&block)
+        .map(|transaction| (transaction.id(&chain), transaction))
+        .collect();
+    let ids: Vec<TransactionId> = included.iter().map(|(id, _)| *id).collect();
     let done = mempool.group().query_local(move |ledger, view| {
-        let is_done = |id| ledger.receipt(view, id).is_some_and(|it| it.height == height);
+        let is_done = |id| ledger.receipt(view, id).is_some_and(|receipt| receipt.height == height);
         ids.iter().map(is_done).collect::<Vec<_>>()
     });
     let done = done.await.map_err(submit_problem)?;
-    let calls = held.into_iter().zip(done).map(|((id, transaction), done)| LedgerCall {
+    let calls = included.into_iter().zip(done).map(|((id, transaction), done)| LedgerCall {
         id,
         sender: transaction.sender(),
         nonce: transaction.nonce,
@@ -131,13 +133,15 @@ pub(super) async fn signed(
 ) -> Result<impl IntoResponse, Problem> {
     let id = parse_id(&name)?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let mempool = joined.ledger().map_err(group_problem)?;
+    let mempool = mempool_of(&joined)?;
     let receipt = mempool
         .group()
         .query_local(move |ledger: &Machine<Tokens>, view| ledger.receipt(view, &id));
     let receipt = receipt.await.map_err(submit_problem)?.ok_or_else(|| unknown(&name))?;
-    let (block, chain) = (block_at(mempool, receipt.height).await?, mempool.group().id());
-    let found = aether_ledger::transactions(&block).find(|it| it.id(&chain) == id);
+    let block = block_at(mempool, receipt.height).await?;
+    let chain = mempool.group().id();
+    let found =
+        aether_ledger::transactions(&block).find(|transaction| transaction.id(&chain) == id);
     Ok(octets(found.ok_or_else(|| unknown(&name))?.encode()))
 }
 
@@ -158,7 +162,7 @@ pub(super) async fn genesis(
 }
 
 pub(super) fn ledger_genesis(joined: &GroupEntry) -> Result<&Genesis, Problem> {
-    joined.ledger().map_err(group_problem)?;
+    mempool_of(joined)?;
     Ok(joined.genesis().expect("an open ledger has a genesis"))
 }
 
@@ -185,8 +189,9 @@ pub(super) async fn read_blocks(
     to: u64,
 ) -> Result<Vec<Arc<Block>>, Problem> {
     let reading = async {
-        let (mut found, mut blocks) = (Vec::new(), mempool.group().subscribe(after));
-        while found.last().map_or(after, |it: &Arc<Block>| it.header().height) < to {
+        let mut found = Vec::new();
+        let mut blocks = mempool.group().subscribe(after);
+        while found.last().map_or(after, |block: &Arc<Block>| block.header().height) < to {
             match blocks.next().await {
                 Some(block) => found.push(block),
                 None => break,
@@ -205,8 +210,8 @@ impl Epochs {
     /// Loads all epochs through `epoch`, which must be that of a final block. Waits if the previous
     /// epoch's handover hasn't reached the disk yet.
     pub(super) async fn load(joined: &GroupEntry, epoch: u64) -> Result<Self, Problem> {
-        let (group, first) =
-            (joined.ledger().map_err(group_problem)?.group(), ledger_genesis(joined)?);
+        let group = mempool_of(joined)?.group();
+        let first = ledger_genesis(joined)?;
         let known = async {
             loop {
                 let later = group.handovers().await?;

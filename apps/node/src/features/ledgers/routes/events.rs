@@ -11,13 +11,10 @@ use axum::{
 };
 use futures::{Stream, stream};
 
-use super::{blocks::Epochs, parse_address, payment};
+use super::{blocks::Epochs, mempool_of, parse_address, payment};
 use crate::{
     features::{
-        groups::{
-            manager::entry::GroupEntry,
-            routes::{group_problem, submit_problem},
-        },
+        groups::{GroupEntry, group_problem, submit_problem},
         ledgers::{
             Api,
             types::{LedgerBlock, LedgerPayment},
@@ -49,12 +46,13 @@ pub(super) async fn watch(
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let permit = api.stream_permit()?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let group = joined.ledger().map_err(group_problem)?.group();
+    let group = mempool_of(&joined)?.group();
     let after = match last_event_id(&headers)? {
         Some(height) => height,
         None => group.status().await.map_err(submit_problem)?.height,
     };
-    let (blocks, epochs) = (group.subscribe(after), Epochs::load(&joined, 0).await?);
+    let blocks = group.subscribe(after);
+    let epochs = Epochs::load(&joined, 0).await?;
     let reader = BlockStream { joined, blocks, epochs };
     Ok(api.events_with_ids(permit, Some(after), stream::unfold(reader, BlockStream::next)))
 }
@@ -101,12 +99,13 @@ pub(super) async fn watch_account(
     let permit = api.stream_permit()?;
     let address = parse_address(&address)?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let mempool = joined.ledger().map_err(group_problem)?.clone();
+    let mempool = mempool_of(&joined)?.clone();
     let after = match last_event_id(&headers)? {
         Some(height) => height,
         None => mempool.group().status().await.map_err(submit_problem)?.height,
     };
-    let (blocks, cursor) = (mempool.group().subscribe(after), (after, u32::MAX));
+    let blocks = mempool.group().subscribe(after);
+    let cursor = (after, u32::MAX);
     let ready = VecDeque::new();
     let payments = PaymentStream { mempool, address, blocks, cursor, ready, is_partial: false };
     Ok(api.events_with_ids(permit, Some(after), stream::unfold(payments, PaymentStream::next)))
@@ -126,7 +125,8 @@ struct PaymentStream {
 impl PaymentStream {
     async fn next(mut self) -> Option<((Option<u64>, &'static str, LedgerPayment), Self)> {
         while self.ready.is_empty() {
-            let (address, cursor) = (self.address, self.cursor);
+            let address = self.address;
+            let cursor = self.cursor;
             let events = self.mempool.group().query_local(move |ledger, view| {
                 ledger.since(view, address.as_bytes(), cursor, PAGE)
             });

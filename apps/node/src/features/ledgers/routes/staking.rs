@@ -22,8 +22,8 @@ pub(super) async fn check_liveness(
         Ok(Call::Stake { validator, coins }) => {
             let staking = group.query_local(|ledger, _| ledger.beginning().staking).await?;
             let validators = group.status().await?.validators;
-            let staked = validators.iter().find(|it| it.key == validator.0);
-            let stake = staked.map_or(0, |it| it.stake).saturating_add(coins);
+            let staked = validators.iter().find(|current| current.key == validator.0);
+            let stake = staked.map_or(0, |current| current.stake).saturating_add(coins);
             if staking.is_none_or(|staking| stake < staking.least) {
                 // The ledger itself rejects this stake, with a more specific error.
                 return Ok(());

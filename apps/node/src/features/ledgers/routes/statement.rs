@@ -24,14 +24,11 @@ use serde::Deserialize;
 
 use super::{
     blocks::{Epochs, ledger_genesis, read_blocks},
-    parse_address,
+    mempool_of, parse_address,
 };
 use crate::{
     features::{
-        groups::{
-            manager::entry::GroupEntry,
-            routes::{group_problem, submit_problem},
-        },
+        groups::{GroupEntry, group_problem, submit_problem},
         ledgers::{
             Api,
             types::{
@@ -84,16 +81,17 @@ pub(super) async fn statement(
 ) -> Result<Json<LedgerStatement>, Problem> {
     let address = parse_address(&address)?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let mempool = joined.ledger().map_err(group_problem)?;
+    let mempool = mempool_of(&joined)?;
     let status = mempool.group().status().await.map_err(submit_problem)?;
     let limit = limit.unwrap_or(50).clamp(1, 1000);
-    let mut to = before.map_or(status.height, |it| it.saturating_sub(1).min(status.height));
-    let (mut changes, end) = (Vec::new(), to.saturating_sub(MAX_BLOCKS));
+    let mut to = before.map_or(status.height, |before| before.saturating_sub(1).min(status.height));
+    let mut changes = Vec::new();
+    let end = to.saturating_sub(MAX_BLOCKS);
     let account = Statement { joined: &joined, mempool, address };
     while to > status.begins_after && to > end && changes.len() < limit {
         let after = to.saturating_sub(PAGE).max(status.begins_after);
         let blocks = read_blocks(mempool, after, to).await?;
-        let transfers = account.events((after, to)).await?;
+        let transfers = account.events(after, to).await?;
         to = after;
         for block in blocks.iter().rev() {
             changes.extend(account.changes(block, &transfers).await?);
@@ -141,14 +139,15 @@ pub(super) async fn accounts(
 ) -> Result<Json<LedgerAccounts>, Problem> {
     let after = after.as_deref().map(parse_address).transpose()?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let group = joined.ledger().map_err(group_problem)?.group();
+    let group = mempool_of(&joined)?.group();
     let found = group.query_local(move |ledger, view| {
         (ledger.accounts(view, after.as_ref(), BATCH_SIZE), view.height())
     });
     let (found, height) = found.await.map_err(submit_problem)?;
     let next = found.last().filter(|_| found.len() == BATCH_SIZE).map(|(address, _)| *address);
-    let rich = found.into_iter().filter(|(_, account)| account.coins > 0);
-    let accounts = rich.map(|(address, it)| LedgerHolder { address, coins: it.coins }).collect();
+    let funded = found.into_iter().filter(|(_, account)| account.coins > 0);
+    let accounts =
+        funded.map(|(address, account)| LedgerHolder { address, coins: account.coins }).collect();
     Ok(Json(LedgerAccounts { accounts, next, height }))
 }
 
@@ -163,9 +162,9 @@ struct Statement<'a> {
 
 impl Statement<'_> {
     /// Returns the account's events at heights in `(after, to]`.
-    async fn events(&self, (after, to): (u64, u64)) -> Result<Transfers, Problem> {
-        let (mut transfers, mut at): (Transfers, EventPosition) =
-            (Transfers::new(), (after, u32::MAX));
+    async fn events(&self, after: u64, to: u64) -> Result<Transfers, Problem> {
+        let mut transfers = Transfers::new();
+        let mut at: EventPosition = (after, u32::MAX);
         loop {
             let address = self.address;
             let events = self.mempool.group().query_local(move |ledger, view| {
@@ -192,28 +191,34 @@ impl Statement<'_> {
         block: &Block,
         transfers: &Transfers,
     ) -> Result<Vec<LedgerChange>, Problem> {
-        let (chain, header) = (self.mempool.group().id(), *block.header());
-        let held: Vec<_> = transactions(block).map(|it| (it.id(&chain), it)).collect();
-        if held.is_empty() {
+        let chain = self.mempool.group().id();
+        let header = *block.header();
+        let included: Vec<_> =
+            transactions(block).map(|transaction| (transaction.id(&chain), transaction)).collect();
+        if included.is_empty() {
             return Ok(Vec::new());
         }
         let epochs = Epochs::load(self.joined, header.epoch).await?;
         let proposer = epochs.key(header.epoch, header.proposer);
         let proposer = Signers::one(proposer).address();
         let mut known = BTreeSet::new();
-        let matters = |id: &TransactionId, it: &Transaction| {
-            proposer == self.address || it.sender() == self.address || transfers.contains_key(id)
+        let matters = |id: &TransactionId, transaction: &Transaction| {
+            proposer == self.address
+                || transaction.sender() == self.address
+                || transfers.contains_key(id)
         };
-        let held: Vec<_> = held.into_iter().filter(|(id, it)| matters(id, it)).collect();
-        let ids: Vec<_> = held.iter().map(|(id, _)| *id).collect();
+        let included: Vec<_> =
+            included.into_iter().filter(|(id, transaction)| matters(id, transaction)).collect();
+        let ids: Vec<_> = included.iter().map(|(id, _)| *id).collect();
         let done = self.mempool.group().query_local(move |ledger, view| {
-            let is_done =
-                |id| ledger.receipt(view, id).is_some_and(|it| it.height == header.height);
+            let is_done = |id| {
+                ledger.receipt(view, id).is_some_and(|receipt| receipt.height == header.height)
+            };
             ids.iter().map(is_done).collect::<Vec<_>>()
         });
         let done = done.await.map_err(submit_problem)?;
         let mut changes = Vec::new();
-        for ((id, transaction), is_done) in held.into_iter().zip(done) {
+        for ((id, transaction), is_done) in included.into_iter().zip(done) {
             // A duplicated transaction took effect only once.
             if !is_done || !known.insert(id) {
                 continue;
@@ -250,7 +255,8 @@ impl Statement<'_> {
         transaction: &Transaction,
         height: u64,
     ) -> Result<Option<Effect>, Problem> {
-        let (me, stakes) = (self.address, Address::of_application("stakes"));
+        let me = self.address;
+        let stakes = Address::of_application("stakes");
         let Ok(call) = ciborium::from_reader(&transaction.call[..]) else { return Ok(None) };
         Ok(match call {
             Call::Issue { token, amount } | Call::Mint { token, amount } => {
@@ -269,21 +275,20 @@ impl Statement<'_> {
     /// Returns a validator's stake at the time it was redeemed in block `height`.
     async fn redeemed(&self, validator: &NodeKey, height: u64) -> Result<u64, Problem> {
         let group = self.mempool.group();
-        let begun = group.query_local(|ledger, _| ledger.beginning().clone());
-        let begun = begun.await.map_err(submit_problem)?;
-        let first = begun.stakes.iter().find(|(key, _, _)| key == validator);
+        let config = group.query_local(|ledger, _| ledger.beginning().clone());
+        let config = config.await.map_err(submit_problem)?;
+        let first = config.stakes.iter().find(|(key, _, _)| key == validator);
         let mut stake = first.map_or(0, |(_, _, coins)| *coins);
-        let lost = begun.staking.map_or(0, |staking| u64::from(staking.lost.min(100)));
-        let (mut at, mut offences) =
-            (group.status().await.map_err(submit_problem)?.begins_after, BTreeSet::new());
+        let lost = config.staking.map_or(0, |staking| u64::from(staking.lost.min(100)));
+        let mut at = group.status().await.map_err(submit_problem)?.begins_after;
+        let mut offences = BTreeSet::new();
         while at < height {
             let to = (at + PAGE).min(height);
             for block in read_blocks(self.mempool, at, to).await? {
                 stake = self.stake_after(&block, height, validator, stake).await?;
-                for offence in equivocations(&block) {
-                    let offender =
-                        Epochs::load(self.joined, offence.0).await?.key(offence.0, offence.1);
-                    if offender == validator.0 && offences.insert(offence) {
+                for (epoch, index) in equivocations(&block) {
+                    let offender = Epochs::load(self.joined, epoch).await?.key(epoch, index);
+                    if offender == validator.0 && offences.insert((epoch, index)) {
                         stake -= stake / 100 * lost;
                     }
                 }
@@ -301,7 +306,8 @@ impl Statement<'_> {
         validator: &NodeKey,
         mut stake: u64,
     ) -> Result<u64, Problem> {
-        let (chain, height) = (self.mempool.group().id(), block.header().height);
+        let chain = self.mempool.group().id();
+        let height = block.header().height;
         for transaction in transactions(block) {
             let coins = match ciborium::from_reader(&transaction.call[..]) {
                 Ok(Call::Stake { validator: to, coins }) if to == *validator => Some(coins),
@@ -310,7 +316,7 @@ impl Statement<'_> {
             };
             let id = transaction.id(&chain);
             let done = self.mempool.group().query_local(move |ledger: &Machine<Tokens>, view| {
-                ledger.receipt(view, &id).is_some_and(|it| it.height == height)
+                ledger.receipt(view, &id).is_some_and(|receipt| receipt.height == height)
             });
             if done.await.map_err(submit_problem)? {
                 stake = coins.map_or(0, |coins| stake + coins);

@@ -80,7 +80,7 @@ macro_rules! number_and_text {
             }
 
             pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-                $schema::deserialize(from).map(|it| it.$name)
+                $schema::deserialize(from).map(|fields| fields.$name)
             }
         }
     )* };
@@ -118,7 +118,7 @@ pub(crate) mod tokens {
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         from: D,
     ) -> Result<BTreeMap<Symbol, u64>, D::Error> {
-        LedgerTokens::deserialize(from).map(|it| it.tokens)
+        LedgerTokens::deserialize(from).map(|fields| fields.tokens)
     }
 }
 
@@ -149,14 +149,16 @@ pub(crate) mod call {
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         from: D,
     ) -> Result<Option<Call>, D::Error> {
-        LedgerCalled::deserialize(from).map(|it| it.call)
+        LedgerCalled::deserialize(from).map(|fields| fields.call)
     }
 
     fn stringify(value: Value) -> Value {
         match value {
             Value::Number(number) => Value::String(number.to_string()),
             Value::Array(all) => all.into_iter().map(stringify).collect(),
-            Value::Object(all) => all.into_iter().map(|(key, it)| (key, stringify(it))).collect(),
+            Value::Object(all) => {
+                all.into_iter().map(|(key, value)| (key, stringify(value))).collect()
+            }
             other => other,
         }
     }

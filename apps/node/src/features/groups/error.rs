@@ -2,7 +2,7 @@
 
 use aether_consensus::{FoundingError, TicketError, proto::founding::AlreadySigned};
 
-use crate::features::groups::registry::init::RegistryInitError;
+use crate::replication::Kind;
 
 /// An error founding, joining, finding or leaving a group.
 #[derive(Debug, thiserror::Error)]
@@ -15,35 +15,26 @@ pub(crate) enum GroupsError {
     NotStarted { name: String, next: String },
     #[error("failed to open group {name:?}: {why}")]
     Failed { name: String, why: String },
-    #[error("{name:?} is a ledger: use the `aether ledger` commands")]
-    Ledger { name: String },
-    #[error(
-        "{name:?} is not a ledger: use the `aether group` commands, or create a ledger with \
-         `aether ledger init`"
-    )]
-    NoLedger { name: String },
+    #[error("{name:?} is a {kind}: use the `{}` commands", .kind.command)]
+    NotRegistry { name: String, kind: &'static Kind },
     #[error(
         "{0}; to leave anyway, run `aether group leave --force`: the group then loses this node's \
          vote"
     )]
     Signed(#[from] AlreadySigned),
     #[error(
-        "group {name:?} depends on this node's vote: have the validators remove it first with \
-         `aether group expel`, or leave with --force"
+        "{kind} {name:?} depends on this node's vote: have the validators remove it first with \
+         {removal_commands}, or leave with --force"
     )]
-    Needed { name: String },
-    #[error(
-        "ledger {name:?} depends on this node's vote: have the validators remove it first with \
-         `aether group expel` (`aether ledger unstake` if the ledger uses staking), or leave with \
-         --force"
-    )]
-    NeededInLedger { name: String },
+    Needed { name: String, kind: &'static Kind, removal_commands: &'static str },
     #[error(transparent)]
     Founding(#[from] FoundingError),
     #[error(transparent)]
     Ticket(#[from] TicketError),
+    #[error("unsupported group: it belongs to an application other than `aether group`")]
+    UnknownApplication,
     #[error(transparent)]
-    Beginning(#[from] RegistryInitError),
+    InvalidGenesis(anyhow::Error),
     #[error("failed to store the snapshot to restore: {why}")]
     Archive { why: String },
 }

@@ -1,55 +1,49 @@
 //! This node's state for one group.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{any::Any, collections::BTreeMap, sync::Arc};
 
 use aether_consensus::{
     Group, Membership, Status,
     proto::founding::{Founding, Stage},
 };
 use aether_core::{Hash, PublicKey};
-use aether_ledger::{Mempool, tokens::Tokens};
 use aether_light::Genesis;
 use aether_mesh::identity;
 
-use super::error::GroupsError;
-use crate::features::groups::registry::Registry;
+use super::{Application, GROUP, Member, error::GroupsError, registry::Registry};
+use crate::replication::Kind;
 
 /// A group that this node belongs to: its stored record and its runtime state.
 #[derive(Clone)]
 pub(crate) struct GroupEntry {
     pub(super) record: Arc<Membership>,
-    pub(super) member: Member,
+    state: State,
 }
 
 #[derive(Clone)]
-pub(super) enum Member {
+pub(super) enum State {
     /// The group has not started.
     Waiting,
-    Registry(Group<Registry>),
-    Ledger(Mempool<Tokens>),
+    Open {
+        application: &'static dyn Application,
+        member: Arc<dyn Member>,
+    },
     /// The group failed to open.
-    Failed(String),
-}
-
-impl Member {
-    pub(super) async fn shutdown(self) {
-        match self {
-            Self::Registry(group) => group.shutdown().await,
-            Self::Ledger(ledger) => ledger.group().clone().shutdown().await,
-            Self::Waiting | Self::Failed(_) => {}
-        }
-    }
+    Failed {
+        kind: &'static Kind,
+        why: String,
+    },
 }
 
 impl GroupEntry {
-    pub(super) fn new(record: Arc<Membership>, members: &BTreeMap<Hash, Member>) -> Self {
+    pub(super) fn new(record: Arc<Membership>, states: &BTreeMap<Hash, State>) -> Self {
         // The group may have started since the record was read.
-        let member = members.get(&record.key()).filter(|_| record.genesis.is_some());
-        Self { record, member: member.cloned().unwrap_or(Member::Waiting) }
+        let state = states.get(&record.key()).filter(|_| record.genesis.is_some());
+        Self { record, state: state.cloned().unwrap_or(State::Waiting) }
     }
 
     /// Returns this node's view of the founding.
-    pub(crate) fn founding(&self) -> Option<&Founding> {
+    pub(super) fn founding(&self) -> Option<&Founding> {
         self.record.founding.as_ref()
     }
 
@@ -64,51 +58,56 @@ impl GroupEntry {
     }
 
     /// Returns the group id, or the draft id before the group has started.
-    pub(crate) fn id(&self) -> Hash {
+    pub(super) fn id(&self) -> Hash {
         self.record.id()
     }
 
     /// Returns the error if the group failed to open.
-    pub(crate) fn failure(&self) -> Option<&str> {
-        match &self.member {
-            Member::Failed(why) => Some(why),
+    pub(super) fn failure(&self) -> Option<&str> {
+        match &self.state {
+            State::Failed { why, .. } => Some(why),
             _ => None,
         }
+    }
+
+    /// Returns the kind of the group's application, or [`GROUP`] before the group has started.
+    pub(crate) fn kind(&self) -> &'static Kind {
+        match &self.state {
+            State::Waiting => &GROUP,
+            State::Open { application, .. } => application.kind(),
+            State::Failed { kind, .. } => kind,
+        }
+    }
+
+    /// Returns this node's member, whichever application the group runs.
+    ///
+    /// # Errors
+    /// The group has not started, or failed to open.
+    pub(crate) fn member(&self) -> Result<&dyn Member, GroupsError> {
+        match &self.state {
+            State::Open { member, .. } => Ok(&**member),
+            State::Waiting | State::Failed { .. } => Err(self.not_open_error()),
+        }
+    }
+
+    /// Returns this node's member as an `M`, or `None` if the group runs another application.
+    ///
+    /// # Errors
+    /// The group has not started, or failed to open.
+    pub(crate) fn downcast<M: Member>(&self) -> Result<Option<&M>, GroupsError> {
+        let member: &dyn Any = self.member()?;
+        Ok(member.downcast_ref())
     }
 
     /// Returns the handle of a registry group.
     ///
     /// # Errors
-    /// The group is a ledger, has not started, or failed to open.
-    pub(crate) fn group(&self) -> Result<&Group<Registry>, GroupsError> {
-        match &self.member {
-            Member::Registry(group) => Ok(group),
-            Member::Ledger(_) => Err(GroupsError::Ledger { name: self.name().to_owned() }),
-            Member::Waiting | Member::Failed(_) => Err(self.not_open_error()),
-        }
-    }
-
-    /// Returns the mempool of a ledger group.
-    ///
-    /// # Errors
-    /// The group is not a ledger, has not started, or failed to open.
-    pub(crate) fn ledger(&self) -> Result<&Mempool<Tokens>, GroupsError> {
-        match &self.member {
-            Member::Ledger(ledger) => Ok(ledger),
-            Member::Registry(_) => Err(GroupsError::NoLedger { name: self.name().to_owned() }),
-            Member::Waiting | Member::Failed(_) => Err(self.not_open_error()),
-        }
-    }
-
-    /// Checks that the group is open, whichever state machine it runs.
-    ///
-    /// # Errors
-    /// The group has not started, or failed to open.
-    pub(crate) fn check_open(&self) -> Result<(), GroupsError> {
-        match &self.member {
-            Member::Registry(_) | Member::Ledger(_) => Ok(()),
-            Member::Waiting | Member::Failed(_) => Err(self.not_open_error()),
-        }
+    /// The group runs another application, has not started, or failed to open.
+    pub(super) fn registry(&self) -> Result<&Group<Registry>, GroupsError> {
+        self.downcast()?.ok_or_else(|| GroupsError::NotRegistry {
+            name: self.name().to_owned(),
+            kind: self.kind(),
+        })
     }
 
     fn not_open_error(&self) -> GroupsError {
@@ -119,18 +118,15 @@ impl GroupEntry {
         }
     }
 
-    /// Returns the status of a group of either kind, or `None` if it is not open.
-    pub(crate) async fn status(&self) -> Option<Status> {
-        match &self.member {
-            Member::Registry(group) => group.status().await.ok(),
-            Member::Ledger(ledger) => ledger.group().status().await.ok(),
-            Member::Waiting | Member::Failed(_) => None,
-        }
+    /// Returns the group's status, or `None` if it is not open.
+    pub(super) async fn status(&self) -> Option<Status> {
+        self.member().ok()?.status().await.ok()
     }
 
     /// Describes what must happen for the group to start; `None` if it has started.
-    pub(crate) fn next_step(&self) -> Option<String> {
-        let (founding, name) = (self.founding()?, self.name());
+    pub(super) fn next_step(&self) -> Option<String> {
+        let founding = self.founding()?;
+        let name = self.name();
         let peers = |keys: &[PublicKey]| {
             let peers: Vec<_> = keys.iter().map(|key| identity::peer_id(key).to_string()).collect();
             peers.join(", ")
@@ -163,9 +159,18 @@ impl GroupEntry {
         Some(next)
     }
 
-    /// Whether other validators rely on this node's vote.
-    pub(super) async fn is_needed(&self) -> bool {
-        let status = self.status().await;
-        status.is_some_and(|status| status.place.is_some() && status.validators.len() > 1)
+    /// Checks that no other validator relies on this node's vote.
+    pub(super) async fn check_not_needed(&self) -> Result<(), GroupsError> {
+        let State::Open { application, member } = &self.state else { return Ok(()) };
+        match member.status().await {
+            Ok(status) if status.place.is_some() && status.validators.len() > 1 => {
+                Err(GroupsError::Needed {
+                    name: self.name().to_owned(),
+                    kind: application.kind(),
+                    removal_commands: application.removal_commands(),
+                })
+            }
+            _ => Ok(()),
+        }
     }
 }
