@@ -35,7 +35,6 @@
 //! | `system` | signals, limits and folders of the operating system |
 //! | `errors` | an error with its causes, on one line |
 //! | `child` | child processes |
-//! | `exact_json` | a re-export from `aether_tables` |
 //! | `json_cases` | generated JSON values for tests |
 //! | `tls` | certificates, and reloading them |
 //! | `settings` | the config file, variables and flags |
@@ -71,8 +70,6 @@ mod settings;
 mod system;
 mod terminal;
 mod tls;
-
-use aether_tables::exact_json;
 
 pub use self::{
     client::{ApiFile, Client, ClientError, ClientOptions, Events},

@@ -8,8 +8,6 @@ pub(crate) mod output;
 mod remote;
 mod waiting;
 
-pub(crate) use aether_tables::csv_writer;
-
 pub(crate) use self::{
     connected::Connected,
     exit::{Interrupted, NetworkProblem, NoNode, TimedOut},

@@ -114,7 +114,8 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     let found = parse_certificates(&read(path)?);
     let found = found.map_err(|_| TlsFileError::Pem { path: path.to_path_buf() })?;
     if found.is_empty() {
-        let (what, begins) = ("certificate", "CERTIFICATE");
+        let what = "certificate";
+        let begins = "CERTIFICATE";
         return Err(TlsFileError::Lacking { path: path.to_path_buf(), what, begins });
     }
     Ok(found)
@@ -174,7 +175,8 @@ impl Identity {
 
     /// Checks that the key matches the certificate.
     fn check(&self) -> Result<(), rustls::Error> {
-        let (chain, key) = (self.chain.clone(), self.key.clone_key());
+        let chain = self.chain.clone();
+        let key = self.key.clone_key();
         CertifiedKey::from_der(chain, key, &provider()).map(drop)
     }
 
@@ -255,7 +257,8 @@ fn generate(
 ) -> Result<PemPair, rcgen::Error> {
     let key = stored.and_then(|stored| KeyPair::from_pem(&stored).ok());
     let key = key.map_or_else(KeyPair::generate, Ok)?;
-    let (made, epoch) = (now.as_secs(), rcgen::date_time_ymd(1970, 1, 1));
+    let made = now.as_secs();
+    let epoch = rcgen::date_time_ymd(1970, 1, 1);
     let mut params = CertificateParams::new(names)?;
     params.not_before = epoch + Duration::from_secs(not_before(made));
     params.not_after = epoch + Duration::from_secs(not_before(made) + LIFETIME);
@@ -334,7 +337,8 @@ mod tests {
         let second = own(data.path(), &many);
         assert_ne!(second, first);
         for file in [&certificate, &key] {
-            let (before, whole) = (own(data.path(), &many), fs::read(file).unwrap());
+            let before = own(data.path(), &many);
+            let whole = fs::read(file).unwrap();
             fs::write(file, &whole[..whole.len() / 2]).unwrap();
             assert_ne!(own(data.path(), &many), before, "a truncated file is replaced");
         }
@@ -390,7 +394,8 @@ mod tests {
         assert!(is_valid(NOW - DAY + 1) && is_valid(NOW + 798 * DAY));
         assert!(!is_valid(NOW - DAY - 1) && !is_valid(NOW + 800 * DAY));
 
-        let (secret, late) = (fs::read(&key).unwrap(), NOW + 701 * DAY);
+        let secret = fs::read(&key).unwrap();
+        let late = NOW + 701 * DAY;
         let second = of(late);
         assert_ne!(second, first);
         assert_eq!(fs::read(&key).unwrap(), secret);

@@ -115,7 +115,7 @@ impl Column {
                 (Some(_), Some(decimal)) => Ok(Kind::Number(decimal)),
                 (Some((at, cell)), None) => Err(Diagnostic::new(
                     *at,
-                    format!("ambiguous number {cell}: pass --decimal comma or point"),
+                    format!("ambiguous number {cell}: pass `--decimal comma` or `--decimal point`"),
                 )),
             };
         }

@@ -95,7 +95,8 @@ mod tests {
     use super::*;
 
     fn file() -> ApiFile {
-        let (api, peer) = ("http://a".into(), "p".into());
+        let api = "http://a".into();
+        let peer = "p".into();
         ApiFile { api, pid: 1, peer, token: Some("secret".into()), certificate: None }
     }
 

@@ -76,7 +76,8 @@ impl ClientOptions {
     /// Sets the client certificate, for nodes that require one. Both files are PEM.
     #[must_use]
     pub fn identity(mut self, certificate: impl AsRef<Path>, key: impl AsRef<Path>) -> Self {
-        let (certificate, key) = (certificate.as_ref(), key.as_ref());
+        let certificate = certificate.as_ref();
+        let key = key.as_ref();
         self.identity = Some((certificate.to_path_buf(), key.to_path_buf()));
         self
     }

@@ -211,7 +211,8 @@ fn an_interface_is_not_secured_by_halves() {
     assert!(load_from("", &variable, Vec::new()).unwrap().settings.api.is_tls());
     assert!(!Api::default().is_tls());
     let names = |listen: &str| {
-        let (listen, hosts) = (listen.parse().unwrap(), vec!["Node1.example".to_owned()]);
+        let listen = listen.parse().unwrap();
+        let hosts = vec!["Node1.example".to_owned()];
         Api { listen, hosts, ..Api::default() }.names().into_iter().collect::<Vec<_>>()
     };
     assert_eq!(names("[::]:1"), ["127.0.0.1", "::1", "localhost", "node1.example"]);

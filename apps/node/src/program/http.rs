@@ -158,7 +158,8 @@ mod tests {
     #[test]
     fn the_token_of_the_file_is_replaced_in_time() {
         let data = tempfile::tempdir().unwrap();
-        let (api, peer) = ("http://a".to_owned(), "p".to_owned());
+        let api = "http://a".to_owned();
+        let peer = "p".to_owned();
         let file = ApiFile { api, pid: 1, peer, token: None, certificate: None };
         let key = SecretKey::from_bytes([1; 32]);
         let mut writer = ApiFileWriter::write(

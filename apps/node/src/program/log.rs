@@ -57,7 +57,8 @@ impl Drop for Log {
     /// Flushes the log, unless its reader has stalled. The guard itself would then complain on
     /// standard output, which may be stalled too.
     fn drop(&mut self) {
-        let (guard, (flushing, flushed)) = (self.guard.take(), mpsc::channel::<()>());
+        let guard = self.guard.take();
+        let (flushing, flushed) = mpsc::channel::<()>();
         if thread::Builder::new().spawn(move || drop((guard, flushing))).is_ok() {
             let _ = flushed.recv_timeout(FLUSH_TIMEOUT);
         }

@@ -60,7 +60,8 @@ pub(crate) fn check(headers: &HeaderMap, tag: Option<&HeaderValue>) -> Result<()
 /// Middleware that tags responses and returns 304 if the client is up to date. Preconditions that
 /// the handler would ignore are rejected, because the client relies on them.
 pub(super) async fn evaluate(request: Request, next: Next) -> Response {
-    let (method, headers) = (request.method().clone(), request.headers().clone());
+    let method = request.method().clone();
+    let headers = request.headers().clone();
     if matches!(method, Method::PUT | Method::DELETE)
         && has_any(&headers)
         && !is_supported(request.uri().path())

@@ -98,7 +98,8 @@ pub(crate) struct ApiTokens {
 impl ApiTokens {
     /// Loads the revocations from the data folder.
     pub(crate) fn open(data: &Path, node: PublicKey, now: Wall) -> Result<Self, RevokeError> {
-        let (genesis, data) = (genesis(node), data.to_path_buf());
+        let genesis = genesis(node);
+        let data = data.to_path_buf();
         let tokens = Self { genesis, data, revoked: RwLock::default(), stamp: Mutex::default() };
         tokens.reload(now)?;
         Ok(tokens)
@@ -172,7 +173,8 @@ impl ApiTokens {
             Ok(_) => {}
         }
         for (number, line) in text.lines().enumerate() {
-            let (path, line_number) = (path.clone(), number + 1);
+            let path = path.clone();
+            let line_number = number + 1;
             let revocation = Revocation::parse(line).map_err(|source| RevokeError::Line {
                 path,
                 line: line_number,
@@ -245,7 +247,8 @@ mod tests {
     #[test]
     fn revocations_are_kept_once_and_shared_by_the_file() {
         let data = tempfile::tempdir().unwrap();
-        let (node, command) = (opened(data.path()), opened(data.path()));
+        let node = opened(data.path());
+        let command = opened(data.path());
         let [one, two] = [1, 2].map(|_| token(&key(1), Role::Reader, NOW, NOW + DAY).unwrap());
         command.revoke(revocation(one.id()), NOW).unwrap();
         node.revoke(revocation(two.id()), NOW).unwrap();

@@ -67,7 +67,8 @@ impl AuditEntry {
             return Revocation::parse(rest).ok().map(Self::Revocation);
         }
         let [peer, role, until] = rest.split(' ').collect::<Vec<_>>().try_into().ok()?;
-        let (key, role) = (key_of(peer).ok()?, role.parse().ok()?);
+        let key = key_of(peer).ok()?;
+        let role = role.parse().ok()?;
         let until = Wall::from_secs(until.parse().ok()?);
         match what {
             "invite" => Some(Self::Invite(key, role, until)),
@@ -106,7 +107,8 @@ impl Admin {
                 genesis_file.display()
             );
         }
-        let (key, spare_key) = (load_or_create_key(folder)?, load_or_create_key(spare)?);
+        let key = load_or_create_key(folder)?;
+        let spare_key = load_or_create_key(spare)?;
         anyhow::ensure!(
             key.public() != spare_key.public(),
             "the spare key must be in a different folder than the admin key"
@@ -218,7 +220,8 @@ mod tests {
     #[test]
     fn a_mesh_is_founded_once_and_its_keys_are_their_owners() {
         let home = tempfile::tempdir().unwrap();
-        let (folder, spare) = (home.path().join("admin"), home.path().join("spare"));
+        let folder = home.path().join("admin");
+        let spare = home.path().join("spare");
         let founded = Admin::found(&folder, &spare, "m", &[]).unwrap();
         for folder in [&folder, &spare] {
             let mode = fs::metadata(Admin::key_file(folder)).unwrap().permissions().mode();
@@ -242,7 +245,8 @@ mod tests {
     fn what_was_signed_is_recorded_and_torn_lines_are_skipped() {
         let home = tempfile::tempdir().unwrap();
         let admin = Admin::found(&home.path().join("a"), &home.path().join("b"), "m", &[]).unwrap();
-        let (key, until) = (admin.key.public(), Wall::from_secs(1_800_000_000));
+        let key = admin.key.public();
+        let until = Wall::from_secs(1_800_000_000);
         let revocation = Revocation::sign(&admin.issuer().unwrap(), key, until).unwrap();
         let signed = [
             AuditEntry::Invite(key, Role::Writer, until),

@@ -77,7 +77,8 @@ struct Node {
 
 impl Node {
     async fn fetch(client: &Client) -> Result<Self, crate::client::ClientError> {
-        let (status, peers) = (client.status().await?, client.peers().await?);
+        let status = client.status().await?;
+        let peers = client.peers().await?;
         // Nodes of earlier releases don't record past members and revocations.
         let roll = client.roll().await.unwrap_or_default();
         Ok(Self { status, peers, roll })

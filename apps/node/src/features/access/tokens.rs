@@ -49,7 +49,8 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     let key = key(&data)?;
     let now = wall_now();
     let made = tokens::token(&key, role, now, now + expires)?;
-    let (token, id) = (made.to_text(), peer_id(&made.id()).to_string());
+    let token = made.to_text();
+    let id = peer_id(&made.id()).to_string();
     let expires = made.grant().expires;
     let list = File::options().append(true).create(true).open(data.join(ISSUED));
     let line = format!("{id} {role} {expires}\n");
@@ -60,7 +61,8 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
         ));
     }
     if common.output == Output::Json {
-        let (role, expires) = (role.to_string(), expires.as_secs());
+        let role = role.to_string();
+        let expires = expires.as_secs();
         return Ok(output::json(&IssuedToken { token, id, role, expires })?);
     }
     output::line(&token)?;

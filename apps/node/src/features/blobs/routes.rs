@@ -115,7 +115,8 @@ async fn list(State(api): State<Api>) -> Json<BlobsHeld> {
             pins: pins.collect(),
         }
     };
-    let (used, quota) = (blobs.store().used(), blobs.store().quota());
+    let used = blobs.store().used();
+    let quota = blobs.store().quota();
     Json(BlobsHeld { used, quota, blobs: blobs.list().into_iter().map(blob).collect() })
 }
 
@@ -157,7 +158,8 @@ async fn add_path(
     State(api): State<Api>,
     Json(at): Json<At>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let (permit, path) = (api.stream_permit()?, at.path()?);
+    let permit = api.stream_permit()?;
+    let path = at.path()?;
     let blobs = api.node().blobs();
     let (sender, events) = mpsc::channel(16);
     let progress = sender.clone();
@@ -168,7 +170,9 @@ async fn add_path(
             Ok(added) => added,
             Err(error) => return send_failure(&sender, refused(error).detail).await,
         };
-        let (id, size, files) = (added.id(), added.size(), added.files());
+        let id = added.id();
+        let size = added.size();
+        let files = added.files();
         if let Some(pin) = at.pin {
             let reach = if added.is_collection() { PinScope::Collection } else { PinScope::Blob };
             if let Err(error) = blobs.pin(id, &pin, reach).await {
@@ -243,7 +247,8 @@ async fn get(
     Path(id): Path<String>,
     Query(query): Query<FetchQuery>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let (permit, id) = (api.stream_permit()?, parse(&id)?);
+    let permit = api.stream_permit()?;
+    let id = parse(&id)?;
     let (progress, mut seen) = watch::channel((0, None));
     let blobs = blobs_with_timeout(&api, query.timeout_seconds).await?;
     let mut getting = blobs.get(id).progress(progress);
@@ -297,7 +302,8 @@ async fn export(
     Path(id): Path<String>,
     Json(at): Json<At>,
 ) -> Result<StatusCode, Problem> {
-    let (id, path) = (parse(&id)?, at.path()?);
+    let id = parse(&id)?;
+    let path = at.path()?;
     api.node().blobs().export(id, path, |_| {}).await.map_err(refused)?;
     Ok(StatusCode::NO_CONTENT)
 }

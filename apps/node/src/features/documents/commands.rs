@@ -76,7 +76,8 @@ async fn copy(common: &Common, doc: &DocArgs, to: &str) -> anyhow::Result<()> {
     match common.output {
         Output::Json => output::json(&copied)?,
         Output::Table => {
-            let (from, to) = (output::sanitize(&doc.name), output::sanitize(to));
+            let from = output::sanitize(&doc.name);
+            let to = output::sanitize(to);
             output::note(&format!("copied {from} to {to}; ask all users to switch to the copy"));
         }
     }
@@ -148,7 +149,8 @@ fn warn_if_full(doc: &DocArgs, written: &DocumentVersion) {
 /// Returns a warning with advice if the document is nearly full.
 fn nearly_full(space: &str, name: &str, written: &DocumentVersion) -> Option<String> {
     let full = written.full.filter(|full| *full >= NEARLY_FULL)?;
-    let (space, name) = (output::sanitize(space), output::sanitize(name));
+    let space = output::sanitize(space);
+    let name = output::sanitize(name);
     Some(format!(
         "{name} is {full} % full, including its history; continue in a copy without the history: \
          `aether doc copy {space} {name} NEW`"
@@ -194,7 +196,8 @@ async fn diff(common: &Common, doc: &DocArgs, from: &str, to: Option<&str>) -> a
         let text = node.client.document_text(&doc.space, &doc.name, at.as_deref()).await;
         node.explain(text)
     };
-    let (from, to) = (text(from).await?, text(to).await?);
+    let from = text(from).await?;
+    let to = text(to).await?;
     if common.output == Output::Json {
         let texts = serde_json::json!({ "from": from, "to": to });
         return Ok(output::json(&texts)?);

@@ -125,7 +125,8 @@ async fn list(common: &Common, node: &Connected) -> anyhow::Result<()> {
         node.explain(tokio::try_join!(node.client.stores(), node.client.replication()))?;
     let mut table = output::table(&["NAME", "REVISION", "SIZE", "STATE"]);
     for store in &stores.stores {
-        let (name, size) = (output::sanitize(&store.name), HumanBytes(store.size).to_string());
+        let name = output::sanitize(&store.name);
+        let size = HumanBytes(store.size).to_string();
         let state = commands::summary(&health, Cluster::store(&store.name));
         table.add_row([name, store.revision.to_string(), size, state]);
     }

@@ -136,7 +136,8 @@ pub(crate) fn repair(common: &Common, kinds: &[&Kind], is_dry: bool) -> anyhow::
     let damaged = unused_path(&data);
     rename(&new, &whole)?;
     rename(&old, &damaged).with_context(|| {
-        let (old, whole) = (old.display(), whole.display());
+        let old = old.display();
+        let whole = whole.display();
         format!("if {old} is a mount point, move its files away and those of {whole} into it")
     })?;
     rename(&whole, &old)?;

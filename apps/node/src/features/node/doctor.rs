@@ -47,7 +47,8 @@ pub(crate) struct Facts {
 impl Facts {
     /// Collects a node's current observations.
     pub(crate) async fn collect(node: &Node) -> Result<Self, Closed> {
-        let (network, config) = (node.status().await?, node.config());
+        let network = node.status().await?;
+        let config = node.config();
         let members = node.members().await?;
         let is_name = |seed: &Multiaddr| seed.to_string().starts_with("/dns");
         let NetworkStatus { connections, reachability, doubtful: unreached, outward, .. } = network;
@@ -92,7 +93,8 @@ pub(crate) fn diagnose(facts: &Facts) -> Diagnosis {
 }
 
 fn info(about: &str, says: &str, advice: Option<&str>) -> Finding {
-    let (about, says) = (about.to_owned(), says.to_owned());
+    let about = about.to_owned();
+    let says = says.to_owned();
     Finding { about, hinders: false, says, advice: advice.map(str::to_owned) }
 }
 

@@ -199,9 +199,11 @@ async fn get(common: &Common, args: &PmapCallArgs, key: &str, all: bool) -> anyh
 
 async fn scan(common: &Common, args: &PmapCallArgs, limit: usize) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.sheet.remote)?;
-    let (mut printer, mut from) = (ScanPrinter::new(common.output, limit), None::<String>);
+    let mut printer = ScanPrinter::new(common.output, limit);
+    let mut from = None::<String>;
     while printer.left > 0 {
-        let (map, limit) = (&args.sheet.map, printer.left.min(PAGE));
+        let map = &args.sheet.map;
+        let limit = printer.left.min(PAGE);
         let page = node.client.pmap_page(map, from.as_deref(), limit, args.call());
         let page = node.explain(page.await)?;
         printer.add(&page.entries, page.unreadable)?;

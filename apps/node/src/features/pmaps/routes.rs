@@ -67,7 +67,8 @@ async fn list(State(api): State<Api>) -> Result<Json<Pmaps>, Problem> {
     let spaces = api.spaces.list().await.map_err(open_problem)?;
     let maps = spaces.iter().filter(|space| space.is_partitioned());
     let maps = maps.map(|space| {
-        let (id, name) = (space.id().to_string(), space.name().to_owned());
+        let id = space.id().to_string();
+        let name = space.name().to_owned();
         Pmap { id, name }
     });
     Ok(Json(Pmaps { maps: maps.collect() }))

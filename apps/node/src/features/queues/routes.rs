@@ -166,7 +166,8 @@ async fn tasks(
     Query(Selection { state, limit }): Query<Selection>,
     Query(reads): Query<Consistency>,
 ) -> Result<Json<Vec<Task>>, Problem> {
-    let (_permit, limit) = (api.work_permit().await?, limit.unwrap_or(100) as usize);
+    let _permit = api.work_permit().await?;
+    let limit = limit.unwrap_or(100) as usize;
     Ok(all(reads.open(&api)?.tasks_in(&queue, state.into(), limit).await?))
 }
 

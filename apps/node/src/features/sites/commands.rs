@@ -41,15 +41,16 @@ pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result
         SiteCommand::Explain { url, place } => explain(common, &place, &url).await,
         SiteCommand::Maintenance { page, off, place: SiteArgs { host, remote } } => {
             let page = page.as_deref().map_or(Ok(MAINTENANCE_PAGE.to_owned()), read_page)?;
-            let (node, page) = (Connected::new(common, &remote)?, (!off).then_some(page));
+            let node = Connected::new(common, &remote)?;
+            let page = (!off).then_some(page);
             let receipt =
                 node.client.set_maintenance(host.as_deref(), &SiteMaintenance { page }).await;
             print_receipt(common.output, &node.explain(receipt)?)
         }
         SiteCommand::Publish { folder, place } => publish(common, &place, &folder).await,
         SiteCommand::Origin { urls, health, place: SiteArgs { host, remote } } => {
-            let (node, source) =
-                (Connected::new(common, &remote)?, SiteSource::Servers { urls, health });
+            let node = Connected::new(common, &remote)?;
+            let source = SiteSource::Servers { urls, health };
             let receipt = node.client.set_source(host.as_deref(), &source).await;
             print_receipt(common.output, &node.explain(receipt)?)
         }
@@ -61,8 +62,8 @@ pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result
         }
         SiteCommand::Purge { meant: target, soft, place: SiteArgs { host, remote } } => {
             let PurgeArgs { path, prefix, tag, all } = target;
-            let (node, purge) =
-                (Connected::new(common, &remote)?, SitePurge { path, prefix, tag, all, soft });
+            let node = Connected::new(common, &remote)?;
+            let purge = SitePurge { path, prefix, tag, all, soft };
             let receipt = node.client.purge(host.as_deref(), &purge).await;
             let receipt = node.explain(receipt)?;
             print_receipt(common.output, &receipt)?;
@@ -78,7 +79,8 @@ pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result
 }
 
 async fn set_rule(common: &Common, place: &SiteArgs, args: RuleArgs) -> anyhow::Result<()> {
-    let (node, host) = (Connected::new(common, &place.remote)?, place.host.as_deref());
+    let node = Connected::new(common, &place.remote)?;
+    let host = place.host.as_deref();
     let rule = SitePattern {
         pattern: args.pattern,
         control: args.control,
@@ -89,7 +91,8 @@ async fn set_rule(common: &Common, place: &SiteArgs, args: RuleArgs) -> anyhow::
         temporary: args.temporary,
         origin: args.origin,
     };
-    let (prefix, control) = (rule.pattern.clone(), rule.control.clone());
+    let prefix = rule.pattern.clone();
+    let control = rule.control.clone();
     let plain =
         SitePattern { pattern: prefix.clone(), control: control.clone(), ..Default::default() };
     // Send a plain prefix rule in the form that earlier releases also accept.
@@ -121,7 +124,8 @@ async fn drain(common: &Common, remote: &Remote, is_draining: bool) -> anyhow::R
 
 async fn partner(common: &Common, command: PartnerCommand) -> anyhow::Result<()> {
     let (PartnerCommand::Add { name, place } | PartnerCommand::Remove { name, place }) = &command;
-    let (node, host) = (Connected::new(common, &place.remote)?, place.host.as_deref());
+    let node = Connected::new(common, &place.remote)?;
+    let host = place.host.as_deref();
     if matches!(command, PartnerCommand::Remove { .. }) {
         node.explain(node.client.revoke_partner(host, name).await)?;
         output::note("partner revoked; also remove any DNS delegation to its edges");
@@ -136,7 +140,8 @@ async fn partner(common: &Common, command: PartnerCommand) -> anyhow::Result<()>
 
 async fn explain(common: &Common, place: &SiteArgs, url: &str) -> anyhow::Result<()> {
     let node = Connected::new(common, &place.remote)?;
-    let (mut host, mut path) = (place.host.clone(), url.to_owned());
+    let mut host = place.host.clone();
+    let mut path = url.to_owned();
     if let Some(url) = reqwest::Url::parse(url).ok().filter(reqwest::Url::has_host) {
         let hosts = node.explain(node.client.site(None).await)?.hosts;
         host = host.or_else(|| hosts.into_iter().find(|host| url.host_str() == Some(host)));
@@ -193,7 +198,8 @@ fn read_page(file: &Path) -> anyhow::Result<String> {
 }
 
 async fn publish(common: &Common, place: &SiteArgs, folder: &Path) -> anyhow::Result<()> {
-    let (node, host) = (Connected::new(common, &place.remote)?, place.host.as_deref());
+    let node = Connected::new(common, &place.remote)?;
+    let host = place.host.as_deref();
     let before = node.explain(node.client.site(host).await)?.source;
     let folder = folder.canonicalize();
     let folder = folder.context("folder not found")?;
@@ -234,7 +240,9 @@ async fn warm(
     };
     const STYLE: &str = "fetching {wide_bar} {pos} of {len} pages, {eta} left";
     bar.set_style(ProgressStyle::with_template(STYLE).expect("the template is valid"));
-    let (mut edges, mut done, mut missing) = (0, usize::MAX, BTreeSet::new());
+    let mut edges = 0;
+    let mut done = usize::MAX;
+    let mut missing = BTreeSet::new();
     for some in paths.chunks(WARM_BATCH) {
         let warmed = node.explain(node.client.warm(place.host.as_deref(), some).await)?;
         (edges, done) = (warmed.edges.max(edges), warmed.done.min(done));

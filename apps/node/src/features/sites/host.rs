@@ -98,7 +98,8 @@ impl SiteHost {
         settings: &SiteSettings,
         listeners: &mut Listeners,
     ) -> anyhow::Result<Option<Arc<Self>>> {
-        let (cdn, edge) = (&settings.cdn, &settings.edge);
+        let cdn = &settings.cdn;
+        let edge = &settings.edge;
         let Some(listen) = cdn.listen else { return Ok(None) };
         let socket = listening::bind(listen, "--http").await?;
         let cache = EdgeCache::on(node, options(cdn))?;
@@ -107,8 +108,8 @@ impl SiteHost {
         let sites = Sites { first: hosting.first(cdn).await?, by_host, virtual_hosts, names };
         sites.set(hosting.others(cdn, &ByHost::new()).await?, settings);
         join_all(sites.all().iter().map(|site| site.catch_up())).await;
-        let (is_draining, drain_timeout) =
-            (watch::Sender::new(false), edge.drain_timeout.unwrap_or(DRAIN_TIMEOUT));
+        let is_draining = watch::Sender::new(false);
+        let drain_timeout = edge.drain_timeout.unwrap_or(DRAIN_TIMEOUT);
         let expiry = Expiry::new(node, listeners.certificates.clone());
         let front =
             listening::Front { settings, sites: &sites, is_draining: &is_draining, drain_timeout };

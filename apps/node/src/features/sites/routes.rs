@@ -54,7 +54,8 @@ async fn show(
     State(api): State<Api>,
     Query(query): Query<SiteMeant>,
 ) -> Result<Json<Site>, Problem> {
-    let (serving, site) = (site_host(&api)?, find_site(&api, &query)?);
+    let serving = site_host(&api)?;
+    let site = find_site(&api, &query)?;
     let edge = &site.edge;
     let stats = edge.cache().stats();
     let uncached = edge.cache().uncached(edge.host().to_str().unwrap_or_default());
@@ -87,7 +88,8 @@ async fn explain(
     Query(SiteAddress { host, path }): Query<SiteAddress>,
 ) -> Result<Json<SiteExplanation>, Problem> {
     let site = find_site(&api, &SiteMeant { host })?;
-    let (edge, path) = (&site.edge, path.as_deref().unwrap_or("/"));
+    let edge = &site.edge;
+    let path = path.as_deref().unwrap_or("/");
     let edges = edge.explain(path).await.map_err(problem)?.into_iter().map(|(peer, known)| {
         let answered = known.is_some();
         let Explanation { stored, uncached, .. } = known.unwrap_or_default();

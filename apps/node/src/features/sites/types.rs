@@ -203,7 +203,8 @@ pub struct SiteUncached {
 
 impl From<(Uncached, Vec<String>)> for SiteUncached {
     fn from((reason, paths): (Uncached, Vec<String>)) -> Self {
-        let (advice, addresses) = (reason.advice().to_owned(), paths.len());
+        let advice = reason.advice().to_owned();
+        let addresses = paths.len();
         let example = paths.into_iter().next().unwrap_or_default();
         Self { reason: reason.name().to_owned(), advice, addresses, example }
     }

@@ -79,7 +79,8 @@ async fn page(
 async fn scan(common: &Common, args: &ScanArgs) -> anyhow::Result<()> {
     let ScanArgs { place, prefix, limit } = args;
     let node = Connected::new(common, &place.remote)?;
-    let (mut printer, mut after) = (ScanPrinter::new(common.output, *limit), None::<String>);
+    let mut printer = ScanPrinter::new(common.output, *limit);
+    let mut after = None::<String>;
     while printer.left > 0 {
         let limit = printer.left.min(PAGE);
         let page = page(&node, place, prefix, after.as_deref(), limit).await?;
@@ -175,14 +176,16 @@ async fn print(
                 output::note(&format!("watching from position {position}"));
             }
             (MapEvent::Put { key, value, .. }, _) => {
-                let (key, value) = (output::sanitize(key), output::sanitize(&value.to_string()));
+                let key = output::sanitize(key);
+                let value = output::sanitize(&value.to_string());
                 output::line(&format!("{key} {value}"))?;
             }
             (MapEvent::Removed { key, .. }, _) => {
                 output::line(&format!("{} removed", output::sanitize(key)))?;
             }
             (MapEvent::Unreadable { key, error, .. }, _) => {
-                let (key, error) = (output::sanitize(key), output::sanitize(error));
+                let key = output::sanitize(key);
+                let error = output::sanitize(error);
                 output::note(&format!("failed to read the value of {key}: {error}"));
             }
             (MapEvent::Rebuilt, _) => output::note("any key may have changed: scan the map again"),

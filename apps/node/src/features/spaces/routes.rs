@@ -77,7 +77,8 @@ async fn list(State(api): State<Api>) -> Result<Json<Spaces>, Problem> {
     }
     let closed = api.spaces.closed().await.map_err(open_problem)?;
     let closed = closed.iter().map(|space| {
-        let (id, name) = (space.id().to_string(), space.name().to_owned());
+        let id = space.id().to_string();
+        let name = space.name().to_owned();
         ClosedSpace { id, name }
     });
     Ok(Json(Spaces { spaces, closed: closed.collect() }))
@@ -317,7 +318,8 @@ async fn check_conditions(
     if !conditions::has_any(headers) {
         return Ok(());
     }
-    let (map, key) = (map.clone(), key.to_owned());
+    let map = map.clone();
+    let key = key.to_owned();
     let found = blocking(move || map.get(&key)).await?;
     let tag = found.map(|AnyJson(value)| conditions::etag(value.to_string().as_bytes()));
     conditions::check(headers, tag.as_ref())

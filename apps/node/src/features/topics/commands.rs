@@ -108,7 +108,8 @@ async fn print(
                 output::note(&format!("a message from {author} is not valid text: {error}"));
             }
             (TopicEvent::Unpulled { author, blob, error, .. }, _) => {
-                let (blob, error) = (output::sanitize(blob), output::sanitize(error));
+                let blob = output::sanitize(blob);
+                let error = output::sanitize(error);
                 output::note(&format!(
                     "missed a message from {author}: failed to fetch blob {blob}: {error}"
                 ));

@@ -230,7 +230,8 @@ async fn wait(
         waited = enough => waited,
     };
     waited.map_err(|_| {
-        let (wanted, found) = (query.wait_neighbours, topic.neighbours());
+        let wanted = query.wait_neighbours;
+        let found = topic.neighbours();
         let detail = format!(
             "timed out after {limit:?} waiting for subscribers: {found} of {wanted} nodes \
              connected"
@@ -377,7 +378,8 @@ fn api_event(event: Received<String>) -> Option<NamedEvent> {
             ("undecodable", TopicEvent::Undecodable { author, number, error })
         }
         Received::Unpulled { author, number, id, size, error } => {
-            let (blob, error) = (id.to_string(), error.to_string());
+            let blob = id.to_string();
+            let error = error.to_string();
             ("unpulled", TopicEvent::Unpulled { author, number, blob, size, error })
         }
         // Skip event kinds added by later releases of the library.

@@ -55,8 +55,10 @@ pub(super) async fn invite(
              --seed was given",
         );
     }
-    let (issuer, key) = (admin.issuer()?, identity::generate()?);
-    let (role, term) = (granted.role, granted.term);
+    let issuer = admin.issuer()?;
+    let key = identity::generate()?;
+    let role = granted.role;
+    let term = granted.term;
     let invite = Invite::new(&issuer, key, role, wall_now(), until, term, seeds)?;
     admin.log(&AuditEntry::Invite(invite.id(), role, invite.grant().expires));
     print_invite(common, &invite)
@@ -89,13 +91,15 @@ pub(super) fn narrow(
 ) -> anyhow::Result<()> {
     let from = Invite::parse(from)?;
     // Clamp the expiry and the term to those of the parent invite.
-    let (until, term) = (until.min(from.grant().expires), granted.term.min(from.grant().term));
+    let until = until.min(from.grant().expires);
+    let term = granted.term.min(from.grant().term);
     let key = identity::generate()?;
     print_invite(common, &from.attenuate(key, granted.role, wall_now(), until, term)?)
 }
 
 fn print_invite(common: &Common, invite: &Invite) -> anyhow::Result<()> {
-    let (token, grant) = (invite.to_text(), invite.grant());
+    let token = invite.to_text();
+    let grant = invite.grant();
     if common.output == Output::Json {
         return Ok(output::json(&IssuedInvite {
             token,
@@ -182,7 +186,8 @@ pub(super) async fn admit(
     granted: &GrantArgs,
     peer: &str,
 ) -> anyhow::Result<()> {
-    let (admin, key) = (admin.open(common)?, key_of(peer)?);
+    let admin = admin.open(common)?;
+    let key = key_of(peer)?;
     let node = Node::local(common, &admin.genesis).await;
     ensure_not_revoked(&admin, node.as_ref())?;
     if let Some(at) = revoked(&admin, node.as_ref(), &key) {
@@ -198,7 +203,8 @@ pub(super) async fn admit(
     let capability = admin.issuer()?.admit(key, granted.role, now, granted.term, None)?;
     let expires = now + granted.term;
     admin.log(&AuditEntry::Member(key, granted.role, expires));
-    let (genesis, addresses) = (admin.genesis, seeds_of(node.as_ref()));
+    let genesis = admin.genesis;
+    let addresses = seeds_of(node.as_ref());
     let membership = Membership { genesis, capability, addresses };
     let token = membership.to_text();
     if common.output == Output::Json {

@@ -55,7 +55,8 @@ pub(super) async fn members(common: &Common, remote: &Remote, all: bool) -> anyh
             (false, Some(at)) => Wall::from_secs(at).to_string(),
             (false, None) => "-".to_owned(),
         };
-        let (role, agent) = (output::sanitize(&row.role), output::sanitize(&row.agent));
+        let role = output::sanitize(&row.role);
+        let agent = output::sanitize(&row.agent);
         table.add_row([row.peer, role, until, seen, agent]);
     }
     for one in revoked.iter().filter(|_| all) {

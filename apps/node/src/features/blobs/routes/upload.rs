@@ -64,10 +64,12 @@ pub(super) async fn add(
         blobs.pin(added.id(), &pin, reach).await.map_err(refused)?;
     }
     let content = files.iter().map(|(name, added)| {
-        let (id, size) = (added.id().to_string(), added.size());
+        let id = added.id().to_string();
+        let size = added.size();
         BlobFile { name: name.clone(), id, size }
     });
-    let (id, size) = (added.id().to_string(), added.size());
+    let id = added.id().to_string();
+    let size = added.size();
     Ok(Json(BlobUploaded {
         id,
         size,

@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn a_diff_shows_only_changes_and_no_control_characters() {
-        let (from, to) = ("a\nb\nc\nd\ne\n", "a\nb\nx\u{1b}[31m\nd\ne\nf");
+        let from = "a\nb\nc\nd\ne\n";
+        let to = "a\nb\nx\u{1b}[31m\nd\ne\nf";
         let expected =
             "@@ -3 +3 @@\n-c\n+x\\u{1b}[31m\n@@ -5,0 +6 @@\n+f\n\\ No newline at end of file\n";
         assert_eq!(difference(from, to, 0, false), expected);

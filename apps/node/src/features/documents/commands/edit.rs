@@ -50,7 +50,9 @@ pub(super) async fn edit(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         // GUI editors keep running after their command has exited.
         if started.elapsed() < MIN_EDIT_TIME {
             let path = file.display().to_string();
-            let (kept, space, name) = (persist(file)?, &doc.space, &doc.name);
+            let kept = persist(file)?;
+            let space = &doc.space;
+            let name = &doc.name;
             bail!(
                 "the editor exited immediately without changes; {kept}. If it opened a window, \
                  save the file there and run `aether doc write {space} {name} {path}`. Next time, \
@@ -70,7 +72,8 @@ pub(super) async fn edit(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
     match written {
         Ok(written) => print_written(common, doc, &written),
         Err(error) => {
-            let (space, name) = (&doc.space, &doc.name);
+            let space = &doc.space;
+            let name = &doc.name;
             let again = format!("aether doc write {space} {name} FILE");
             Err(error.context(format!(
                 "{}; to overwrite the document with it, run `{again}`",

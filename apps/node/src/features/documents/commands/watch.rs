@@ -32,7 +32,8 @@ async fn print(
         let text = node.client.document_text(&doc.space, &doc.name, None).await;
         node.explain(text)
     };
-    let (mut left, mut shown) = (count, String::new());
+    let mut left = count;
+    let mut shown = String::new();
     if form == Output::Table {
         // Changes made since subscribing are shown with the first event, or not at all.
         shown = text().await?;

@@ -11,12 +11,12 @@ use aether_consensus::{
     proto::{ballots::Ballot, item::Item},
 };
 use aether_mesh::{access::Wall, identity::peer_id};
+use aether_tables::exact_json;
 use anyhow::{Context as _, bail};
 use comfy_table::Cell;
 use serde_json::{Value, json};
 
 use crate::{
-    exact_json,
     features::groups::{
         cli::{GroupArgs, GroupCallArgs, Position},
         proof::{ProofFile, Proved},

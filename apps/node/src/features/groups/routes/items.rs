@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aether_consensus::{Applied, SubmitError, View};
+use aether_tables::exact_json;
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -13,7 +14,6 @@ use serde_json::Value;
 
 use super::{group_problem, submit_problem};
 use crate::{
-    exact_json,
     features::groups::{
         Api,
         registry::{Change, Command, Entry, Expected, Registry, error::Refused, query},

@@ -169,7 +169,8 @@ async fn show(common: &Common, node: &Connected, name: &str) -> anyhow::Result<(
         let host = member.and_then(|member| member.host.as_deref()).unwrap_or("-");
         let mut notes = member.map(|m| commands::member_notes(m, "shards")).unwrap_or_default();
         notes.extend(node.is_draining.then(|| "draining".to_owned()));
-        let (peer, shards) = (node.peer.to_string(), node.shards.to_string());
+        let peer = node.peer.to_string();
+        let shards = node.shards.to_string();
         nodes.add_row([number.to_string(), peer, output::sanitize(host), shards, notes.join(", ")]);
     }
     let numbers = |peers: &[PeerId]| {

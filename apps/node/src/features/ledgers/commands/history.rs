@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, io, ops::Range, time::Duration};
 use aether_core::Hash;
 use aether_ledger::{Address, TransactionId, tokens::Symbol};
 use aether_mesh::access::Wall;
+use aether_tables::csv_writer::{CsvWriter, escape};
 use anyhow::{Context as _, bail};
 use comfy_table::{Cell, CellAlignment};
 use serde_json::Value;
@@ -20,11 +21,7 @@ use crate::{
         },
     },
     server::Problem,
-    terminal::{
-        Common, Connected, Output,
-        csv_writer::{CsvWriter, escape},
-        output,
-    },
+    terminal::{Common, Connected, Output, output},
 };
 
 /// The number of changes per request, and the number shown by default.

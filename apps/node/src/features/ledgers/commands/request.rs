@@ -166,7 +166,7 @@ async fn submit(
             };
             let why = match &error {
                 ClientError::Refused(Problem { status: 400, detail, .. }) if once => {
-                    format!("--id requires a node of this release, so upgrade the node: {detail}")
+                    format!("--id is not supported by this node: upgrade the node: {detail}")
                 }
                 error => errors::error_chain(error),
             };

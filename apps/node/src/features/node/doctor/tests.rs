@@ -95,7 +95,8 @@ fn clocks_that_keep_messages_back_are_reported() {
 
 #[test]
 fn a_clock_is_wrong_if_most_others_are_ahead() {
-    let (hour, some) = (Duration::from_secs(3600), Duration::from_secs(60));
+    let hour = Duration::from_secs(3600);
+    let some = Duration::from_secs(60);
     let clock = finding_text("clock", true, |facts| facts.ahead = vec![some, hour, hour]);
     has(&clock, &["1h", "behind", "NTP"]);
     for ahead in [vec![], vec![some, some, hour], vec![Duration::ZERO, hour], vec![MAX_LEAD]] {

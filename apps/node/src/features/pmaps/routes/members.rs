@@ -122,7 +122,8 @@ pub(super) async fn expel(
     State(api): State<Api>,
     Path((map, peer)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    let (map, peer) = (open(&api, &map, &DeadlineQuery::default()).await?, parse_peer(&peer)?);
+    let map = open(&api, &map, &DeadlineQuery::default()).await?;
+    let peer = parse_peer(&peer)?;
     map.remove_member(&peer).await.map_err(pmap_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }

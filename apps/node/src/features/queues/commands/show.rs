@@ -91,10 +91,13 @@ pub(super) fn overview(Overview { queues, streams }: &Overview) -> anyhow::Resul
 
 pub(super) fn tasks(tasks: &[Task]) -> anyhow::Result<()> {
     let rows = tasks.iter().map(|it| {
-        let (worker, error) = (it.worker.clone(), it.error.as_deref().map(short));
-        let (number, attempts, payload) =
-            (it.task.to_string(), it.attempts.to_string(), text(&it.payload));
-        let (worker, error) = (worker.unwrap_or_default(), error.unwrap_or_default());
+        let worker = it.worker.clone();
+        let error = it.error.as_deref().map(short);
+        let number = it.task.to_string();
+        let attempts = it.attempts.to_string();
+        let payload = text(&it.payload);
+        let worker = worker.unwrap_or_default();
+        let error = error.unwrap_or_default();
         [number, relative(it.since), attempts, worker, short(&payload), error]
     });
     table("TASK SINCE ATTEMPTS WORKER PAYLOAD ERROR", rows)
@@ -149,7 +152,8 @@ pub(super) fn settings(common: &Common, it: &QueueSettings) -> anyhow::Result<()
 
 pub(super) fn workers(workers: &[Worker]) -> anyhow::Result<()> {
     let rows = workers.iter().map(|it| {
-        let (queues, task) = (it.queues.join(" "), it.last_lease.map(relative).unwrap_or_default());
+        let queues = it.queues.join(" ");
+        let task = it.last_lease.map(relative).unwrap_or_default();
         [
             it.name.clone(),
             short(&queues),
@@ -164,7 +168,8 @@ pub(super) fn workers(workers: &[Worker]) -> anyhow::Result<()> {
 
 pub(super) fn schedules(schedules: &[Schedule]) -> anyhow::Result<()> {
     let rows = schedules.iter().map(|it| {
-        let (times, next) = (format!("{} {}", it.cron, it.zone), it.next.map(relative));
+        let times = format!("{} {}", it.cron, it.zone);
+        let next = it.next.map(relative);
         let [fired, skipped] = [it.fired, it.skipped].map(|count| count.to_string());
         [it.name.clone(), times, it.queue.clone(), next.unwrap_or_default(), fired, skipped]
     });

@@ -76,7 +76,8 @@ impl TryFrom<QueueSettings> for QueueConfig {
 
 impl From<QueueStatus> for Queue {
     fn from(it: QueueStatus) -> Self {
-        let (config, time) = (it.config, |it: Duration| Some(it.as_secs_f64()));
+        let config = it.config;
+        let time = |it: Duration| Some(it.as_secs_f64());
         let rate = |it: Limits| it.interval.map(|it| it.as_secs_f64().recip());
         let settings = QueueSettings {
             lease_seconds: time(config.lease),
@@ -90,7 +91,8 @@ impl From<QueueStatus> for Queue {
             key_concurrency: config.key_limits.concurrency,
             key_rate: rate(config.key_limits),
         };
-        let (oldest_seconds, stall) = (it.oldest.as_secs_f64(), it.stall.map(|it| it.to_string()));
+        let oldest_seconds = it.oldest.as_secs_f64();
+        let stall = it.stall.map(|it| it.to_string());
         let QueueStatus { name, ready, waiting, delayed, leased, dead, completed, failed, .. } = it;
         Self {
             name,
@@ -153,7 +155,9 @@ impl From<WorkerStatus> for Worker {
 
 impl From<ScheduleStatus> for Schedule {
     fn from(ScheduleStatus { name, schedule, next, fired, skipped, .. }: ScheduleStatus) -> Self {
-        let (cron, zone, queue) = (schedule.cron, schedule.zone, schedule.task.queue);
+        let cron = schedule.cron;
+        let zone = schedule.zone;
+        let queue = schedule.task.queue;
         Self { name, cron, zone, queue, next, fired, skipped }
     }
 }

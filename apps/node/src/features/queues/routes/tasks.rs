@@ -32,7 +32,8 @@ async fn waiting<T, F: Future<Output = Result<T, aether_queue::Error>>>(
     wait_seconds: Option<f64>,
     work: impl FnOnce(Duration) -> F,
 ) -> Result<T, Problem> {
-    let (wait, mut shutdown) = (seconds(wait_seconds)?.unwrap_or_default(), api.shutdown());
+    let wait = seconds(wait_seconds)?.unwrap_or_default();
+    let mut shutdown = api.shutdown();
     if wait > MAX_WAIT {
         return Err(invalid(
             "`wait_seconds` too large: the limit is 25; poll again to wait longer",
@@ -98,8 +99,10 @@ pub(super) async fn report(
     Path(id): Path<u64>,
     Json(report): Json<TaskReport>,
 ) -> Result<StatusCode, Problem> {
-    let (tasks, lease) = (open(&api)?.tasks(), Lease { id, token: report.token });
-    let (delay, error) = (seconds(report.delay_seconds)?, report.error.unwrap_or_default());
+    let tasks = open(&api)?.tasks();
+    let lease = Lease { id, token: report.token };
+    let delay = seconds(report.delay_seconds)?;
+    let error = report.error.unwrap_or_default();
     match report.outcome {
         TaskOutcome::Complete => tasks.complete(lease, bytes(report.result)?).await?,
         TaskOutcome::Fail => {

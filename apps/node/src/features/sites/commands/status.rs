@@ -23,7 +23,8 @@ struct Status {
 }
 
 pub(super) async fn show(common: &Common, place: &SiteArgs) -> anyhow::Result<()> {
-    let (node, host) = (Connected::new(common, &place.remote)?, place.host.as_deref());
+    let node = Connected::new(common, &place.remote)?;
+    let host = place.host.as_deref();
     let site = node.explain(node.client.site(host).await)?;
     // A node of an earlier release has no details.
     let details = node.client.site_details(host).await.unwrap_or_else(|_| {
@@ -113,7 +114,8 @@ fn edge(member: &SiteMember, is_self: bool) -> String {
 }
 
 fn figures(figures: &SiteFigures) -> Vec<(&'static str, String)> {
-    let (hits, all) = (figures.hits, figures.hits + figures.misses);
+    let hits = figures.hits;
+    let all = figures.hits + figures.misses;
     let share = match all {
         0 => "no requests yet".to_owned(),
         all => format!("{hits} of {all} requests, {:.1} %", hits as f64 * 100.0 / all as f64),

@@ -60,8 +60,8 @@ fn combined(access: &Access) -> String {
         format!("{}/{}/{}:{} +0000", &date[5..7], &date[8..11], &date[12..16], &date[17..25]);
     let [referer, agent, cache] = [&access.referer, &access.user_agent, &access.cache_status]
         .map(|value| value.as_ref().map_or(&b"-"[..], HeaderValue::as_bytes).escape_ascii());
-    let (path, host) =
-        (access.path.as_bytes().escape_ascii(), access.host.as_deref().unwrap_or("-"));
+    let path = access.path.as_bytes().escape_ascii();
+    let host = access.host.as_deref().unwrap_or("-");
     format!(
         "{client} - - [{time}] \"{method} {path} {version:?}\" {} {bytes} \"{referer}\" \
          \"{agent}\" \"{cache}\" {host} {:.3}\n",

@@ -115,7 +115,8 @@ impl Acme {
     ) -> anyhow::Result<Self> {
         let cdn = &settings.cdn;
         let authority = Authority::new(cdn, challenges)?;
-        let (path, directory) = (settings.data.join("acme"), authority.directory.clone());
+        let path = settings.data.join("acme");
+        let directory = authority.directory.clone();
         let folder = Folder::new(path, directory, cdn.acme_email.clone());
         Ok(Self { authority, folder, has_http: cdn.redirect.is_some(), shown, expiry })
     }

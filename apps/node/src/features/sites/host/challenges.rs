@@ -84,8 +84,8 @@ impl Challenges {
     /// Returns the certificate for a TLS-ALPN-01 handshake.
     pub(super) fn certificate(&self, domain: &str) -> Option<CertifiedKey> {
         let digest = Sha256::digest(self.get(domain, domain)?);
-        let (key, mut params) =
-            (KeyPair::generate().ok()?, CertificateParams::new([domain.to_owned()]).ok()?);
+        let key = KeyPair::generate().ok()?;
+        let mut params = CertificateParams::new([domain.to_owned()]).ok()?;
         params.custom_extensions.push(CustomExtension::new_acme_identifier(&digest));
         let certificate = params.self_signed(&key).ok()?;
         let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());

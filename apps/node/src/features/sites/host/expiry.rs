@@ -45,7 +45,8 @@ impl Expiry {
         let from_files = self.files.shown_by(LISTENER).and_then(|pem| {
             let validity =
                 Validity::of(&CertificateDer::from_pem_slice(pem.as_bytes()).ok()?).ok()?;
-            let (domain, expires) = (FROM_FILES.to_owned(), Some(seconds(validity.end)));
+            let domain = FROM_FILES.to_owned();
+            let expires = Some(seconds(validity.end));
             Some(SiteCertificate { domain, expires, next_order: None, problem: None })
         });
         self.ordered().values().cloned().chain(from_files).collect()

@@ -80,7 +80,8 @@ impl Hosting {
     }
 
     pub(super) async fn configure_first(&self, site: &HostedSite, cdn: &Cdn) -> anyhow::Result<()> {
-        let (urls, health) = (cdn.origin.clone(), cdn.health.clone());
+        let urls = cdn.origin.clone();
+        let health = cdn.health.clone();
         ensure!(health.is_none() || !urls.is_empty(), "cdn.health requires cdn.origin: set both");
         self.configure(site, (!urls.is_empty()).then_some(Source::Servers { urls, health })).await
     }
@@ -94,7 +95,8 @@ impl Hosting {
                     "invalid cdn.hosts entry {entry}: expected HOST=URL, HOST=TICKET or HOST=NAME"
                 )
             })?;
-            let (host, is_url) = (host.to_ascii_lowercase(), given.contains("://"));
+            let host = host.to_ascii_lowercase();
+            let is_url = given.contains("://");
             let wanted = if is_url { &host } else { given };
             let site = match known.values().chain(by_host.values()).find(|it| it.wanted == wanted) {
                 Some(site) => Arc::clone(site),
@@ -112,7 +114,8 @@ impl Hosting {
     /// source, so that neither a restart nor a new edge undoes `aether cdn origin` or `aether cdn
     /// publish`.
     async fn configure(&self, site: &HostedSite, source: Option<Source>) -> anyhow::Result<()> {
-        let (key, text) = (site.space.id().to_string(), serde_json::to_vec(&source)?);
+        let key = site.space.id().to_string();
+        let text = serde_json::to_vec(&source)?;
         let before = self.configured.get(key.as_bytes())?;
         let has_changed = before.as_ref().is_some_and(|before| before[..] != text[..]);
         match (source, site.edge.source()) {
@@ -162,7 +165,8 @@ impl Hosting {
         if is_ticket(TICKET_PREFIX) || is_ticket(PartnerTicket::PREFIX) {
             edge.wait_for_source(SOURCE_TIMEOUT).await;
         }
-        let (wanted, guard) = (wanted.to_owned(), Mutex::new(Some(guard)));
+        let wanted = wanted.to_owned();
+        let guard = Mutex::new(Some(guard));
         Ok(Arc::new(HostedSite { edge, space, wanted, guard }))
     }
 

@@ -69,8 +69,10 @@ impl Front<'_> {
         expiry: &Arc<Expiry>,
         listeners: &mut Listeners,
     ) -> anyhow::Result<Started> {
-        let (settings, first) = (self.settings, &self.sites.first.edge);
-        let (cdn, address) = (&settings.cdn, socket.local_addr()?);
+        let settings = self.settings;
+        let first = &self.sites.first.edge;
+        let cdn = &settings.cdn;
+        let address = socket.local_addr()?;
         let cache = if cdn.compress.unwrap_or(true) { cache.compressing() } else { cache };
         let server = self.limit(Server::new(cache, first.clone(), first.host()))?;
         let mut server =
@@ -78,7 +80,8 @@ impl Front<'_> {
         if let Some(max_age) = cdn.hsts {
             server = server.hsts(max_age);
         }
-        let (url, tasks) = (format!("http://{address}"), JoinSet::new());
+        let url = format!("http://{address}");
+        let tasks = JoinSet::new();
         let mut started = Started { url, domains: None, tasks, access_log: None };
         if let Some(path) = &cdn.access_log {
             let reopen = listeners.reopen_logs.subscribe();

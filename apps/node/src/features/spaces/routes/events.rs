@@ -83,7 +83,8 @@ impl Subscriber {
 
     /// Builds the event for a change, with the key's current value.
     async fn on_change(&mut self, key: String, at: Position) -> EventWithId {
-        let (map, asked) = (self.map.clone(), key.clone());
+        let map = self.map.clone();
+        let asked = key.clone();
         let value = tokio::task::spawn_blocking(move || map.get(&asked)).await;
         let position = at.as_number();
         let event = match value {

@@ -68,7 +68,8 @@ pub(super) async fn grant(
         SpaceRole::Writer => Role::Writer,
         SpaceRole::Admin => Role::Admin,
     };
-    let (space, peer) = (open(&api.spaces, &space).await?, parse_peer(&peer)?);
+    let space = open(&api.spaces, &space).await?;
+    let peer = parse_peer(&peer)?;
     space.grant(&peer, role).await.map_err(access_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -91,7 +92,8 @@ pub(super) async fn expel(
     State(api): State<Api>,
     Path((space, peer)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    let (space, peer) = (open(&api.spaces, &space).await?, parse_peer(&peer)?);
+    let space = open(&api.spaces, &space).await?;
+    let peer = parse_peer(&peer)?;
     space.remove(&peer).await.map_err(access_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }

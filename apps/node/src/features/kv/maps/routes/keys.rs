@@ -130,7 +130,8 @@ pub(super) async fn txn(
     headers: HeaderMap,
     Json(request): Json<Value>,
 ) -> Result<Json<Value>, Problem> {
-    let (map, request) = (api.maps.get(&name)?, TxnRequest::from_gateway(&request));
+    let map = api.maps.get(&name)?;
+    let request = TxnRequest::from_gateway(&request);
     let request = request.map_err(|why| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why))?;
     let response = match headers.get("idempotency-key") {
         Some(id) => map.txn_once(id, request).await?,

@@ -186,7 +186,8 @@ impl HttpClient for Http {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> BoxFuture<'static, Result<BytesResponse, instant_acme::Error>> {
-        let (Self { client, imposed }, request) = (self.clone(), request.map(reqwest::Body::wrap));
+        let Self { client, imposed } = self.clone();
+        let request = request.map(reqwest::Body::wrap);
         Box::pin(async move {
             let response = async { client.execute(request.try_into()?).await }.await;
             let response = response.map_err(|error| instant_acme::Error::Other(error.into()))?;

@@ -39,7 +39,8 @@ impl Folder {
 
     /// Writes a file. On failure, keeps it in memory for [`save`](Self::save) to retry.
     pub(super) fn write(&mut self, file: &str, text: String) {
-        let (path, whole) = (self.path.join(file), self.title(file) + &text);
+        let path = self.path.join(file);
+        let whole = self.title(file) + &text;
         let written = std::fs::create_dir_all(&self.path)
             .and_then(|()| replace(&path, whole.as_bytes(), Readers::Owner));
         let was_unsaved = self.unsaved.remove(file).is_some();

@@ -97,7 +97,8 @@ impl Failures {
             wait = wait.min(HOUR.max(left / 2));
         }
         let imposed_until = seconds(now + imposed.unwrap_or_default().min(MAX_IMPOSED));
-        let (count, last_error) = (self.count.saturating_add(1), Some(error));
+        let count = self.count.saturating_add(1);
+        let last_error = Some(error);
         *self = Self { count, retry_at: seconds(now + wait), imposed_until, last_error };
     }
 
