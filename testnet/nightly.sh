@@ -24,6 +24,7 @@
 #   systems   whether all compiles for macOS and Windows
 #   compat    programs written for an earlier release, built from a git URL; and that release's
 #             nodes in one mesh with today's            AETHER_OLD names its program
+#   api       whether the libraries' public API still has all of the last release's
 #   soak      steady writing, 30 minutes in each way    AETHER_SOAK_MINUTES
 #   fuzz      each decoder, ten minutes                 AETHER_FUZZ_SECONDS
 #   mutants   every mutant of every crate that has some
@@ -105,6 +106,10 @@ systems() {
     ./testnet/systems.sh
 }
 
+api() {
+    ./testnet/compat/api.sh
+}
+
 compat() {
     local status=0
     ./testnet/compat/git.sh || status=1
@@ -136,10 +141,10 @@ bench() {
 
 parts=("$@")
 [[ ${#parts[@]} -gt 0 ]] ||
-    parts=(seeds values kills store queue web tour networks systems compat soak fuzz mutants bench)
+    parts=(seeds values kills store queue web tour networks systems compat api soak fuzz mutants bench)
 for part in "${parts[@]}"; do
     case $part in
-        seeds | values | kills | store | queue | web | tour | networks | systems | compat) ;;
+        seeds | values | kills | store | queue | web | tour | networks | systems | compat | api) ;;
         soak | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac

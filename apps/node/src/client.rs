@@ -36,7 +36,8 @@ const MAX_URL: usize = 65_534;
 pub enum ClientError {
     /// The API URL is invalid.
     #[error(
-        "invalid URL {url:?}: expected one such as http://127.0.0.1:7070 or https://node1.example:7070"
+        "invalid URL {url:?}: expected one such as http://127.0.0.1:7070 or \
+         https://node1.example:7070"
     )]
     Url {
         /// The given URL.

@@ -1,8 +1,8 @@
 //! The lifecycle of applications that Raft replicates, written once for all of them.
 //!
 //! A feature implements [`RaftApp`], and keeps its handles in a [`Registry`], which creates, joins,
-//! restores and forgets them. An application that is a single Raft group implements [`SingleGroup`] too, and
-//! so gets member changes, leaving and recovery. `client.rs`, `commands.rs` and
+//! restores and forgets them. An application that is a single Raft group implements [`SingleGroup`]
+//! too, and so gets member changes, leaving and recovery. `client.rs`, `commands.rs` and
 //! `backup.rs` are the other side of the same operations.
 
 pub(crate) mod backup;

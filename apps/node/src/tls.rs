@@ -236,8 +236,9 @@ struct PemPair {
 /// Whether a certificate, starting at its creation-time line, is due for renewal. Certificates from
 /// earlier releases have no such line and no expiry.
 fn is_due(stored: &[u8], now: Wall) -> bool {
-    let line =
-        stored.strip_prefix(TIME.as_bytes()).and_then(|rest| rest.split(|it| *it == b'\n').next());
+    let line = stored
+        .strip_prefix(TIME.as_bytes())
+        .and_then(|rest| rest.split(|byte| *byte == b'\n').next());
     let made = line.and_then(|line| str::from_utf8(line).ok()?.trim().parse::<u64>().ok());
     // The clock may have been wrong when the certificate was created.
     made.is_none_or(|made| !(not_before(made)..made + RENEW_AFTER).contains(&now.as_secs()))
@@ -359,7 +360,7 @@ mod tests {
             }
         }
         let mut roots = RootCertStore::empty();
-        trusted.iter().for_each(|it| roots.add(it.clone()).unwrap());
+        trusted.iter().for_each(|root| roots.add(root.clone()).unwrap());
         let client = ClientConfig::builder_with_details(provider(), Arc::new(FixedTime(now)));
         let client = client.with_protocol_versions(&[&TLS13]).unwrap();
         let client = client.with_root_certificates(roots).with_no_client_auth();

@@ -2,7 +2,7 @@
 
 use aether_mesh::{Node, Preset};
 
-use super::*;
+use super::{rows::Rows, *};
 use crate::{
     Options, Store,
     rpc::{RangeRequest, RequestOp},

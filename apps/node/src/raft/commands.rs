@@ -48,7 +48,8 @@ fn condition(health: &Replication) -> String {
     output::sanitize(&format!("{}{}", health.summary, advice.collect::<String>()))
 }
 
-/// Waits until a cluster's health satisfies a condition. The health is `None` once this node has left.
+/// Waits until a cluster's health satisfies a condition. The health is `None` once this node has
+/// left.
 pub(crate) async fn wait(
     node: &Connected,
     cluster: Cluster<'_>,

@@ -45,7 +45,8 @@ struct Inner<A> {
 impl<A: RaftApp> Registry<A> {
     const NAMESPACE: Namespace = A::KIND.namespace.expect("a Raft application has a namespace");
 
-    /// Opens all that the node has stored. One that is corrupt doesn't keep the others from running.
+    /// Opens all that the node has stored. One that is corrupt doesn't keep the others from
+    /// running.
     pub(crate) async fn open(
         node: &Node,
         kinds: &'static [&'static Kind],

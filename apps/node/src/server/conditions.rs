@@ -36,7 +36,9 @@ fn matches_tag(headers: &HeaderMap, name: HeaderName, tag: Option<&HeaderValue>)
     Some(all.filter_map(|value| value.to_str().ok()).any(|value| match &tag {
         None => false,
         // Tags may contain commas, so split at quotes: every second piece is a tag.
-        Some(tag) => value.trim() == "*" || value.split('"').skip(1).step_by(2).any(|it| it == tag),
+        Some(tag) => {
+            value.trim() == "*" || value.split('"').skip(1).step_by(2).any(|listed| listed == tag)
+        }
     }))
 }
 
@@ -103,7 +105,8 @@ fn is_supported(path: &str) -> bool {
 
 async fn add_etag(response: Response) -> Response {
     let kind = response.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
-    let is_text = kind.is_some_and(|it| it == b"application/json" || it.starts_with(b"text/"));
+    let is_text =
+        kind.is_some_and(|kind| kind == b"application/json" || kind.starts_with(b"text/"));
     let is_short = response.body().size_hint().upper().is_some_and(|size| size <= MAX_HASHED);
     if !is_text || !is_short {
         return response;

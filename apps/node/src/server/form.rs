@@ -36,7 +36,8 @@ impl Form {
     /// Returns the next file, skipping other fields such as buttons.
     pub(crate) async fn next_file(&mut self) -> Result<Option<Field<'static>>, Problem> {
         while let Some(field) = self.0.next_field().await.map_err(malformed)? {
-            let is_content = field.content_type().is_some_and(|it| it.subtype() == "octet-stream");
+            let is_content =
+                field.content_type().is_some_and(|kind| kind.subtype() == "octet-stream");
             if field.file_name().is_some() || is_content {
                 return Ok(Some(field));
             }

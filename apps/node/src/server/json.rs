@@ -22,7 +22,9 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for ExactJson<T> {
     async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
         let (head, body) = request.into_parts();
         let whole = Request::from_parts(head.clone(), body);
-        let bytes = Bytes::from_request(whole, state).await.map_err(|it| it.into_response())?;
+        let bytes = Bytes::from_request(whole, state)
+            .await
+            .map_err(|rejection| rejection.into_response())?;
         // Reject invalid JSON in the same way as other routes.
         let again = Request::from_parts(head, Body::from(bytes.clone()));
         if let Err(refused) = axum::Json::<IgnoredAny>::from_request(again, state).await {

@@ -55,7 +55,7 @@ pub(super) async fn normalize(mut request: Request, next: Next) -> Response {
         headers.insert(header::CONTENT_TYPE, kind);
     }
     let encoding =
-        headers.get(header::CONTENT_ENCODING).map(|it| it.as_bytes().to_ascii_lowercase());
+        headers.get(header::CONTENT_ENCODING).map(|coding| coding.as_bytes().to_ascii_lowercase());
     match encoding.as_deref() {
         None => next.run(request).await,
         Some(b"" | b"identity") => {

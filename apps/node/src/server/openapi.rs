@@ -163,7 +163,9 @@ fn fix_content(of: &mut Value) {
             content["schema"] = json!({ "type": "string", "format": "binary" });
         }
         if kind == "text/event-stream" {
-            let event = content["schema"]["$ref"].as_str().and_then(|it| it.rsplit('/').next());
+            let event = content["schema"]["$ref"]
+                .as_str()
+                .and_then(|reference| reference.rsplit('/').next());
             let event = event.unwrap_or("value");
             let about = format!("Server-sent events. The data of each is a `{event}` in JSON.");
             content["schema"] = json!({ "type": "string", "description": about });
@@ -176,7 +178,8 @@ fn fix_content(of: &mut Value) {
 ///
 /// `GET /v1/blobs` is `listBlobs`, and `POST /v1/spaces/{space}/close` is `closeSpace`.
 fn operation_id(path: &str, method: &str, is_stream: bool) -> String {
-    let parts: Vec<&str> = path.split('/').filter(|it| !it.is_empty() && *it != "v1").collect();
+    let parts: Vec<&str> =
+        path.split('/').filter(|part| !part.is_empty() && *part != "v1").collect();
     let (last, before) = parts.split_last().expect("each path has a part");
     let mut words: Vec<&str> = Vec::new();
     for (at, part) in before.iter().enumerate() {
@@ -191,7 +194,7 @@ fn operation_id(path: &str, method: &str, is_stream: bool) -> String {
     let is_list = !is_name && singular(last) != *last;
     let mut what = last.split('.').next().unwrap_or(last);
     if is_name {
-        let is_second = before.last().is_some_and(|it| it.starts_with('{'));
+        let is_second = before.last().is_some_and(|part| part.starts_with('{'));
         what = if is_second { last.trim_matches(['{', '}']) } else { "" };
     }
     let verb = match method {
@@ -223,7 +226,8 @@ fn capitalized(word: &str) -> String {
 fn request_schemas(document: &Value) -> BTreeSet<String> {
     let paths = document["paths"].as_object().into_iter().flatten();
     let operations = paths.filter_map(|(_, item)| item.as_object()).flatten();
-    let mut left: Vec<&Value> = operations.filter_map(|(_, it)| it.get("requestBody")).collect();
+    let mut left: Vec<&Value> =
+        operations.filter_map(|(_, operation)| operation.get("requestBody")).collect();
     let mut found = BTreeSet::new();
     while let Some(value) = left.pop() {
         match value {
@@ -258,7 +262,8 @@ fn require_nullable(schema: &mut Value) {
             .for_each(require_nullable);
     }
     let properties = schema["properties"].as_object().into_iter().flatten();
-    let nullable = properties.filter(|(_, it)| is_nullable(it)).map(|(name, _)| json!(name));
+    let nullable =
+        properties.filter(|(_, schema)| is_nullable(schema)).map(|(name, _)| json!(name));
     let nullable: Vec<Value> = nullable.collect();
     if !nullable.is_empty() {
         let required = object(schema).entry("required").or_insert(json!([]));
@@ -310,7 +315,7 @@ fn flat(schema: &Value, all: &Object) -> Value {
     let Some(parts) = schema["allOf"].as_array() else { return schema.clone() };
     let mut choices = vec![json!({ "type": "object", "properties": {}, "required": [] })];
     for part in parts {
-        let name = part["$ref"].as_str().and_then(|it| it.rsplit('/').next());
+        let name = part["$ref"].as_str().and_then(|reference| reference.rsplit('/').next());
         let part = flat(name.and_then(|name| all.get(name)).unwrap_or(part), all);
         let others = part["oneOf"].as_array().cloned().unwrap_or_else(|| vec![part]);
         let both = |one: &Value| others.iter().map(|other| merge(one, other)).collect::<Vec<_>>();

@@ -107,7 +107,7 @@ impl Section for Api {
         key(
             "api.listen",
             "The HTTP API's address; port 0 picks a free port. Non-loopback addresses require \
-         api.auth = \"token\".",
+             api.auth = \"token\".",
             "\"127.0.0.1:7070\"",
         ),
         key(
@@ -118,25 +118,26 @@ impl Section for Api {
         key(
             "api.auth",
             "API authentication: none, or token (requires a token from `aether api token` or an \
-         invite to this node's closed mesh).",
+             invite to this node's closed mesh).",
             "\"none\"",
         ),
         key(
             "api.tls",
-            "Serve the API over TLS, with a certificate that the node generates once for localhost, \
-         its address and api.hosts.",
+            "Serve the API over TLS, with a certificate that the node generates once for \
+             localhost, its address and api.hosts.",
             "false",
         ),
         key(
             "api.certificate",
-            "PEM file with a certificate chain to use instead. Reread every minute. Implies api.tls.",
+            "PEM file with a certificate chain to use instead. Reread every minute. Implies \
+             api.tls.",
             "\"/etc/aether/api.pem\"",
         ),
         key("api.key", "PEM file with the certificate's private key.", "\"/etc/aether/api.key\""),
         key(
             "api.client_ca",
             "PEM file with CA certificates. Clients must present a certificate issued by one, and \
-         also a token if api.auth requires it. Requires TLS.",
+             also a token if api.auth requires it. Requires TLS.",
             "\"/etc/aether/clients.pem\"",
         ),
     ];

@@ -1,4 +1,5 @@
-//! The settings of the mesh node: the keys outside any section, and the sections `network`, `roles`,
+//! The settings of the mesh node: the keys outside any section, and the sections `network`,
+//! `roles`,
 //! `access` and `blobs`.
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};

@@ -11,7 +11,9 @@ use serde::Serialize;
 pub(crate) fn print_value(value: &[u8]) -> anyhow::Result<()> {
     let mut out = io::stdout();
     match out.is_terminal() {
-        true => String::from_utf8_lossy(value).lines().try_for_each(|it| line(&sanitize(it)))?,
+        true => {
+            String::from_utf8_lossy(value).lines().try_for_each(|text| line(&sanitize(text)))?
+        }
         false => out.write_all(value).and_then(|()| out.flush())?,
     }
     Ok(())

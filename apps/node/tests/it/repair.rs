@@ -3,11 +3,14 @@
 
 use std::{fs, path::Path};
 
+use aether_core::SecretKey;
+use aether_ledger::Signers;
+use aether_store::{Batch, Durability, Options, Store};
 use serde_json::{Value, json};
 
 use crate::{
     spaces::space_pair,
-    support::{Node, aether, failure, output, stderr, stdout, until},
+    support::{DEADLINE, Node, aether, failure, http, output, stderr, stdout, until},
 };
 
 /// Flips a bit in the middle of a file's content.
@@ -106,4 +109,82 @@ async fn a_repair_that_was_interrupted_is_finished() {
     fs::rename(data.join("store"), data.join("store.repairing")).unwrap();
     let gone = failure(&output(&mut node.aether(&["repair"])), 1);
     assert!(gone.contains("there is nothing to repair"), "{gone}");
+}
+
+fn ok(node: &Node, line: &str) -> String {
+    let done = output(&mut node.aether(&line.split_whitespace().collect::<Vec<_>>()));
+    assert!(done.status.success(), "{line}: {}", stderr(&done));
+    stdout(&done)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_names_each_replica_that_it_drops() {
+    let mut node = Node::start("dropped", &[]).await;
+    for line in ["kv create orders", "kv map create carts --shards 4", "queue create"] {
+        ok(&node, line);
+    }
+    // The bit is flipped in the middle of the journal, which must be after those creations.
+    for round in 0..40_u8 {
+        let noise = (0..2048_u32)
+            .map(|n| aether_core::BlobId::of(&[&n.to_be_bytes()[..], &[round]].concat()));
+        let value = noise.flat_map(|hash| *hash.as_bytes()).collect();
+        node.client.put_in_store("orders", "key", value).await.unwrap();
+    }
+    node.program.signal("TERM");
+    node.program.ended().await;
+    flip(&node.data().join("store/engine/0.jnl"));
+
+    let dry = stderr(&output(&mut node.aether(&["repair", "--dry-run"])));
+    for expected in [
+        "store orders: join it again with `aether kv join`",
+        "map carts: join it again with `aether kv map join`",
+        "broker default: join it again with `aether queue join`",
+    ] {
+        assert_eq!(dry.matches(expected).count(), 1, "{dry}");
+    }
+    let report: Value = serde_json::from_str(&ok(&node, "repair -o json")).unwrap();
+    let dropped = report["dropped"].as_array().unwrap().iter();
+    let mut dropped: Vec<_> =
+        dropped.map(|one| format!("{} {}", one["kind"], one["name"])).collect();
+    dropped.sort();
+    assert_eq!(dropped, [r#""broker" "default""#, r#""shardmap" "carts""#, r#""store" "orders""#]);
+    let node = Node::start_in(node.home, "dropped", &[]).await;
+    assert_eq!(node.client.replication().await.unwrap(), []);
+}
+
+/// Overwrites the row with the state that a group starts from, so that the group fails to open.
+async fn break_group(data: &Path, id: &str) {
+    let store = Store::open(data.join("store"), Options::default()).expect("the node has stopped");
+    let mut key = data_encoding::HEXLOWER.decode(id.as_bytes()).expect("an id is hex");
+    key.push(8);
+    let mut batch = Batch::new();
+    batch.put(&store.keyspace("groups").expect("it exists"), key, b"garbage");
+    store.commit(batch, Durability::Synced).await.expect("there is room");
+    let closing = store.ending();
+    drop(store);
+    assert!(closing.wait(DEADLINE));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_or_ledger_that_fails_to_open_makes_the_node_unready() {
+    let owner = Signers::one(SecretKey::from_bytes([1; 32]).public()).address();
+    let ledger = format!("ledger init coins --validators 1 --fund {owner}=1000");
+    for (kind, create) in [("group", "group create club --validators 1"), ("ledger", &ledger)] {
+        let mut node = Node::start("unready", &[]).await;
+        ok(&node, create);
+        until("readiness", || async { node.client.health().await.unwrap().ok }).await;
+        let id = node.client.groups().await.unwrap().groups.remove(0).id;
+        node.program.signal("TERM");
+        node.program.ended().await;
+        break_group(&node.data(), &id).await;
+
+        let node = Node::start_in(node.home, "unready", &[]).await;
+        let reasons = node.client.health().await.unwrap().reasons;
+        assert_eq!(reasons, [format!("a {kind} has stopped on this node")]);
+        for (path, status) in [("ready", 503), ("ready?local=true", 503), ("live", 200)] {
+            let probe = http().get(format!("{}/health/{path}", node.client.url()));
+            assert_eq!(probe.send().await.unwrap().status(), status, "{kind}: {path}");
+        }
+        assert!(ok(&node, "status").contains("stopped on this node: "), "{kind}");
+    }
 }

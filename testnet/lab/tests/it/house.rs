@@ -22,8 +22,8 @@ fn rank(folder: &str) -> Option<usize> {
     match folder.split_once('/') {
         // The node program bundles the other applications.
         Some(("apps", "node")) => Some(LAYERS.len() + 1),
-        // The applications share it, and it knows nothing of the mesh.
-        Some(("apps", "listener")) => Some(0),
+        // The applications share these, which know nothing of the mesh.
+        Some(("apps", "listener" | "tables")) => Some(0),
         Some(("apps", _)) => Some(LAYERS.len()),
         Some(("testnet", _)) => Some(LAYERS.len() + 2),
         None if folder == "examples" => Some(LAYERS.len() + 2),

@@ -2,13 +2,14 @@
 //!
 //! The order is the table under `# Source layout` in the crate's `lib.rs`: a module may import only
 //! from the rows before its own. Re-exports of the crate root would hide an item's feature, so they
-//! count as imports from above. Tests are exempt.
+//! count as imports from above. Tests are exempt. The program's `features.rs` has such a table too.
 
 use std::{fs, path::Path};
 
 use crate::{house::root, source::collect};
 
-const CRATES: [&str; 3] = ["mesh", "crdt", "consensus"];
+const CRATES: [&str; 8] =
+    ["mesh", "crdt", "consensus", "apps/cdn", "apps/kv", "apps/ledger", "apps/node", "apps/queue"];
 
 /// Returns the modules in the layout table, lowest first.
 fn layers(lib: &str) -> Vec<&str> {
@@ -36,23 +37,39 @@ fn first_segments(path: &str) -> Vec<&str> {
     segments.filter(|segment| !segment.is_empty()).collect()
 }
 
-/// Returns the violations in one file, whose path is relative to `src`.
-fn violations(layers: &[&str], file: &Path, text: &str) -> Vec<String> {
+/// Returns the violations in one file, whose path is relative to the folder of the module `root`.
+fn violations(layers: &[&str], root: &str, file: &Path, text: &str) -> Vec<String> {
     let module = file.with_extension("");
     let module: Vec<&str> = module.iter().filter_map(|part| part.to_str()).collect();
-    if module == ["lib"] || module.contains(&"tests") {
+    if module == ["lib"] || module == ["main"] || module.contains(&"tests") {
         return Vec::new();
     }
     let Some(rank) = layers.iter().position(|layer| *layer == module[0]) else {
-        return vec![format!("add `{}` to the source layout in lib.rs", module[0])];
+        return vec![format!("add `{}` to the source layout", module[0])];
     };
     let lines = text.lines().take_while(|line| *line != "mod tests {");
     let code: String =
         lines.filter_map(|line| line.split("// ").next()?.split("//!").next()).collect();
-    let roots = ["crate::".to_owned(), "super::".repeat(module.len())];
+    let roots = [format!("{root}::"), "super::".repeat(module.len())];
     let paths = roots.iter().flat_map(|root| code.split(root.as_str()).skip(1));
     let upward = paths.flat_map(first_segments).filter(|name| !layers[..=rank].contains(name));
     upward.map(|name| format!("`{}` must not import `{name}`", module[0])).collect()
+}
+
+/// Returns the violations in a folder, whose order is the table in `index`.
+fn check_folder(folder: &Path, index: &Path, root: &str) -> Vec<String> {
+    let index = fs::read_to_string(index).expect("source can be read");
+    let mut files = Vec::new();
+    collect(folder, &mut files);
+    assert!(!files.is_empty(), "no source in {}", folder.display());
+    let mut found = Vec::new();
+    for file in files {
+        let text = fs::read_to_string(&file).expect("source can be read");
+        let relative = file.strip_prefix(folder).expect("the file is in the folder");
+        let wrong = violations(&layers(&index), root, relative, &text);
+        found.extend(wrong.iter().map(|wrong| format!("{}: {wrong}", file.display())));
+    }
+    found
 }
 
 #[test]
@@ -60,23 +77,26 @@ fn features_import_downward_only() {
     let mut found = Vec::new();
     for name in CRATES {
         let source = root().join(name).join("src");
-        let lib = fs::read_to_string(source.join("lib.rs")).unwrap();
-        let mut files = Vec::new();
-        collect(&source, &mut files);
-        for file in files {
-            let text = fs::read_to_string(&file).unwrap();
-            let wrong = violations(&layers(&lib), file.strip_prefix(&source).unwrap(), &text);
-            found.extend(wrong.iter().map(|wrong| format!("{}: {wrong}", file.display())));
-        }
+        found.extend(check_folder(&source, &source.join("lib.rs"), "crate"));
     }
-    assert!(found.is_empty(), "\n{}", found.join("\n"));
+    let features = root().join("apps/node/src/features");
+    found.extend(check_folder(&features, &features.with_extension("rs"), "features"));
+    assert!(
+        found.is_empty(),
+        "
+{}",
+        found.join(
+            "
+"
+        )
+    );
 }
 
 #[test]
 fn an_upward_import_is_found() {
     let layers = layers("//! | `x` |\n//! # Source layout\n//! | `net` | a |\n//! | `blobs` | b |");
     assert_eq!(layers, ["net", "blobs"]);
-    let check = |file: &str, text: &str| violations(&layers, Path::new(file), text);
+    let check = |file: &str, text: &str| violations(&layers, "crate", Path::new(file), text);
     for text in [
         "use crate::blobs::Blobs;",
         "use crate::{\n    net::{A, B},\n    blobs,\n};",
@@ -89,4 +109,7 @@ fn an_upward_import_is_found() {
     assert_eq!(check("net.rs", "use crate::Blobs;").len(), 1);
     assert_eq!(check("new.rs", "").len(), 1);
     assert_eq!(check("net/task.rs", "use super::blobs;\n/// [`crate::blobs`]"), [""; 0]);
+    let nested = "use crate::{features::{blobs::A, net::B}, server::C};";
+    let found = violations(&layers, "features", Path::new("net/routes.rs"), nested);
+    assert_eq!(found, ["`net` must not import `blobs`"]);
 }

@@ -13,6 +13,9 @@ const MAX_COLUMNS: usize = 100;
 /// Identifiers that a pure protocol must not use.
 const IMPURE: [&str; 6] = ["HashMap", "HashSet", "Instant", "SystemTime", "tokio", "libp2p"];
 
+/// The folders whose code must not be [packed](packing). Add each new crate and feature.
+const UNPACKED: [&str; 4] = ["apps/kv/src", "apps/node/src", "apps/queue/src", "apps/tables/src"];
+
 /// Returns all source files of the workspace members, without duplicates.
 fn sources() -> Vec<PathBuf> {
     let mut files = Vec::new();
@@ -99,6 +102,65 @@ fn impurities(path: &Path, text: &str) -> Vec<String> {
         wrong.extend(impure.map(|word| format!("{} a pure protocol names {word}", at + 1)));
     }
     wrong
+}
+
+/// Finds code that is short at the reader's cost: one `let` for several values, tuple constants,
+/// and closures whose argument has no name.
+fn packing(path: &Path, text: &str) -> Vec<String> {
+    if !UNPACKED.iter().any(|folder| path.to_string_lossy().contains(folder)) {
+        return Vec::new();
+    }
+    let lines: Vec<&str> = text.lines().map(str::trim).collect();
+    let mut wrong = Vec::new();
+    for (at, line) in lines.iter().enumerate().filter(|(_, line)| !line.starts_with("//")) {
+        let next = lines.get(at + 1).copied().unwrap_or_default();
+        let statement = if line.ends_with('=') { format!("{line} {next}") } else { (*line).into() };
+        let value = statement.split_once(") = ").map(|(_, value)| value).unwrap_or_default();
+        let is_tuple = value == "("
+            || (value.starts_with('(') && value.ends_with(");") && is_one_group(value));
+        if line.starts_with("let (") && is_tuple {
+            wrong.push(format!("{} use one `let` for each value", at + 1));
+        }
+        let constant = line.split_once("const ").and_then(|(_, rest)| rest.split_once(": "));
+        if constant.is_some_and(|(name, kind)| !name.contains('(') && kind.starts_with('(')) {
+            wrong.push(format!("{} use a named constant for each value", at + 1));
+        }
+        if line.contains("|it|") {
+            wrong.push(format!("{} name the closure's argument", at + 1));
+        }
+    }
+    wrong
+}
+
+/// Whether the parenthesis with which an expression starts stays open until its end.
+fn is_one_group(expression: &str) -> bool {
+    let mut depth = 0;
+    let closes = expression.find(|character| {
+        depth += i32::from(character == '(') - i32::from(character == ')');
+        depth == 0
+    });
+    closes == Some(expression.len() - ");".len())
+}
+
+#[test]
+fn code_is_not_packed() {
+    check_all(packing);
+}
+
+#[test]
+fn packed_code_is_found() {
+    let found = |text| packing(Path::new("apps/kv/src/x.rs"), text).len();
+    for text in [
+        "let (a, b) = (f(), 2);",
+        "let (a, b) =\n(1, 2);",
+        "const A: (u8, u8) = (1, 2);",
+        "x.map(|it| it.0)",
+    ] {
+        assert_eq!(found(text), 1, "{text}");
+    }
+    for text in ["let (a, b) = f();", "let (a, b) = (x.f)(1);", "const A: [(u8, u8); 0] = [];"] {
+        assert_eq!(found(text), 0, "{text}");
+    }
 }
 
 #[test]

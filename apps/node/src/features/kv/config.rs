@@ -45,7 +45,7 @@ impl Section for Kv {
         key(
             "kv.etcd",
             "Listen addresses of the etcd-compatible API: ADDRESS for the store named default, or \
-         STORE=ADDRESS. Default: none.",
+             STORE=ADDRESS. Default: none.",
             "[\"127.0.0.1:2379\"]",
         ),
         key(
@@ -62,7 +62,7 @@ impl Section for Kv {
         key(
             "kv.trust_network",
             "Let other machines use the etcd-compatible API without a client certificate. They can \
-         then change everything in the store.",
+             then change everything in the store.",
             "false",
         ),
     ];

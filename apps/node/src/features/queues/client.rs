@@ -131,7 +131,7 @@ impl Client {
 
     /// Pauses a queue for `time`, or indefinitely if `None`. A zero duration resumes the queue.
     pub async fn pause_queue(&self, queue: &str, time: Option<Duration>) -> Answer {
-        let pause = QueuePause { seconds: time.map(|it| it.as_secs_f64()) };
+        let pause = QueuePause { seconds: time.map(|time| time.as_secs_f64()) };
         self.tell_broker(Method::POST, &["queues", queue, "pause"], &pause).await
     }
 

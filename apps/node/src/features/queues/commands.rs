@@ -112,7 +112,7 @@ fn new_task(args: TaskArgs) -> anyhow::Result<NewTask> {
     let TaskArgs { queue, payload, kind, key, unique, priority, delay } = args;
     let payload =
         Some(payload.map_or_else(|| read_stdin(MAX_PAYLOAD), |text| Ok(text.into_bytes()))?.into());
-    let delay_seconds = delay.map(|it| it.as_secs_f64());
+    let delay_seconds = delay.map(|delay| delay.as_secs_f64());
     Ok(NewTask { queue, payload, kind, key, unique, priority, delay_seconds, ..NewTask::default() })
 }
 
@@ -169,7 +169,7 @@ async fn push(
     match common.output {
         Output::Json => Ok(output::json(&task)?),
         Output::Table => {
-            print_value(&task.result.and_then(|it| it.into_bytes()).unwrap_or_default())
+            print_value(&task.result.and_then(|result| result.into_bytes()).unwrap_or_default())
         }
     }
 }

@@ -49,13 +49,14 @@ impl Section for Queue {
         ),
         key(
             "queue.trust_network",
-            "Let other machines use the Faktory and beanstalkd listeners without a password. They can \
-         then delete all tasks.",
+            "Let other machines use the Faktory and beanstalkd listeners without a password. They \
+             can then delete all tasks.",
             "false",
         ),
         key(
             "queue.gateway",
-            "Let any mesh node with write access push and process tasks without joining the broker.",
+            "Let any mesh node with write access push and process tasks without joining the \
+             broker.",
             "false",
         ),
     ];
@@ -71,7 +72,7 @@ impl Section for Queue {
         ];
         for (key, address, remedy) in unguarded {
             if let Some(address) =
-                address.filter(|it| !self.trust_network && !it.ip().is_loopback())
+                address.filter(|address| !self.trust_network && !address.ip().is_loopback())
             {
                 let why = format!(
                     "{address} is reachable from other machines, and anyone who connects can read \

@@ -96,31 +96,31 @@ impl Section for Cdn {
         key(
             "cdn.listen",
             "Address on which to serve a cached site publicly, over HTTP/1.1 and HTTP/2. Default: \
-         none.",
+             none.",
             "\"0.0.0.0:8080\"",
         ),
         key(
             "cdn.site",
             "The site to serve: a ticket from `aether cdn status` or `aether cdn partner add` on \
-         another edge, or its local name. Default: site, which is created if missing.",
+             another edge, or its local name. Default: site, which is created if missing.",
             "\"space-...\"",
         ),
         key(
             "cdn.origin",
             "The site's origin server, or several with the same content. Applied to all edges when \
-         this setting changes, or if the site has no source yet.",
+             this setting changes, or if the site has no source yet.",
             "[\"https://example.org\"]",
         ),
         key(
             "cdn.health",
             "Path to probe on the origin servers every few seconds; unhealthy ones are skipped. \
-         Default: servers that fail a request are skipped for a while.",
+             Default: servers that fail a request are skipped for a while.",
             "\"/health\"",
         ),
         key(
             "cdn.hosts",
             "Additional sites by host name, as HOST=SITE, where SITE is an origin's URL, a ticket, \
-         or the name of a local space (`aether space create`).",
+             or the name of a local space (`aether space create`).",
             "[\"blog.example.org=http://127.0.0.1:2368\"]",
         ),
         key(
@@ -132,27 +132,28 @@ impl Section for Cdn {
         key(
             "cdn.origin_host",
             "Host header sent to origin servers: client (the client's), origin (the server's own \
-         name), or auto (origin if that name is public, otherwise client).",
+             name), or auto (origin if that name is public, otherwise client).",
             "\"auto\"",
         ),
         key(
             "cdn.trusted_proxies",
             "Addresses or networks of proxies in front of this node, whose X-Forwarded-For, -Proto \
-         and -Host headers are trusted. Default: none.",
+             and -Host headers are trusted. Default: none.",
             "[\"10.0.0.0/8\"]",
         ),
         key("cdn.proxy_protocol", "Expect the PROXY protocol from the trusted proxies.", "false"),
         key("cdn.compress", "Compress text with Brotli, Zstandard or gzip.", "true"),
         key(
             "cdn.access_log",
-            "File to append a line to for each request. It may be rotated at any time. Default: none.",
+            "File to append a line to for each request. It may be rotated at any time. Default: \
+             none.",
             "\"/var/log/aether/access.log\"",
         ),
         key("cdn.access_log_format", "Access log format: combined or json.", "\"combined\""),
         key(
             "cdn.domains",
-            "Domains to serve over HTTPS, with certificates issued and renewed through ACME. Setting \
-         this accepts the certificate authority's terms of service.",
+            "Domains to serve over HTTPS, with certificates issued and renewed through ACME. \
+             Setting this accepts the certificate authority's terms of service.",
             "[\"example.org\", \"www.example.org\"]",
         ),
         key(
@@ -163,24 +164,26 @@ impl Section for Cdn {
         key("cdn.acme_email", "Contact email address for the ACME account.", "\"ops@example.org\""),
         key(
             "cdn.acme_ca",
-            "PEM file with root certificates for a private ACME server. Default: the system's roots.",
+            "PEM file with root certificates for a private ACME server. Default: the system's \
+             roots.",
             "\"/etc/aether/acme-ca.pem\"",
         ),
         key(
             "cdn.redirect",
-            "Address on which to redirect plain HTTP to HTTPS, and to answer ACME HTTP-01 challenges. \
-         Default: none, and ACME uses TLS-ALPN-01.",
+            "Address on which to redirect plain HTTP to HTTPS, and to answer ACME HTTP-01 \
+             challenges. Default: none, and ACME uses TLS-ALPN-01.",
             "\"0.0.0.0:80\"",
         ),
         key(
             "cdn.hsts",
-            "HSTS max-age: how long browsers refuse plain HTTP for the site. Default: no HSTS header.",
+            "HSTS max-age: how long browsers refuse plain HTTP for the site. Default: no HSTS \
+             header.",
             "\"365d\"",
         ),
         key(
             "cdn.certificate",
             "PEM file with the certificate chain for serving the site over TLS. Reloaded within a \
-         minute of a change.",
+             minute of a change.",
             "\"/etc/letsencrypt/live/example.org/fullchain.pem\"",
         ),
         key(

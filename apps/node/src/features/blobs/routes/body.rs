@@ -129,7 +129,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_is_read_whole_or_not_at_all() {
-        let chunks = || ["one", "", "two"].map(|it| Piece::Ok(it.into()));
+        let chunks = || ["one", "", "two"].map(|text| Piece::Ok(text.into()));
         let (fed, all) = read(stream::iter(chunks())).await;
         assert!(fed.is_ok());
         assert_eq!(all.unwrap(), b"onetwo");

@@ -141,7 +141,7 @@ async fn list(common: &Common, node: &Connected) -> anyhow::Result<()> {
         node.explain(tokio::try_join!(node.client.shardmaps(), node.client.replication()))?;
     let mut table = output::table(&["NAME", "NODES", "SHARDS", "STATE"]);
     for map in &maps.maps {
-        let [nodes, shards] = [map.nodes.len(), map.shards.len()].map(|it| it.to_string());
+        let [nodes, shards] = [map.nodes.len(), map.shards.len()].map(|count| count.to_string());
         let state = commands::summary(&health, Cluster::shardmap(&map.name));
         table.add_row([output::sanitize(&map.name), nodes, shards, state]);
     }
@@ -181,9 +181,11 @@ async fn show(common: &Common, node: &Connected, name: &str) -> anyhow::Result<(
     for (number, shard) in map.shards.iter().enumerate() {
         let share = format!("{:.2} %", 100.0 * (shard.end - shard.start) as f64 / 2_f64.powi(32));
         let [on, joining, leaving] =
-            [&shard.replicas, &shard.joining, &shard.leaving].map(|it| numbers(it));
-        let note =
-            shard.splitting_from.map(|it| format!("splitting from {it}")).unwrap_or_default();
+            [&shard.replicas, &shard.joining, &shard.leaving].map(|nodes| numbers(nodes));
+        let note = shard
+            .splitting_from
+            .map(|parent| format!("splitting from {parent}"))
+            .unwrap_or_default();
         shards.add_row([number.to_string(), share, on, joining, leaving, note]);
     }
     Ok(output::line(&format!("\n{nodes}\n\n{shards}"))?)

@@ -63,24 +63,37 @@ pub(super) fn overview(Overview { queues, streams }: &Overview) -> anyhow::Resul
     if queues.is_empty() && streams.is_empty() {
         output::note("no queues or streams yet: try `aether queue push mail hello`");
     }
-    let rows = queues.iter().map(|it| {
-        let counts = [it.ready + it.waiting, it.delayed, it.leased, it.dead, it.completed];
-        let [a, b, c, d, e] = counts.map(|count| count.to_string());
-        let oldest = if it.ready > 0 { output::duration(it.oldest_seconds) } else { String::new() };
-        [it.name.clone(), a, b, c, d, e, oldest, it.stall.clone().unwrap_or_default()]
+    let rows = queues.iter().map(|queue| {
+        let oldest =
+            if queue.ready > 0 { output::duration(queue.oldest_seconds) } else { String::new() };
+        [
+            queue.name.clone(),
+            (queue.ready + queue.waiting).to_string(),
+            queue.delayed.to_string(),
+            queue.leased.to_string(),
+            queue.dead.to_string(),
+            queue.completed.to_string(),
+            oldest,
+            queue.stall.clone().unwrap_or_default(),
+        ]
     });
     if !queues.is_empty() {
         table("QUEUE READY DELAYED LEASED DEAD DONE OLDEST STALL", rows)?;
     }
     let rows = streams.iter().flat_map(|stream| {
         let mut head: [String; 8] = Default::default();
-        (head[0], head[1]) = (stream.name.clone(), stream.messages.to_string());
+        head[0].clone_from(&stream.name);
+        head[1] = stream.messages.to_string();
         head[2] = HumanBytes(stream.bytes).to_string();
-        [head].into_iter().chain(stream.consumers.iter().map(|it| {
-            let [a, b, c] = [it.pending, it.unacked, it.dead].map(|count| count.to_string());
-            let idle = (it.pending > 0).then(|| format!("last used {}", relative(it.active)));
-            let stall = it.stall.clone().or(idle).unwrap_or_default();
-            [String::new(), String::new(), String::new(), it.name.clone(), a, b, c, stall]
+        [head].into_iter().chain(stream.consumers.iter().map(|consumer| {
+            let pending = consumer.pending.to_string();
+            let unacked = consumer.unacked.to_string();
+            let dead = consumer.dead.to_string();
+            let idle =
+                (consumer.pending > 0).then(|| format!("last used {}", relative(consumer.active)));
+            let stall = consumer.stall.clone().or(idle).unwrap_or_default();
+            let name = consumer.name.clone();
+            [String::new(), String::new(), String::new(), name, pending, unacked, dead, stall]
         }))
     });
     if !streams.is_empty() {
@@ -90,15 +103,13 @@ pub(super) fn overview(Overview { queues, streams }: &Overview) -> anyhow::Resul
 }
 
 pub(super) fn tasks(tasks: &[Task]) -> anyhow::Result<()> {
-    let rows = tasks.iter().map(|it| {
-        let worker = it.worker.clone();
-        let error = it.error.as_deref().map(short);
-        let number = it.task.to_string();
-        let attempts = it.attempts.to_string();
-        let payload = text(&it.payload);
-        let worker = worker.unwrap_or_default();
-        let error = error.unwrap_or_default();
-        [number, relative(it.since), attempts, worker, short(&payload), error]
+    let rows = tasks.iter().map(|task| {
+        let number = task.task.to_string();
+        let attempts = task.attempts.to_string();
+        let payload = text(&task.payload);
+        let worker = task.worker.clone().unwrap_or_default();
+        let error = task.error.as_deref().map(short).unwrap_or_default();
+        [number, relative(task.since), attempts, worker, short(&payload), error]
     });
     table("TASK SINCE ATTEMPTS WORKER PAYLOAD ERROR", rows)
 }
@@ -128,50 +139,57 @@ pub(super) fn task(common: &Common, task: &Task) -> anyhow::Result<()> {
     Ok(output::fields(lines)?)
 }
 
-pub(super) fn settings(common: &Common, it: &QueueSettings) -> anyhow::Result<()> {
+pub(super) fn settings(common: &Common, settings: &QueueSettings) -> anyhow::Result<()> {
     if common.output == Output::Json {
-        return Ok(output::json(it)?);
+        return Ok(output::json(settings)?);
     }
-    let count = |it: Option<u32>| it.map(|it| it.to_string());
-    let rate = |it: Option<f64>| it.map(|it| format!("{} per second", it as f32));
+    let count = |count: Option<u32>| count.map(|count| count.to_string());
+    let rate = |rate: Option<f64>| rate.map(|rate| format!("{} per second", rate as f32));
     let rows = [
-        ("lease", time(it.lease_seconds)),
-        ("max-attempts", count(it.max_attempts)),
-        ("backoff", time(it.backoff_seconds)),
-        ("max-backoff", time(it.max_backoff_seconds)),
-        ("retention", time(it.retention_seconds)),
-        ("max-depth", it.max_depth.map(|it| it.to_string())),
-        ("concurrency", count(it.concurrency)),
-        ("rate", rate(it.rate)),
-        ("key-concurrency", count(it.key_concurrency)),
-        ("key-rate", rate(it.key_rate)),
+        ("lease", time(settings.lease_seconds)),
+        ("max-attempts", count(settings.max_attempts)),
+        ("backoff", time(settings.backoff_seconds)),
+        ("max-backoff", time(settings.max_backoff_seconds)),
+        ("retention", time(settings.retention_seconds)),
+        ("max-depth", settings.max_depth.map(|depth| depth.to_string())),
+        ("concurrency", count(settings.concurrency)),
+        ("rate", rate(settings.rate)),
+        ("key-concurrency", count(settings.key_concurrency)),
+        ("key-rate", rate(settings.key_rate)),
     ];
     let rows = rows.map(|(name, value)| [name.to_owned(), value.unwrap_or_else(|| "none".into())]);
     table("SETTING VALUE", rows.into_iter())
 }
 
 pub(super) fn workers(workers: &[Worker]) -> anyhow::Result<()> {
-    let rows = workers.iter().map(|it| {
-        let queues = it.queues.join(" ");
-        let task = it.last_lease.map(relative).unwrap_or_default();
+    let rows = workers.iter().map(|worker| {
+        let queues = worker.queues.join(" ");
+        let task = worker.last_lease.map(relative).unwrap_or_default();
         [
-            it.name.clone(),
+            worker.name.clone(),
             short(&queues),
-            word(&it.signal),
-            relative(it.seen),
+            word(&worker.signal),
+            relative(worker.seen),
             task,
-            short(&it.about),
+            short(&worker.about),
         ]
     });
     table("WORKER QUEUES SIGNAL SEEN LAST-TASK ABOUT", rows)
 }
 
 pub(super) fn schedules(schedules: &[Schedule]) -> anyhow::Result<()> {
-    let rows = schedules.iter().map(|it| {
-        let times = format!("{} {}", it.cron, it.zone);
-        let next = it.next.map(relative);
-        let [fired, skipped] = [it.fired, it.skipped].map(|count| count.to_string());
-        [it.name.clone(), times, it.queue.clone(), next.unwrap_or_default(), fired, skipped]
+    let rows = schedules.iter().map(|schedule| {
+        let times = format!("{} {}", schedule.cron, schedule.zone);
+        let next = schedule.next.map(relative);
+        let [fired, skipped] = [schedule.fired, schedule.skipped].map(|count| count.to_string());
+        [
+            schedule.name.clone(),
+            times,
+            schedule.queue.clone(),
+            next.unwrap_or_default(),
+            fired,
+            skipped,
+        ]
     });
     table("SCHEDULE TIMES QUEUE NEXT FIRED SKIPPED", rows)
 }

@@ -46,8 +46,8 @@ impl Section for Nats {
         key("nats.listen", "Address of the NATS listener. Default: none.", "\"127.0.0.1:4222\""),
         key(
             "nats.advertise",
-            "Public HOST:PORT of this NATS listener. Clients receive the advertised addresses of all \
-         nodes. Default: none.",
+            "Public HOST:PORT of this NATS listener. Clients receive the advertised addresses of \
+             all nodes. Default: none.",
             "\"10.0.0.5:4222\"",
         ),
         key(
@@ -75,10 +75,10 @@ impl Section for Nats {
             (None, Some(_)) => return Err(sources.invalid("nats.key", together)),
             _ => {}
         }
-        if self.credentials.as_ref().is_some_and(|it| it.is_empty() || it.ends_with(':')) {
+        if self.credentials.as_ref().is_some_and(|text| text.is_empty() || text.ends_with(':')) {
             return Err(sources.invalid("nats.credentials", "expected TOKEN or USER:PASSWORD"));
         }
-        if self.advertise.as_deref().is_some_and(|it| !is_address(it)) {
+        if self.advertise.as_deref().is_some_and(|address| !is_address(address)) {
             return Err(
                 sources.invalid("nats.advertise", "expected the HOST:PORT that clients connect to")
             );

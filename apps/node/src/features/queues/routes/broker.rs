@@ -76,8 +76,8 @@ pub(super) async fn show(State(api): State<Api>) -> Result<Json<Broker>, Problem
     Ok(Json(Broker { name, error, doors, wanted_voters, members, term, size, quota }))
 }
 
-/// Creates a broker with this node as its first voter. It is usable immediately. Without `force`, this is
-/// refused if other nodes of the mesh are in a broker.
+/// Creates a broker with this node as its first voter. It is usable immediately. Without `force`,
+/// this is refused if other nodes of the mesh are in a broker.
 #[utoipa::path(post, path = "/v1/broker", operation_id = "createBroker", request_body = NewBroker,
     params(Forcing), responses((status = 200, body = Broker)))]
 pub(super) async fn create(

@@ -52,7 +52,7 @@ same_variants!(WorkerSignal, Signal: Run Quiet Terminate);
 impl TryFrom<QueueSettings> for QueueConfig {
     type Error = Problem;
 
-    fn try_from(it: QueueSettings) -> Result<Self, Problem> {
+    fn try_from(settings: QueueSettings) -> Result<Self, Problem> {
         let limits = |concurrency, rate: Option<f64>| {
             if rate == Some(0.0) {
                 return Err(invalid(
@@ -62,23 +62,23 @@ impl TryFrom<QueueSettings> for QueueConfig {
             seconds(rate.map(f64::recip)).map(|interval| Limits { concurrency, interval })
         };
         let mut config = Self::default();
-        config.lease = seconds(it.lease_seconds)?.unwrap_or(config.lease);
-        config.max_attempts = it.max_attempts.unwrap_or(config.max_attempts);
-        config.backoff = seconds(it.backoff_seconds)?.unwrap_or(config.backoff);
-        config.max_backoff = seconds(it.max_backoff_seconds)?.unwrap_or(config.max_backoff);
-        config.retention = seconds(it.retention_seconds)?.unwrap_or(config.retention);
-        config.max_depth = it.max_depth;
-        config.limits = limits(it.concurrency, it.rate)?;
-        config.key_limits = limits(it.key_concurrency, it.key_rate)?;
+        config.lease = seconds(settings.lease_seconds)?.unwrap_or(config.lease);
+        config.max_attempts = settings.max_attempts.unwrap_or(config.max_attempts);
+        config.backoff = seconds(settings.backoff_seconds)?.unwrap_or(config.backoff);
+        config.max_backoff = seconds(settings.max_backoff_seconds)?.unwrap_or(config.max_backoff);
+        config.retention = seconds(settings.retention_seconds)?.unwrap_or(config.retention);
+        config.max_depth = settings.max_depth;
+        config.limits = limits(settings.concurrency, settings.rate)?;
+        config.key_limits = limits(settings.key_concurrency, settings.key_rate)?;
         Ok(config)
     }
 }
 
 impl From<QueueStatus> for Queue {
-    fn from(it: QueueStatus) -> Self {
-        let config = it.config;
-        let time = |it: Duration| Some(it.as_secs_f64());
-        let rate = |it: Limits| it.interval.map(|it| it.as_secs_f64().recip());
+    fn from(status: QueueStatus) -> Self {
+        let config = status.config;
+        let time = |time: Duration| Some(time.as_secs_f64());
+        let rate = |limits: Limits| limits.interval.map(|interval| interval.as_secs_f64().recip());
         let settings = QueueSettings {
             lease_seconds: time(config.lease),
             max_attempts: Some(config.max_attempts),
@@ -91,9 +91,10 @@ impl From<QueueStatus> for Queue {
             key_concurrency: config.key_limits.concurrency,
             key_rate: rate(config.key_limits),
         };
-        let oldest_seconds = it.oldest.as_secs_f64();
-        let stall = it.stall.map(|it| it.to_string());
-        let QueueStatus { name, ready, waiting, delayed, leased, dead, completed, failed, .. } = it;
+        let oldest_seconds = status.oldest.as_secs_f64();
+        let stall = status.stall.map(|stall| stall.to_string());
+        let QueueStatus { name, ready, waiting, delayed, leased, dead, completed, failed, .. } =
+            status;
         Self {
             name,
             settings,
@@ -124,23 +125,23 @@ impl TryFrom<NewTask> for TaskSpec {
 }
 
 impl From<tasks::Task> for Task {
-    fn from(it: tasks::Task) -> Self {
+    fn from(task: tasks::Task) -> Self {
         Self {
-            task: it.id,
-            queue: it.spec.queue,
-            state: it.state.into(),
-            payload: it.spec.payload.into(),
-            id: it.spec.id,
-            kind: it.spec.kind,
-            key: it.spec.key,
-            priority: it.spec.priority,
-            since: it.since,
-            due: it.due,
-            attempts: it.attempts,
-            token: it.token,
-            worker: it.worker,
-            error: it.error,
-            result: it.result.map(Into::into),
+            task: task.id,
+            queue: task.spec.queue,
+            state: task.state.into(),
+            payload: task.spec.payload.into(),
+            id: task.spec.id,
+            kind: task.spec.kind,
+            key: task.spec.key,
+            priority: task.spec.priority,
+            since: task.since,
+            due: task.due,
+            attempts: task.attempts,
+            token: task.token,
+            worker: task.worker,
+            error: task.error,
+            result: task.result.map(Into::into),
         }
     }
 }

@@ -83,7 +83,7 @@ impl Section for EdgeSettings {
         key(
             "edge.networks",
             "Client networks that DNS routes to this edge. The most specific match among all edges \
-         wins.",
+             wins.",
             "[\"198.51.100.0/24\"]",
         ),
         key("edge.place", "This edge's latitude and longitude, for edge.geoip.", "\"52.52,13.40\""),
@@ -114,8 +114,8 @@ impl Section for EdgeSettings {
         ),
         key(
             "edge.linger",
-            "How long an edge that is shutting down reports not ready but still accepts connections. \
-         Default: 6s if edge.addresses is set, otherwise 0s.",
+            "How long an edge that is shutting down reports not ready but still accepts \
+             connections. Default: 6s if edge.addresses is set, otherwise 0s.",
             "\"6s\"",
         ),
         key(
@@ -140,7 +140,9 @@ impl Section for EdgeSettings {
         let why = match self.dns {
             Some(_) if cdn.listen.is_none() => "serving DNS requires a CDN edge: set cdn.listen",
             Some(_)
-                if [&self.dns_names, &cdn.domains, &cdn.hosts].iter().all(|it| it.is_empty()) =>
+                if [&self.dns_names, &cdn.domains, &cdn.hosts]
+                    .iter()
+                    .all(|names| names.is_empty()) =>
             {
                 "no DNS names are configured: pass --dns-name, or set edge.dns_names"
             }

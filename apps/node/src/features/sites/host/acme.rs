@@ -52,7 +52,8 @@ pub(super) struct Domains(BTreeSet<String>);
 
 impl Domains {
     pub(super) fn of(cdn: &Cdn) -> anyhow::Result<Self> {
-        let domains: BTreeSet<String> = cdn.domains.iter().map(|it| it.to_lowercase()).collect();
+        let domains: BTreeSet<String> =
+            cdn.domains.iter().map(|domain| domain.to_lowercase()).collect();
         for domain in &domains {
             ensure!(
                 tls::is_name(domain) && domain.parse::<std::net::IpAddr>().is_err(),
@@ -218,7 +219,11 @@ impl Acme {
         // Every second attempt omits `replaces` and HTTP-01, in case they caused the last failure.
         let is_usual = domain.failures.count.is_multiple_of(2);
         let has_advice = domain.window.is_some() && is_usual;
-        let replaces = domain.validity.as_ref().and_then(|it| it.id.clone()).filter(|_| has_advice);
+        let replaces = domain
+            .validity
+            .as_ref()
+            .and_then(|validity| validity.id.clone())
+            .filter(|_| has_advice);
         let by_http = self.has_http && is_usual;
         let ordered =
             self.authority.order(&mut self.folder, (&domain.name, by_http), replaces).await;

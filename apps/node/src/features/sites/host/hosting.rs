@@ -98,10 +98,11 @@ impl Hosting {
             let host = host.to_ascii_lowercase();
             let is_url = given.contains("://");
             let wanted = if is_url { &host } else { given };
-            let site = match known.values().chain(by_host.values()).find(|it| it.wanted == wanted) {
-                Some(site) => Arc::clone(site),
-                None => self.host(wanted, is_url).await?,
-            };
+            let site =
+                match known.values().chain(by_host.values()).find(|site| site.wanted == wanted) {
+                    Some(site) => Arc::clone(site),
+                    None => self.host(wanted, is_url).await?,
+                };
             if is_url {
                 self.configure(&site, Some(Source::server(given))).await?;
             }

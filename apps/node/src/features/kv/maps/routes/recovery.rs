@@ -78,7 +78,10 @@ pub(super) async fn restore(
     let restore = {
         let node = api.node().clone();
         let name = name.clone();
-        async move { Ok(Box::pin(ShardedMap::restore(&node, &name, backup, Options::default())).await?) }
+        async move {
+            let restoring = ShardedMap::restore(&node, &name, backup, Options::default());
+            Ok(Box::pin(restoring).await?)
+        }
     };
     api.maps.restore(&name, replace, restore).await?;
     describe(&api, &name).await.map(Json)

@@ -113,7 +113,9 @@ impl Authority {
         if !matches!(status, Ok(OrderStatus::Ready)) {
             if let Some(Ok(mut authorization)) = order.authorizations().next().await {
                 let challenges = &authorization.refresh().await?.challenges;
-                if let Some(problem) = challenges.iter().find_map(|it| it.error.as_ref()) {
+                if let Some(problem) =
+                    challenges.iter().find_map(|challenge| challenge.error.as_ref())
+                {
                     let port = if by_http { 80 } else { 443 };
                     bail!("does {domain}:{port} lead to this node? {problem}");
                 }
@@ -134,8 +136,8 @@ impl Authority {
     ) -> anyhow::Result<Option<String>> {
         let mut authorizations = order.authorizations();
         let authorization = authorizations.next().await.transpose()?;
-        let Some(mut authorization) =
-            authorization.filter(|it| it.status != AuthorizationStatus::Valid)
+        let Some(mut authorization) = authorization
+            .filter(|authorization| authorization.status != AuthorizationStatus::Valid)
         else {
             return Ok(None);
         };
