@@ -32,8 +32,8 @@ use crate::{
 pub struct Options {
     /// The options of the Raft group. By default a call times out after 7 seconds, as in etcd.
     pub group: raft::Options,
-    /// How long revisions are kept before they are compacted, while this member is the leader. They
-    /// are compacted sooner when the store nears its quota. Default: one hour.
+    /// How long revisions are kept before they are compacted. Applies while this member is the
+    /// leader. Revisions are compacted sooner when the store nears its quota. Default: one hour.
     pub history: Duration,
 }
 
@@ -110,9 +110,10 @@ impl Store {
         Ok(Self::start(node, group?, options))
     }
 
-    /// Joins a store with a ticket, or reopens it. Calls wait until the member has caught up. If
-    /// the node has a copy of another store with the same name, and that store was superseded by a
-    /// [recovery](Self::recover) or a [restore](Self::restore_over), the copy is deleted.
+    /// Joins a store with a ticket, or reopens the store. Calls on the store wait until this member
+    /// has caught up. If the node has a copy of an older store with the same name that a
+    /// [recovery](Self::recover) or a [restore](Self::restore_over) has replaced, that copy is
+    /// deleted.
     ///
     /// # Errors
     /// The ticket is not for a store of this mesh, the name is taken, or storage fails.
@@ -145,8 +146,8 @@ impl Store {
         Ok(store)
     }
 
-    /// Deletes a node's copy of a store without notifying the other members. They consider the node
-    /// down until it is [removed](Self::remove_member).
+    /// Deletes a node's copy of a store without notifying the other members. Those members consider
+    /// the node down until it is [removed](Self::remove_member).
     ///
     /// # Errors
     /// The store is not found on this node, or the node has stopped.
@@ -185,7 +186,7 @@ impl Store {
         let mut tasks = JoinSet::new();
         let runtime = node.runtime().clone();
         let (running, stopped) = watch::channel(());
-        // The hub's task ends when the member stops, which closes `stopped`.
+        // The task that dispatches watch events ends when the member stops, which closes `stopped`.
         let follow = Arc::clone(&hub).run(group.clone());
         let span = tracing::info_span!(parent: None, "store", group = group.name());
         tasks.spawn_on(follow.map(|()| drop(running)).instrument(span.clone()), &runtime);
@@ -389,7 +390,8 @@ impl Store {
         if is_slow { self.read_blocking(snapshot, read).await } else { read(&snapshot) }
     }
 
-    /// Reserves memory for a transaction that writes, estimated from this member's local state.
+    /// Reserves memory for a write transaction. The amount is estimated from this member's local
+    /// state.
     async fn admit(
         &self,
         request: TxnRequest,

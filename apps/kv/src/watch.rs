@@ -160,8 +160,8 @@ impl Watcher {
         let filter = &self.filters[&id];
         let from = from.max(filter.start);
         let (found, through) = hub.read_cached(from, filter).or_else(|through| {
-            // This reservation can be temporary: the batch is metered again below, at an equal or
-            // higher cost.
+            // This memory reservation can be short-lived, because memory for the batch is reserved
+            // again below, at an equal or higher cost.
             let mut loaded = Meter::new(Cost::UNENCODED, MAX_REVISION);
             let snapshot = self.store.0.group.local_snapshot()?;
             snapshot.read(|view| read_history(view, from..=through, Some(filter), &mut loaded))?

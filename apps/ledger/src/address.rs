@@ -30,8 +30,8 @@ impl Address {
         Self(*APPLICATION.hash(name.as_bytes()).as_bytes())
     }
 
-    /// Whether funds sent here are lost because no key can exist for the address, as with the
-    /// escrow account or a made-up address of 32 zeros.
+    /// Whether funds sent to this address are lost because no key can exist for it. Examples are
+    /// the escrow account and an address of 32 zero bytes.
     pub fn is_lost(&self) -> bool {
         let own = ["escrow", "stakes", "lost stakes"];
         let is_made_up = self.0.iter().all(|byte| *byte == self.0[0]);

@@ -20,7 +20,8 @@ pub enum CallError<E> {
     /// The group did not accept the transaction, or did not finalize it in time.
     #[error(transparent)]
     Group(#[from] SubmitError),
-    /// The transaction was finalized without effect, because others came first.
+    /// The transaction was finalized but had no effect, because other transactions were executed
+    /// first.
     #[error(transparent)]
     Refused(#[from] Refused<E>),
     /// The member's mempool rejected or evicted the transaction.
@@ -64,7 +65,8 @@ pub enum MempoolError {
         "the mempool is full of transactions that pay more: offer a higher fee, or try again later"
     )]
     Full,
-    /// The transaction expired, or its predecessors did not arrive in time.
+    /// The transaction expired, or the account's transactions with lower nonces did not arrive in
+    /// time.
     #[error(
         "dropped from the mempool: the transaction expired, or timed out waiting for the account's \
          earlier nonces"
@@ -79,10 +81,11 @@ pub enum MempoolError {
         /// The transaction that used the id.
         id: TransactionId,
     },
-    /// An idempotent request must pay exactly the minimum fee, or it could not be found again.
+    /// A transaction with a request id must pay exactly the minimum fee, because the lookup that
+    /// detects retries assumes that fee.
     #[error("fee too high: a transaction with a request id must pay exactly the minimum fee")]
     Dear,
-    /// It cannot be determined whether the id was used for a different call.
+    /// The mempool cannot determine whether the request id was already used for a different call.
     #[error(
         "cannot check whether the request id is unused, because the account has made too many \
          calls other than payments: use an account that mostly makes payments"

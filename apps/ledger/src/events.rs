@@ -15,7 +15,7 @@ const EVENTS: u8 = b'e';
 /// The position of an event: its block height and its index within the block.
 pub type EventPosition = (u64, u32);
 
-/// An event that a call emitted under a tag with [`Host::emit`](crate::Host::emit).
+/// An event that a call emitted with [`Host::emit`](crate::Host::emit), indexed by a tag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The event's position in the chain.

@@ -25,7 +25,7 @@ pub struct GenesisConfig {
     #[serde(default)]
     pub stakes: Vec<(NodeKey, Address, u64)>,
     /// The account that may schedule [upgrades](crate::Upgrade), ideally a multisig account. With
-    /// `None`, the rules never change.
+    /// `None`, the execution rules never change.
     #[serde(default)]
     pub governor: Option<Address>,
 }
@@ -40,7 +40,8 @@ pub struct Prices {
     pub byte: u64,
     /// The fee per unit of the call's [cost](crate::Application::cost).
     pub work: u64,
-    /// The maximum units of work per block. Transactions beyond it must be resubmitted.
+    /// The maximum units of work per block. Transactions that exceed this limit must be
+    /// resubmitted.
     pub most_work: u64,
 }
 

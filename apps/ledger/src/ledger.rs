@@ -34,8 +34,8 @@ use crate::{
     upgrades::{self, Upgrade},
 };
 
-/// The maximum distance by which an accepted transaction's nonce may be ahead of its account's. The
-/// transactions in between are assumed to be in flight.
+/// How far a transaction's nonce may exceed the account's next nonce and still be accepted.
+/// Transactions with the nonces in between are assumed to be in flight.
 pub const MAX_AHEAD: u64 = 1024;
 
 /// The row key of the latest block's work counters.
@@ -77,7 +77,7 @@ pub trait Application: Send + 'static {
     /// The error returned when a call is refused.
     type Error: std::error::Error + Send + Sync + 'static;
 
-    /// The latest rules version that this program supports: see [`Upgrade`].
+    /// The latest version of the execution rules that this program supports: see [`Upgrade`].
     const RULES: u32 = 1;
 
     /// Returns a call's units of work, which determine its [price](crate::Prices).
@@ -86,10 +86,10 @@ pub trait Application: Send + 'static {
         1
     }
 
-    /// Reconstructs a call from the events that its transaction [emitted](Host::emit) under the
-    /// sender's address, given newest first, or returns `None` if that is impossible. Reusing a
-    /// request id for a different call is [refused](crate::Mempool::submit_once) if the first call
-    /// can be reconstructed.
+    /// Reconstructs a call from the events that its transaction [emitted](Host::emit), or returns
+    /// `None` if that is impossible. `emitted` holds the events tagged with the sender's address,
+    /// newest first. If a call can be reconstructed, reusing its request id for a different call is
+    /// [refused](crate::Mempool::submit_once).
     fn recall(sender: &Address, emitted: &[Event]) -> Option<Self::Call> {
         let _ = (sender, emitted);
         None
@@ -120,11 +120,12 @@ pub struct Ledger<A> {
     pub(crate) chain: GroupId,
     config: GenesisConfig,
     signatures: SignatureCache,
-    /// The ballots received on the next validator set.
+    /// The votes received so far in the election of the next validator set.
     pub(crate) tally: Tally,
     /// The index of the request ids that accounts have used.
     pub(crate) requests: RequestIndex,
-    /// The latest block's time, used for admission. Execution uses its own block's time.
+    /// The latest block's time, used to check transactions before they are proposed. Execution uses
+    /// the time of the block being executed.
     time: Cell<u64>,
 }
 
@@ -214,8 +215,8 @@ impl<A: Application> Ledger<A> {
         (upgrades::rules(view, view.height() + 1), upgrades::newest(view))
     }
 
-    /// Checks that a transaction may be proposed, now or after earlier ones from its account, and
-    /// returns the account's next nonce.
+    /// Checks that a transaction may be proposed, either now or after its account's earlier
+    /// transactions. Returns the account's next nonce.
     pub(crate) fn check_admission(
         &self,
         view: &View<'_>,
@@ -228,7 +229,7 @@ impl<A: Application> Ledger<A> {
         })
     }
 
-    /// Returns the latest events [emitted](Host::emit) under a tag, newest first, optionally only
+    /// Returns the latest events [emitted](Host::emit) with a tag, newest first, optionally only
     /// those before a position.
     pub fn newest(
         &self,
@@ -240,7 +241,7 @@ impl<A: Application> Ledger<A> {
         events::newest(view, tag, before, most)
     }
 
-    /// Returns the first events emitted under a tag after a position, oldest first.
+    /// Returns the first events with a tag after a position, oldest first.
     pub fn since(
         &self,
         view: &View<'_>,
@@ -345,7 +346,8 @@ impl<A: Application> Ledger<A> {
         rows: &dyn ReadRows,
         moment: BlockInfo,
     ) -> Result<(), Refused<A::Error>> {
-        // The proposer is unknown. Assume it isn't the sender, who can't rely on the fee.
+        // The block's proposer, who receives the fee, is not known yet. Assume that it isn't the
+        // sender, so that the call can't spend the fee.
         let params = Params { is_dry_run: true, ..self.config.params() };
         let at = (moment, &null_caller().sender);
         let executed = self.execute_with(transaction, rows, at, params);
@@ -465,8 +467,8 @@ impl<A: Application> StateMachine for Ledger<A> {
     type Command = Transaction;
     type Reply = Result<Receipt, Refused<A::Error>>;
 
-    /// Does not execute the call. The [`Mempool`](crate::Mempool) does a dry run; callers that
-    /// submit without one get the application's result once the transaction is final.
+    /// This check does not execute the call; only the [`Mempool`](crate::Mempool) does a dry run.
+    /// Callers that bypass the mempool get the application's result once the transaction is final.
     fn check(&self, transaction: &Transaction, state: &View<'_>) -> Result<(), String> {
         if let Some(ballots) = self.ballots(transaction) {
             return self.check_ballots(&ballots).map_err(|refused| refused.to_string());
@@ -540,7 +542,7 @@ impl<A: Application> StateMachine for Ledger<A> {
     }
 }
 
-/// Whether a time is so far ahead that its unit must be wrong, such as microseconds.
+/// Whether `time` is so far in the future that it must be in the wrong unit, such as microseconds.
 pub(crate) const fn is_far_future(time: u64, now: u64) -> bool {
     time.saturating_sub(now) > 100 * 366 * 86_400_000
 }

@@ -29,7 +29,7 @@
 //!
 //! # Source layout
 //!
-//! A module imports only from the rows above its own.
+//! Each module imports only from modules listed above it in this table.
 //!
 //! | module | job |
 //! |---|---|

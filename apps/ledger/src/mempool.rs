@@ -31,8 +31,8 @@ use crate::{
 /// The capacity of the request channels.
 const MAX_REQUESTS: usize = 1024;
 
-/// The maximum bytes of transactions in flight to the group. The group takes them in arrival order,
-/// so a higher limit would leave fewer in the fee-ordered queue.
+/// The maximum bytes of transactions in flight to the consensus group. The group processes
+/// transactions in arrival order, so with a higher limit fewer of them would be ordered by fee.
 const MAX_IN_FLIGHT: usize = 1 << 20;
 
 /// The maximum number of transaction outcomes retained.
@@ -166,8 +166,8 @@ impl<A: Application> Mempool<A> {
     /// cached for execution.
     ///
     /// # Errors
-    /// The transaction would have no effect on the state finalized at submission, or the mempool
-    /// has no capacity for it.
+    /// The transaction would have no effect on the latest finalized state, or the mempool has no
+    /// capacity for it.
     pub async fn submit(
         &self,
         transaction: Transaction,
@@ -295,7 +295,8 @@ impl<A: Application> MempoolTask<A> {
         }
     }
 
-    /// Refreshes a stuck account's nonce: a block may have changed it, and no other may follow.
+    /// Rereads an account's nonce if its transactions are queued behind a nonce gap. A past block
+    /// may have closed the gap, and there may be no further block to trigger a refresh.
     async fn refresh_if_stuck(&mut self, account: Address) {
         if self.queue.is_stuck(&account) {
             self.refresh_nonces(vec![account]).await;
@@ -369,8 +370,9 @@ impl<A: Application> MempoolTask<A> {
         self.refresh_if_stuck(sender).await;
     }
 
-    /// Resolves a transaction that failed here. It may still have succeeded through another member;
-    /// if not, and its nonce is used, it never will.
+    /// Reports the outcome of a transaction that failed on this member. The transaction may still
+    /// have succeeded through another member. If it hasn't and its nonce is already used, it can
+    /// never succeed.
     async fn resolve_failed(
         &mut self,
         (id, sender, nonce): (TransactionId, Address, u64),

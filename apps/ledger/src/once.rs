@@ -1,14 +1,16 @@
 //! Idempotent requests.
 //!
-//! A nonce ensures that a transaction takes effect once. But two identical concurrent calls would
-//! be a single transaction, and a client that loses a reply and signs again with the next nonce
-//! would pay twice. A call can therefore carry a [`RequestId`], encoded as an expiry that is never
-//! reached, which is how members of any release interpret it.
+//! A nonce ensures that a transaction takes effect only once, but that is not enough. Two identical
+//! concurrent calls would be a single transaction, and a client that loses a reply and signs again
+//! with the next nonce would pay twice. A call can therefore carry a [`RequestId`]. The id is
+//! stored in the expiry field, so members of any release treat it as an expiry that is never
+//! reached.
 //!
-//! Nothing else is stored. A member that has all blocks [indexes](crate::ledger::request_index) the
-//! ids in them. Other members rely on transaction ids, which hash a transaction's contents and
-//! which the ledger stores for every transaction that took effect: they compute the id that the
-//! request would have under each nonce the account has used, and look those up.
+//! Request ids are stored nowhere else. A member that has all blocks
+//! [indexes](crate::ledger::request_index) the request ids in those blocks. Other members rely on
+//! transaction ids, which are hashes of a transaction's contents, and which the ledger stores for
+//! every transaction that took effect. For each nonce that the account has used, these members
+//! compute the transaction id that the request would have had, and look it up.
 
 use std::{collections::VecDeque, fmt, ops::Range, str::FromStr};
 
@@ -87,8 +89,9 @@ impl Transaction {
 }
 
 impl<A: Application> Mempool<A> {
-    /// Queues a [request](Transaction::request), unless its account has made it before. In that
-    /// case the earlier result is returned, regardless of nonce, member and time.
+    /// Queues a transaction that has a [request id](Transaction::request), unless its account has
+    /// made the same request before. In that case the earlier result is returned, whichever nonce
+    /// or member was used, and however long ago.
     ///
     /// **Guarantee.** Of all transactions submitted this way with the same account, id, signers,
     /// call and fee, only one takes effect. If the application can
@@ -99,8 +102,9 @@ impl<A: Application> Mempool<A> {
     /// missing, every call scans the account's whole history.
     ///
     /// # Errors
-    /// As for [`submit`](Self::submit). Also fails if the id was used for a different call, or if
-    /// the fee is not the minimum, which later lookups rely on.
+    /// As for [`submit`](Self::submit). Also fails if the request id was used for a different call,
+    /// or if the fee is not exactly the minimum. Later lookups of the request assume the minimum
+    /// fee.
     pub async fn submit_once(
         &self,
         transaction: Transaction,
@@ -124,8 +128,9 @@ impl<A: Application> Mempool<A> {
     }
 }
 
-/// Returns the receipt if the account has made this request before. Otherwise it is safe to submit:
-/// the nonce ensures that it fails if another of the account's transactions comes first.
+/// Returns the receipt if the account has made this request before. Otherwise the request is safe
+/// to submit: if another of the account's transactions is executed first, the request fails the
+/// nonce check.
 pub(crate) async fn find_receipt<A: Application>(
     group: &Group<Ledger<A>>,
     transaction: &Transaction,
@@ -137,7 +142,7 @@ pub(crate) async fn find_receipt<A: Application>(
     });
     let (next, least, height) = known.await?;
     if nonce > next {
-        // One of the transactions before this nonce may be the same request.
+        // A transaction with a lower nonce may still turn out to be the same request.
         return Err(Refused::Early { nonce, next }.into());
     }
     if least.is_some_and(|least| transaction.fee > least) {
@@ -186,10 +191,12 @@ fn candidate_ids(
     })
 }
 
-/// Searches the account's reconstructible calls for a different one with this request id.
+/// Searches for an earlier, different call with the same request id, among the account's calls that
+/// can be reconstructed from events.
 ///
-/// Such a transaction is fully known except for its nonce. The nonce is below those of the later
-/// reconstructed calls, by at most the number of calls that could not be reconstructed.
+/// All fields of such a call's transaction are known except the nonce. That nonce is lower than the
+/// nonces of later reconstructed calls, and the gap is at most the number of calls that could not
+/// be reconstructed.
 async fn find_conflict<A: Application>(
     group: &Group<Ledger<A>>,
     request: &Transaction,
@@ -214,8 +221,9 @@ async fn find_conflict<A: Application>(
     Ok(None)
 }
 
-/// A cursor over an account's reconstructed calls, newest first. Yields each transaction's id, and
-/// the transaction as it would be with the request's id.
+/// A cursor over an account's calls, reconstructed from events, newest first. For each call, yields
+/// the actual transaction id, and a transaction that combines the call with the request id being
+/// checked.
 struct CallHistory<'a, A: Application> {
     group: &'a Group<Ledger<A>>,
     request: &'a Transaction,
@@ -253,8 +261,8 @@ impl<'a, A: Application> CallHistory<'a, A> {
     }
 }
 
-/// Groups a newest-first page of events by transaction. Also returns the position before which
-/// there may be more.
+/// Groups a newest-first page of events by transaction. Also returns the position at which to
+/// continue with older events.
 fn by_transaction(events: &[Event]) -> (Vec<&[Event]>, Option<EventPosition>) {
     let mut emitted: Vec<&[Event]> = events.chunk_by(|one, other| one.id == other.id).collect();
     if events.len() < PAGE_SIZE {

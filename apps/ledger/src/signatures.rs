@@ -19,8 +19,8 @@ const CACHE_CAPACITY: usize = 1 << 16;
 /// The maximum number of transactions per batch. Larger batches are hardly faster.
 const MAX_BATCH: usize = 128;
 
-/// The interval at which individually submitted transactions are verified, so that they share the
-/// cost of verification and of being sent to the other members.
+/// The interval at which individually submitted transactions are verified as a batch. Batching
+/// amortizes the cost of verifying them and of sending them to the other members.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A cache of valid signatures, so that each is verified only once. Its contents never affect a

@@ -1,12 +1,13 @@
 //! Proof of stake: validators chosen by the coins staked for them.
 //!
-//! Staking coins for a node's key makes that node a validator with that weight. The coins stay
-//! locked for an unbonding period after the node leaves, since evidence against it may still
-//! surface. A validator that is proved to have equivocated loses part of its stake, and its vote.
+//! Staking coins for a node's key makes that node a validator, weighted by its stake. The coins
+//! stay locked for an unbonding period after the validator leaves, since evidence of its
+//! misbehavior may still surface. A validator that is proved to have equivocated loses part of its
+//! stake, and its vote.
 //!
 //! A group halts if its validators are offline, so never stake for a node that isn't running. If a
-//! stranger with many coins could take over the chain, found it without staking: coins then have no
-//! effect on the validator set.
+//! stranger with many coins could take over the chain, create the chain without staking: coins then
+//! have no effect on the validator set.
 
 use std::cmp::Reverse;
 
@@ -96,7 +97,7 @@ pub fn lost_coins() -> Address {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StakeError {
-    /// The chain was founded without staking.
+    /// The chain was created without staking.
     #[error("staking is not enabled on this ledger")]
     Fixed,
     /// The sender's balance is insufficient.
@@ -120,7 +121,8 @@ pub enum StakeError {
     /// The validator has no stake.
     #[error("no coins are staked for this validator")]
     None,
-    /// The validator has left, or its stake can't be redeemed before an unbonding period is over.
+    /// The validator has already left, or its stake is locked until the end of the unbonding
+    /// period.
     #[error("{}", describe_lock(*until))]
     Leaving {
         /// The end of the unbonding period, in milliseconds since 1970, or `u64::MAX` if the

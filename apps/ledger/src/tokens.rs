@@ -1,7 +1,7 @@
 //! A ready-made application: payments, user-issued tokens, escrow, names and staking.
 //!
-//! Transfers are [emitted](Host::emit) as a [`TransferEvent`] under each account's address, so an
-//! account's history can be [queried](crate::Ledger::newest).
+//! Each transfer is [emitted](Host::emit) as a [`TransferEvent`], indexed by the addresses of payer
+//! and payee, so an account's history can be [queried](crate::Ledger::newest).
 
 mod escrow;
 mod money;
@@ -57,8 +57,8 @@ pub enum Call {
         #[serde(deserialize_with = "amount::one")]
         amount: u64,
     },
-    /// Freezes or unfreezes an account's balance of the sender's token. A frozen account can
-    /// neither send nor receive the token.
+    /// Freezes or unfreezes an account's balance of a token that the sender issued. A frozen
+    /// account can neither send nor receive the token.
     Freeze {
         /// The token.
         token: Symbol,
@@ -105,7 +105,7 @@ pub enum Call {
     Upgrade(Upgrade),
 }
 
-/// The event emitted for a transfer, under the addresses of both parties.
+/// The event emitted for a transfer, indexed by the addresses of both payer and payee.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferEvent {
     /// The payer.
@@ -130,7 +130,8 @@ impl Application for Tokens {
     /// or is more than 100 years away.
     const RULES: u32 = 2;
 
-    /// One unit per payee, 100 for a name, and one for anything else.
+    /// A call costs one unit of work per payee, 100 units for a name operation, and one unit
+    /// otherwise.
     fn cost(&self, call: &Call) -> u64 {
         match call {
             Call::Pay { to, .. } => u64::try_from(to.len()).unwrap_or(u64::MAX),

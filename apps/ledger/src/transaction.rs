@@ -22,7 +22,8 @@ const TRANSACTION: Domain = Domain::new("aether 2026-12 ledger transaction v1");
 /// The maximum encoded length of a call, in bytes.
 pub const MAX_CALL: usize = 32 << 10;
 
-/// The first expiry value that encodes a request id. As a time, it is 292 million years away.
+/// The lowest expiry value that encodes a request id. Read as a timestamp, it is 292 million years
+/// in the future.
 pub(crate) const FIRST_ID: u64 = 1 << 63;
 
 /// A transaction id: the hash of the chain id and the transaction without its signatures.

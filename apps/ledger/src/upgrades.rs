@@ -1,9 +1,9 @@
 //! Coordinated upgrades of the execution rules.
 //!
-//! All members must execute identically, so running a different program cannot change a ledger's
-//! behavior. A program that supports new rules follows the old ones until the activation height set
-//! by the ledger's governor account. A member whose program lacks the new rules halts before that
-//! block, and resumes from it once upgraded.
+//! All members must execute transactions identically, so installing a different program must not
+//! change a ledger's behavior by itself. A program that supports new rules follows the old ones
+//! until the activation height, which the ledger's governor account sets. A member whose program
+//! lacks the new rules halts before that block, and resumes there once the program is upgraded.
 
 use aether_consensus::ReadRows;
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ struct Schedule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpgradeError {
-    /// The ledger was founded without a governor.
+    /// The ledger was created without a governor, the account that may schedule upgrades.
     #[error("this ledger has no governor, so its rules cannot be upgraded")]
     Fixed,
     /// The sender is not the ledger's governor.
@@ -76,16 +76,17 @@ pub(crate) fn newest(rows: &dyn ReadRows) -> Option<Upgrade> {
 
 /// Upgrade operations.
 impl Host<'_> {
-    /// Returns the current block's rules version, initially 1. An application that changes its
-    /// behavior branches on this, and declares the latest version it supports in
-    /// [`RULES`](crate::Application::RULES).
+    /// Returns the version of the execution rules for the current block, initially 1. An
+    /// application that changes its behavior branches on this version, and declares the latest
+    /// version that it supports in [`RULES`](crate::Application::RULES).
     pub fn rules(&self) -> u32 {
         rules(self, self.block().height)
     }
 
-    /// Whether to enforce a restriction introduced in version `rules`. True once that version is
-    /// active, and always in the dry run before a call is proposed. Users thus learn of their
-    /// mistakes, while members of all releases still execute proposed calls identically.
+    /// Whether to enforce a restriction that was introduced in version `rules`. Returns `true` once
+    /// that version is active, and always during the dry run before a call is proposed. The dry run
+    /// thus reports users' mistakes early, while members of all releases still execute proposed
+    /// calls identically.
     pub fn refuses_by(&self, rules: u32) -> bool {
         self.params.is_dry_run || self.rules() >= rules
     }

@@ -50,9 +50,10 @@ impl<A: Application, S: Signer> Wallet<A, S> {
         self.submit(&RequestId::random(), call, false).await
     }
 
-    /// Submits a call idempotently. If the account has ever made the call under this id, through
-    /// any program or member, returns that receipt, so it is safe to retry until the outcome is
-    /// known. The cost and guarantees are those of [`Mempool::submit_once`].
+    /// Submits a call idempotently. If the account has ever made the call with this request id,
+    /// through any program or member, the earlier receipt is returned. It is therefore safe to
+    /// retry until the outcome is known. The cost and guarantees are those of
+    /// [`Mempool::submit_once`].
     ///
     /// # Errors
     /// As for [`call`](Self::call), or the id was used for a different call.
@@ -94,7 +95,8 @@ impl<A: Application, S: Signer> Wallet<A, S> {
                 Err(error @ SubmitError::Refused { .. }) => error.into(),
                 answer => return Ok(answer?.reply?),
             };
-            // The transaction had no effect, and never will if another has taken its nonce.
+            // The transaction had no effect. If another transaction has used its nonce, it can
+            // never take effect.
             let next = self.group.query(move |ledger, view| ledger.account(view, &address).nonce);
             let next = next.await?;
             if next == transaction.nonce || tries.next().is_none() {

@@ -1,4 +1,4 @@
-//! A protocol's handle for one connection.
+//! The handle that a protocol handler gets for one connection.
 
 use std::{
     io,
@@ -62,7 +62,8 @@ impl Shared {
     }
 }
 
-/// A handle for an accepted connection, through which its protocol and the listener communicate.
+/// A handle for an accepted connection, through which the protocol handler and the listener
+/// communicate.
 #[derive(Clone, Debug)]
 pub struct Accepted(Arc<Inner>);
 

@@ -1,15 +1,15 @@
 //! The budget of file descriptors for clients, shared by all listeners of the process.
 //!
-//! The budget is the open file limit minus a reserve, which is half of the limit and at most 2,048.
-//! Half of the budget is set aside in equal shares for the listeners, so that a flood at one
-//! doesn't lock out another. The other half is first come, first served.
+//! The budget is the open file limit minus a reserve. The reserve is half of the limit, but at most
+//! 2,048. Half of the budget is split equally among the listeners, so that a flood of connections
+//! to one listener doesn't starve another. The other half is first come, first served.
 
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-/// Maximum size of the reserve that clients can't use.
+/// Maximum number of file descriptors that are reserved for uses other than clients.
 const MAX_RESERVE: usize = 2048;
 
 static USAGE: Mutex<Usage> = Mutex::new(Usage::new());
@@ -36,7 +36,7 @@ fn usage() -> MutexGuard<'static, Usage> {
     USAGE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The files in use, by listener.
+/// The file descriptors in use, by listener.
 #[derive(Debug)]
 struct Usage {
     files: BTreeMap<u64, usize>,
@@ -75,7 +75,7 @@ impl Usage {
     }
 }
 
-/// A listener's share of the budget.
+/// A listener's share of the process's file descriptor budget.
 #[derive(Debug)]
 pub(crate) struct Share(u64);
 
@@ -96,7 +96,7 @@ impl Drop for Share {
     }
 }
 
-/// Files that count against the budget until this is dropped.
+/// File descriptors that count against the process's budget until this value is dropped.
 #[derive(Debug)]
 pub struct Files {
     share: Arc<Share>,

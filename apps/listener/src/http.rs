@@ -20,9 +20,9 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The HTTP/2 flow control window of one stream, in bytes.
 const STREAM_WINDOW: u32 = 256 << 10;
 /// The HTTP/2 flow control window of a whole connection. `h2` counts each unread frame as 256
-/// bytes, and closes the connection when they exceed half of this. That half must hold a stream
-/// window full of the smallest gRPC messages (5 bytes), so that flow control blocks the client
-/// first.
+/// bytes, and closes the connection when the total exceeds half of this window. So the window must
+/// be large enough that a client sending the smallest gRPC messages (5 bytes) fills its stream
+/// window, and is blocked by flow control, before it reaches that limit.
 const CONNECTION_WINDOW: u32 = 128 * STREAM_WINDOW;
 
 /// Returns a connection builder with timeouts, HTTP/2 windows and HTTP/2 keepalive configured.

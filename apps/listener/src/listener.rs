@@ -27,9 +27,10 @@ use crate::{
 const MAX_CONNECTIONS: usize = 16_384;
 /// The default timeout for everything before a client's first request.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
-/// The grace period before a silent client can be evicted for a new one.
+/// How long a client that has sent no request is protected from being evicted for a new client.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
-/// The default time for requests to finish on shutdown. Docker kills a process after twice that.
+/// The default time for requests to finish on shutdown. It is half of the time that Docker waits
+/// before killing a process.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed `accept`, which would probably fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -37,8 +38,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10));
 
-/// A listening socket, and the rules for its clients. It holds a share of the
-/// [budget](crate::budget) for as long as it exists.
+/// A listening socket, with limits and timeouts for its clients. It holds a share of the file
+/// descriptor [budget](crate::budget) for as long as it exists.
 #[derive(Debug)]
 pub struct Listener {
     socket: TcpListener,
@@ -53,8 +54,8 @@ pub struct Listener {
 impl Listener {
     /// Wraps a socket, and raises its backlog. `name` identifies the listener in logs.
     pub fn new(name: &'static str, socket: TcpListener) -> Self {
-        // A burst overflows the default backlog of 128, and each dropped client waits a second. The
-        // system lowers this to its own maximum.
+        // A burst of connections overflows the default backlog of 128, and each dropped client
+        // waits a second to retry. The OS caps the requested backlog at its own maximum.
         let _ = SockRef::from(&socket).listen(i32::MAX);
         Self {
             socket,
@@ -135,7 +136,8 @@ impl Listener {
         connections.drain(self.shared.name, self.drain_timeout).await;
     }
 
-    /// Reserves the files for a new connection, closing silent connections if necessary.
+    /// Reserves file descriptors for a new connection. If necessary, closes connections that have
+    /// sent no request yet.
     async fn find_room(&self, connections: &mut Connections, peer: SocketAddr) -> Option<Files> {
         loop {
             let has_slot = connections.tasks.len() < self.max_connections;
@@ -192,7 +194,8 @@ fn refuse(stream: TcpStream, words: &[u8]) {
 struct Connections {
     /// Each task returns its connection's number.
     tasks: JoinSet<u64>,
-    /// The connections that may not be established yet, by number, so the oldest is first.
+    /// The connections that may not have sent a request yet, keyed by sequence number, so the
+    /// oldest is first.
     newcomers: BTreeMap<u64, Newcomer>,
     next_number: u64,
 }
@@ -238,7 +241,8 @@ impl Connections {
         Some(())
     }
 
-    /// Closes the connection that has been silent the longest, unless all are new or established.
+    /// Closes the oldest connection that has sent no request yet, unless it is still in its grace
+    /// period.
     async fn close_oldest_silent(&mut self) -> bool {
         while let Some(oldest) = self.newcomers.first_entry() {
             if now() < oldest.get().since + MIN_SILENCE {

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 const MAX_LINES: u32 = 5;
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Lets a few lines of one kind through each minute, and counts the others.
+/// A rate limiter for one kind of log line: allows a few lines per minute, and counts the rest.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle(Mutex<State>);
 

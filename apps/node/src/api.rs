@@ -21,8 +21,8 @@
 //! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups, stores and sharded maps, push, lease and manage tasks, queues, schedules and streams, submit transactions to ledgers, configure, explain and purge the served sites, set the node's presence in spaces, read tickets except those of stores, sharded maps and the broker |
 //! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain, split, back up, restore and recover sharded maps; create, join, back up, restore, recover and leave the broker, and set its members and quota; remove blobs; read and write files on the node's machine |
 //!
-//! A token is checked when a request starts. An event stream ends within five seconds if its token
-//! is revoked before it expires; expiry alone doesn't end it.
+//! A token is checked when a request starts. If an unexpired token is revoked, its event streams
+//! end within five seconds. A token's expiry doesn't end a stream.
 //!
 //! **TLS.** With `api.tls` the API uses TLS 1.3 or 1.2, with a configured certificate or one that
 //! the node generates once and stores. With `api.client_ca` clients must present a certificate too,

@@ -1,7 +1,7 @@
-//! Programs that a command runs.
+//! Child processes of CLI commands.
 //!
-//! A program that works unattended gets a [`ProcessGroup`]. One that talks to the user, such as an
-//! editor or a signer, must stay in the terminal's group, and is spawned as a plain child.
+//! A non-interactive program runs in its own [`ProcessGroup`]. An interactive one, such as an
+//! editor or a signer, must stay in the terminal's process group, and is spawned as a plain child.
 
 #[cfg_attr(unix, path = "child/unix.rs")]
 #[cfg_attr(windows, path = "child/windows.rs")]

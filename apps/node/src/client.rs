@@ -138,7 +138,7 @@ pub struct Client {
     tls: Option<Arc<ClientConfig>>,
     pub(crate) client_id: Option<String>,
     pub(crate) lookup_timeout: Option<Duration>,
-    /// Whether the broker may answer from the node's copy.
+    /// Whether the message broker may answer reads from the node's local, possibly stale replica.
     pub(crate) allows_stale: bool,
 }
 
@@ -159,8 +159,8 @@ impl Client {
         if !matches!(parsed.scheme(), "http" | "https") || !parsed.has_host() {
             return Err(wrong());
         }
-        // No proxy, because the API is the local node's. No redirects, because the token is meant
-        // for this URL only.
+        // Use no proxy, because the API is on the local node. Follow no redirects, because the
+        // token is meant for this URL only.
         let is_tls = parsed.scheme() == "https";
         let tls = options.tls(is_tls)?;
         let http = reqwest::Client::builder()
@@ -169,8 +169,8 @@ impl Client {
             .redirect(reqwest::redirect::Policy::none())
             .tls_backend_preconfigured(tls.clone())
             .default_headers(options.headers()?);
-        // A fast publisher is blocked by backpressure, and Linux would treat a node that reads
-        // nothing for 30 seconds as dead.
+        // Disable the TCP user timeout. A node applies backpressure to a fast publisher by not
+        // reading, and after 30 seconds of that Linux would treat the node as dead.
         #[cfg(target_os = "linux")]
         let http = http.tcp_user_timeout(None::<Duration>);
         let http = http.build().map_err(|_| wrong())?;
@@ -218,7 +218,8 @@ impl Client {
             path.push('/');
             path.extend(utf8_percent_encode(part, NON_ALPHANUMERIC));
         }
-        // No route ends in an empty segment. An earlier one reaches its route, which validates it.
+        // No route ends in an empty path segment. An empty segment earlier in the path still
+        // matches a route, whose handler validates it.
         if path.ends_with('/') {
             return Err(ClientError::EmptyName);
         }

@@ -37,8 +37,9 @@ use crate::{
 /// Every key, in the order of the file.
 pub const KEYS: &[Key] = &keys::array::<{ keys::count(SECTIONS) }>(SECTIONS);
 
-/// The settings of a node. This struct gets no new fields, because programs build it: later
-/// sections are validated by [`load`], but only their features read them.
+/// The settings of a node. Adding fields would break programs that construct this struct, so newer
+/// config sections are not included: [`load`] validates them, and only the features that they
+/// configure read them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {

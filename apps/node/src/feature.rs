@@ -1,7 +1,7 @@
 //! The interface between the program and its features.
 //!
-//! Readiness, status, the doctor, the banner, a reload and a stop are all folds over the open
-//! [`Features`], so none of them names a feature.
+//! Readiness checks, status, `aether doctor`, the startup banner, reloading and shutdown all
+//! iterate over the open [`Features`], so none of that code refers to a specific feature.
 
 use std::{any::Any, sync::Arc};
 
@@ -16,34 +16,36 @@ use crate::{
     settings::Sources,
 };
 
-/// A part of a running node. Only [`routes`](Self::routes) is required.
+/// A subsystem of a running node. Only [`routes`](Self::routes) must be implemented.
 pub(crate) trait Feature: Any + Send + Sync {
-    /// Returns the feature's HTTP routes, whose handlers get it as their state.
+    /// Returns the feature's HTTP routes. Their handlers receive the feature as their state.
     fn routes(&self) -> Routes<Self>
     where
         Self: Sized;
 
-    /// Reports the current state. Probes call this, so it must be quick and ask no peer.
+    /// Reports the feature's current state. Health probes call this, so it must be fast and must
+    /// not contact peers.
     fn report(&self) -> BoxFuture<'_, Report> {
         async { Report::default() }.boxed()
     }
 
-    /// Returns findings for `aether doctor`, besides those on the replicas in the report.
+    /// Returns findings for `aether doctor`, in addition to those derived from the replicas in the
+    /// feature's report.
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
         async { Vec::new() }.boxed()
     }
 
-    /// Whether a change of this key takes effect at a [`reload`](Self::reload).
+    /// Whether a change to this config key takes effect on [`reload`](Self::reload).
     fn reloads(&self, _key: &str) -> bool {
         false
     }
 
-    /// Applies changed settings at SIGHUP. After an error the old ones stay in effect.
+    /// Applies changed settings on SIGHUP. If this fails, the old settings stay in effect.
     fn reload<'a>(&'a self, _settings: &'a Sources) -> BoxFuture<'a, anyhow::Result<()>> {
         async { Ok(()) }.boxed()
     }
 
-    /// Does the feature's part in one stage of a graceful stop.
+    /// Runs this feature's work for one stage of a graceful shutdown.
     fn stop(&self, _stage: StopStage) -> BoxFuture<'_, ()> {
         async {}.boxed()
     }
@@ -54,7 +56,7 @@ pub(crate) trait Feature: Any + Send + Sync {
     }
 }
 
-/// The stages of a graceful stop, in order. The mesh node runs throughout.
+/// The stages of a graceful shutdown, in order. The mesh node keeps running during all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StopStage {
     /// Listeners still accept clients.
@@ -68,12 +70,13 @@ pub(crate) enum StopStage {
 /// A feature's current state.
 #[derive(Default)]
 pub(crate) struct Report {
-    /// The reasons why the node isn't ready. Anyone can read them, so they must hold no names.
+    /// The reasons why the node isn't ready. They are served without authentication, so they must
+    /// not contain resource names.
     pub(crate) failures: Vec<String>,
     /// Everything that the feature replicates by consensus.
     pub(crate) replicas: Vec<Box<dyn Replicated>>,
     pub(crate) endpoints: Vec<Endpoint>,
-    /// Subcommands for the banner to suggest in place of the usual ones.
+    /// Subcommands that the startup banner suggests instead of the default ones.
     pub(crate) suggestions: Vec<&'static str>,
 }
 
@@ -92,7 +95,7 @@ pub struct Finding {
     /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
     /// `spaces`, `store`, `map`, `broker`, `group`, `ledger` or `certificate`.
     pub about: String,
-    /// Whether the finding impairs the node.
+    /// Whether the finding is a problem that impairs the node.
     pub hinders: bool,
     /// A human-readable description.
     pub says: String,
@@ -154,12 +157,12 @@ impl Features {
         join_all(self.iter().map(Feature::diagnose)).await.concat()
     }
 
-    /// Takes all features through one stage of a stop, concurrently.
+    /// Runs one stage of a graceful shutdown on all features concurrently.
     pub(crate) async fn stop(&self, stage: StopStage) {
         join_all(self.iter().map(|feature| feature.stop(stage))).await;
     }
 
-    /// Drops all features but those that outlive the mesh node.
+    /// Drops all features except those that must outlive the mesh node.
     pub(crate) fn release(&mut self) {
         self.0.retain(|feature| feature.outlives_node());
     }

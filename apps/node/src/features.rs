@@ -1,4 +1,5 @@
-//! The features. Each has the same files, as far as it needs them:
+//! The node's features. Each feature uses the same file layout, and omits the files that it doesn't
+//! need:
 //!
 //! | file | content |
 //! |---|---|
@@ -11,7 +12,7 @@
 //!
 //! # Source layout
 //!
-//! A feature imports only from the rows above its own.
+//! Each feature imports only from features listed above it in this table.
 //!
 //! | module | feature |
 //! |---|---|

@@ -71,10 +71,12 @@ pub(super) struct Scan {
     /// The stored key to begin at.
     #[prost(bytes = "bytes")]
     pub(super) from: Bytes,
-    /// Whether the prefix contains a tag, so that all matching keys are in the hash slot of `from`.
+    /// Whether the prefix contains a hash tag, so that all matching keys are in the same hash slot
+    /// as `from`.
     #[prost(bool)]
     pub(super) is_tagged: bool,
-    /// Whether any replica may answer from its local state, however stale, without a majority.
+    /// Whether any replica may answer from its possibly stale local state, without contacting a
+    /// majority.
     #[prost(bool)]
     pub(super) is_local: bool,
 }
@@ -107,7 +109,7 @@ pub(super) struct Response {
     /// The last revision that `events` covers.
     #[prost(int64)]
     pub(super) revision: i64,
-    /// The revision of the parent shard that a watch must reach before it delivers `events`.
+    /// A watch may deliver `events` only after it has read the parent shard up to this revision.
     #[prost(int64)]
     pub(super) inherited: i64,
 }
@@ -115,7 +117,8 @@ pub(super) struct Response {
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) group: RaftGroup<Machine>,
-    /// The last table epoch at which this group was confirmed to be the shard's current group.
+    /// The latest epoch of the shard table that is known to list `group` as this shard's Raft
+    /// group.
     confirmed: AtomicU64,
     runtime: Handle,
     _compaction: JoinSet<()>,
@@ -128,8 +131,8 @@ impl Replica {
         Self { group, confirmed: 0.into(), runtime: runtime.clone(), _compaction: compaction }
     }
 
-    /// Whether the table lists a different group for this shard. If so, this copy belongs to a
-    /// superseded map or shard, and the agent will delete it.
+    /// Whether the shard table lists a different Raft group for this shard. If so, this replica
+    /// belongs to a map or shard that has been replaced, and the node's agent will delete it.
     pub(super) fn is_superseded(&self, table: &Table, number: usize) -> bool {
         if self.confirmed.load(Relaxed) == table.epoch {
             return false;
@@ -242,9 +245,9 @@ fn scan(view: &View<'_>, request: &Scan) -> Result<Response, Error> {
     Ok(page)
 }
 
-/// Removes the incomplete last tag from a full page, so that the next page reads that tag at a
-/// single revision. Returns the key at which the next page starts. The page's first tag is never
-/// removed.
+/// Trims a full page so that it doesn't end partway through the keys of a hash tag. The next page
+/// then reads those keys at a single revision. Returns the key at which the next page starts. The
+/// keys of the page's first hash tag are never trimmed.
 fn end_before_tag(kvs: &mut Vec<KeyValue>, next: Bytes, first_slot: u32) -> Bytes {
     let slot = slot_of(&next);
     if slot == first_slot {

@@ -29,8 +29,8 @@ const MIN_BACKOFF: Duration = Duration::from_millis(2);
 /// The maximum delay between two rounds of attempts.
 const MAX_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The errors that are sent to the caller by code, which is the index in this array. Other errors,
-/// except `Compacted`, are sent as `UNAVAILABLE`, which makes the caller try another replica.
+/// The errors that are sent to the caller as a code: their index in this array. All other errors
+/// except `Compacted` are sent as `UNAVAILABLE`, which makes the caller try another replica.
 const CODES: [Error; 8] = [
     Error::Moving,
     Error::NoSpace,
@@ -59,16 +59,18 @@ pub(super) enum Target {
     Shard(usize),
 }
 
-/// A node's state for one map: its directory member, its replicas, and a client for other nodes.
+/// A node's state for one map: its member of the Raft group that stores the shard table, its shard
+/// replicas, and a client for calling other nodes.
 #[derive(Debug)]
 pub(super) struct Router {
     pub(super) node: Node,
     pub(super) options: Options,
     pub(super) directory: Directory,
-    /// The shards that are open on this node. Only the agent changes them.
+    /// The shard replicas that are open on this node. Only the map's background agent modifies this
+    /// field.
     pub(super) replicas: RwLock<BTreeMap<usize, Arc<Replica>>>,
     pub(super) client: Client,
-    /// For each shard, the node that last served it after the first choice had failed.
+    /// For each shard, the node that last served a request after the preferred node had failed.
     fallbacks: Mutex<BTreeMap<usize, PeerId>>,
 }
 
@@ -160,13 +162,14 @@ impl Router {
         })
     }
 
-    /// Returns the table to route a request with. Requests that accept stale data work even after
-    /// the map has stopped on this node.
+    /// Returns the shard table for routing a request. Requests that accept stale data work even
+    /// after the map has stopped on this node.
     fn table_for(&self, request: &Request) -> Result<Arc<Table>, Error> {
         if request.is_local() { self.directory.last_table() } else { self.directory.table() }
     }
 
-    /// The timeout of one attempt. A call has time for three attempts, a majority of five replicas.
+    /// Returns the timeout of one attempt: a third of the call's timeout, so that a call can try a
+    /// majority of five replicas.
     pub(super) fn attempt_timeout(&self) -> Duration {
         self.options.group.timeout / 3
     }

@@ -1,5 +1,5 @@
-//! Online shard splits. The parent's lower hash slots move to the new shard in pieces, each a small
-//! range of slots.
+//! Online shard splits. The lower hash slots of the parent shard move to the new (child) shard one
+//! small range of slots at a time. Such a range is called a piece.
 //!
 //! Only the keys of one piece are unavailable at a time, for the duration of two writes and a read.
 //! Each step is derived from the state of the two shards, so a new leader of the child shard can
@@ -23,9 +23,10 @@ use crate::{
     rpc::DeleteRangeRequest,
 };
 
-/// The number of rows at which a piece is full. Batch limits are derived from it.
+/// The number of rows at which a piece (a range of hash slots moved in one step) is full. Batch
+/// limits are derived from this number.
 const PIECE_ROWS: usize = 1024;
-/// The size at which a piece is full.
+/// The size in bytes at which a piece (a range of hash slots moved in one step) is full.
 const PIECE_BYTES: u64 = 1 << 20;
 
 /// Moves hash slots and their keys from a shard to its child. Both must be open on this node.
@@ -38,15 +39,15 @@ pub(super) async fn run(parent: &Replica, child: &Replica, slots: Slots) -> Resu
         let rest = Slots { start: owned.end, ..slots };
         let snapshot = parent.group.local_snapshot()?;
         let piece = parent.read_blocking(snapshot, move |view| Ok(next_piece(view, rest))).await?;
-        // If an earlier leader has already released a piece, this is a no-op and that piece is
-        // handed over instead.
+        // If an earlier leader has already released a range of slots, `Release` is a no-op, and
+        // `hand_over` copies that earlier range instead.
         submit(&parent.group, Op::Release(piece)).await?;
         hand_over(parent, child, rest.start).await?;
     }
 }
 
-/// Returns the next piece to move: the lowest of `slots` whose rows fit in a piece, and at least
-/// one slot.
+/// Returns the next range to move: as many of the lowest `slots` as fit within the row and byte
+/// limits, but at least one slot.
 fn next_piece(view: &View<'_>, slots: Slots) -> Slots {
     let mut bytes = 0;
     let keys = live(view, &first_key(slots.start), &first_key(slots.end), 0);
@@ -58,13 +59,14 @@ fn next_piece(view: &View<'_>, slots: Slots) -> Slots {
         keys.next().map(|(_, (key, _))| key),
         results(view, slots).nth(PIECE_ROWS).map(|result| result.key),
     ];
-    // End before the slot that overflows the piece. It may hold a large tag, which then moves next
-    // without blocking other keys.
+    // End the range before the slot that exceeds the limits. That slot may hold a hash tag with a
+    // lot of data, and moving it in the next step avoids blocking other keys.
     let ends = last.iter().flatten().map(|key| u64::from(slot_of(key)).max(slots.start + 1));
     Slots { end: ends.min().unwrap_or(slots.end), ..slots }
 }
 
-/// Copies the slots that the parent has released, from `start` on, to the child.
+/// Copies the hash slots that the parent shard has released to the child shard, beginning at slot
+/// `start`.
 async fn hand_over(parent: &Replica, child: &Replica, start: u64) -> Result<(), Error> {
     let (sender, mut parts) = mpsc::channel(1);
     let snapshot = parent.group.local_snapshot()?;
@@ -77,13 +79,14 @@ async fn hand_over(parent: &Replica, child: &Replica, start: u64) -> Result<(), 
         }
         Ok(())
     };
-    // The last batch transfers ownership, so it is sent only if every row was read and adopted.
+    // The last batch transfers ownership of the slots, so send it only after all rows were read and
+    // the child has stored all earlier batches.
     let (last, ()) = tokio::try_join!(read, adopt)?;
     submit(&child.group, Op::Adopt(last)).await.map(drop)
 }
 
-/// Sends all batches of a piece except the last, which it returns. Returns `None` if the receiver
-/// was dropped.
+/// Sends the batches of a slot range to `parts`, except the last batch, which is returned. Returns
+/// `None` if the receiver was dropped.
 fn read_parts(view: &View<'_>, start: u64, parts: &mpsc::Sender<Handoff>) -> Option<Handoff> {
     let meta = view.meta();
     let slots = Slots { start, end: meta.slots?.start };
@@ -107,7 +110,7 @@ fn read_parts(view: &View<'_>, start: u64, parts: &mpsc::Sender<Handoff>) -> Opt
     Some(Handoff { slots, ..part })
 }
 
-/// Deletes the parent's keys in the hash slots that its child has adopted.
+/// Deletes the parent shard's keys in the hash slots that have moved to its child.
 async fn discard(parent: &Replica, slots: Slots) -> Result<(), Error> {
     let mut key = Bytes::from(first_key(slots.start));
     let end = Bytes::from(first_key(slots.end));

@@ -14,7 +14,8 @@ use crate::{error::Error, machine::shard::SLOTS};
 
 /// The maximum number of shards in a map.
 pub const MAX_SHARDS: u32 = 256;
-/// The minimum number of hash slots in a shard. Splitting further would only isolate one large tag.
+/// The minimum number of hash slots in a shard. Splitting further would only isolate a single hash
+/// tag with a lot of data.
 const MIN_SLOTS: u64 = 1 << 16;
 /// The maximum number of shards that a node fetches or hands over at a time.
 const MAX_MOVES: usize = 2;
@@ -26,7 +27,8 @@ pub struct Layout {
     pub shards: u32,
     /// The number of nodes that hold each shard, from 1 to 9. Default: 3.
     pub replicas: u8,
-    /// The bytes of live keys and values at which a shard splits automatically. Default: 1 GiB.
+    /// The total size of live keys and values, in bytes, at which a shard splits automatically.
+    /// Default: 1 GiB.
     pub split_size: u64,
 }
 
@@ -232,8 +234,8 @@ impl Table {
     }
 
     /// Splits an oversized shard if possible, and returns whether it did. Hashing spreads keys
-    /// evenly, so an oversized shard with far fewer slots than another must hold a few large tags.
-    /// Splitting it wouldn't help, so it is left alone.
+    /// evenly, so if an oversized shard has far fewer slots than another shard, a few hash tags
+    /// must account for its size. Splitting such a shard wouldn't help, so it is left alone.
     pub(super) fn split_large(&mut self, number: usize) -> bool {
         let width = |shard: &Shard| shard.points.end - shard.points.start;
         let is_skewed =
@@ -254,8 +256,8 @@ impl Table {
         Ok(())
     }
 
-    /// Marks a shard that has lost its majority for recovery from the copy on node `from`. Those of
-    /// `others` that the shard is assigned to will fetch it again.
+    /// Schedules the recovery of a shard that has lost its majority, using the copy on node `from`.
+    /// Nodes in `others` that are assigned the shard will fetch it again.
     pub(super) fn recover(&mut self, number: usize, from: PeerId, others: &BTreeSet<PeerId>) {
         let shard = &mut self.shards[number];
         let is_kept = |node: &&PeerId| **node != from && shard.wants(node);
@@ -265,8 +267,8 @@ impl Table {
         shard.recovering = Some(from);
     }
 
-    /// Marks a shard without any surviving copy to be recreated empty: on `node`, or on its
-    /// parent's nodes if it is in the middle of a split.
+    /// Schedules a shard with no surviving copy to be recreated empty. The shard is placed on
+    /// `node`, or, during a split, on the nodes of its parent shard.
     pub(super) fn start_empty(&mut self, number: usize, node: PeerId) {
         let Shard { points, parent, is_splitting, .. } = self.shards[number].clone();
         let joining = match parent.filter(|_| is_splitting) {
@@ -290,7 +292,8 @@ impl Table {
             .find(|node| !self.shards.iter().any(|shard| shard.involves(node)))
     }
 
-    /// Updates the nodes to match the directory's members, and starts every move that can start.
+    /// Sets the table's nodes to `members`, the members of the directory's Raft group, and starts
+    /// as many shard moves as possible.
     pub(super) fn plan(&mut self, members: &BTreeSet<PeerId>) {
         self.nodes.clone_from(members);
         self.draining.retain(|node| members.contains(node));

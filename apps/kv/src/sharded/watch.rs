@@ -27,8 +27,8 @@ pub struct Cursor(Vec<i64>);
 
 /// The changes to the keys with a prefix, without gaps or duplicates.
 ///
-/// **Consistency.** The events of one tag arrive in order, and the events of one transaction arrive
-/// together. There is no order between tags.
+/// **Consistency.** Events on keys with the same hash tag arrive in order, and the events of one
+/// transaction arrive together. Events of different hash tags are unordered.
 #[derive(Debug)]
 pub struct Watch {
     map: ShardedMap,
@@ -43,16 +43,17 @@ pub struct Watch {
 }
 
 impl ShardedMap {
-    /// Returns a cursor from which a watch sees every write that begins after this has returned. To
-    /// follow keys without a gap, take a cursor, scan them, and watch from the cursor.
+    /// Returns a cursor at the current position. A watch from this cursor sees every write that
+    /// begins after this call returns. To follow keys without a gap, take a cursor, scan the keys,
+    /// and then watch from the cursor.
     ///
     /// # Errors
     /// A shard is unavailable.
     pub async fn cursor(&self) -> Result<Cursor, Error> {
         let table = self.router().directory.current().await?;
         let mut revisions = vec![0; table.shards.len()];
-        // Read children before their parents. Otherwise the watch could deliver a key's older event
-        // but miss a newer one.
+        // Read each child shard's revision before its parent's. Otherwise the watch could deliver a
+        // key's older event but miss a newer one.
         for (number, _) in
             table.shards.iter().enumerate().rev().filter(|(_, shard)| shard.ticket.is_some())
         {

@@ -45,7 +45,7 @@ async fn a_restored_store_has_the_same_keys_and_later_revisions() {
     restored.txn(TxnRequest::new([], [RequestOp::put_leased("e", "", lease.id())])).await.unwrap();
     assert!(matches!(restore(&file).await, Err(RestoreError::Open(_))));
 
-    // The revision clock ticks once per millisecond, by a hundred revisions.
+    // A restored store's revision is derived from the clock, at 100 revisions per millisecond.
     tokio::time::sleep(std::time::Duration::from_millis(2)).await;
     let again = Store::restore(&node, ("again", 1), Cursor::new(file), options()).await.unwrap();
     assert!(is_compacted(&again, restored.status().unwrap().revision + 1));

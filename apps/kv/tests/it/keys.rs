@@ -176,7 +176,8 @@ async fn a_full_store_accepts_deletions_and_frees_space_automatically() {
         count += 1;
     }
     assert!(matches!(store.put("more", vec![0; 9000]).await, Err(Error::NoSpace)));
-    // Delete in a single revision. The store is still full, so no put can create a later one.
+    // Delete all keys in a single revision. The store stays full until compaction, so no put can
+    // create a later revision.
     let deletions = (0..count).map(|key| RequestOp::delete(format!("k{key}")));
     store.txn(TxnRequest::new([], deletions)).await.unwrap();
     until("free space", async || store.put("more", vec![0; 50_000]).await.is_ok()).await;

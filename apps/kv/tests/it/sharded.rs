@@ -151,8 +151,7 @@ async fn a_split_keeps_keys_revisions_request_ids_and_the_order_of_events() {
     let map = &members[0].1;
     let other = &members[1].1;
     map.put_all(pairs(5000)).await.unwrap();
-    // In both halves of the shard, a single hash slot holds more data than fits in one handoff
-    // batch.
+    // Each half of the shard has one hash slot with more data than a split can move in one batch.
     let large = (0..24).map(|index| {
         (format!("{{{}}}/{index}", ["a", "b", "c", "d"][index % 4]), vec![7; 500_000])
     });
@@ -243,8 +242,8 @@ async fn a_split_survives_the_loss_of_any_node() {
         let map = &members[0].1;
         map.put_all(pairs(6000)).await.unwrap();
         map.split(0).await.unwrap();
-        // The first victim stops before it has joined the new shard. The others stop while keys are
-        // moving.
+        // With `victim == 0`, the node stops before it has joined the new shard. In the other runs,
+        // the node stops while keys are moving.
         let has_begun = |table: &Table| victim == 0 || table.shards[1].joining.is_empty();
         soon("the start of the split", map.wait_for(has_begun)).await.unwrap();
         stopped.shutdown().await;

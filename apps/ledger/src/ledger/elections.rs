@@ -1,10 +1,10 @@
 //! Validator elections for ledgers without staking.
 //!
-//! [`Ballots`](Ballot) are carried in place of a call. They are free and belong to no account. Each
-//! member tallies them in memory; the state changes only when a single transaction carries the
-//! ballots of a quorum. A validator on an older release, which treats them as an unknown call,
-//! therefore has the same state as the others until a quorum has signed with a release that
-//! understands ballots. It may fall behind at that point, but cannot cause a fork.
+//! A transaction can carry [`Ballots`](Ballot) instead of a call. Such a transaction pays no fee
+//! and belongs to no account. Each member tallies ballots in memory; the state changes only when a
+//! single transaction carries the ballots of a quorum. A validator on an older release treats
+//! ballots as an unknown call, so its state matches the others' until a quorum has voted using a
+//! newer release. That validator may then fall behind, but cannot cause a fork.
 
 use std::cell::RefCell;
 
@@ -47,7 +47,8 @@ fn bytes<S: serde::Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
     to.serialize_bytes(bytes)
 }
 
-/// An epoch and the ballots this member has received in it; `None` just after startup.
+/// An epoch, and the ballots that this member has received during that epoch; `None` just after
+/// startup.
 pub(crate) type Tally = RefCell<Option<(u64, Election)>>;
 
 /// Creates a transaction that carries these ballots, in order. Any node may submit it.
@@ -87,7 +88,7 @@ fn stored_election(row: Option<Vec<u8>>) -> Election {
 }
 
 impl<A: Application> Ledger<A> {
-    /// Returns the ballots on the next validator set that this member has seen in `epoch`.
+    /// Returns the ballots for the next validator set that this member has seen in `epoch`.
     pub fn election(&self, view: &View<'_>, epoch: u64) -> Election {
         match &*self.tally.borrow() {
             Some((at, noted)) if *at == epoch => noted.clone(),
@@ -124,7 +125,8 @@ impl<A: Application> Ledger<A> {
         Ok(ballots.iter().try_for_each(|ballot| ballot.verify(&self.chain))?)
     }
 
-    /// Changes the validator set if these ballots alone decide it, and tallies them otherwise.
+    /// Changes the validator set if `ballots` alone form a quorum for the change. Otherwise adds
+    /// them to the in-memory tally.
     pub(crate) fn elect(
         &self,
         context: &Context<'_>,

@@ -1,9 +1,9 @@
 //! An in-memory index of the request ids that accounts have used.
 //!
-//! Every payment with an id must be checked against the account's earlier requests. The state
-//! stores no request ids, so a check against it scans the account's whole history. Blocks do
-//! contain them, so the index is built from the blocks on first use, and updated as transactions
-//! are applied.
+//! Every payment with a request id must be checked against the account's earlier requests. The
+//! ledger state stores no request ids, so checking against the state means scanning the account's
+//! whole history. Blocks do contain the ids, so the index is built from the blocks on first use,
+//! and updated as transactions are applied.
 
 use std::{cell::RefCell, collections::BTreeMap, mem};
 
@@ -17,11 +17,12 @@ use crate::{
     transaction::{Transaction, TransactionId},
 };
 
-/// The maximum number of indexed requests over all accounts, about 100 MB. An account with more is
-/// checked without the index.
+/// The maximum number of indexed requests across all accounts, which take about 100 MB. An account
+/// with more requests is checked without the index.
 const MAX_REQUESTS: usize = 1 << 20;
 
-/// An account's requests: nonces and transaction ids, keyed by the expiry field.
+/// The nonces and transaction ids of an account's requests, keyed by the `expires` field, which
+/// encodes the request id.
 type Requests = BTreeMap<u64, Vec<(u64, TransactionId)>>;
 
 /// The requests of each account that has been looked up.
@@ -74,7 +75,7 @@ impl<A: Application> Ledger<A> {
     }
 }
 
-/// Whether `request` has this transaction id when given `nonce`.
+/// Whether `request`, with its nonce set to `nonce`, has the given transaction id.
 fn matches_id(chain: &GroupId, request: &Transaction, nonce: u64, id: &TransactionId) -> bool {
     let mut like = request.clone();
     like.nonce = nonce;

@@ -53,8 +53,8 @@ struct AccountQueue {
     bytes: usize,
     /// The number of transactions submitted to the group and not yet resolved.
     in_flight: usize,
-    /// Whether an in-flight transaction came back for a retry. Its successors will too, so nothing
-    /// is submitted until all are back.
+    /// Whether an in-flight transaction was requeued for a retry. The account's later in-flight
+    /// transactions will be requeued too, so nothing is submitted until all of them have been.
     is_draining: bool,
 }
 
@@ -104,8 +104,8 @@ impl AccountQueue {
     }
 }
 
-/// A member's queued transactions. Each account's are submitted in nonce order; among accounts, the
-/// next transaction with the highest fee per byte goes first.
+/// A member's queued transactions. Each account's transactions are submitted in nonce order. Among
+/// accounts, the one whose next transaction pays the highest fee per byte goes first.
 ///
 /// An account's cached nonce may be stale, since other members submit too. The account is then
 /// [stuck](Self::stuck) until its nonce is [updated](Self::update_nonce).
@@ -179,7 +179,8 @@ impl Queue {
         Ok(evicted)
     }
 
-    /// Evicts the cheapest transactions if space is needed and all of them pay less than `entry`.
+    /// Evicts the cheapest transactions to make room for `entry`, provided that all of them pay
+    /// less than `entry`.
     fn evict_for(&mut self, entry: &Entry) -> Result<Vec<Entry>, MempoolError> {
         let (mut len, mut bytes) = (self.len + 1, self.bytes + entry.len);
         let account = self.accounts.get(&entry.sender);
@@ -189,7 +190,7 @@ impl Queue {
         let mut leaving = Vec::new();
         let is_full = |len, bytes| len > self.bounds.count || bytes > self.bounds.bytes;
         for (price, _, address) in &self.tails {
-            // Never evict from the same account: those transactions must come first.
+            // Never evict transactions of the same account: they must be executed before `entry`.
             if !is_full(len, bytes) || *price >= entry.price() || *address == entry.sender {
                 break;
             }
@@ -226,8 +227,9 @@ impl Queue {
         self.change(sender, AccountQueue::complete_one);
     }
 
-    /// Frees the nonce of a failed in-flight transaction, and requeues it if `retry` is set.
-    /// Returns a transaction to be retried if another has replaced it in the meantime.
+    /// Frees the nonce of a failed in-flight transaction, and requeues the transaction if `retry`
+    /// is set. If it can't be requeued because another transaction has replaced it in the meantime,
+    /// it is returned.
     pub(super) fn on_failed(&mut self, entry: Entry, retry: bool) -> Option<Entry> {
         let (sender, nonce) = (entry.sender, entry.transaction.nonce);
         self.change(&sender, |account| {
@@ -242,7 +244,7 @@ impl Queue {
         })
     }
 
-    /// Returns the accounts that have queued transactions, but none with their next nonce.
+    /// Returns the accounts whose queued transactions are all behind a nonce gap.
     pub(super) fn stuck(&self) -> Vec<Address> {
         let stuck = self.accounts.iter().filter(|(_, account)| account.is_stuck());
         stuck.map(|(address, _)| *address).collect()
@@ -261,7 +263,8 @@ impl Queue {
         })
     }
 
-    /// Removes and returns transactions that expired by chain `time` or arrived before `oldest`.
+    /// Removes and returns the transactions that have expired at block time `time`, or arrived
+    /// before `oldest`.
     pub(super) fn expire(&mut self, time: u64, oldest: Duration) -> Vec<Entry> {
         let is_over = |entry: &Entry| {
             let expires = entry.transaction.expires;

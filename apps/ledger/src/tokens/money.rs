@@ -113,7 +113,7 @@ pub(super) fn pay(
     to.iter().try_for_each(|(payee, amount)| transfer(host, token, (&sender, payee), *amount))
 }
 
-/// Refuses a payee whose funds nobody could spend.
+/// Rejects a payee address from which nobody could spend the funds.
 pub(super) fn check_payee(host: &Host<'_>, account: &Address) -> Result<(), Refusal> {
     match host.refuses_by(2) && account.is_lost() {
         true => Err(Refusal::Lost { account: *account }),

@@ -5,12 +5,13 @@ use ed25519_zebra::{VerificationKeyBytes, batch};
 
 use super::{Transaction, TransactionId, Unsigned};
 
-/// A batch of transactions to verify. With eight or more, each takes half as long as alone.
+/// A batch of transactions to verify. In a batch of eight or more, verification takes half as long
+/// per transaction.
 ///
 /// Validity follows [ZIP 215](https://zips.z.cash/zip-0215). Under RFC 8032, a key's owner can
-/// craft a signature that fails alone but passes in a batch, and members would disagree on its
-/// transaction. The extra signatures that ZIP 215 accepts harm nobody else: using a key for which
-/// anything verifies only gives that account away.
+/// craft a signature that fails on its own but passes in a batch, so members would disagree on
+/// whether the transaction is valid. The extra signatures that ZIP 215 accepts harm nobody else: a
+/// key for which any signature verifies only exposes its own account.
 #[derive(Default)]
 pub(crate) struct Batch(batch::Verifier);
 

@@ -60,8 +60,8 @@ fn make_call(kind: u8, to: u8) -> Call {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(6))]
 
-    /// Uninterrupted, reopened and snapshot-started instances reach the same root for any blocks,
-    /// even though many of the transactions are refused.
+    /// For any blocks, a ledger reaches the same state root whether it runs uninterrupted, is
+    /// reopened, or starts from a snapshot. Many of the generated transactions are refused.
     #[test]
     fn a_ledger_depends_on_its_rows_alone(
         blocks in vec(vec((1..=8_u8, 1..=8_u8, 0..4_u64, 0..6_u8), 0..16), 1..6),

@@ -110,7 +110,7 @@ fn what_nobody_could_ever_spend_is_refused() {
         assert_eq!(refusal(&mut chain, &pay), lost);
         assert_eq!(refusal(&mut chain, &hold(account, later)), lost);
     }
-    // A deadline in seconds, one in microseconds, and a correct one.
+    // Try a deadline in seconds, a deadline in microseconds, and a correct one.
     let over = refusal(&mut chain, &hold(payee, later / 1000));
     assert!(matches!(over, Some(Refusal::Over { .. })), "{over:?}");
     let until = later * 1000;

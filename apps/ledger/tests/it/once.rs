@@ -71,7 +71,7 @@ async fn payments_that_look_alike_and_come_at_once_are_all_made() {
 async fn what_has_an_id_is_done_once_and_the_id_is_good_for_nothing_else() {
     let (_node, group) = open().await;
     let invoice = id("INVOICE-17");
-    // Interleave calls that cannot be reconstructed.
+    // Interleave calls that cannot be reconstructed from their events.
     let name = |name: &str| Call::Name { name: name.to_owned(), named: None };
     let mut mine = wallet(&group);
     mine.call(&name("one")).await.unwrap();
@@ -118,7 +118,8 @@ async fn a_request_is_taken_only_if_it_can_be_said_that_it_is_new() {
         transaction
     };
     let refused = async |nonce, fee| mempool.submit_once(request(nonce, fee)).await.unwrap_err();
-    // An earlier nonce may be the same request, and a different fee would defeat the lookup.
+    // Both are refused: a transaction with a lower nonce may be the same request, and a request
+    // with a different fee could not be looked up.
     let early = refused(1, 1).await;
     assert!(matches!(early, CallError::Refused(Refused::Early { nonce: 1, next: 0 })), "{early:?}");
     assert!(matches!(refused(0, 2).await, CallError::Turned(MempoolError::Dear)));
@@ -127,7 +128,7 @@ async fn a_request_is_taken_only_if_it_can_be_said_that_it_is_new() {
         let again = mempool.submit_once(request(nonce, 1)).await.unwrap();
         assert_eq!(again.wait().await.unwrap(), paid);
     }
-    // Without `once`, a request is an ordinary transaction.
+    // Submitted with `submit` rather than `submit_once`, a request is an ordinary transaction.
     mempool.submit(request(1, 1)).await.unwrap().wait().await.unwrap();
     assert_eq!(account(&group, 2).await.coins, 10);
 }

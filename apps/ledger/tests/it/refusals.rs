@@ -16,7 +16,8 @@ fn symbol(name: &str) -> Symbol {
     name.to_owned().try_into().unwrap()
 }
 
-/// Returns a chain on which the first account has issued TEA and frozen the third's balance.
+/// Returns a chain on which the first account has issued the token TEA and frozen the third
+/// account's balance.
 fn chain() -> Sandbox<Tokens> {
     let coins = [1000, 1000, 1000, 5];
     let mut chain = Sandbox::with(Tokens, coins, |beginning| beginning.prices = PRICES);

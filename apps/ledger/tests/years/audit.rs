@@ -1,4 +1,4 @@
-//! Interprets a chain of numbers as ledger calls, and independently tracks every balance.
+//! Interprets a sequence of numbers as ledger calls, and independently tracks every balance.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,7 +12,7 @@ const DICE: Domain = Domain::new("aether test years v1");
 /// The number of member accounts, and the initial balance of each.
 const ACCOUNTS: u64 = 12;
 const COINS: u64 = 10_000;
-/// The maximum gap between calls, which gives two days on average.
+/// The maximum number of days between calls. The average gap is two days.
 const DAYS: u64 = 4;
 
 pub(crate) struct Audit {
@@ -131,7 +131,7 @@ impl Audit {
         *has = u64::try_from(i128::from(*has) + by).expect("nobody owes anything");
     }
 
-    /// Returns a transaction's transfer events, read from under each payer's address.
+    /// Returns a transaction's transfer events, looked up by each payer's address.
     fn transfers(&self, id: &TransactionId) -> Vec<TransferEvent> {
         let rows = self.chain.rows().range(b"e".to_vec()..b"f".to_vec());
         let of_it = rows.filter_map(|(key, value)| {

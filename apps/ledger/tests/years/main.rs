@@ -104,7 +104,8 @@ impl Club {
     fn restore_backup(&mut self, world: &mut World<Cluster>) {
         let validators: Vec<usize> = self.validators.iter().copied().collect();
         let node = NodeId(*world.draw().pick(&validators).expect("there are four"));
-        // A machine has no votes to lose until its peers have recorded an incarnation.
+        // Wait until a quorum has recorded the machine's incarnation number. Before that, it has
+        // cast no votes that a restore could lose.
         let is_known = |world: &World<Cluster>| {
             world.node(node).and_then(|it| it.honest()).is_some_and(|it| it.simplex.life().1)
         };

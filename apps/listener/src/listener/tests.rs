@@ -5,7 +5,7 @@ use tokio::{
 
 use super::*;
 
-/// A deadline that only a bug exceeds.
+/// A generous timeout, which expires only if there is a bug.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A server that echoes one byte, and says goodbye on shutdown unless that byte was `!`.

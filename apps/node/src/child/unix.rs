@@ -23,7 +23,8 @@ use crate::terminal::output;
 /// How often a stopping group is checked for remaining processes.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Reads a group's id, and kills that group unless a second line comes before the pipe closes.
+/// A shell script that reads a process group id from stdin, and kills that group if stdin closes
+/// before a second line arrives.
 const WATCHDOG: &str = r#"trap '' HUP INT QUIT TERM; read id && ! read over && kill -9 "-$id""#;
 
 /// A program and its descendants, isolated from the terminal's Ctrl-C. All are killed when this is
@@ -39,7 +40,8 @@ pub(crate) struct ProcessGroup {
 fn spawn_watchdog() -> io::Result<Option<PipeWriter>> {
     static WARNING: Once = Once::new();
     let (reader, writer) = io::pipe()?;
-    // Use a shell, because `killall -9` would also kill a copy of this program.
+    // The watchdog is a shell rather than a copy of this program, which `killall -9` would kill
+    // too.
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", WATCHDOG]).env_clear().process_group(0);
     match shell.stdin(reader).stdout(Stdio::null()).stderr(Stdio::null()).spawn() {
@@ -80,7 +82,8 @@ impl ProcessGroup {
     async fn emptied(&mut self, id: Pid) {
         let _ = self.leader.wait().await;
         while test_kill_process_group(id).is_ok() {
-            // The first process of a container inherits orphans, which count until it reaps them.
+            // As PID 1 in a container, this process inherits orphans, which stay in the process
+            // group until they are reaped.
             if !matches!(waitpgid(id, WaitOptions::NOHANG), Ok(Some(_))) {
                 sleep(POLL).await;
             }
@@ -104,7 +107,7 @@ impl Drop for ProcessGroup {
     }
 }
 
-/// Whether SIGTERM ended a program, or a command of its shell.
+/// Whether SIGTERM ended the program or, if the program is a shell, the command that it ran.
 pub(crate) fn was_terminated(status: ExitStatus) -> bool {
     let signal = Signal::TERM.as_raw();
     status.signal() == Some(signal) || status.code() == Some(128 + signal)

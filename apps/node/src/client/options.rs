@@ -44,7 +44,7 @@ enum Trust {
     System,
     /// The root certificates in a file.
     File(PathBuf),
-    /// A single pinned certificate in PEM, regardless of its contents.
+    /// A single pinned certificate in PEM, trusted regardless of its contents.
     Pinned(String),
 }
 

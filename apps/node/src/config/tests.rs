@@ -158,7 +158,8 @@ fn the_default_file_sets_nothing_and_its_examples_are_valid() {
     let loaded = load_from(&default_file(), &[], Vec::new()).unwrap();
     let default = Settings { data: loaded.settings.data.clone(), ..Settings::default() };
     assert_eq!(loaded.settings, default);
-    // Dots abbreviate a peer id; all other examples must be valid when uncommented.
+    // Examples that abbreviate a peer id with dots are skipped; all others must be valid when
+    // uncommented.
     let uncommented: String = default_file()
         .lines()
         .filter(|line| !line.starts_with("# ") && !line.contains("..."))

@@ -17,7 +17,8 @@ type Api = server::Api<BlobsFeature>;
 const MAX_FETCHING: usize = 64;
 
 pub(crate) struct BlobsFeature {
-    /// A limit of its own, so that waiting for an unavailable blob delays no other request.
+    /// Limits concurrent fetches separately from other work, so that waiting for an unavailable
+    /// blob delays no other request.
     fetching: Limiter,
 }
 

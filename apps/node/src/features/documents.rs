@@ -1,4 +1,4 @@
-//! Texts that several people edit at once, and presence: who is online, and where.
+//! Collaborative text documents, and presence information about who is online and where.
 
 pub(crate) mod cache;
 pub(crate) mod cli;

@@ -52,7 +52,8 @@ impl Feature for KvFeature {
         async { Report { replicas, endpoints: self.etcd.clone(), ..Report::default() } }.boxed()
     }
 
-    /// A Raft group without handles closes at once, before its leader could hand over.
+    /// Dropping a Raft group's last handle closes the group at once, before this node could
+    /// transfer leadership.
     fn outlives_node(&self) -> bool {
         true
     }

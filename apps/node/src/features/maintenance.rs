@@ -1,5 +1,5 @@
-//! Starting the mesh node, and the commands that need no running one: `key`, `config`, `doctor` and
-//! `repair`. It has no routes.
+//! Starting the mesh node, and the commands that need no running node: `key`, `config`, `doctor`
+//! and `repair`. This feature has no HTTP routes.
 
 pub(crate) mod cli;
 pub(crate) mod config;

@@ -23,7 +23,7 @@ use crate::{
 type Api = server::Api<QueuesFeature>;
 
 pub(crate) struct QueuesFeature {
-    /// The node's broker. It has at most one.
+    /// The node's broker. A node has at most one.
     brokers: Registry<Broker>,
     endpoints: Vec<Endpoint>,
 }
@@ -51,7 +51,8 @@ impl Feature for QueuesFeature {
             .boxed()
     }
 
-    /// A Raft group without handles closes at once, before its leader could hand over.
+    /// Dropping a Raft group's last handle closes the group at once, before this node could
+    /// transfer leadership.
     fn outlives_node(&self) -> bool {
         true
     }

@@ -131,7 +131,8 @@ fn a_recovering_shard_is_not_moved_until_its_group_is_recreated() {
     world.settle();
     let mut table = world.table;
     table.recover(0, node(1), &[node(1), node(2)].into());
-    // Right after the directory is recovered, the node with the copy has not rejoined it yet.
+    // The directory's Raft group has just been recovered, and the node that holds the shard's copy
+    // has not rejoined that group yet.
     table.plan(&[node(0)].into());
     let shard = &mut table.shards[0];
     assert_eq!((&shard.replicas, &shard.joining), (&[node(1)].into(), &[node(2)].into()));

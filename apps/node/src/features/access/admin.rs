@@ -1,4 +1,5 @@
-//! The admin folder: the key and genesis of a closed mesh, and a record of its members.
+//! The admin folder: a closed mesh's admin key and genesis, and an audit log of admissions and
+//! revocations.
 //!
 //! | file | holds |
 //! |---|---|
@@ -9,8 +10,8 @@
 //! A running node doesn't need the folder, so it can be stored elsewhere and offline. Founding a
 //! mesh creates two folders, each with its own key: a primary and a spare.
 //!
-//! Each line of the record starts with a keyword: `invite` or `member`, followed by the admitted
-//! id, the role and the expiry; or `revocation`, followed by its text.
+//! Each line of the audit log starts with a keyword: `invite` or `member`, followed by the admitted
+//! id, the role and the expiry; or `revocation`, followed by the revocation's text.
 
 use std::{
     fs::{self, OpenOptions},
@@ -128,8 +129,9 @@ impl Admin {
         Ok(Self { genesis, key, folder: folder.to_owned() })
     }
 
-    /// Opens an admin folder. If it holds only a key, as for an additional admin named at the
-    /// founding, the genesis is copied from the node's data folder `data`.
+    /// Opens an admin folder. If the folder holds only a key, the genesis is copied from the node's
+    /// data folder `data`. This is the case for additional admins that were named when the mesh was
+    /// created.
     pub(crate) fn open(folder: &Path, data: &Path) -> anyhow::Result<Self> {
         let file = Self::genesis_file(folder);
         if !file.exists()
@@ -189,7 +191,8 @@ impl Admin {
     }
 }
 
-/// Loads the folder's key (created manually or by an interrupted founding), or generates one.
+/// Loads the folder's key, or generates one. A key may already exist if it was created manually, or
+/// if creating the mesh was interrupted.
 fn load_or_create_key(folder: &Path) -> anyhow::Result<SecretKey> {
     let made = files::create_private_dir(folder);
     made.with_context(|| format!("failed to create the folder {}", folder.display()))?;

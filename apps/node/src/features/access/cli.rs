@@ -61,7 +61,8 @@ pub(crate) enum Mesh {
         #[arg(long, value_name = "INVITE", conflicts_with_all = ["admin", "seed"])]
         from: Option<String>,
     },
-    /// Print a membership for one node, which can then join or renew without an admin node
+    /// Print a signed membership for one node, with which it can join or renew without contacting
+    /// an admin node
     Admit {
         /// The node's peer id, as printed by `aether key show` on that node
         peer: String,
@@ -115,7 +116,7 @@ pub(crate) struct AdminFolder {
     pub(crate) folder: Option<PathBuf>,
 }
 
-/// The role and term that an invite or membership grants.
+/// The role and validity period that an invite or membership grants.
 #[derive(Debug, Args)]
 pub(crate) struct GrantArgs {
     /// Role to grant: reader, writer, validator or admin

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::server::{Input, Problem, Routes, Tag};
 
-/// Default time to search for a blob while no possible provider is known.
+/// Default time to search for a blob when no peer is known that might have it.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Default search time while the node has no connections.

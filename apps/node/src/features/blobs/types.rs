@@ -33,7 +33,7 @@ pub struct Blob {
     pub on_disk: u64,
     /// Whether the blob is pinned, directly or through a collection.
     pub kept: bool,
-    /// Names of the blob's own pins.
+    /// Names of the pins placed directly on this blob.
     pub pins: Vec<String>,
 }
 
@@ -42,7 +42,7 @@ pub struct Blob {
 pub struct BlobAdded {
     /// The BLAKE3 hash of the content, or of a folder's collection.
     pub id: String,
-    /// Size in bytes; for a collection that came with its files, the total.
+    /// Size in bytes. For a collection that was added or fetched with its files, the total size.
     pub size: u64,
     /// Number of files added from a folder or fetched with a collection; otherwise 1.
     pub files: u64,
@@ -95,7 +95,8 @@ pub struct BlobPin {
     pub content: bool,
 }
 
-/// Progress of adding or fetching a blob, sent as an event of the same name.
+/// Progress of adding or fetching a blob. Each variant is sent as a server-sent event named after
+/// the variant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum BlobEvent {

@@ -28,7 +28,8 @@ impl Default for DocumentCache {
 }
 
 impl DocumentCache {
-    /// Opens a document with the text template. A full cache evicts the least recently used handle.
+    /// Opens a document whose initial content is an empty text. A full cache evicts the least
+    /// recently used handle.
     pub(super) fn open(&self, space: &Space, name: &str) -> Document {
         let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (space.id(), name.to_owned());

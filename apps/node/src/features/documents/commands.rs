@@ -28,7 +28,7 @@ const DIGITS: usize = 16;
 const NEARLY_FULL: u8 = 80;
 
 pub(crate) async fn doc(common: &Common, command: Doc) -> anyhow::Result<()> {
-    // While an editor is running, Ctrl-C belongs to the editor.
+    // While an editor is running, leave Ctrl-C for the editor to handle.
     if let Doc::Edit(doc) = &command {
         return edit::edit(common, doc).await;
     }

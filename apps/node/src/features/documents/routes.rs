@@ -186,7 +186,8 @@ async fn replace(
     let handle = open_document(&api, &space, &document).await?;
     let base = version.or(etag::check(&handle, &headers).await?);
     handle.replace_text(TEXT, base, body).await.map_err(|error| match error {
-        // The write is split into parts that fit an edit, so the document must be full.
+        // Large writes are split to stay within the size limit per edit, so `TooLarge` means that
+        // the document is full.
         ChangeError::Edit(EditError::TooLarge) => full_problem(&space, &document),
         error => change_problem(error),
     })?;
@@ -303,7 +304,8 @@ async fn undo_or_redo(
 ) -> Result<Json<DocumentTurn>, Problem> {
     let handle = open_document(api, space, document).await?;
     let done = action(&handle).await.map_err(|error| match error {
-        // An undo is split into parts that fit an edit, so the document must be full.
+        // A large undo is split to stay within the size limit per edit, so `TooLarge` means that
+        // the document is full.
         ChangeError::Edit(EditError::TooLarge) => full_problem(space, document),
         error => change_problem(error),
     })?;
@@ -334,8 +336,9 @@ async fn history(
     Ok(Json(sort_causally(all).into_iter().map(describe).collect()))
 }
 
-/// Sorts by time, dependencies first. The parts of an edit are stored in reverse, but only the last
-/// part's hash is the version that includes them all.
+/// Sorts changes by time, with each change after its dependencies. A large edit is split into
+/// several changes that are stored in reverse order, but only the hash of the last one identifies
+/// the version that includes the whole edit.
 fn sort_causally(mut all: Vec<Revision>) -> Vec<Revision> {
     all.sort_by_key(|revision| revision.time);
     let by_time: Vec<ChangeHash> = all.iter().map(|revision| revision.change).collect();
@@ -376,7 +379,7 @@ async fn open_document(api: &Api, space: &str, name: &str) -> Result<Handle, Pro
     Ok(api.documents.open(&open(&api.spaces, space).await?, name))
 }
 
-/// Returns the template's text object, unless it has been replaced.
+/// Returns the text object that the document was created with, unless it has been replaced.
 fn text_of(view: &View<'_>) -> Result<ObjId, ViewError> {
     view.get(ObjId::Root, TEXT)?.as_ref().and_then(Node::object).ok_or(ViewError::NotFound)
 }

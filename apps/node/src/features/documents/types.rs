@@ -8,8 +8,8 @@ use utoipa::ToSchema;
 /// A document, at a version.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Document {
-    /// The version: the hex hashes of the heads, the changes that no other depends on. Equal
-    /// versions mean equal documents.
+    /// The version, as the hex hashes of the heads (the changes that no other change depends on).
+    /// Equal versions mean equal documents.
     pub version: Vec<String>,
     /// The full content. Counters and timestamps are numbers, and bytes are unpadded base64url.
     /// Concurrent values resolve to the same winner on all nodes.
@@ -77,7 +77,7 @@ pub struct DocumentChange {
     pub counts: bool,
 }
 
-/// A document update, sent as an event of the same name.
+/// A document update. Each variant is sent as a server-sent event named after the variant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum DocumentEvent {

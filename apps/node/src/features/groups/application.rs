@@ -1,6 +1,6 @@
 //! The interface between groups and the applications that they run.
 //!
-//! The application bytes of a group's genesis select an [`Application`], which opens this node's
+//! The `application` field of a group's genesis selects an [`Application`], which opens this node's
 //! [`Member`] of the group.
 
 use std::{any::Any, sync::Arc};
@@ -17,18 +17,19 @@ use crate::replication::Kind;
 
 /// A state machine that a group can run.
 pub(crate) trait Application: Sync {
-    /// Returns the kind with which its groups are reported.
+    /// Returns the kind under which this application's groups appear in status reports.
     fn kind(&self) -> &'static Kind;
 
-    /// Whether the application bytes of a genesis belong to this application.
+    /// Whether the `application` field of a genesis identifies this application.
     fn recognizes(&self, bytes: &[u8]) -> bool;
 
-    /// Checks that this release can run the bytes that it [recognized](Self::recognizes).
+    /// Checks that this release can run a group whose genesis this application has
+    /// [recognized](Self::recognizes).
     fn validate(&self, _bytes: &[u8]) -> anyhow::Result<()> {
         Ok(())
     }
 
-    /// Opens a group whose genesis it recognized, or returns an error message.
+    /// Opens a group whose genesis this application has recognized, or returns an error message.
     fn open<'a>(
         &self,
         node: &'a Node,
@@ -36,7 +37,7 @@ pub(crate) trait Application: Sync {
         options: Options,
     ) -> BoxFuture<'a, Result<Arc<dyn Member>, String>>;
 
-    /// Returns the commands that remove a validator, as advice in an error message.
+    /// Returns the CLI commands that remove a validator, to suggest in error messages.
     fn removal_commands(&self) -> &'static str {
         "`aether group expel`"
     }
@@ -51,16 +52,17 @@ pub(crate) trait Member: Any + Send + Sync {
     /// Casts this node's ballot for a change of the validator set.
     fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult>;
 
-    /// Consents to this node's nomination if `wants_vote` is set, and does any other work that the
-    /// election needs from this node. Called periodically.
+    /// Does this node's share of the work in a validator election. If `wants_vote` is set, that
+    /// includes consenting to become a validator when nominated. Called periodically.
     fn consent(&self, wants_vote: bool) -> BoxFuture<'_, BallotResult>;
 
-    /// Returns the state of the election that is held in `epoch`, the current one.
+    /// Returns the state of the validator election in `epoch`, which is the current epoch.
     fn election(&self, epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>>;
 
     /// Shuts the member down gracefully.
     fn shutdown(&self) -> BoxFuture<'_, ()>;
 }
 
-/// The outcome of submitting a ballot. The inner error says why it was received but not counted.
+/// The outcome of submitting a ballot. The inner error says why the ballot was received but not
+/// counted.
 pub(crate) type BallotResult = Result<Result<(), String>, SubmitError>;

@@ -89,7 +89,8 @@ fn position(text: &str) -> Result<Position, String> {
 pub(crate) enum Group {
     /// Create a group, and print the ticket that others join with
     Create(NewGroupArgs),
-    /// Join a group: as a validator if a slot is free when the group starts, or once elected
+    /// Join a group; the node becomes a validator if a slot is free when the group starts, or once
+    /// it is elected
     Join {
         /// The ticket; `-` reads it from stdin, which hides it from other users of this machine
         ticket: String,

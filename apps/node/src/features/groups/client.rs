@@ -86,7 +86,7 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Lists a group's validators or applicants, and their pending motions.
+    /// Lists a group's validators or applicants, and the proposed changes to the validator set.
     pub async fn group_members(&self, group: &str) -> Result<GroupMembers, ClientError> {
         let url = self.path(["v1", "groups", group, "members"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
@@ -232,7 +232,7 @@ impl Client {
     }
 }
 
-/// Sets a timeout to detect a dead node; a live one responds by the call's deadline.
+/// Sets a request timeout that detects a dead node. A live node responds by the call's deadline.
 pub(crate) fn with_timeout(request: RequestBuilder, call: GroupCall) -> RequestBuilder {
     request.timeout(call.deadline + TIMEOUT)
 }

@@ -42,7 +42,8 @@ impl GroupEntry {
         Self { record, state: state.cloned().unwrap_or(State::Waiting) }
     }
 
-    /// Returns this node's view of the founding.
+    /// Returns this node's view of the group's setup, in which the initial validators join and sign
+    /// the genesis.
     pub(super) fn founding(&self) -> Option<&Founding> {
         self.record.founding.as_ref()
     }
@@ -57,7 +58,7 @@ impl GroupEntry {
         self.record.name()
     }
 
-    /// Returns the group id, or the draft id before the group has started.
+    /// Returns the group id or, before the group has started, the id of its draft genesis.
     pub(super) fn id(&self) -> Hash {
         self.record.id()
     }

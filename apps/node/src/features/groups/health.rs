@@ -10,7 +10,7 @@ use crate::replication::{
     Selector, Subject, Verdict, spare_text,
 };
 
-/// The kind of a registry, and of any group whose application isn't known.
+/// The kind reported for registry groups, and for any group whose application is unknown.
 pub(crate) const GROUP: Kind = Kind {
     id: ReplicationKind::Group,
     command: "aether group",
@@ -69,7 +69,8 @@ fn describe(subject: Subject<'_>, status: &Status) -> Replication {
     );
     let spare = spare(stakes, validators.quorum());
     let verdict = match spare {
-        // A follower needs only one validator, and can't tell how the others are doing.
+        // A follower needs a connection to only one validator, and can't tell whether the others
+        // are healthy.
         _ if status.place.is_none() && !linked.is_empty() => {
             Verdict::new(ReplicationState::Healthy, format!("follower, {links}"))
         }

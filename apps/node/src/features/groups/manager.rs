@@ -39,7 +39,8 @@ struct Inner {
     memberships: Memberships,
     /// The groups that have started, by [key](Membership::key).
     states: Arc<Mutex<BTreeMap<Hash, State>>>,
-    /// Held while an archive is pinned but not yet listed, so that it isn't unpinned as unused.
+    /// Held from pinning an archive until its group is recorded, so that the archive isn't unpinned
+    /// as unused in between.
     pinning: Mutex<()>,
 }
 
@@ -62,7 +63,7 @@ impl Groups {
             pinning: Mutex::default(),
         }));
         drop(groups.states().await);
-        // A crash may have left pinned archives that the list does not reference.
+        // A crash may have left pinned archives that no group references.
         groups.unpin_unused().await;
         Ok(groups)
     }
@@ -96,9 +97,10 @@ impl Groups {
         }
     }
 
-    /// Founds a group of `validators` validators, including this node. A group of one starts
+    /// Founds a group with `validators` validators, including this node. A group of one starts
     /// immediately. If `allowed` is not empty, only those keys can join as validators.
-    /// `application` goes into the genesis, and `archive` is restored once a registry has started.
+    /// `application` is stored in the genesis. `archive` is a registry's initial state, which is
+    /// restored once the group has started.
     pub(super) async fn create(
         &self,
         name: &str,
@@ -137,9 +139,9 @@ impl Groups {
         Ok(self.entry(self.0.memberships.join(&ticket, !follows).await?).await)
     }
 
-    /// Leaves a group. Its data, most importantly the votes, stays in the store and is reused on
-    /// rejoining. Requires `force` while others may rely on this node's vote: from when it signs
-    /// the validator list until it is replaced.
+    /// Leaves a group. The group's data, most importantly this node's votes, stays in the store and
+    /// is reused on rejoining. Requires `force` while other members may rely on this node's vote:
+    /// from the time the node signs the validator list until it is replaced as a validator.
     pub(super) async fn leave(&self, which: &str, force: bool) -> Result<(), GroupsError> {
         let entry = self.get(which).await?;
         if !force {
@@ -196,12 +198,12 @@ impl Groups {
         self.0.node.secret_key().public()
     }
 
-    /// Returns the application that the application bytes of a genesis belong to.
+    /// Returns the application that the `application` field of a genesis identifies.
     fn application(&self, bytes: &[u8]) -> Option<&'static dyn Application> {
         self.0.applications.iter().copied().find(|application| application.recognizes(bytes))
     }
 
-    /// Does this node's part in the validator elections of all open groups.
+    /// Advances the validator elections of all open groups.
     async fn drive_elections(&self) {
         let entries = self.list().await;
         let tasks = entries.iter().map(|entry| async move {
@@ -226,8 +228,8 @@ impl Groups {
         GroupEntry::new(record, &*self.states().await)
     }
 
-    /// Opens the groups that have started, drops those that the node has left, and returns the
-    /// locked map.
+    /// Opens the groups that have started, drops those that the node has left, and returns the lock
+    /// guard of the map of group states.
     #[expect(
         clippy::disallowed_methods,
         reason = "`shutdown` waits for the lock that the task holds"
@@ -241,7 +243,8 @@ impl Groups {
             let unopened = record.genesis.as_ref().filter(|_| !states.contains_key(&key));
             let Some(genesis) = unopened.cloned() else { continue };
             let groups = self.clone();
-            // In a task, because a cancelled request would leave the group half open.
+            // Open the group in its own task, because cancelling the request would otherwise leave
+            // the group half open.
             let opening = tokio::spawn(async move {
                 let state = groups.open_group(&genesis).await;
                 if let State::Failed { why, .. } = &state {
@@ -256,7 +259,8 @@ impl Groups {
     }
 
     async fn open_group(&self, genesis: &Genesis) -> State {
-        // Founding and joining check the genesis, so only another release can have stored it.
+        // Founding and joining both validate the genesis, so a genesis with an unknown application
+        // must have been stored by another release.
         let Some(application) = self.application(&genesis.application) else {
             let why = "the group is not a ledger, or was created by a newer release".to_owned();
             return State::Failed { kind: &GROUP, why };

@@ -23,7 +23,8 @@ pub(crate) enum Proved {
     Row { key: Vec<u8>, proof: RowProof },
 }
 
-/// A proof, with the handovers that lead to the validators who signed it.
+/// A proof, with the chain of validator set handovers from the genesis to the validators who signed
+/// the proof.
 ///
 /// | bytes | field |
 /// |---|---|
@@ -42,7 +43,7 @@ pub(crate) struct ProofFile {
 }
 
 impl ProofFile {
-    /// Bundles a proof with those of the group's handovers that it needs.
+    /// Bundles a proof with the validator set handovers that are needed to verify it.
     pub(crate) fn new(proved: Proved, handovers: impl IntoIterator<Item = Handover>) -> Self {
         let finality = match &proved {
             Proved::Item(proof) => &proof.finality,
@@ -55,8 +56,8 @@ impl ProofFile {
 
     /// Verifies the proof against a genesis, and returns the header of the block it refers to.
     ///
-    /// Trusts a quorum of each epoch's validators, however old. An attacker who later acquires such
-    /// a quorum's keys can forge proofs (a long-range attack).
+    /// Trusts a quorum of each epoch's validators, no matter how old the epoch is. An attacker who
+    /// later acquires such a quorum's keys can forge proofs (a long-range attack).
     pub(crate) fn verify(&self, genesis: &Genesis) -> Result<&Header, LightError> {
         let client = LightClient::new(genesis, Duration::MAX);
         let mut client = client.expect("a decoded genesis is within the size limits");
@@ -69,7 +70,7 @@ impl ProofFile {
         }
     }
 
-    /// Returns the validators of an epoch, up to the epoch of the proof.
+    /// Returns the validators of an epoch, which must not be later than the proof's epoch.
     pub(super) fn validators<'a>(
         &'a self,
         genesis: &'a Genesis,

@@ -13,8 +13,8 @@
 //! | `l` and a key | a validator's proven equivocation: the height, the epoch and the view |
 //! | `v` | the [election](aether_consensus::proto::ballots): votes on the validator set |
 //!
-//! A release that adds commands founds groups with a new [format version](RegistryInit), because
-//! members that can't decode a command would diverge.
+//! A release that adds commands must create its groups with a new [format version](RegistryInit),
+//! because members that can't decode a command would diverge.
 
 pub(super) mod application;
 pub(super) mod archive;
@@ -33,14 +33,16 @@ use self::{error::Refused, init::RegistryInit};
 /// Maximum length of a name, in bytes.
 pub(super) const MAX_NAME: usize = 256;
 
-/// Maximum length of a value, in bytes of JSON. Two values fit in a command.
+/// Maximum length of a value, in bytes of JSON. It is small enough for two values to fit in one
+/// command.
 pub(super) const MAX_VALUE: usize = 16 << 10;
 
 /// Maximum total size of the names and values, plus 12 bytes per entry. In the worst case a query
 /// loads them all into memory.
 pub(super) const MAX_BYTES: u64 = 16 << 20;
 
-/// Changes buffered for a slow subscriber. Beyond this it misses changes and is notified.
+/// Number of changes buffered for a slow subscriber. A subscriber that falls further behind misses
+/// changes, and is notified of the gap.
 const MAX_UNREAD: usize = 1024;
 
 const META: &[u8] = b"m";
@@ -62,19 +64,19 @@ pub(super) enum Command {
     Swap { name: String, expected: Expected, value: Option<String> },
     /// Adds to an integer; a missing entry counts as 0.
     Add { name: String, add: i64 },
-    /// Restores the next part of the initial state.
+    /// Restores the next part of the archive that holds the initial state.
     Restore {
         #[serde(with = "octets")]
         part: Vec<u8>,
     },
-    /// Casts a [`Ballot`] on the validator set.
+    /// Casts a [`Ballot`] for a change to the validator set.
     Vote {
         #[serde(with = "octets")]
         ballot: Vec<u8>,
     },
 }
 
-/// The condition of a swap.
+/// The condition of a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Expected {
     /// The entry must not exist.
@@ -120,7 +122,7 @@ pub(super) struct RegistryEvent {
 struct Meta {
     version: u64,
     bytes: u64,
-    /// The hash of the next part to restore.
+    /// The hash of the next archive part to restore.
     restores: Option<[u8; 32]>,
 }
 
@@ -154,7 +156,7 @@ impl Registry {
         self.meta(view.get(META)).version
     }
 
-    /// Returns the hash of the next part to restore; `None` once the registry is complete.
+    /// Returns the hash of the next archive part to restore; `None` once the registry is complete.
     pub(super) fn next_part(&self, view: &View<'_>) -> Option<Hash> {
         self.meta(view.get(META)).restores.map(Hash::from_bytes)
     }
@@ -253,7 +255,7 @@ impl StateMachine for Registry {
             Command::Put { name, value } => (name, Some(value)),
             Command::Swap { name, value, .. } => (name, value.as_ref()),
             Command::Remove { name } | Command::Add { name, .. } => (name, None),
-            // The order of the parts is checked when they are applied.
+            // The order of archive parts is checked when they are applied.
             Command::Restore { .. } => {
                 let is_whole = self.next_part(state).is_none();
                 return if is_whole { Err(Refused::Part.to_string()) } else { Ok(()) };

@@ -85,7 +85,8 @@ async fn create(
     found(&api.groups, &new, RegistryInit::default().encode(), None).await
 }
 
-/// Founds a group with the given application bytes. Only a registry can have an `archive`.
+/// Founds a group with the given `application` field in its genesis. Only a registry can have an
+/// `archive`.
 pub(crate) async fn found(
     groups: &manager::Groups,
     NewGroup { name, validators, allow }: &NewGroup,
@@ -104,8 +105,8 @@ fn key_of(peer: &PeerId) -> Result<PublicKey, Problem> {
 }
 
 /// Joins a group by ticket. The node becomes a validator if a slot is free when the group starts
-/// (it signs the validator list automatically), or if it is elected later; with `follow`, never.
-/// Joining is idempotent.
+/// (it signs the validator list automatically), or if it is elected later. With `follow`, it never
+/// becomes a validator. Joining is idempotent.
 #[utoipa::path(post, path = "/v1/groups/join", request_body = GroupTicket, responses(
     (status = 200, body = Group),
     (status = 409, description = "The node is in too many groups.", body = Problem),
@@ -202,9 +203,10 @@ pub(super) struct LeaveQuery {
     force: bool,
 }
 
-/// Leaves a group, also across restarts. If the group hasn't started, it never will once its
-/// founder leaves, or a node that has yet to sign the validator list. A validator should be
-/// expelled before it leaves. The group's data stays on disk, and rejoining resumes from it.
+/// Leaves a group. The node doesn't rejoin when it restarts. A group that hasn't started can never
+/// start if its founder leaves, or if a node leaves before signing the validator list. A validator
+/// should be expelled before it leaves. The group's data stays on disk, and rejoining resumes from
+/// that data.
 #[utoipa::path(delete, path = "/v1/groups/{group}", operation_id = "leaveGroup",
     params(
         ("group" = String, Path, description = "The id, or the name if it is unique."),

@@ -93,8 +93,8 @@ pub struct GroupAgreed {
     pub leader: PeerId,
     /// Whether this node is a validator.
     pub is_validator: bool,
-    /// Whether this node is voting. After starting, a validator checks with a quorum before it
-    /// votes.
+    /// Whether this node is voting. After a validator starts, it waits to hear from a quorum before
+    /// it votes.
     pub is_voting: bool,
     /// Validators connected to this node.
     #[schema(value_type = Vec<String>)]
@@ -105,7 +105,7 @@ pub struct GroupAgreed {
     pub waiting: usize,
     /// Height of the stored snapshot, from which other nodes can start; 0 before the first.
     pub snapshot: u64,
-    /// The height after which this node has blocks; 0 unless it joined late.
+    /// This node has the blocks above this height. It is 0 unless the node joined late.
     pub begins_after: u64,
     /// Validators proven to have equivocated.
     pub liars: Vec<GroupLiar>,
@@ -125,7 +125,7 @@ pub struct GroupLiar {
     pub height: u64,
 }
 
-/// A group's validators or applicants, and their pending motions.
+/// A group's validators or applicants, and the proposed changes to the validator set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupMembers {
     /// The current epoch.
@@ -136,7 +136,7 @@ pub struct GroupMembers {
     pub quorum: u64,
     /// Proposed changes to the validator set. They are dropped when the epoch ends.
     pub motions: Vec<GroupSupport>,
-    /// Whether a motion has passed, so that the next epoch is about to start.
+    /// Whether a proposed change has passed, so that the next epoch is about to start.
     pub is_decided: bool,
 }
 
@@ -181,7 +181,7 @@ const fn one() -> u64 {
     1
 }
 
-/// The support for a change to the validator set.
+/// The votes for a proposed change to the validator set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupSupport {
     /// The change.
@@ -222,7 +222,8 @@ pub struct GroupPage {
 /// The result of a finalized command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GroupChange {
-    /// Whether the command took effect; `false` only for a swap whose expectation wasn't met.
+    /// Whether the command took effect; `false` only for a compare-and-swap whose condition wasn't
+    /// met.
     pub is_done: bool,
     /// The entry before the command.
     pub before: Option<GroupEntry>,
@@ -250,7 +251,7 @@ fn given<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> 
     Value::deserialize(from).map(Some)
 }
 
-/// The condition of a swap: `"nothing"`, `{"version": 7}` or `{"value": ...}`.
+/// The condition of a compare-and-swap: `"nothing"`, `{"version": 7}` or `{"value": ...}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum GroupExpected {
@@ -270,7 +271,7 @@ pub struct GroupSum {
     pub add: i64,
 }
 
-/// A registry change, sent as an event of the same name.
+/// A registry change. Each variant is sent as a server-sent event named after the variant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum GroupEvent {

@@ -95,7 +95,7 @@ impl NewStoreArgs {
 }
 
 impl Kv {
-    /// Returns the node to ask, unless the command needs none.
+    /// Returns the node to connect to, or `None` if the command works offline.
     const fn remote(&self) -> Option<&Remote> {
         match self {
             Self::Verify { .. } => None,

@@ -12,7 +12,8 @@ use crate::{
     tls::{ClientCa, Source},
 };
 
-/// Starts the configured listeners. One whose store is missing refuses calls until it exists.
+/// Starts the configured listeners. A listener whose store doesn't exist yet refuses calls until
+/// the store is created.
 pub(super) async fn listen(
     stores: &Registry<Store>,
     settings: &Kv,

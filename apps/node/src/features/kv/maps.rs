@@ -1,4 +1,4 @@
-//! Sharded maps: a directory and a Raft group for each shard.
+//! Sharded maps: one Raft group for the shard table, and one for each shard.
 
 pub(super) mod cli;
 mod client;
@@ -30,7 +30,7 @@ pub(crate) const MAP: Kind = Kind {
 };
 
 impl<'a> Cluster<'a> {
-    /// Refers to a sharded map.
+    /// Identifies the sharded map with this name.
     pub const fn shardmap(name: &'a str) -> Self {
         Self { kind: &MAP, name }
     }

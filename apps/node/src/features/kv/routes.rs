@@ -69,7 +69,8 @@ impl From<Error> for Problem {
     }
 }
 
-/// Converts the error of a read, without the warning that its outcome is unknown.
+/// Converts the error of a read. Omits the warning about an unknown outcome, which applies only to
+/// writes.
 pub(super) fn read_problem(error: Error) -> Problem {
     let why = match error {
         Error::Group(SubmitError::Expired) => {
@@ -98,7 +99,7 @@ impl From<RestoreError> for Problem {
 async fn list(State(api): State<Api>) -> Result<Json<KvStores>, Problem> {
     let all = api.stores.all();
     let described = join_all(all.iter().map(|(name, _)| describe(&api, name))).await;
-    // A store that was left in the meantime is not found, and not listed.
+    // Skip stores that this node has left in the meantime.
     Ok(Json(KvStores { stores: described.into_iter().flatten().collect() }))
 }
 
@@ -174,7 +175,8 @@ async fn ticket(
     api.stores.ticket(&name).await.map(Json)
 }
 
-/// Removes a member, which may be this node. A learner that has caught up takes a voter's place.
+/// Removes a member, which may be this node. A removed voter is replaced by a learner that has
+/// caught up.
 #[utoipa::path(delete, path = "/v1/stores/{store}/members/{peer}",
     params(("store" = String, Path), ("peer" = String, Path)),
     responses(
@@ -221,9 +223,10 @@ async fn leave(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Makes a new store of this node's copy, after a majority of the voters was lost for good. Writes
-/// that had not reached this node are lost. Refused while the store works and, without `force`, if
-/// another survivor has more data. Members of the old store stop when they learn of the new one.
+/// Creates a new store from this node's copy, after a majority of the voters is permanently lost.
+/// Writes that had not reached this node are lost. Fails if the store is still available. Without
+/// `force`, also fails if another surviving member has more data. Members of the old store stop
+/// when they learn of the new one.
 #[utoipa::path(post, path = "/v1/stores/{store}/recover",
     params(("store" = String, Path), Forcing),
     responses((status = 200, body = KvStore)))]
@@ -236,7 +239,7 @@ async fn recover(
     describe(&api, &name).await.map(Json)
 }
 
-/// Sets the size at which a store refuses puts. Deletions still work then.
+/// Sets the size at which a store rejects puts. Deletions still work at that size.
 #[utoipa::path(put, path = "/v1/stores/{store}/quota", params(("store" = String, Path)),
     request_body = KvQuota,
     responses(

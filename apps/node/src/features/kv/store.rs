@@ -25,7 +25,7 @@ pub(crate) const STORE: Kind = Kind {
 };
 
 impl<'a> Cluster<'a> {
-    /// Refers to a key-value store.
+    /// Identifies the key-value store with this name.
     pub const fn store(name: &'a str) -> Self {
         Self { kind: &STORE, name }
     }

@@ -1,7 +1,7 @@
-//! The ledger as an application of groups.
+//! The ledger as a group application.
 //!
-//! In an election, members tally the ballots, and any that sees a quorum for one motion submits
-//! them together: see [`tell_ballots`].
+//! In a validator election, each member tallies the ballots. Any member that sees a quorum for one
+//! proposal submits those ballots in a single transaction: see [`tell_ballots`].
 
 use std::sync::Arc;
 
@@ -85,7 +85,8 @@ impl Member for LedgerMember {
         .boxed()
     }
 
-    /// Also submits a decided election that nobody has submitted yet.
+    /// If a proposal has reached a quorum but nobody has submitted its ballots yet, this also
+    /// submits them.
     fn consent(&self, wants_vote: bool) -> BoxFuture<'_, BallotResult> {
         async move {
             let status = self.status().await?;
@@ -134,7 +135,8 @@ impl LedgerMember {
                 let number = election.number(&key.public());
                 let ballot = Ballot::new(&id, (epoch, number), motion, &key);
                 match election.note(&id, (epoch, &validators), ballot) {
-                    // Resend everything, for members that have joined since.
+                    // Even if this node has already voted, resend all ballots for members that have
+                    // joined since.
                     Ok(()) | Err(BallotError::Again) => {}
                     Err(error) => return Err(error),
                 }
@@ -153,7 +155,8 @@ impl LedgerMember {
         })
     }
 
-    /// Rebuilds the tally from the latest blocks, which were applied before the node restarted.
+    /// Rebuilds the in-memory tally of ballots from the latest blocks, which were applied before
+    /// the node restarted.
     async fn replay_ballots(&self, status: &Status) -> Result<(), SubmitError> {
         let epoch = status.epoch;
         let mut height = status.height.saturating_sub(MAX_SCANNED).max(status.begins_after);

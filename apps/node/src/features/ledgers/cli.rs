@@ -21,8 +21,8 @@ pub(crate) struct SignArgs {
     /// Transaction fee [default: the minimum required]
     #[arg(long, value_name = "COINS")]
     pub(super) fee: Option<u64>,
-    /// Idempotency key, such as an invoice number: the same request with the same id takes effect
-    /// once per account, no matter how often, when or where it is submitted
+    /// Idempotency key, such as an invoice number: a request with this id takes effect only once
+    /// per account, however often it is submitted, and through whichever node
     #[arg(long, value_name = "ID", conflicts_with = "fee")]
     pub(super) id: Option<RequestId>,
 }
@@ -94,7 +94,8 @@ pub(crate) enum LedgerCommand {
         #[arg(long, value_name = "WHO=COINS", value_parser = funds)]
         #[arg(required_unless_present = "accounts_of")]
         fund: Vec<(String, u64)>,
-        /// Copy the initial balances from this node's copy of a ledger that has lost its validators
+        /// Copy the initial balances from this node's copy of another ledger, one that has lost its
+        /// validators
         #[arg(long, value_name = "LEDGER")]
         accounts_of: Option<String>,
         /// Minimum fee per transaction
@@ -112,7 +113,7 @@ pub(crate) enum LedgerCommand {
     },
     /// Show a ledger's progress and transaction fees
     Status(GroupArgs),
-    /// List the validators, and how often their turns as leader produced a block
+    /// List the validators, and how often each produced a block when it was the leader
     Validators(GroupArgs),
     /// Create and list account keys, which are stored password-protected in the data folder
     #[command(subcommand)]
@@ -149,14 +150,14 @@ pub(crate) enum LedgerCommand {
         #[command(flatten)]
         voter: ValidatorArgs,
     },
-    /// Remove a node that you have staked coins for from the validators
+    /// Remove a validator that you have staked coins for
     Unstake {
         #[command(flatten)]
         args: GroupCallArgs,
         #[command(flatten)]
         voter: ValidatorArgs,
     },
-    /// Withdraw the stake of a validator that has left, once its term is over
+    /// Withdraw the stake of a validator that has left, once the unbonding period is over
     Redeem {
         #[command(flatten)]
         args: GroupCallArgs,

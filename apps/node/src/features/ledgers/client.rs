@@ -210,7 +210,8 @@ impl Client {
         let mut url = self.path(["v1", "ledgers", ledger, "transactions"])?;
         call.add_deadline(&mut url);
         if once {
-            // Earlier releases can't guarantee this, and reject the unknown parameter.
+            // Nodes of earlier releases can't deduplicate requests, and reject this parameter as
+            // unknown.
             url.query_pairs_mut().append_pair("once", "true");
         }
         let request = self.http.post(url).header("content-type", "application/octet-stream");

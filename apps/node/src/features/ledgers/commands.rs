@@ -226,7 +226,7 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     members.map_or(Ok(()), |members| members::motions(&members))
 }
 
-/// Returns the validators that the queried node has no link to.
+/// Returns the validators that the queried node is not connected to.
 fn unlinked(members: &GroupMembers) -> impl Iterator<Item = &PeerId> {
     let lost = members.members.iter().filter(|member| !member.is_linked && !member.is_self);
     lost.map(|member| &member.peer)

@@ -48,7 +48,7 @@ const DEFAULT_PAYMENTS: usize = 50;
 /// Maximum number of payments per page.
 const MAX_PAYMENTS: usize = 1000;
 
-/// Maximum staking term, in seconds.
+/// Maximum unbonding period, in seconds.
 const MAX_TERM: u64 = 10 * 366 * 86_400;
 
 const TAG: Tag = Tag::of_resources("ledgers", "Groups that maintain accounts and balances.");
@@ -116,7 +116,7 @@ async fn create(
              pay the others from it"
         )));
     }
-    // Reject an initial state that can't be decoded again.
+    // Reject an initial state whose encoding fails to decode.
     let checked = GenesisConfig::decode(&encoded);
     checked.map_err(|error| wrong(&error))?;
     found(&api.groups, &group, encoded, None).await
@@ -266,7 +266,8 @@ async fn prove(
     row_proof(&api, &ledger, Account::row(&parse_address(&address)?), deadline_seconds).await
 }
 
-/// Returns a proof of a row, with the handovers from the genesis to its signers.
+/// Returns a proof of a row, with the validator set handovers from the genesis to the validators
+/// who signed the proof.
 async fn row_proof(
     api: &Api,
     ledger: &str,
@@ -295,15 +296,15 @@ pub(super) struct SubmitQuery {
 /// `deadline_seconds` (immediately for 0). Resubmitting is safe: a transaction takes effect once.
 ///
 /// A transaction whose `expires` is 2^63 or more is called a request. Its `expires` only
-/// distinguishes it from otherwise identical requests, so choose it at random for each payment. 412
-/// means that another transaction has used the request's nonce, so the request will never take
-/// effect: sign it again with the account's next nonce. After a lost response or any status other
-/// than 4xx, resubmit the identical transaction until you learn the outcome.
+/// distinguishes it from otherwise identical requests, so choose that value at random for each
+/// payment. Status 412 means that another transaction has used the request's nonce, so the request
+/// will never take effect: sign it again with the account's next nonce. After a lost response or
+/// any status other than 4xx, resubmit the identical transaction until you learn the outcome.
 ///
-/// With `once`, a request that the account has already made is returned rather than repeated, even
-/// if its nonce differs. Use the minimum fee, which the lookup depends on, and derive `expires`
-/// from the purpose, such as an invoice number. The request then takes effect once, regardless of
-/// who submits it and when.
+/// With `once`, if the account has already made the request, even with another nonce, the earlier
+/// transaction is returned and nothing is executed. Use the minimum fee, because the search for
+/// earlier requests assumes it, and derive `expires` from the payment's purpose, such as an invoice
+/// number. The request then takes effect once, regardless of who submits it and when.
 #[utoipa::path(post, path = "/v1/ledgers/{ledger}/transactions",
     operation_id = "submitLedgerTransaction",
     params(
@@ -435,8 +436,9 @@ fn transaction_status(pending: &Pending<Tokens>) -> LedgerStanding {
     }
 }
 
-/// Maps the error of a failed or indeterminate transaction to a problem. For a request, the status
-/// tells the client whether to resubmit it or sign it again.
+/// Converts the error of a failed or indeterminate transaction to a problem response. If the
+/// transaction has a request id, the HTTP status tells the client whether to resubmit it or sign it
+/// again.
 fn call_problem(error: &CallError<Refusal>, is_request: bool) -> Problem {
     match error {
         CallError::Group(error) => submit_problem(error.clone()),

@@ -45,7 +45,8 @@ pub struct NewLedger {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewStaking {
-    /// The account that can add to the stake of the founder's node, which starts at one coin.
+    /// The account that owns the stake of the founding node, and can add to it. The stake starts at
+    /// one coin.
     #[schema(value_type = String)]
     pub founder: Address,
     /// Minimum stake of a validator, in coins.
@@ -281,7 +282,7 @@ pub struct LedgerStatement {
     pub changes: Vec<LedgerChange>,
     /// The `before` value for the next page, if there may be older changes.
     pub next: Option<u64>,
-    /// The height after which this node has all blocks; 0 if it has the full history.
+    /// This node has all blocks above this height. It is 0 if the node has the full history.
     pub begins_after: u64,
     /// The time at which this node's history starts, in milliseconds since 1970.
     pub time_ms: u64,

@@ -100,7 +100,7 @@ impl Wallet {
         if let Ok(address) = who.parse() {
             return Ok(address);
         }
-        // Text with the address prefix was meant as an address.
+        // Text with the address prefix is a mistyped address, not a key name.
         ensure!(!who.contains("aeth1"), "invalid address {who}: wrong checksum, check for typos");
         self.read(who).map(|file| address(&file))
     }

@@ -67,7 +67,7 @@ async fn probe(
     let facts = async {
         let is_internet = node.status().await?.reachability.is_some();
         let probing = async {
-            // Where no NAT is expected, one connected peer is conclusive.
+            // If the preset expects no NAT, the probe can end as soon as one peer is connected.
             while is_internet || node.status().await?.connections.is_empty() {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

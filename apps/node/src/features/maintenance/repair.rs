@@ -1,8 +1,8 @@
 //! `aether repair`.
 //!
-//! A new store is built next to the damaged one, and replaces it once complete and synced. Between
-//! the two renames there is no store: in that state a node refuses to start, and running the
-//! command again finishes the repair.
+//! A new store is built next to the damaged one. Once it is complete and synced, the damaged store
+//! is renamed away and the new one is renamed into place. Between these two renames there is no
+//! store: in that state a node refuses to start, and running the command again finishes the repair.
 
 use std::{
     fs,
@@ -43,14 +43,15 @@ struct Report {
     journals: usize,
     rows: Vec<Rows>,
     spaces: Vec<Space>,
-    /// The replicas that were left out whole.
+    /// The replicas that were omitted entirely from the new store.
     dropped: Vec<Dropped>,
 }
 
-/// A replica of a Raft application that the new store lacks.
+/// A Raft replica that was omitted from the new store.
 #[derive(Debug, PartialEq, Serialize)]
 struct Dropped {
-    /// `None` if the record with its name is unreadable, or another program has stored it.
+    /// `None` if the record that holds the replica's name is unreadable, or if another program
+    /// created the replica.
     kind: Option<ReplicationKind>,
     name: Option<String>,
     advice: String,
@@ -93,7 +94,8 @@ fn store(data: &Path, suffix: &str) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// Whether a repair was interrupted between the two renames, leaving no store.
+/// Whether a repair was interrupted after moving the damaged store away, but before moving the new
+/// one into place.
 pub(crate) fn is_interrupted(data: &Path) -> bool {
     !data.join(STORE).exists() && store(data, COMPLETE).exists()
 }
@@ -125,7 +127,8 @@ pub(crate) fn repair(common: &Common, kinds: &[&Kind], is_dry: bool) -> anyhow::
         removed?;
         return show(common, &report);
     }
-    // The repair may run as root, and the node as another user.
+    // Give the new store the old store's owner: the repair may run as root, and the node as another
+    // user.
     #[cfg(unix)]
     crate::system::give(&new, &fs::metadata(&old)?).with_context(|| {
         format!("failed to change the owner of {} to the node's user", new.display())
@@ -152,9 +155,9 @@ fn remove(folder: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Copies the rows that need no rebuilding. Those of Raft groups are copied whole or not at all: a
-/// replica with holes in its state would serve them as the truth. Returns the names of the groups
-/// that were left out.
+/// Copies the rows that need no rebuilding. A Raft group's rows are copied completely or not at
+/// all, because a replica with missing rows would serve its incomplete state as if it were correct.
+/// Returns the names of the groups that were omitted.
 fn copy(
     damaged_store: &DamagedStore,
     new: &Path,

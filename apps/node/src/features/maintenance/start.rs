@@ -33,7 +33,8 @@ pub(crate) async fn spawn(
         builder = builder.genesis(admin.genesis.clone()).admin_key(admin.key.clone());
     }
     let node = builder.spawn().await.context("can't start the node")?;
-    // Reapply this admin's revocations, in case the data folder is new or an old copy.
+    // Reapply this admin's revocations, in case the data folder is new or was restored from an old
+    // backup.
     for signed in admin.iter().flat_map(Admin::audit_log) {
         if let AuditEntry::Revocation(revocation) = signed
             && let Err(error) = node.revoke(revocation).await

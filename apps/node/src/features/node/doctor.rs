@@ -38,7 +38,8 @@ pub(crate) struct Facts {
     pub(crate) in_use: Vec<Multiaddr>,
     /// Lower bounds on how far each member's clock is ahead of the local one.
     pub(crate) ahead: Vec<Duration>,
-    /// Seconds by which peers' clocks are ahead, where the skew holds back messages.
+    /// The clock offsets, in seconds, of peers whose clock skew delays messages. Positive if the
+    /// peer's clock is ahead.
     pub(crate) wrong_clocks: Vec<i64>,
     /// A warning about the node's membership of a closed mesh.
     pub(crate) access: Option<String>,
@@ -70,7 +71,8 @@ impl Facts {
     }
 }
 
-/// Returns a lower bound on each member's clock lead, from its self-reported start time.
+/// Returns a lower bound on how far each member's clock is ahead of the local one, based on the
+/// member's self-reported start time.
 fn clock_leads(members: &[Member], now: u64) -> Vec<Duration> {
     let ahead = |member: &Member| Duration::from_secs((member.started / 1000).saturating_sub(now));
     members.iter().map(ahead).collect()
@@ -297,10 +299,11 @@ pub(crate) fn why_relayed(facts: &RelayFacts) -> String {
 #[cfg(test)]
 mod tests;
 
-/// Returns the doctor's finding on a subject.
+/// Returns the `aether doctor` finding on the health of one replicated resource.
 pub(super) fn replication_finding(replication: &Replication) -> Finding {
     let Replication { kind, name, state, summary, advice, .. } = replication;
-    // A group that waits for its validators is being set up, and impairs nothing yet.
+    // A group that is waiting for its initial validators is still being set up, which is not a
+    // problem.
     let is_founding = *state == ReplicationState::Joining && kind.waits_for_founders();
     Finding {
         about: kind.to_string(),

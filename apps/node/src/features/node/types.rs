@@ -106,7 +106,7 @@ pub enum PeerState {
     Connected,
 }
 
-/// A membership change, sent as an event of the same name.
+/// A membership change. Each variant is sent as a server-sent event named after the variant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum MemberChange {
@@ -186,7 +186,8 @@ pub struct Access {
     pub role: String,
     /// Expiry unless renewed, in seconds since 1970.
     pub expires: u64,
-    /// Whether the node joined by invite and no admin node has made it a full member yet.
+    /// Whether the node joined with an invite, and has not yet been made a full member by an admin
+    /// node.
     pub provisional: bool,
     /// Whether the node renews other nodes' memberships.
     pub admits: bool,

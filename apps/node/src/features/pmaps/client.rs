@@ -152,7 +152,8 @@ impl Client {
         self.path(["v1", "pmaps", map, "items", key])
     }
 
-    /// Builds a request whose timeout detects a dead node; a live one responds by the deadline.
+    /// Builds a request with a timeout that detects a dead node. A live node responds by the call's
+    /// deadline.
     fn pmap_request(
         &self,
         mut url: Url,

@@ -1,5 +1,6 @@
-//! Routes for partitioned maps. The API uses text keys and JSON values. Values are CBOR between
-//! nodes and in programs, so these maps interoperate with `PartitionedMap<String, T>`.
+//! Routes for partitioned maps. The HTTP API uses text keys and JSON values. Values are sent
+//! between nodes as CBOR, so these maps interoperate with programs that use `PartitionedMap<String,
+//! T>`.
 
 mod items;
 mod members;

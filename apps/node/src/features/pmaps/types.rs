@@ -105,7 +105,8 @@ pub struct PmapPage {
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// One owner, or this node if a write can't reach any: sloppy and eventually consistent.
+    /// One owner must respond. If a write can't reach any owner, this node stores it (a sloppy
+    /// quorum). Eventually consistent.
     One,
     /// A majority of the owners: reads see earlier quorum writes.
     #[default]

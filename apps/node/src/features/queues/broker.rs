@@ -26,7 +26,7 @@ pub(crate) const BROKER: Kind = Kind {
 };
 
 impl Cluster<'static> {
-    /// Refers to the node's broker.
+    /// Identifies the node's broker.
     pub const BROKER: Self = Self { kind: &BROKER, name: DEFAULT_BROKER };
 }
 

@@ -17,7 +17,7 @@ use crate::{
 /// Arguments of `aether queue`.
 #[derive(Debug, Args)]
 #[command(mut_args = |arg| arg.global(true))]
-// `check` gives a better error than clap for `--key` without `--cert`.
+// Remove clap's rule that `--key` requires `--cert`, because `check` gives a better error.
 #[command(mut_arg("key", |arg| arg.requires(Resettable::Reset)))]
 pub(crate) struct Queue {
     #[command(flatten)]
@@ -127,7 +127,8 @@ pub(crate) enum QueueCommand {
         /// The signal to send
         signal: WorkerSignal,
     },
-    /// Push a task on a cron schedule, once per time across all nodes; prints the next times
+    /// Push a task on a cron schedule, once per scheduled time across all nodes; prints the next
+    /// run times
     Schedule(ScheduleArgs),
     /// List the schedules
     Schedules,
@@ -262,7 +263,7 @@ pub(crate) struct ScheduleArgs {
     /// The time zone, such as Europe/Berlin [default: UTC]
     #[arg(long)]
     pub(crate) zone: Option<String>,
-    /// After downtime, push a task for every missed time instead of a single task
+    /// After downtime, push a task for every missed run instead of a single task
     #[arg(long)]
     pub(crate) catch_up: bool,
 }
@@ -307,7 +308,7 @@ pub(super) fn limit<T: std::str::FromStr>(text: &str) -> Result<Limit<T>, &'stat
 }
 
 fn rate(text: &str) -> Result<Limit<f64>, &'static str> {
-    // JSON has no NaN, so it would arrive as no limit.
+    // Reject NaN: JSON can't represent it, so the node would read it as no limit.
     match limit::<f64>(text)? {
         Some(rate) if rate.is_nan() => Err("expected a number or `none`"),
         rate => Ok(rate),

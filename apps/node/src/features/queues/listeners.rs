@@ -1,5 +1,5 @@
-//! The ways to the broker besides the HTTP API: listeners for NATS, Faktory and beanstalkd, and the
-//! gateway for other nodes.
+//! Access to the broker other than the HTTP API: listeners for NATS, Faktory and beanstalkd, and
+//! the gateway for other nodes.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -16,7 +16,8 @@ use crate::{
     tls::Source,
 };
 
-/// Returns an observer that points the listeners' slot, and the gateway, at the current broker.
+/// Returns an observer that switches the listeners (through `slot`) and the gateway to the new
+/// broker whenever the node's broker changes.
 pub(super) fn follow_broker(node: &Node, slot: BrokerSlot, has_gateway: bool) -> Observer<Broker> {
     let node = node.clone();
     let gateway: Arc<Mutex<Option<Gateway>>> = Arc::default();
@@ -26,7 +27,7 @@ pub(super) fn follow_broker(node: &Node, slot: BrokerSlot, has_gateway: bool) ->
         let gateway = Arc::clone(&gateway);
         async move {
             let mut gateway = gateway.lock().await;
-            // The old gateway must give up the service's name first.
+            // Drop the old gateway first, so that the new one can register the same service name.
             *gateway = None;
             let Some(broker) = broker.filter(|_| has_gateway) else { return };
             match broker.serve_gateway(&node).await {

@@ -240,7 +240,8 @@ async fn schedules(
     Ok(all(reads.open(&api)?.schedules().await?))
 }
 
-/// Creates or replaces a schedule. Each scheduled time pushes one task, even if the leader changes.
+/// Creates or replaces a schedule. One task is pushed at each scheduled time, even if the leader
+/// changes.
 #[utoipa::path(put, path = "/v1/schedules/{schedule}", params(("schedule" = String, Path)),
     request_body = NewSchedule, responses((status = 204)))]
 async fn set_schedule(

@@ -109,7 +109,8 @@ pub struct TaskContent {
 
 impl From<Vec<u8>> for TaskContent {
     fn from(bytes: Vec<u8>) -> Self {
-        // JSON takes six bytes for most control characters.
+        // Use base64 for text with control characters, since JSON escapes most of them to six
+        // bytes.
         let is_plain = |text: &str| !text.contains(|c| c < ' ' && !"\t\r\n".contains(c));
         match str::from_utf8(&bytes) {
             Ok(text) if is_plain(text) => Self { text: Some(text.to_owned()), base64: None },

@@ -74,7 +74,7 @@ fn ensure_not_revoked(admin: &Admin, node: Option<&Node>) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Returns when a key was revoked, according to the admin's record or the running node.
+/// Returns when a key was revoked, according to the admin's audit log or the running node.
 fn revoked(admin: &Admin, node: Option<&Node>, key: &PublicKey) -> Option<Wall> {
     let recorded = admin.audit_log().into_iter().find_map(|signed| match signed {
         AuditEntry::Revocation(revocation) if revocation.key() == *key => Some(revocation.at()),
@@ -90,7 +90,7 @@ pub(super) fn narrow(
     from: &str,
 ) -> anyhow::Result<()> {
     let from = Invite::parse(from)?;
-    // Clamp the expiry and the term to those of the parent invite.
+    // Clamp the expiry and the membership's validity period to those of the parent invite.
     let until = until.min(from.grant().expires);
     let term = granted.term.min(from.grant().term);
     let key = identity::generate()?;
@@ -112,7 +112,7 @@ fn print_invite(common: &Common, invite: &Invite) -> anyhow::Result<()> {
         })?);
     }
     output::line(&token)?;
-    // No admin has recorded a derived invite's id, so `revoke` would take it for a typo.
+    // The id of a derived invite is in no admin's audit log, so `revoke` would reject it as a typo.
     let name = match invite.origin() == invite.id() {
         true => peer_id(&invite.id()).to_string(),
         false => "INVITE (members that were already renewed are not revoked)".to_owned(),
@@ -158,8 +158,8 @@ fn with_peer(address: &Multiaddr, peer: PeerId) -> Multiaddr {
     }
 }
 
-/// Interleaves the nodes' addresses round-robin. Each node starts at a different offset, because a
-/// network may allow only one transport.
+/// Interleaves the nodes' addresses round-robin. Each node's list starts at a different offset, to
+/// mix transports in case a network allows only one.
 fn interleave(nodes: impl Iterator<Item = Vec<Multiaddr>>) -> Vec<String> {
     let mut ranked = BTreeMap::new();
     for (n, addresses) in nodes.enumerate() {
@@ -228,7 +228,7 @@ pub(super) async fn admit(
     Ok(())
 }
 
-/// Warns that a narrower role doesn't invalidate the membership that a node already has.
+/// Warns that granting a lower role doesn't invalidate the membership that a node already has.
 fn warn_if_demoted(node: Option<&Node>, key: &PublicKey, role: Role) {
     let id = peer_id(key);
     let known = node.and_then(|node| node.roll.members.iter().find(|member| member.peer == id));

@@ -1,4 +1,5 @@
-//! Revocation of nodes, invites and admin keys. It is permanent, so ids are identified first.
+//! Revocation of nodes, invites and admin keys. Revocation is permanent, so an id is first checked
+//! against the known ids.
 
 use aether_mesh::{
     PeerId,
@@ -104,8 +105,8 @@ pub(super) async fn revoke(
     Ok(())
 }
 
-/// Warns that members may outlast the revocation of an invite derived from `parent`. A renewed
-/// membership names only the parent.
+/// Warns that revoking an invite derived from `parent` doesn't revoke members that have renewed
+/// since they joined. A renewed membership refers only to the parent invite.
 fn warn_of_renewed(node: Option<&Node>, parent: &PublicKey) {
     if node.is_some_and(|node| node.revoked(parent).is_some()) {
         return;
@@ -167,7 +168,7 @@ fn unknown(key: &PublicKey, near: Option<(PeerId, String)>) -> String {
     )
 }
 
-/// Describes an id, if the node or the admin's record knows it.
+/// Describes an id, if it is known to the node or appears in the admin's audit log.
 fn describe(admin: &Admin, node: Option<&Node>, key: &PublicKey) -> Option<String> {
     let id = peer_id(key);
     known(admin, node).into_iter().find_map(|(known, what)| (known == id).then_some(what))
@@ -182,7 +183,7 @@ fn closest(admin: &Admin, node: Option<&Node>, key: &PublicKey) -> Option<(PeerI
     near.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, id, what)| (id, what))
 }
 
-/// Returns all known ids with descriptions, an id's most informative description first.
+/// Returns all known ids with descriptions. If an id has several, the most informative comes first.
 fn known(admin: &Admin, node: Option<&Node>) -> Vec<(PeerId, String)> {
     let mut known = Vec::new();
     if let Some(Node { status, peers, roll }) = node {

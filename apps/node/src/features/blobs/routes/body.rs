@@ -16,7 +16,8 @@ use crate::{errors::error_chain, server::Problem};
 /// Minimum number of bytes forwarded at a time.
 const CHUNK_SIZE: usize = 16 * 1024;
 
-/// Time a client has to send one chunk, since other requests wait for its permit.
+/// Timeout for receiving one chunk from the client. The upload holds a concurrency permit that
+/// other requests may be waiting for.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A streaming reader of a request body, for use on a blocking thread.

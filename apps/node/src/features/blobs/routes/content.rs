@@ -120,9 +120,11 @@ fn parse_range(text: &str, size: u64) -> Option<(u64, u64)> {
 
 /// The source of a blob's chunks.
 enum Source {
-    /// This node. A permit is held only while reading a chunk, not while the client receives it.
+    /// This node's store. A concurrency permit is held only while reading a chunk, not while the
+    /// client receives it.
     Local(Limiter),
-    /// Peers. Fetching can take arbitrarily long, and the permit is held throughout.
+    /// Other peers. Fetching can take arbitrarily long, and the concurrency permit is held
+    /// throughout.
     Remote { _permit: OwnedSemaphorePermit },
 }
 

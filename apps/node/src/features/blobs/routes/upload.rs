@@ -32,8 +32,8 @@ pub(super) struct UploadQuery {
 
 /// Adds the request body, or the files of a form, as blobs. Responds once they are synced to disk.
 ///
-/// A form with one file yields that file's blob. A form with several yields a collection keyed by
-/// file name, as a folder does, and the response lists each file's blob.
+/// A form with one file yields that file's blob. A form with several files yields a collection
+/// keyed by file name, as if a folder had been added, and the response lists each file's blob.
 #[utoipa::path(post, path = "/v1/blobs", operation_id = "uploadBlob",
     params(("pin" = Option<String>, Query, description = "Pin the blob under this name.")),
     request_body(content(

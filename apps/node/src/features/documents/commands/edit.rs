@@ -16,7 +16,8 @@ use crate::{
     terminal::{Common, Output, output},
 };
 
-/// The least time in which a person could read a text and close the editor.
+/// The shortest plausible editing session. An editor that exits sooner probably didn't wait for the
+/// user.
 const MIN_EDIT_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn edit(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
@@ -126,7 +127,7 @@ fn read(path: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(path).context("failed to read the edited file as UTF-8")
 }
 
-/// Runs the editor. As in other programs, it may be a command with arguments.
+/// Runs the editor. As in other programs, the configured editor may be a command with arguments.
 async fn run(path: &Path) -> anyhow::Result<()> {
     let named = |name| std::env::var(name).ok().filter(|editor| !editor.trim().is_empty());
     let editor = named("VISUAL").or_else(|| named("EDITOR"));

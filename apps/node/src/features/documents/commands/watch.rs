@@ -35,7 +35,8 @@ async fn print(
     let mut left = count;
     let mut shown = String::new();
     if form == Output::Table {
-        // Changes made since subscribing are shown with the first event, or not at all.
+        // Changes made between subscribing and this read may already be part of the initial text,
+        // and are then not shown as a diff.
         shown = text().await?;
     }
     output::note(&format!("watching {}", output::sanitize(&doc.name)));

@@ -1,5 +1,6 @@
 //! Routes for presence: ephemeral values that nodes publish while online. Values are JSON in the
-//! API, and CBOR between nodes and in programs, so they interoperate with `Presence<T>`.
+//! HTTP API but are sent between nodes as CBOR, so they interoperate with programs that use
+//! `Presence<T>`.
 
 use std::{
     collections::VecDeque,
@@ -41,14 +42,15 @@ const MAX_CACHED: NonZeroUsize = NonZeroUsize::new(16).expect("16 is not zero");
 const TAG: Tag =
     Tag::of_resources("presence", "Ephemeral state that nodes share while they are online.");
 
-/// Adds these routes to a table.
+/// Adds this module's routes to a route table.
 pub(crate) fn add_to(routes: Routes<DocumentsFeature>) -> Routes<DocumentsFeature> {
     routes.tag(&TAG).reader(routes!(others)).reader(routes!(events)).writer(routes!(say, clear))
 }
 
 type CacheKey = (SpaceId, String);
 
-/// Recently used presence handles, cached because a new one must wait for the peers' values.
+/// Recently used presence handles. They are cached because a new handle must wait for the peers'
+/// values to arrive.
 pub(crate) struct PresenceCache(Mutex<LruCache<CacheKey, (Space, Presence<AnyJson>)>>);
 
 impl Default for PresenceCache {

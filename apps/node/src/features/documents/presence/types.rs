@@ -15,7 +15,7 @@ pub struct Present {
     pub value: Value,
 }
 
-/// A presence change, sent as an event of the same name.
+/// A presence change. Each variant is sent as a server-sent event named after the variant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum PresenceEvent {

@@ -36,7 +36,7 @@ fn scalar(value: &Scalar) -> Value {
     }
 }
 
-/// Converts a single node. Objects are converted as empty.
+/// Converts a single node of the document tree. Objects are converted without their children.
 fn node(node: &Node) -> Value {
     match node {
         Node::Scalar(value) => scalar(value),

@@ -34,8 +34,8 @@ pub(super) async fn events(
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let permit = api.stream_permit()?;
     let document = open_document(&api, &space, &document).await?;
-    // Open the document before subscribing, to skip the patches caused by loading it: a client that
-    // reads it now already sees their effect.
+    // Load the document before subscribing, so that the stream omits the patches caused by loading.
+    // A client that reads the document already sees their effect.
     document.version().await.map_err(read_problem)?;
     let patches = document.patches().await.map_err(read_problem)?;
     let reader = Subscriber { patches, _document: document };

@@ -135,8 +135,8 @@ pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Re
     Ok(output::line(&table.trim_fmt())?)
 }
 
-/// Describes an item, which is one member's submission, as JSON. `peer` looks up a validator by
-/// epoch and index.
+/// Describes a block item (one member's submission) as JSON. `peer` looks up a validator by epoch
+/// and index.
 fn describe(item: &Item<'_>, peer: impl Fn(u64, u16) -> Option<String>) -> Vec<Value> {
     match item {
         Item::Lot { commands, .. } => commands.iter().map(command).collect(),
@@ -149,7 +149,7 @@ fn describe(item: &Item<'_>, peer: impl Fn(u64, u16) -> Option<String>) -> Vec<V
     }
 }
 
-/// Describes a command as JSON. The command doesn't record whether a swap succeeded.
+/// Describes a command as JSON. The command doesn't record whether a compare-and-swap succeeded.
 fn command(bytes: &[u8]) -> Value {
     let value = |text: &str| exact_json::value(text.as_bytes()).unwrap_or_else(|_| json!(text));
     match ciborium::from_reader(bytes) {

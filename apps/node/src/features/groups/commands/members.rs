@@ -35,7 +35,7 @@ pub(super) fn show(common: &Common, members: &GroupMembers) -> anyhow::Result<()
     motions(members)
 }
 
-/// Prints the pending motions to change the validator set.
+/// Prints the pending proposals to change the validator set.
 pub(crate) fn motions(members: &GroupMembers) -> anyhow::Result<()> {
     if !members.motions.is_empty() {
         let mut table = output::table(&["ELECT", "STAKE", "EXPEL", "VOTES"]);

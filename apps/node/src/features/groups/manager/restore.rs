@@ -20,7 +20,7 @@ use crate::{
 const PIN: &str = "group-restore";
 
 impl Groups {
-    /// Stores and pins an archive until the group has started, which may take days.
+    /// Stores an archive, and pins it until the group has started, which may take days.
     pub(super) async fn pin_archive(&self, archive: &Archive) -> Result<BlobId, GroupsError> {
         let blobs = self.0.node.blobs();
         let added = blobs.add_bytes(archive.encode()).await;
@@ -77,7 +77,8 @@ impl Groups {
                 archive.part(&due).ok_or("the snapshot does not match the group's genesis")?;
             let command = Command::Restore { part: part.to_vec() };
             match group.submit(&command).await.map_err(|error| error_chain(&error))?.reply {
-                // If a different part is due, another node has submitted this one.
+                // `Refused::Part` means that the group expects a different part, because another
+                // node has already submitted this one.
                 Ok(_) | Err(Refused::Part) => {}
                 Err(refused) => return Err(refused.to_string()),
             }

@@ -1,4 +1,5 @@
-//! The registry as an application of groups. Each ballot of an election is a command.
+//! The registry as a group application. In validator elections, each ballot is submitted as a
+//! command.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Registry archives: the state in a single file, from which a new group can start.
 //!
-//! A registry doesn't fit in a genesis. The genesis therefore holds the hash of the state's first
-//! part, and each part holds the hash of the next. Parts are submitted as commands, and members
-//! accept only the expected one, regardless of who submits it.
+//! A registry's state doesn't fit in a genesis, so it is split into parts. The genesis holds the
+//! hash of the first part, and each part holds the hash of the next. Parts are submitted as
+//! commands, and members accept only the expected part, regardless of who submits it.
 
 use aether_core::{
     Domain, Hash,
@@ -20,13 +20,14 @@ const MAGIC: &[u8; 15] = b"aether archive\n";
 
 const VERSION: u8 = 1;
 
-/// Size in bytes at which a part ends. With one more value, it still fits in a command.
+/// Size in bytes at which an archive part is full. A part that exceeds this by one value still fits
+/// in a command.
 const PART_SIZE: usize = 32 << 10;
 
 /// Maximum size of an archive: a full registry plus each part's header.
 pub(crate) const MAX_ARCHIVE: usize = 17 << 20;
 
-/// A run of registry rows.
+/// One part of an archive: consecutive rows of the registry.
 ///
 /// | bytes | field |
 /// |---|---|

@@ -74,7 +74,7 @@ fn members_elect_the_same() {
         let comes = Some(Validator { key: key(seed).public(), stake: 1 });
         Motion { leaves: Some(key(4).public()), comes }
     };
-    // The keys of the validators of a conformance test.
+    // Vote with the keys that the conformance test uses for its validators.
     let vote = |voter, comes, number| {
         let ballot = Ballot::new(&GROUP, (0, number), motion(comes), &key(voter));
         Command::Vote { ballot: ballot.encode() }

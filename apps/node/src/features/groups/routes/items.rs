@@ -305,7 +305,8 @@ fn api_entry(name: String, entry: Entry) -> GroupEntry {
     GroupEntry { name, value: json(value), version, height }
 }
 
-/// Parses a stored value. Only a Byzantine member submits invalid JSON, which becomes a string.
+/// Parses a stored value. Invalid JSON, which only a Byzantine member would submit, is returned as
+/// a string.
 pub(super) fn json(text: String) -> Value {
     exact_json::value(text.as_bytes()).unwrap_or(Value::String(text))
 }

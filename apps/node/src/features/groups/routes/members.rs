@@ -30,7 +30,8 @@ use crate::{
     server::Problem,
 };
 
-/// Lists a group's validators (or applicants, before it starts) and their pending motions.
+/// Lists a group's validators (or its applicants, before it starts) and the proposed changes to the
+/// validator set.
 #[utoipa::path(get, path = "/v1/groups/{group}/members",
     params(("group" = String, Path, description = "The id, or the name if it is unique.")),
     responses(

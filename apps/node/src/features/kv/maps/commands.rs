@@ -102,7 +102,8 @@ async fn recover(
     if !done.emptied.is_empty() {
         output::note(&format!("shards {:?} had no surviving copy and are now empty", done.emptied));
     }
-    // Shards on other nodes work again only once those have joined with a new ticket.
+    // Shards on other nodes are available again only after those nodes have rejoined with the new
+    // ticket.
     if done.has_new_ticket {
         output::note("the ticket has changed: run `aether kv map join TICKET` on all other nodes");
         commands::warn_of_namesakes(node, Cluster::shardmap(name)).await;

@@ -1,4 +1,4 @@
-//! The health of a sharded map: its directory, and a Raft group for each shard.
+//! The health of a sharded map: the Raft group of its shard table, and that of each shard.
 
 use aether_consensus::raft::{self, MemberState};
 use aether_kv::sharded::Health;
@@ -8,7 +8,8 @@ use crate::replication::{
     Replica, ReplicaState, Replication, ReplicationState, Stopped, Subject, Verdict, replica_state,
 };
 
-/// Describes a map from its nodes' reports. `stopped` is the reason if it has stopped on this node.
+/// Describes a map from its nodes' health reports. If the map has stopped on this node, `stopped`
+/// gives the reason.
 pub(crate) fn describe(
     subject: Subject<'_>,
     stopped: Option<Stopped>,

@@ -27,7 +27,7 @@ use crate::{
 const TAG: Tag =
     Tag::of_resources("shardmaps", "Linearizable maps whose keys are spread over shards.");
 
-/// Adds these routes to a table.
+/// Adds this module's routes to a route table.
 pub(crate) fn add_to(routes: Routes<KvFeature>) -> Routes<KvFeature> {
     routes
         .tag(&TAG)
@@ -48,7 +48,7 @@ pub(crate) fn add_to(routes: Routes<KvFeature>) -> Routes<KvFeature> {
         .admin(routes!(recovery::recover))
 }
 
-/// Reports a change that the map's state doesn't allow as a conflict.
+/// Converts an error to a conflict response if the map's current state doesn't allow the change.
 fn conflict(error: Error) -> Problem {
     match error {
         Error::Invalid(why) => Problem::new(StatusCode::CONFLICT, why),
@@ -100,7 +100,7 @@ async fn describe(api: &Api, name: &str) -> Result<Shardmap, Problem> {
 async fn list(State(api): State<Api>) -> Result<Json<Shardmaps>, Problem> {
     let all = api.maps.all();
     let described = join_all(all.iter().map(|(name, _)| describe(&api, name))).await;
-    // A map that was left in the meantime is not found, and not listed.
+    // Skip maps that this node has left in the meantime.
     Ok(Json(Shardmaps { maps: described.into_iter().flatten().collect() }))
 }
 

@@ -95,7 +95,8 @@ pub struct NewShardmap {
 /// A page of a sharded map's keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShardmapKeys {
-    /// The keys, omitting those that aren't UTF-8. Keys with the same tag are in ascending order.
+    /// The keys, omitting those that aren't UTF-8. Keys with the same `{tag}` are in ascending
+    /// order.
     pub keys: Vec<String>,
     /// Whether another page may follow.
     pub more: bool,

@@ -130,7 +130,7 @@ impl Chain {
         let genesis = genesis(node, accounts)?;
         let id = genesis.id()?;
         let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
-        // Joining succeeds even if the ledger fails to open.
+        // Joining succeeds even if the ledger fails to open, so check for that with `member()`.
         groups.join(&ticket, false).await?.member()?;
         let keys = keys.iter().map(|(name, key)| (&name[..], address(key), hex(key)));
         let keys: Vec<(&str, Address, String)> = keys.collect();

@@ -27,7 +27,7 @@ async fn opening(node: &Connected, ledger: &str) -> anyhow::Result<BTreeMap<Stri
     Ok(opening)
 }
 
-/// Prints the transactions of the blocks that this node still has. If those are all blocks, the
+/// Prints the transactions of the blocks that this node has. If the node has the full history, the
 /// first line also carries the opening balances.
 pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;

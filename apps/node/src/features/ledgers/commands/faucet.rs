@@ -90,7 +90,7 @@ pub(super) async fn run(
         }
     };
     let refusal = aether_listener::http::refusal("text/plain", "too many connections\n");
-    // A request opens a connection to the node.
+    // Each client needs two file descriptors, since its request opens a connection to the node.
     let listener = Listener::new("faucet", listener).refusal(refusal).files_per_connection(2);
     listener.serve(std::future::pending(), serve).await;
     Ok(())
@@ -155,8 +155,8 @@ fn network(address: IpAddr) -> IpAddr {
 }
 
 impl Faucet {
-    /// Records a payout to both recipients, or returns the time to wait if either was paid
-    /// recently.
+    /// Records a payout under both rate-limit keys (account and IP address), or returns the time to
+    /// wait if either was paid recently.
     async fn admit(&self, recipients: [Recipient; 2]) -> Result<(), Duration> {
         #[expect(clippy::disallowed_methods, reason = "the rate limit is local to this process")]
         let now = Instant::now();

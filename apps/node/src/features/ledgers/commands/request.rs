@@ -28,7 +28,8 @@ use crate::{
     terminal::{Connected, NoNode, TimedOut},
 };
 
-/// How often a request may lose its nonce to the account's other transactions before it fails.
+/// How many times other transactions of the account may take a request's nonce before the request
+/// fails.
 const MAX_TRIES: usize = 1000;
 
 /// The delay before a transaction is resubmitted.
@@ -96,8 +97,8 @@ pub(super) async fn transact(
 }
 
 impl Request<'_> {
-    /// Returns advice on retrying safely. There is none with a custom fee: a retry with a different
-    /// fee would not be recognized as a duplicate.
+    /// Returns advice on retrying safely, or `None` if a custom fee is set: a retry with a
+    /// different fee would not be recognized as a duplicate.
     pub(super) fn retry_hint(&self) -> Option<String> {
         match (self.once, self.fee) {
             (true, _) => Some("to retry safely, run the same command again".to_owned()),
@@ -110,8 +111,8 @@ impl Request<'_> {
     }
 }
 
-/// Converts an error from before the submission. Retains only the message where the cause would map
-/// to the exit status for an unknown outcome.
+/// Converts an error that occurred before the transaction was submitted. If the error's type would
+/// produce the exit status for an unknown outcome, only its message is kept.
 fn not_submitted(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Refused(problem)) if problem.status != 504 => error,

@@ -207,8 +207,8 @@ pub(super) async fn read_blocks(
 pub(super) struct Epochs(Vec<(Validators, Leaders)>);
 
 impl Epochs {
-    /// Loads all epochs through `epoch`, which must be that of a final block. Waits if the previous
-    /// epoch's handover hasn't reached the disk yet.
+    /// Loads all epochs up to and including `epoch`, which must be the epoch of a final block.
+    /// Waits if the validator set handover from the previous epoch is not on disk yet.
     pub(super) async fn load(joined: &GroupEntry, epoch: u64) -> Result<Self, Problem> {
         let group = mempool_of(joined)?.group();
         let first = ledger_genesis(joined)?;

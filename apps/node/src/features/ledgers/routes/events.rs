@@ -139,7 +139,8 @@ impl PaymentStream {
             self.ready.extend(events.iter().filter_map(payment));
         }
         let payment = self.ready.pop_front()?;
-        // A client that resumes after a block must have received all of its payments.
+        // Only a block's last payment gets an event id, so that a client that resumes from that id
+        // has received all of the block's payments.
         let is_last = match self.ready.front() {
             Some(next) => next.height > payment.height,
             None => !self.is_partial,

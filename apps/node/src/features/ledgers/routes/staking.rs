@@ -8,8 +8,9 @@ use aether_ledger::{
 use aether_light::{Validator, Validators};
 use aether_mesh::Node;
 
-/// Fails if a transaction would leave the ledger without a quorum online, as staking for a mistyped
-/// id would. That could not be undone, since undoing it needs a quorum too.
+/// Fails if a transaction would leave the ledger without a quorum of validators online, for example
+/// by staking for a mistyped peer id. Such a change could not be undone, since undoing it needs a
+/// quorum too.
 pub(super) async fn check_liveness(
     node: &Node,
     mempool: &Mempool<Tokens>,
@@ -34,8 +35,8 @@ pub(super) async fn check_liveness(
         _ => return Ok(()),
     };
     let Err(refusal) = group.check_change(node, &motion).await else { return Ok(()) };
-    // A rejection tells the client that the transaction had no effect, which is wrong for a
-    // resubmitted one.
+    // Don't reject a resubmitted transaction: a rejection would wrongly tell the client that it had
+    // no effect.
     let is_repeated = mempool.find(&transaction.id(&group.id())).await?.is_some()
         || (once && mempool.find_request(transaction).await?.is_some());
     if is_repeated { Ok(()) } else { Err(refusal.into()) }

@@ -60,8 +60,9 @@ pub(super) struct StatementQuery {
 /// The current balance minus all changes equals the initial balance. An empty page may be followed
 /// by another. Pages end at a block boundary, so they may exceed the limit.
 ///
-/// A redeemed stake is computed from the genesis and this node's blocks. Its amount can be wrong if
-/// the stake changed in a block up to `begins_after`; use a node with all blocks in that case.
+/// The amount of a redeemed stake is computed from the genesis and this node's blocks. It can be
+/// wrong if the stake changed in a block at or below `begins_after`; use a node with all blocks in
+/// that case.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/statement",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),

@@ -33,7 +33,8 @@ type HealthResponse = (StatusCode, Json<Health>);
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct Scope {
-    /// Skip the checks that need a majority, for example for a load balancer in front of an edge.
+    /// Skip the checks that need a majority, for example for a load balancer in front of a CDN edge
+    /// node.
     #[serde(default)]
     local: bool,
 }
@@ -73,10 +74,10 @@ pub(super) async fn live(State(api): State<Api>) -> HealthResponse {
     respond(check_liveness(&api).await.1)
 }
 
-/// Readiness probe: succeeds if the node is live, isn't stopping or draining, has free disk space,
-/// is listening (if configured to) and is connected to a peer (if it has seeds), and if it has
-/// caught up with a majority in each of its stores, sharded maps, groups and ledgers, and in its
-/// broker. It fails if any of those has stopped on this node, or failed to open.
+/// Readiness probe. Succeeds if the node is live, isn't stopping or draining, has free disk space,
+/// is listening (if configured to), and is connected to a peer (if it has seeds). The node must
+/// also have caught up with a majority in its broker and in each of its stores, sharded maps,
+/// groups and ledgers. The probe fails if any of those has stopped on this node, or failed to open.
 #[utoipa::path(get, path = "/health/ready", params(Scope), responses(
     (status = 200, body = Health),
     (status = 503, description = "The node isn't ready.", body = Health),
@@ -95,7 +96,8 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
     reasons.extend(failures);
     let checks = replicas.iter().map(|replica| check_replica(&api, &**replica, scope.local));
     reasons.extend(join_all(checks).await.into_iter().flatten().collect::<BTreeSet<_>>());
-    // This route is unauthenticated, so the remedy is left to `aether status` and the log.
+    // This route is unauthenticated, so advice on fixing this appears only in `aether status` and
+    // the log.
     if api.node().access().is_some_and(|access| !access.is_in) {
         reasons.push("the mesh has rejected this node's credentials".to_owned());
     }
@@ -111,8 +113,8 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
     respond(reasons)
 }
 
-/// Returns why a replica keeps the node from being ready, if it does. The reason has no name in it,
-/// because the route is unauthenticated.
+/// Returns why a replica keeps the node from being ready, if it does. The reason omits the
+/// replica's name, because the route is unauthenticated.
 async fn check_replica(api: &Api, replica: &dyn Replicated, is_local: bool) -> Option<String> {
     let subject = Subject::new(replica.cluster(), api.node());
     let kind = subject.kind;

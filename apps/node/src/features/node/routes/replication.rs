@@ -1,4 +1,4 @@
-//! Routes for the health of everything that consensus replicates.
+//! Routes for the health of all resources that are replicated by consensus.
 
 use std::collections::BTreeMap;
 

@@ -123,7 +123,8 @@ pub(super) async fn put(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes the values that an owner holds at a key. Succeeds even if the key doesn't exist.
+/// Removes a key's values, as read from one of the key's owners. Succeeds even if the key doesn't
+/// exist.
 #[utoipa::path(delete, path = "/v1/pmaps/{map}/items/{key}",
     params(
         ("map" = String, Path, description = "The map's id, or its name."),

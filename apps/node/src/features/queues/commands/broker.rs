@@ -1,4 +1,4 @@
-//! The commands on the broker itself.
+//! Commands that manage the broker itself.
 
 use std::{fmt, fs::File};
 

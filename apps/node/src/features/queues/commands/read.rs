@@ -15,7 +15,8 @@ pub(super) struct Reading<T> {
     is_stale: bool,
 }
 
-/// Reads from the broker, or else, with a warning, from the node's copy of it.
+/// Reads from the broker. Without a quorum, prints a warning and reads the node's local copy
+/// instead.
 pub(super) async fn read<T>(
     node: &Connected,
     request: impl AsyncFn(&Client) -> Result<T, ClientError>,

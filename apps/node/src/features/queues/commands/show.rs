@@ -1,4 +1,4 @@
-//! The tables of `aether queue`.
+//! Table output of `aether queue`.
 
 use aether_mesh::Clock;
 use indicatif::HumanBytes;

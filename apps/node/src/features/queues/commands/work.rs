@@ -50,7 +50,8 @@ const POLL: Duration = Duration::from_secs(1);
 /// How long a stopping worker waits for the response to a pending request.
 const LAST_ANSWER: Duration = Duration::from_secs(5);
 
-/// Signals within this time count as one: `timeout` and a closing terminal send theirs twice.
+/// Signals within this interval count as one, because the `timeout` command and a closing terminal
+/// send their signal twice.
 const ECHO: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +59,7 @@ enum Phase {
     Running,
     Quiet,
     Stopping,
-    /// The grace period has expired.
+    /// The shutdown grace period has expired.
     Late,
 }
 
@@ -167,7 +168,7 @@ async fn ignore_echoes(signals: &mut Signals) {
     .await;
 }
 
-/// Talking to the broker.
+/// Requests to the broker.
 impl Worker<'_> {
     async fn serve(&self) -> anyhow::Result<()> {
         tokio::select! {
@@ -228,7 +229,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Works on one task after the other.
+    /// Leases and runs tasks, one at a time.
     async fn work(&self) -> anyhow::Result<()> {
         let demand = TaskDemand {
             worker: self.name.clone(),
@@ -319,8 +320,8 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Runs the program. The lease is renewed until its last process is gone, so that no other
-    /// worker starts the task meanwhile.
+    /// Runs the program. The task's lease is renewed until all of the program's processes have
+    /// exited, so that no other worker starts the task in the meantime.
     async fn execute(&self, task: &Task) -> std::io::Result<Run<Stop>> {
         let lost = Notify::new();
         let time_limit = async {
@@ -368,7 +369,8 @@ impl Worker<'_> {
                     failed(TaskOutcome::Reject, "result too large: the limit is 1 MiB".to_owned())
                 }
             },
-            // By default, systemd signals all processes of a service at once.
+            // Requeue the task: by default, systemd sends SIGTERM to all processes of a service at
+            // once, including the program.
             End::Exited(status) if self.is_stopping() && child::was_terminated(status) => {
                 given_back()
             }

@@ -53,8 +53,9 @@ impl From<Error> for Problem {
     }
 }
 
-/// Refuses a new broker if other nodes of the mesh are in one: clients at different nodes would
-/// see different streams and tasks. `flag` overrides that.
+/// Refuses to create a broker if other nodes of the mesh already belong to one, because clients of
+/// different nodes would see different streams and tasks. `flag` names the option that overrides
+/// this check.
 async fn check_first(node: &Node, flag: &str) -> Result<(), Problem> {
     let others = raft::namesakes(node, Cluster::BROKER).await?;
     others.first().map_or(Ok(()), |other| {
@@ -76,8 +77,8 @@ pub(super) async fn show(State(api): State<Api>) -> Result<Json<Broker>, Problem
     Ok(Json(Broker { name, error, doors, wanted_voters, members, term, size, quota }))
 }
 
-/// Creates a broker with this node as its first voter. It is usable immediately. Without `force`, this is
-/// refused if other nodes of the mesh are in a broker.
+/// Creates a broker with this node as its first voter. The broker is usable immediately. Without
+/// `force`, fails if other nodes of the mesh already belong to a broker.
 #[utoipa::path(post, path = "/v1/broker", operation_id = "createBroker", request_body = NewBroker,
     params(Forcing), responses((status = 200, body = Broker)))]
 pub(super) async fn create(
@@ -117,7 +118,8 @@ pub(super) async fn ticket(State(api): State<Api>) -> Result<Json<KvTicket>, Pro
     api.brokers.ticket(&name(&api)?).await.map(Json)
 }
 
-/// Removes a member, which may be this node. A learner that has caught up takes a voter's place.
+/// Removes a member, which may be this node. A removed voter is replaced by a learner that has
+/// caught up.
 #[utoipa::path(delete, path = "/v1/broker/members/{peer}", params(("peer" = String, Path)),
     responses((status = 204)))]
 pub(super) async fn remove_member(
@@ -149,9 +151,10 @@ pub(super) async fn leave(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Makes a new broker of this node's copy, after a majority of the voters was lost for good. Writes
-/// that had not reached this node are lost. Refused while the broker works and, without `force`, if
-/// another survivor has more data. Members of the old broker stop when they learn of the new one.
+/// Creates a new broker from this node's copy, after a majority of the voters is permanently lost.
+/// Writes that had not reached this node are lost. Fails if the broker is still available. Without
+/// `force`, also fails if another surviving member has more data. Members of the old broker stop
+/// when they learn of the new one.
 #[utoipa::path(post, path = "/v1/broker/recover", params(Forcing),
     responses((status = 200, body = Broker)))]
 pub(super) async fn recover(
@@ -184,8 +187,8 @@ pub(super) struct Voters {
     members: Option<u8>,
 }
 
-/// Creates the broker from a backup on the node's machine. Without `replace`, this is refused if
-/// this node or another of the mesh is in a broker.
+/// Creates the broker from a backup on the node's machine. Without `replace`, fails if this node or
+/// another node of the mesh already belongs to a broker.
 #[utoipa::path(post, path = "/v1/broker/restore", params(Voters, Replacing),
     request_body = BackupFile, responses((status = 200, body = Broker)))]
 pub(super) async fn restore(

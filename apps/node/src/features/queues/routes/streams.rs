@@ -136,15 +136,15 @@ pub(super) async fn set_limits(
     config.max_per_subject = limits.max_per_subject;
     config.max_age = seconds(limits.max_age_seconds)?;
     if let Some(age) = config.max_age {
-        // JetStream rejects a duplicate window longer than the maximum age, so its clients could no
-        // longer update the stream.
+        // JetStream rejects a duplicate window longer than the maximum age. Shorten the window, or
+        // JetStream clients could no longer update the stream.
         config.duplicate_window = config.duplicate_window.min(age);
     }
     stream.update(config).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-// A misspelt parameter must not widen a purge to the whole stream.
+// Reject unknown parameters, so that a misspelt one doesn't widen a purge to the whole stream.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

@@ -14,7 +14,8 @@ use crate::{
 pub(super) struct Link<'a> {
     common: &'a Common,
     remote: &'a Remote,
-    /// `None` until the node has been looked up, and after it could not be reached.
+    /// The connection to the node. `None` before the first connection, and after the node was
+    /// unreachable.
     node: RefCell<Option<Rc<Connected>>>,
     is_down: Cell<bool>,
 }

@@ -21,7 +21,7 @@ use crate::{
     terminal::output,
 };
 
-/// The bytes at the end of stderr that are kept as the reason for a failure.
+/// The number of bytes at the end of stderr that are kept as the reason for a failure.
 const REASON: usize = 4096;
 
 /// The length at which a line of stderr is printed without waiting for its end.
@@ -37,9 +37,9 @@ pub(super) enum End<R> {
 /// The outcome and output of a run.
 pub(super) struct Run<R> {
     pub(super) end: End<R>,
-    /// Its stdout, or `None` if that is too long for a result.
+    /// The program's stdout, or `None` if it exceeds the size limit for a task's result.
     pub(super) result: Option<Vec<u8>>,
-    /// The end of its stderr.
+    /// The end of the program's stderr.
     pub(super) stderr: String,
 }
 
@@ -131,7 +131,7 @@ async fn collect(mut stdout: ChildStdout, result: &mut Vec<u8>) -> io::Result<()
 /// A program's stderr, copied line by line to the worker's stderr, prefixed with the task number.
 struct Log {
     task: u64,
-    /// What has not been printed yet.
+    /// The partial line that has not been printed yet.
     line: Vec<u8>,
     /// The last [`REASON`] bytes that were printed.
     tail: Vec<u8>,
