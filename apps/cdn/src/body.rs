@@ -347,7 +347,7 @@ impl SharedBody {
         !self.state().readers.is_empty()
     }
 
-    /// Stops retaining the body: bytes are now held only for the current readers.
+    /// Stops retaining the body. After this call, bytes are held only for the current readers.
     pub(crate) fn release(&self) {
         let mut state = self.state();
         state.is_retained = false;
@@ -364,9 +364,9 @@ impl State {
         }
     }
 
-    /// Merges the chunks received since the last call. Each chunk is one write to a client, so
-    /// small ones cost more. Even a single chunk is copied, as it may be a small slice of the
-    /// buffer read from the origin.
+    /// Merges the chunks received since the last call. Each chunk takes one write to a client, so
+    /// small chunks are slower to serve. Even a single chunk is copied, as it may be a small slice
+    /// of the buffer read from the origin.
     fn coalesce(&mut self) {
         let loose = self.chunks.split_off(&self.coalesced);
         if !loose.is_empty() {

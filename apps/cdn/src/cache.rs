@@ -88,7 +88,7 @@ impl Default for Options {
 pub struct Stats {
     /// Requests served from stored responses.
     pub hits: u64,
-    /// Requests forwarded to the origin, or collapsed into one that was.
+    /// Requests forwarded to the origin, or collapsed into a forwarded request.
     pub misses: u64,
     /// Number of cached URLs.
     pub addresses: usize,
@@ -211,9 +211,10 @@ impl EdgeCache {
     }
 
     /// Returns a layer that puts this cache in front of a service, such as an `axum` router. The
-    /// service gets each request with its extensions, and upgrades such as WebSockets pass.
+    /// service gets each request with its extensions, and upgrades such as WebSockets are passed
+    /// through.
     ///
-    /// A nested router sees paths without its prefix, so put the layer on the outermost one.
+    /// A nested router sees paths without its prefix, so put the layer on the outermost router.
     pub fn layer(&self) -> CacheLayer {
         CacheLayer(self.clone())
     }
@@ -229,7 +230,7 @@ impl EdgeCache {
         self.purge_within("", purge)
     }
 
-    /// Like [`purge`](Self::purge), but limited to the addresses that start with `prefix`.
+    /// Like [`purge`](Self::purge), but limited to the URLs that start with `prefix`.
     pub(crate) fn purge_within(&self, prefix: &str, purge: &Purge) -> usize {
         self.store.purge(&purge.clone().within(prefix), clock())
     }

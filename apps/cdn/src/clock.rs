@@ -1,4 +1,5 @@
-//! The sources of time and randomness, which the pure rules must not read themselves.
+//! The sources of time and randomness. The caching rules are pure functions, and must not read
+//! these directly.
 
 use std::{
     hash::{BuildHasher as _, RandomState},

@@ -138,7 +138,7 @@ impl Disk {
 
     fn open(store: Store, bodies: Bodies, limit: u64) -> Result<Self, DiskError> {
         let rows = store.keyspace("cdn")?;
-        // With one shard, a body may be as large as the limit.
+        // Use a single shard, so that one body may be as large as the whole size limit.
         let options = OptionsBuilder::new()
             .estimated_items_capacity(usize::try_from(limit >> 14).unwrap_or(usize::MAX).max(64))
             .weight_capacity(limit)
@@ -186,7 +186,7 @@ impl Disk {
         self.remove(keys.iter().filter_map(|key| self.index.remove(key)).collect());
     }
 
-    /// Returns the keys of an address and of the rows derived from it, if it has a row.
+    /// Returns the keys of a URL's row and of the rows derived from it, if the URL has a row.
     fn keys_of(&self, address: &str) -> Vec<Arc<str>> {
         if !self.index.contains_key(address) {
             return Vec::new();
@@ -242,7 +242,8 @@ impl DiskTier for Disk {
     fn find(&self, key: &Arc<str>) -> BoxFuture<'_, Vec<Arc<Stored>>> {
         let key = key.clone();
         Box::pin(async move {
-            // Most cold URLs aren't on disk either, which the index shows without a read.
+            // Most URLs that aren't in memory aren't on disk either, and the index shows that
+            // without a disk read.
             if self.index.get(&key).is_none() {
                 return Vec::new();
             }

@@ -1,7 +1,7 @@
 //! A name server that sends each client to a nearby live edge.
 //!
-//! - `zone.rs`: the reply to a query. Pure.
-//! - `steering.rs`: the choice of edges. Pure.
+//! - `zone.rs`: builds the reply to a query, without I/O.
+//! - `steering.rs`: chooses the edges, without I/O.
 
 mod steering;
 mod zone;
@@ -64,11 +64,12 @@ pub enum DnsError {
 /// An authoritative name server, to which a site's names are delegated. It is not a recursive
 /// resolver.
 ///
-/// It answers with the [ready](crate::EdgeState::Ready) edges that are nearest to the client's
-/// subnet (RFC 7871), or else to its resolver. It prefers the edges that declare the narrowest
-/// network containing the client, then those nearest to the client's [location](Self::places), and
-/// otherwise returns all. Farther edges are omitted, because resolvers shuffle the records of an
-/// answer. If no edge is ready, it answers with the draining edges.
+/// The server answers with the [ready](crate::EdgeState::Ready) edges that are nearest to the
+/// client's subnet (RFC 7871), or else to the client's resolver. It prefers the edges that declare
+/// the narrowest network containing the client, then those nearest to the client's
+/// [location](Self::places), and otherwise returns all edges. Farther edges are omitted, because
+/// resolvers shuffle the records of an answer. If no edge is ready, it answers with the draining
+/// edges.
 #[derive(Clone)]
 pub struct NameServer {
     names: watch::Receiver<Names>,
@@ -96,7 +97,7 @@ impl NameServer {
     /// Sets the `NS` records: the names of the servers to which the names are delegated.
     ///
     /// # Errors
-    /// Fails if one isn't a domain name.
+    /// Fails if any of the names isn't a valid domain name.
     pub fn servers(mut self, names: &[String]) -> Result<Self, DnsError> {
         let parse = |text: &String| {
             let name = Name::from_ascii(format!("{}.", text.trim_end_matches('.')));

@@ -65,16 +65,16 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// An edge of a site: a cache that reuses responses that other edges have stored or are fetching,
 /// so that the origin sees one request for all edges.
 ///
-/// **Promise.** Only the edge that received a request ever sends it to the origin, so several edges
-/// cause no duplicate requests that a single edge wouldn't. A write invalidates its URL on all
-/// responsive edges before the client gets the response. The site's settings and purges are
-/// replicated in a [`Space`], so every edge receives them, even after a partition. An edge that has
-/// acknowledged a purge serves no matching response stored before it.
+/// **Promise.** Only the edge that received a request ever sends it to the origin, so adding edges
+/// never duplicates a request. A write invalidates its URL on all responsive edges before the
+/// client gets the response. The site's settings and purges are replicated in a [`Space`], so every
+/// edge receives them, even after a partition. An edge that has acknowledged a purge serves no
+/// matching response stored before the purge.
 ///
-/// **Trust.** Edges trust each other to relay the origin's responses, and trust no node without
-/// write access to their space: share its ticket accordingly. A [partner](Self::invite) is trusted
-/// with nothing. The files of a [published](Source::Files) folder are verified by hash, whichever
-/// peer sends them.
+/// **Trust.** Edges trust each other to relay the origin's responses. They trust only nodes with
+/// write access to their space, so share the space's ticket with care. A [partner](Self::invite) is
+/// not trusted at all. The files of a [published](Source::Files) folder are verified by hash,
+/// whichever peer sends them.
 ///
 /// Cloning is cheap.
 #[derive(Clone)]
@@ -106,8 +106,8 @@ impl EdgeGuard {
 struct Inner {
     node: Node,
     records: Map<String, Record>,
-    /// The service name under which edges call each other. Also the prefix of all the site's cache
-    /// keys, whichever host clients name.
+    /// The service name under which edges call each other. It is also the prefix of all the site's
+    /// cache keys, regardless of the host in the client's request.
     service: String,
     client: Client,
     /// A random id that distinguishes this run of the edge from earlier ones.
@@ -126,7 +126,8 @@ struct Inner {
     /// Held while this edge changes the site.
     publishing: tokio::sync::Mutex<()>,
     links: Links,
-    /// Purges already applied here, by row, so that responses stored since aren't purged again.
+    /// The purges already applied on this edge, by row key, so that responses stored since aren't
+    /// purged again.
     applied_purges: Keyspace,
 }
 
@@ -213,8 +214,8 @@ impl Edge {
         &self.inner.cache
     }
 
-    /// Returns the site's internal host name, which replaces the host that clients name. Pass it to
-    /// [`serve`](crate::serve).
+    /// Returns the site's internal host name, which replaces the host in client requests. Pass it
+    /// to [`serve`](crate::serve).
     pub fn host(&self) -> HeaderValue {
         self.inner.service.parse().expect("the service name is a valid header value")
     }

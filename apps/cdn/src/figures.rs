@@ -21,7 +21,7 @@ const STATUSES: usize = 500;
 pub struct Figures {
     /// Requests served from stored responses.
     pub hits: u64,
-    /// Requests that the cache forwarded, or collapsed into one that it did.
+    /// Requests that the cache forwarded, or collapsed into a forwarded request.
     pub misses: u64,
     /// Responses to clients, by status code.
     pub statuses: BTreeMap<u16, u64>,

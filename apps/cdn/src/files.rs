@@ -90,7 +90,7 @@ fn body(blobs: Blobs, id: BlobId, part: Range<u64>) -> Body {
 #[derive(Debug, PartialEq, Eq)]
 enum Found {
     File(String, Entry),
-    /// A folder without its trailing slash, which relative links need.
+    /// A folder requested without the trailing slash that relative links need.
     Folder,
     /// No such file. Holds the 404 page, if there is one.
     Missing(Option<Entry>),
@@ -136,7 +136,7 @@ impl Origin for Files {
                 return Ok(response.body("file not found\n".to_owned().into())?);
             }
             Found::Folder => {
-                // Two leading slashes would name another host.
+                // A URL with two leading slashes would refer to another host.
                 let path = request.uri().path().trim_start_matches('/');
                 let query = request.uri().query().map(|query| format!("?{query}"));
                 let place = format!("/{path}/{}", query.unwrap_or_default());

@@ -34,7 +34,8 @@ static OVERRIDES: [HeaderName; 3] = [
     HeaderName::from_static("x-http-method"),
     HeaderName::from_static("x-method-override"),
 ];
-/// Client address headers of other proxies, which applications prefer to `X-Forwarded-For`.
+/// Headers in which other proxies report the client's address. Applications prefer them to
+/// `X-Forwarded-For`.
 const OTHER_ADDRESSES: [HeaderName; 4] = [
     HeaderName::from_static("cf-connecting-ip"),
     HeaderName::from_static("client-ip"),
@@ -48,8 +49,9 @@ const OTHER_ADDRESSES: [HeaderName; 4] = [
 #[cfg_attr(feature = "mesh", serde(rename_all = "lowercase"))]
 #[non_exhaustive]
 pub enum OriginHost {
-    /// The origin's own host if it has a public name, such as `app.example.org`, by which a hosting
-    /// provider may route. The client's host if the origin has an IP address or a private name.
+    /// Uses the origin's own host if that is a public name, such as `app.example.org`, since a
+    /// hosting provider may route by it. Uses the client's host if the origin has an IP address or
+    /// a private name.
     #[default]
     Auto,
     /// The host that the client requested.

@@ -1,7 +1,8 @@
 //! Interim responses, such as `103 Early Hints`, for HTTP/1.1 clients.
 //!
-//! hyper can't send them. However, it flushes its connection whenever its task is woken, and only
-//! after writing all buffered data, so [`InterimStream`] inserts them during a flush.
+//! hyper can't send interim responses. However, it flushes its connection whenever its task is
+//! woken, and only after writing all buffered data, so [`InterimStream`] inserts them during a
+//! flush.
 
 use std::{
     io,

@@ -38,8 +38,8 @@ impl CacheKey {
     }
 }
 
-/// A request extension marking the client's address as unknown, so that requests can't be
-/// attributed to one client.
+/// A request extension that marks the client's address as unknown, which means that requests can't
+/// be attributed to one client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnknownClient;
 
@@ -104,8 +104,9 @@ pub trait Origin: Clone + Send + Sync + 'static {
         let _ = (request, response);
     }
 
-    /// Called after a write has changed these addresses and this cache has invalidated them. Each
-    /// address is a host and a path with its query. The client gets its response when this returns.
+    /// Called after a write request has changed these addresses and this cache has invalidated
+    /// them. Each address is a host and a path with its query. The client gets its response when
+    /// this hook returns.
     fn after_write(&self, addresses: &[String]) -> impl Future<Output = ()> + Send {
         let _ = addresses;
         std::future::ready(())

@@ -23,13 +23,13 @@ pub enum Scope {
 pub struct Purge {
     /// The responses to invalidate.
     pub scope: Scope,
-    /// Whether to only mark them stale, so that they are reused if the origin revalidates them or
-    /// fails.
+    /// Whether to only mark the responses stale, so that they are reused if the origin revalidates
+    /// them or fails.
     pub is_soft: bool,
 }
 
 impl Scope {
-    /// Qualifies a scope of paths with `host`.
+    /// Prepends `host` to a scope that contains only a path.
     #[cfg(feature = "mesh")]
     pub(crate) fn with_host(self, host: &str) -> Self {
         match self {

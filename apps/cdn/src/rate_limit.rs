@@ -50,7 +50,7 @@ pub(crate) struct ConnectionLimiter {
     open: Mutex<BTreeMap<IpAddr, u32>>,
 }
 
-/// An open connection, which counts until this is dropped.
+/// A guard that counts one open connection against the limit until it is dropped.
 pub(crate) struct Slot(Arc<ConnectionLimiter>, IpAddr);
 
 impl ConnectionLimiter {

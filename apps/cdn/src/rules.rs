@@ -1,7 +1,8 @@
-//! The rules of HTTP caching, pure: no clock, no network, no storage.
+//! The rules of HTTP caching, as pure functions that use no clock, network or storage.
 //!
-//! This is a shared cache (RFC 9111, section 1). Of a request's `Cache-Control` directives,
-//! `no-store` and `only-if-cached` are honoured, and those of a [reload](freshness::is_reload).
+//! This is a shared cache (RFC 9111, section 1). In a request's `Cache-Control`, it honours
+//! `no-store`, `only-if-cached`, and the directives that a browser sends on a
+//! [reload](freshness::is_reload).
 
 pub mod addresses;
 pub mod conditions;
@@ -13,7 +14,7 @@ pub mod status;
 pub mod storing;
 pub mod vary;
 
-// The name under which `vary` was first released.
+// An alias of `vary`, which had this name in the first release.
 #[doc(hidden)]
 pub use self::vary as choosing;
 

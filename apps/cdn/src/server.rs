@@ -4,7 +4,7 @@
 //! - `fairness.rs`: makes high-throughput connections yield to others.
 //! - `proxy_protocol.rs`: the client's address, from a load balancer.
 //! - `tunnel.rs`: WebSockets and other upgrades.
-//! - `access_log.rs`: the record of each request.
+//! - `access_log.rs`: the access log entry for each request.
 
 mod access_log;
 mod connection;
@@ -39,7 +39,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shorthand for a [`Server`] with default settings.
 ///
 /// # Errors
-/// None: `accept` is retried after any error.
+/// Never fails: `accept` is retried after any error.
 pub async fn serve<O: Origin>(
     listener: TcpListener,
     cache: EdgeCache,
@@ -58,8 +58,8 @@ pub type Tls = watch::Receiver<Arc<rustls::ServerConfig>>;
 pub type VirtualHosts<O> = BTreeMap<String, (O, HeaderValue)>;
 
 /// An HTTP/1.1 and HTTP/2 reverse proxy that serves sites through a cache. Bodies stream in both
-/// directions, and WebSockets and gRPC pass. Origins learn the client's address and scheme from
-/// `X-Forwarded-For`, `X-Forwarded-Proto`, `X-Real-IP` and `Forwarded`.
+/// directions, and WebSockets and gRPC are passed through. Origins learn the client's address and
+/// scheme from `X-Forwarded-For`, `X-Forwarded-Proto`, `X-Real-IP` and `Forwarded`.
 ///
 /// Each request is logged at `debug` level with the target `aether_cdn::access`.
 #[derive(Clone, Debug)]
@@ -81,8 +81,8 @@ pub struct Server<O> {
 }
 
 impl<O: Origin> Server<O> {
-    /// Creates a server for an origin, which sees `host` whichever host clients name. Most web
-    /// applications also need [`forward_host`](Self::forward_host).
+    /// Creates a server for an origin. The origin sees `host`, regardless of the host in the
+    /// client's request. Most web applications also need [`forward_host`](Self::forward_host).
     pub fn new(cache: EdgeCache, origin: O, host: HeaderValue) -> Self {
         Self {
             cache,
@@ -123,15 +123,16 @@ impl<O: Origin> Server<O> {
         self
     }
 
-    /// Sets how long requests get to finish at a [stop](Self::run_until). Default: five seconds.
+    /// Sets how long requests get to finish during a [shutdown](Self::run_until). Default: five
+    /// seconds.
     pub fn drain_timeout(mut self, timeout: Duration) -> Self {
         self.drain_timeout = timeout;
         self
     }
 
-    /// Forwards the host that the client requested to origins, in `X-Forwarded-Host` and optionally
-    /// in `Host`. Redirects to an origin server's own address are rewritten. A response is then
-    /// reused only for clients that request the same host.
+    /// Tells origins which host the client requested, in `X-Forwarded-Host` and optionally in
+    /// `Host`. Redirects to an origin server's own address are rewritten. A response is then reused
+    /// only for clients that request the same host.
     pub fn forward_host(mut self, origin_host: OriginHost) -> Self {
         self.forwarding.origin_host = Some(origin_host);
         self
@@ -199,7 +200,7 @@ impl<O: Origin> Server<O> {
     /// Serves until the future is dropped.
     ///
     /// # Errors
-    /// None: `accept` is retried after any error.
+    /// Never fails: `accept` is retried after any error.
     pub async fn run(self, listener: TcpListener) -> io::Result<()> {
         self.run_until(listener, pending()).await;
         Ok(())

@@ -1,4 +1,5 @@
-//! The in-memory response store. `flights.rs` collapses the requests that fill it.
+//! The in-memory response store. `flights.rs` collapses concurrent origin requests for the same
+//! URL.
 
 mod eviction;
 mod flights;
@@ -31,8 +32,8 @@ pub(crate) struct Stored {
     pub(crate) status: StatusCode,
     pub(crate) fields: HeaderMap,
     pub(crate) selection: Selection,
-    /// The path as requested, if it wasn't in normal form. The origin may distinguish spellings, so
-    /// the response matches only requests with the same spelling.
+    /// The path as the client sent it, if it wasn't normalized. The origin may treat equivalent
+    /// paths differently, so the response matches only requests with exactly this path.
     pub(crate) spelling: Option<Arc<str>>,
     /// The scheme and host forwarded to the origin, if any. The response matches only requests with
     /// the same values.
@@ -40,7 +41,7 @@ pub(crate) struct Stored {
     /// An id that distinguishes this body from earlier ones at its URL, used in the keys of derived
     /// rows.
     pub(crate) generation: u64,
-    /// The layout of a body that is stored in slices. `content` is empty then.
+    /// The layout of the body if it is stored in slices, in which case `content` is empty.
     pub(crate) slices: Option<Slices>,
     pub(crate) audience: Audience,
     pub(crate) policy: Policy,
@@ -67,7 +68,7 @@ pub(crate) trait DiskTier: Send + Sync {
     /// Stores a body separately if it is too large to inline, and returns its name.
     fn hold(&self, body: Arc<SharedBody>) -> BoxFuture<'_, Option<Arc<str>>>;
 
-    /// Deletes a body stored by `hold`, unless a row references it by now.
+    /// Deletes a body stored by `hold`, unless a row references it.
     fn settle(&self, name: &str);
 
     /// Replaces the responses stored under `key`. Doesn't wait for the disk.
@@ -113,12 +114,14 @@ pub(crate) enum Row {
     Stored(Arc<[Arc<Stored>]>, u64),
     /// The URL is uncacheable, so its requests aren't collapsed until this time.
     Bypass(SystemTime),
-    /// Only partial responses were seen so far. A full one could be stored for this audience.
+    /// Only partial responses have been seen so far. A full response could be stored for this
+    /// audience.
     Partial(Audience),
 }
 
 impl Row {
-    /// Returns the widest audience for which the URL is cacheable; anonymous if unknown.
+    /// Returns the widest class of requests for which the URL is cacheable, or the anonymous class
+    /// if unknown.
     pub(crate) fn audience(&self) -> Audience {
         match self {
             Self::Stored(known, _) => known.iter().map(|it| it.audience).max(),
@@ -192,8 +195,8 @@ impl ResponseStore {
         self.rows.insert(key.clone(), Row::Stored(all, weight));
     }
 
-    /// Finalizes a response whose body has ended: updates its weight if it is retained, or else
-    /// removes it. `name` is the body's name in the disk tier.
+    /// Finalizes a response whose body has ended. Updates its weight if the body is retained, and
+    /// otherwise removes the response. `name` is the body's name in the disk tier.
     pub(crate) fn finalize(
         &self,
         key: &Arc<str>,

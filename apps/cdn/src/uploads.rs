@@ -50,7 +50,8 @@ fn has_expect(fields: &HeaderMap) -> bool {
 /// An incoming request body.
 pub(crate) struct Upload {
     body: Option<Incoming>,
-    /// Whether the client is sending. One that awaits `100 Continue` starts on the first read.
+    /// Whether the client is sending the body. A client that awaits `100 Continue` starts sending
+    /// when the body is first read.
     is_sent: bool,
     rest: Option<oneshot::Sender<Remainder>>,
 }
@@ -68,7 +69,8 @@ impl Upload {
             return (request.map(|_| Body::empty()), DrainGuard(None));
         }
         let (left, rest) = oneshot::channel();
-        // In HTTP/2, reading doesn't trigger `100 Continue`, and an unread body loses the response.
+        // In HTTP/2, reading the body doesn't trigger `100 Continue`, and the client loses the
+        // response if the body is left unread.
         let is_sent = !has_expect(request.headers()) || request.version() == Version::HTTP_2;
         let upload = |body| Self { body: Some(body), is_sent, rest: Some(left) };
         (request.map(upload).map(Body::new), DrainGuard(Some(rest)))

@@ -41,21 +41,22 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const MAX_HEDGE: Duration = Duration::from_millis(7500);
 /// Maximum balancer outputs queued for a request: a few attempts and the outcome.
 const MAX_OUTPUTS: usize = 16;
-/// The number of sliced files whose server is remembered.
+/// The number of sliced files for which the server that has them is remembered.
 const MAX_VERSIONS: NonZeroUsize = NonZeroUsize::new(256).expect("the constant is nonzero");
 
 /// A set of interchangeable servers, such as two instances of one application.
 ///
-/// **Promise.** A request goes to the cheaper of two randomly chosen servers, judged by latency and
-/// load. A server that is unreachable, disconnects or times out, five times in a row or on half of
-/// its requests, is skipped for a second, then for longer, until it responds again. An idempotent
-/// request (RFC 9110, section 9.2.2) without a body is sent to another server if the first fails,
-/// returns 502, 503 or 504, or hasn't started to respond within a quarter of the timeout or 7.5
-/// seconds. Any response counts as healthy, whatever its status: otherwise one broken page could
-/// take the site down. The slices of a large file come from a server that has the same version.
+/// **Promise.** A request goes to the better of two randomly chosen servers, judged by latency and
+/// load. An attempt fails if the server is unreachable, disconnects or times out. A server that
+/// fails five times in a row, or on half of its requests, is skipped for a second, then for longer,
+/// until it responds again. An idempotent request (RFC 9110, section 9.2.2) without a body is sent
+/// to another server if the first fails, returns 502, 503 or 504, or hasn't started to respond
+/// within a quarter of the timeout or 7.5 seconds. Any response counts as healthy, whatever its
+/// status: otherwise one broken page could take the site down. The slices of a large file come from
+/// a server that has the same version.
 ///
-/// A single server gets every request, as there is no alternative. It is retried only if the
-/// connection closes before it responds.
+/// If there is only one server, it gets every request. A request is then retried only if the
+/// connection closes before the server responds.
 ///
 /// Cloning is cheap.
 #[derive(Clone)]
@@ -86,8 +87,8 @@ pub struct UpstreamStatus {
     pub url: String,
     /// Whether the server currently gets requests.
     pub is_asked: bool,
-    /// Time to the start of a response, as a peak-sensitive average. `None` until the first
-    /// response.
+    /// Time to the first byte of a response, as a moving average that reacts quickly to spikes.
+    /// `None` until the first response.
     pub latency: Option<Duration>,
 }
 

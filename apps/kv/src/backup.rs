@@ -1,7 +1,8 @@
 //! Backups: a store's current keys and leases in one file.
 //!
-//! The file is an [envelope](aether_consensus::raft::backup) with the line `aether kv backup 1`.
-//! Its header is the revision and the quota (8 bytes each), and each part is an [`Import`].
+//! The file is an [envelope](aether_consensus::raft::backup) identified by the line `aether kv
+//! backup 1`. Its header holds the revision and the quota (8 bytes each), and each part is an
+//! [`Import`].
 
 use std::io::{self, Read, Seek};
 
@@ -77,7 +78,7 @@ impl<R: Read + Seek> Parts<R> {
         part.transpose().map_err(|_| RestoreError::Damaged)
     }
 
-    /// Decodes all parts, and returns the numbers of keys and of leases. Blocks.
+    /// Decodes all parts, and returns the numbers of keys and of leases. This call blocks.
     pub(crate) fn count(&mut self) -> Result<(u64, u64), RestoreError> {
         let mut keys = 0;
         let mut leases = 0;
@@ -118,7 +119,7 @@ pub struct Backup<R> {
 }
 
 impl<R: Read + Seek> Backup<R> {
-    /// Reads the whole file, verifying its checksum and decoding every part. Blocks.
+    /// Reads the whole file, verifying its checksum and decoding every part. This call blocks.
     ///
     /// # Errors
     /// The file is not a store's backup, is damaged, or can't be read.
@@ -131,8 +132,8 @@ impl<R: Read + Seek> Backup<R> {
     }
 }
 
-/// Sends all chunks of the file except the last, which it returns. Returns `None` if the receiver
-/// was dropped.
+/// Sends every chunk of the file except the last, and returns the last chunk. Returns `None` if the
+/// receiver was dropped.
 fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option<Bytes> {
     let send = |chunk: Vec<u8>| chunks.blocking_send(Ok(chunk.into())).ok();
     let Meta { revision, quota, .. } = view.meta();
@@ -220,7 +221,8 @@ impl Store {
 
     /// Like [`restore`](Self::restore), but replaces the node's existing store of that name, if
     /// any. **This node's copy of the old store is deleted.** The other members of the old store
-    /// stop when they learn of the new one, and keep their copies until they [join](Self::join) it.
+    /// stop when they learn of the new store, and keep their copies until they [join](Self::join)
+    /// the new store.
     ///
     /// # Errors
     /// The name or the number of voters is invalid, the file can't be read, or storage fails.

@@ -31,7 +31,7 @@ pub enum Error {
          branch"
     )]
     TooManyOps,
-    /// A transaction puts a key and also puts or deletes it again.
+    /// A transaction puts the same key twice, or both puts and deletes it.
     #[error("duplicate key in transaction: each key can be changed only once")]
     DuplicateKey,
     /// A request is invalid, for the given reason.

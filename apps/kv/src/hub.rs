@@ -23,9 +23,9 @@ use crate::{
     rpc::{Event, EventType, covers},
 };
 
-/// The number of records after which a history read stops at the next revision boundary.
+/// A history read stops at the next revision boundary once it has read this many records.
 const MAX_READ_RECORDS: usize = 1024;
-/// The bytes after which a history read stops at the next revision boundary.
+/// A history read stops at the next revision boundary once it has read this many bytes.
 const MAX_READ_BYTES: u64 = 4 << 20;
 /// The maximum number of events in the cache.
 const MAX_CACHED_EVENTS: usize = 8192;
@@ -70,9 +70,9 @@ pub(crate) fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 
-/// Truncates a batch before a revision that doesn't fit in memory. Returns the batch and the last
-/// revision that it covers. A revision that can never fit is reported as compacted, so that the
-/// client reloads the state.
+/// Truncates a batch of events before the first revision that doesn't fit in memory. Returns the
+/// batch and the last revision that it covers. A revision that can never fit is reported as
+/// compacted, so that the client reloads the state.
 pub(crate) fn cut_before<E: Borrow<Event>>(
     mut events: Vec<E>,
     revision: i64,
@@ -133,7 +133,8 @@ pub(crate) struct Hub(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The last dispatched revision. Every watch with unread events up to here is in `pending`.
+    /// The last dispatched revision. Every watch that has unread events at or below this revision
+    /// is in `pending`.
     revision: i64,
     /// The watches of single keys.
     keys: BTreeMap<Bytes, BTreeSet<WatchKey>>,
@@ -296,8 +297,8 @@ impl Hub {
     }
 
     /// Returns the id of a watcher's next pending watch after `served`, and the revision to read
-    /// from. If no watch is pending, returns `Err` with the revision that all its watches have
-    /// reached.
+    /// from. If no watch is pending, returns `Err` with the revision that all of the watcher's
+    /// watches have reached.
     pub(crate) fn next_pending(
         &self,
         watcher: u64,

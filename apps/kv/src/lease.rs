@@ -27,7 +27,7 @@ const RETRY: Duration = Duration::from_millis(200);
 pub struct Lease {
     store: Store,
     id: i64,
-    /// Closes when the lease may have ended.
+    /// A channel that closes when the lease may have ended.
     alive: watch::Receiver<()>,
     _renewal: JoinSet<()>,
 }

@@ -39,7 +39,7 @@
 //!
 //! # Source layout
 //!
-//! A module imports only from the rows above its own.
+//! A module imports only the modules listed above it in the table.
 //!
 //! | module | job |
 //! |---|---|

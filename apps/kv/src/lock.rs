@@ -48,9 +48,9 @@ pub(crate) struct Claim {
     store: Store,
     fence: Fence,
     is_kept: bool,
-    /// The revision of the key's put, while the contender is waiting. If the key was modified
-    /// since, the client has retried through another member and may hold the lock, so the key must
-    /// stay.
+    /// While the contender is waiting, the revision at which its key was put. If the key was
+    /// modified since, the client has retried through another member and may hold the lock, so the
+    /// key must not be deleted.
     queued_at: Option<i64>,
 }
 
@@ -76,7 +76,8 @@ impl Drop for Claim {
     }
 }
 
-/// Builds a request that reads one contender's key: the oldest, or the newest up to `max_token`.
+/// Builds a request that reads one contender's key: either the oldest, or the newest whose fencing
+/// token is at most `max_token`.
 pub(crate) fn contender(name: &[u8], order: SortOrder, max_token: i64) -> RangeRequest {
     RangeRequest {
         limit: 1,
@@ -171,8 +172,8 @@ impl Store {
                 claim.queued_at = None;
                 return Ok(claim);
             };
-            // The key doesn't hold the lock, so it is safe to delete on cancellation even if an
-            // earlier request created it.
+            // This contender doesn't hold the lock, so its key is safe to delete on cancellation,
+            // even if an earlier request created the key.
             claim.is_kept = false;
             self.deletion_of([&key, &before.key], done.revision()).await?;
         }
@@ -186,7 +187,8 @@ impl Store {
         let mut ranges = done.responses.iter().flat_map(|op| &op.response_range);
         let known = ranges.find_map(|range| range.kvs.first()).map(|kv| kv.create_revision);
         let fence = Fence { key: key.into(), token: known.unwrap_or(done.revision()) };
-        // A key from an earlier request may already hold the lock, so it must not be deleted.
+        // If an earlier request created the key, this contender may already hold the lock, so the
+        // key must not be deleted.
         Ok(Claim { store: self, fence, is_kept: known.is_some(), queued_at: Some(done.revision()) })
     }
 

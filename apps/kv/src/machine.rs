@@ -38,12 +38,13 @@ use crate::{
 
 const REQUEST: Domain = Domain::new("aether 2026-12 kv request v1");
 
-/// The metered size above which a response is certainly too large to store for retries. A key's
-/// metered size is less than eight times its encoded length.
+/// The size, as counted by `Meter`, above which a response is certainly too large to store for
+/// retries. `Meter` counts less than eight times a key's encoded length.
 const MAX_REMEMBERED: u64 = 8 * MAX_REQUEST as u64;
 
-/// The memory budget for responses to commands, which every member builds. It is separate from the
-/// global budget, so that reads can't use up memory that a submitted write relies on.
+/// The memory budget for the responses that every member builds when it applies commands. It is
+/// separate from the global budget, so that reads can't use up memory that a submitted write relies
+/// on.
 static RESPONSES: LazyLock<Budget> = LazyLock::new(|| Budget::new(Budget::global().capacity() / 2));
 
 /// An entry in the Raft log: protobuf, wrapped in a CBOR byte string.
@@ -54,11 +55,11 @@ pub(crate) struct Command {
     pub(crate) once: Bytes,
     #[prost(oneof = "Op", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 16, 17, 18, 19, 21")]
     pub(crate) op: Option<Op>,
-    /// For a shard, the hash slot that it must own for the command to apply.
+    /// If the store is a shard, the hash slot that it must own for the command to apply.
     #[prost(uint32, optional, tag = "14")]
     pub(crate) slot: Option<u32>,
-    /// Whether a lease that this command grants or renews records the log timestamp. No decision
-    /// depends on the timestamp, so a member may ignore this flag.
+    /// Whether to record the log timestamp in a lease that this command grants or renews. No
+    /// decision depends on the timestamp, so a member may ignore this flag.
     #[prost(bool, tag = "20")]
     pub(crate) is_timed: bool,
 }
@@ -85,13 +86,15 @@ pub(crate) enum Op {
     Purge(()),
     #[prost(uint64, tag = "10")]
     SetQuota(u64),
-    /// Like `Advance`, but jumps to a 16-digit revision. Only occurs in logs of older releases.
+    /// Like `Advance`, but raises the revision to a 16-digit number. Only occurs in logs of older
+    /// releases.
     #[prost(int64, tag = "11")]
     Leap(i64),
     #[prost(message, tag = "12")]
     Import(Import),
     /// Creates an empty revision and compacts the history before it. A full store needs this to
-    /// free its last revision, because it rejects the put that would create a new one.
+    /// compact its last revision, because it rejects the put that would otherwise create a newer
+    /// revision.
     #[prost(message, tag = "13")]
     Skip(()),
     /// Turns a new store into a shard that owns these hash slots.
@@ -108,7 +111,8 @@ pub(crate) enum Op {
     /// Deletes keys that another shard has adopted.
     #[prost(message, tag = "19")]
     Discard(DeleteRangeRequest),
-    /// Jumps far past both this revision and the current one, and compacts all history.
+    /// Raises the store's revision far past both the given revision and the current one, and
+    /// compacts all history.
     #[prost(int64, tag = "21")]
     Advance(i64),
 }
@@ -127,7 +131,7 @@ pub(crate) struct Grant {
 pub(crate) struct Expiry {
     #[prost(int64)]
     pub(crate) id: i64,
-    /// The serial number of the renewal that has expired.
+    /// The serial number of the last renewal that the leader had seen.
     #[prost(uint64)]
     pub(crate) renewal: u64,
     /// The Raft term in which the leader detected the expiry.
@@ -252,7 +256,7 @@ fn run_once(
     if let Some(row) = writer.get(&rows::result_key(id)) {
         let response = row.strip_prefix(digest.as_bytes()).ok_or(Error::ReusedId)?;
         meter.add(response.len() as u64)?;
-        // A response that was too large is stored as no bytes, and so has no header.
+        // A response that was too large is stored as an empty value, and so has no header.
         let response = TxnResponse::decode(response).ok().filter(|stored| stored.header.is_some());
         return response.ok_or(Error::Unrecorded);
     }

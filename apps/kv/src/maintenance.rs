@@ -34,7 +34,8 @@ const TOLERANCE: Duration = Duration::from_secs(1);
 const MAX_EXPIRIES: usize = 2048;
 /// The interval at which the history is checked.
 const COMPACTION_TICK: Duration = Duration::from_secs(1);
-/// How often the current revision is sampled per `history` period, to track the age of revisions.
+/// How many times per `history` period the current revision is sampled, to track the age of
+/// revisions.
 const STEPS: u32 = 12;
 
 pub(crate) async fn submit(group: &RaftGroup<Machine>, op: Op) -> Result<TxnResponse, Error> {
@@ -53,7 +54,7 @@ pub(crate) async fn submit_once(
 /// A timer for each lease, which every member runs on its own monotonic clock.
 ///
 /// A timer starts when this member sees a renewal, which is after the holder sent it. So a lease
-/// never expires early, regardless of wall clocks. It expires late if the leader has restarted
+/// never expires early, regardless of wall clocks. A lease expires late if the leader has restarted
 /// since the renewal.
 #[derive(Debug)]
 pub(crate) struct LeaseTimers {
@@ -136,8 +137,9 @@ impl LeaseTimers {
     /// Returns a lower bound on a lease's remaining time that holds even if the leader changes.
     ///
     /// This member's timer started late if the member was down or lagging during the renewal. The
-    /// log has the renewal's timestamp, but from the leader's clock. So if the timer disagrees with
-    /// this node's wall clock, a no-op command is submitted to get the current log timestamp.
+    /// log has the renewal's timestamp, but that comes from the leader's clock. So if the timer
+    /// disagrees with this node's wall clock, a no-op command is submitted to get the current log
+    /// timestamp.
     #[cfg(feature = "door")]
     pub(crate) async fn remaining(
         &self,

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::storage::source::Span;
 
-/// The name of the streams.
+/// The protocol name of snapshot streams.
 pub(super) const STREAM: &str = "raft/1/snapshot";
 const CHAIN: Domain = Domain::new("aether 2026-12 raft snapshot chunk v1");
 /// The size at which a chunk is full.
@@ -38,7 +38,8 @@ const FULL_CHUNK: usize = 1 << 20;
 const MAX_FRAME: usize = MAX_VALUE + 2 * FULL_CHUNK;
 /// The time limit for receiving one frame.
 const STALL: Duration = Duration::from_secs(30);
-/// The time limit for sending one frame. The fetcher stores rows only when its other writes allow.
+/// The time limit for sending one frame. The fetcher stores rows at low priority, so its other
+/// writes can delay it.
 const SEND_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The hash of the frames so far.
@@ -79,7 +80,7 @@ pub(super) async fn serve(mut stream: Stream, host: mpsc::Sender<Request>) -> Op
     host.send((Secret(secret), reply)).await.ok()?;
     let snapshot = snapshot.await.ok()?;
     let (sender, mut frames) = mpsc::channel(2);
-    // The thread ends with this task, because its channel closes.
+    // The blocking thread exits when this task ends, because the channel between them closes.
     drop(spawn_blocking(move || produce(&snapshot, &sender)));
     let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
     while let Some(frame) = frames.recv().await {
@@ -89,7 +90,8 @@ pub(super) async fn serve(mut stream: Stream, host: mpsc::Sender<Request>) -> Op
     timeout(SEND_TIMEOUT, reader.next()).await.ok().map(drop)
 }
 
-/// Turns a snapshot into frames. After a read error it stops without the final frame. Blocks.
+/// Turns a snapshot into frames. After a read error it stops without the final frame. This call
+/// blocks.
 fn produce(snapshot: &Snapshot, frames: &mpsc::Sender<Bytes>) -> Option<()> {
     let mut chain = Chain::new();
     let mut send = |content| frames.blocking_send(chain.seal(content)).ok();
@@ -141,8 +143,8 @@ pub(super) async fn fetch(
     }
 }
 
-/// Writes a chunk's first rows, and returns the rest. The table counts as garbage until it is
-/// installed. Blocks.
+/// Writes a chunk's first rows, and returns the rest of the chunk. The table is marked as garbage
+/// until it is installed. This call blocks.
 fn store_rows(storage: &Storage, table: Table, chunk: &Bytes) -> io::Result<Bytes> {
     let (mut reader, mut batch) = (Reader::new(chunk), Batch::new());
     storage.set_garbage(&mut batch, table, true);

@@ -46,7 +46,8 @@ use crate::{
 /// The bytes of rows written per commit.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// A snapshot offer to a member that is far behind: proof that a block with its hash is final.
+/// A snapshot offered to a member that is far behind, with proof that a block containing the
+/// snapshot's hash is final.
 ///
 /// | bytes | field |
 /// |---|---|
@@ -81,7 +82,8 @@ impl Offer {
         Ok(Self { size, handovers, finality })
     }
 
-    /// Verifies the offer from the given epoch. Returns the header with the snapshot hash.
+    /// Verifies the offer, starting from the given epoch and its validator set. Returns the header
+    /// that contains the snapshot hash.
     pub(crate) fn verify(
         &self,
         group: &GroupId,
@@ -159,7 +161,8 @@ impl Snapshots {
         let (events_tx, stop) = (self.events_tx.clone(), self.stop.clone());
         let work = move || {
             let meta = build(&group, &store, &blobs, &rows, &stop);
-            // The driver may have stopped. If the channel is full, it polls this job anyway.
+            // The driver may have stopped. If the channel is full, the driver polls this job
+            // anyway.
             let _ = events_tx.try_send(SnapshotEvent::Built);
             meta
         };
@@ -244,7 +247,7 @@ impl Snapshots {
 }
 
 /// Replaces a group's stored data with a local snapshot. Returns `false` if the snapshot is not
-/// newer. A crash midway leaves a marker, and the group then starts over.
+/// newer. A crash during installation leaves a marker, which makes the group start from scratch.
 pub(crate) fn install(
     group: &GroupId,
     store: &Store,

@@ -6,7 +6,8 @@
 //! | 2 | 255, segment (8), offset (8), length (4), then as in version 1, without the payload |
 //!
 //! Version 2 refers to the block's [record](Record) in a [segment](super::log_file) of the vote
-//! log. Both versions are written. No view number is large enough for its first byte to be 255.
+//! log. Both versions are in use. They can't be confused, since no view number is large enough for
+//! its first byte to be 255.
 
 use std::sync::Arc;
 

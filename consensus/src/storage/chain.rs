@@ -48,7 +48,8 @@ const BLOCKS: u8 = 1;
 pub(crate) const SESSIONS: u8 = 2;
 pub(crate) const OFFENDERS: u8 = 3;
 pub(crate) const ROWS: u8 = 4;
-/// The prefixes within [`ROWS`]: application rows, the pages of their tree, and parts of commands.
+/// The key prefixes within [`ROWS`]: application rows, the pages of the tree over those rows, and
+/// the parts of large commands.
 pub(crate) const APP: u8 = 0;
 pub(crate) const PAGES: u8 = 1;
 pub(crate) const PARTS: u8 = 2;
@@ -62,14 +63,15 @@ pub(crate) const HANDOVERS: u8 = 11;
 
 /// The target number of blocks per chunk. A chunk extends to the next certificate.
 const CHUNK_BLOCKS: usize = 64;
-/// The target size of a chunk in bytes, extended in the same way.
+/// The target size of a chunk in bytes. A chunk extends past this size to the next certificate.
 const CHUNK_BYTES: usize = 1 << 20;
 /// The number of rows removed per commit when wiping.
 const WIPE_BATCH: usize = 4096;
 /// The maximum number of blocks pruned at once.
 const PRUNE_BATCH: usize = 64;
 
-/// A finalized block, its finalizing view, and its certificate unless a descendant has it.
+/// A finalized block, the view that finalized it, and its certificate, unless it was finalized
+/// through a descendant.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredBlock {
     pub(crate) view: u64,
@@ -112,7 +114,7 @@ pub(crate) struct Chain {
     blocks: Keyspace,
     pub(crate) rows: Keyspace,
     segments: Segments,
-    /// The highest segment referred to by the blocks pruned since the last sync.
+    /// The highest log segment that any block pruned since the last sync refers to.
     pruned_segment: Option<u64>,
     base: Tip,
     newest: Option<FinalHeader>,
@@ -213,8 +215,8 @@ impl Chain {
         Ok(())
     }
 
-    /// Returns the segment below which all can be removed, once the pruning so far is synced. A
-    /// later block never refers to an earlier segment.
+    /// Returns a segment number. All lower segments can be removed once the pruning so far is
+    /// synced, because a later block never refers to an earlier segment.
     pub(crate) const fn take_pruned_segment(&mut self) -> Option<u64> {
         self.pruned_segment.take()
     }
@@ -223,7 +225,7 @@ impl Chain {
         self.segments.clone()
     }
 
-    /// Returns the height after which this member has blocks.
+    /// Returns the height of the chain's base. This member stores only the blocks above it.
     pub(crate) const fn base_height(&self) -> u64 {
         self.base.height
     }
@@ -298,8 +300,8 @@ impl Chain {
         self.root = root;
     }
 
-    /// Adds the blocks applied since the last write to `batch`. `logged` locates the blocks that
-    /// are stored permanently in the vote log.
+    /// Adds the blocks applied since the last write to `batch`. `logged` returns a block's position
+    /// if the block is stored permanently in the vote log.
     pub(crate) fn write(&mut self, batch: &mut Batch, logged: impl Fn(&Hash) -> Option<Position>) {
         let done = self.committed.max(self.base.height);
         for (stored, root) in self.unwritten.iter().filter(|(it, _)| it.height() > done) {
@@ -381,8 +383,9 @@ impl Chain {
         Ok(None)
     }
 
-    /// Whether this member entered an epoch with a validator set other than the one a quorum
-    /// committed to. That happens when an earlier release could not read the election.
+    /// Whether this member entered an epoch with a different validator set than the quorum
+    /// committed to. This happens if the member ran an earlier release that could not decode the
+    /// request to change validators.
     fn has_missed_an_election(&self) -> Result<bool, OpenError> {
         let mut all = self.handovers(0)?.into_iter();
         Ok(all.any(|it| it.header.next != Some(it.next.hash())))

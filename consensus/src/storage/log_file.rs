@@ -1,9 +1,10 @@
-//! The file of the vote log: when it is replaced, and where it holds which block.
+//! The vote log's file: rotation, and the positions of the blocks in it.
 //!
-//! A validator logs each block that it votes for. While blocks make up most of the log, its files
-//! are kept as [segments](aether_store::Segments), and the [row](super::block_row) of a finalized
-//! block refers to that record. A busy group thus writes each command once. A quiet one, whose log
-//! is mostly votes, copies its blocks to their rows instead, and starts no segment.
+//! A validator logs each block that it votes for. While blocks make up most of the log, the log's
+//! files are kept as [segments](aether_store::Segments), and the [row](super::block_row) of a
+//! finalized block points to the block's log record. A busy group thus writes each command only
+//! once. A quiet group, whose log is mostly votes, copies its blocks into their rows instead, and
+//! creates no segments.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -27,15 +28,16 @@ const _: () = assert!(1 + Header::MAX_LEN + MAX_PAYLOAD <= MAX_RECORD);
 const MAX_RECORDS: usize = 8192;
 /// The size at which a file that is not a segment is replaced.
 const MAX_BYTES: usize = 4 << 20;
-/// The size at which a segment is replaced. The newest is read whole when the group is opened.
+/// The size at which a segment is rotated. The newest segment is read in full when the group is
+/// opened.
 const MAX_SEGMENT: usize = 64 << 20;
 
-/// The contents of the current file, including the commits under way.
+/// The contents of the current file, including commits in progress.
 #[derive(Debug, Default)]
 struct Contents {
     records: usize,
     bytes: usize,
-    /// The part of `bytes` that is blocks.
+    /// How many of `bytes` are taken up by blocks.
     block_bytes: usize,
     /// The last record, if the file is a segment.
     last: Option<Position>,
@@ -65,11 +67,11 @@ pub(crate) struct LogFile {
     log: Log,
     segments: Segments,
     contents: Contents,
-    /// The number of the newest segment that was asked for, or 0.
+    /// The number of the newest segment whose creation was requested, or 0.
     newest: u64,
-    /// The commit that starts that segment, until it is synced.
+    /// The commit that creates the newest segment, until that commit is synced.
     rolling: Option<u64>,
-    /// Whether the file system can keep segments, as far as is known.
+    /// Whether the file system supports segments, as far as is known.
     has_segments: bool,
     /// The numbers of commits started and of commits synced.
     started: u64,
@@ -92,12 +94,14 @@ impl LogFile {
         Ok((file, records))
     }
 
-    /// Returns the batch that appends some records, or replaces the file with `state`, which has
-    /// them. `height` is the chain's. Commit it, and then call [`on_synced`](Self::on_synced).
+    /// Returns a batch that either appends `records`, or replaces the file with `state`, which
+    /// already includes them. `height` is the chain's height. Commit the batch, and then call
+    /// [`on_synced`](Self::on_synced).
     pub(crate) fn write(&mut self, records: &[Record], state: &LogState, height: u64) -> Batch {
         let mut batch = Batch::new();
         self.started += 1;
-        // Right after a floor, few blocks have to be copied to the next file.
+        // Prefer to rotate right after a `Floor` record, when few blocks have to be copied to the
+        // next file.
         let is_pruned = records.iter().any(|record| matches!(record, Record::Floor { .. }));
         let max_bytes = if self.contents.last.is_some() { MAX_SEGMENT } else { MAX_BYTES };
         if self.contents.records + records.len() > MAX_RECORDS
@@ -118,10 +122,11 @@ impl LogFile {
         let is_kept = self.has_segments && bytes > MAX_BYTES && block_bytes > bytes / 10 * 9;
         self.rolling = is_kept.then_some(self.started);
         if is_kept {
-            // Pruning relies on rising numbers. Using the height keeps them rising even if segments
-            // were lost.
+            // Pruning relies on increasing segment numbers. Basing them on the height keeps them
+            // increasing even if segments were lost.
             self.newest = height.max(self.newest + 1);
-            // A write from before the group was reopened may have waited for disk space until now.
+            // A write issued before the group was reopened may have been waiting for disk space,
+            // and have created this segment since.
             while self.segments.contains(self.newest) {
                 self.newest += 1;
             }
@@ -135,7 +140,7 @@ impl LogFile {
         };
     }
 
-    /// Records that the oldest commit under way is synced.
+    /// Records that the oldest commit in progress is synced.
     pub(crate) fn on_synced(&mut self) {
         self.synced += 1;
         let has_rolled = self.rolling.take_if(|commit| *commit == self.synced).is_some();

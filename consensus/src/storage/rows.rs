@@ -124,7 +124,8 @@ mod tests {
                 let changes: Changes = changes.collect();
                 all.extend(changes.clone());
                 rows.push(height, changes);
-                // Some rows reach the store before others, and some are read before that.
+                // Only some changes are flushed to the store, and some rows are read before they
+                // are flushed.
                 for key in read {
                     prop_assert_eq!(rows.get(&[key]).unwrap(), now(&all, key));
                 }

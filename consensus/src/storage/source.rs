@@ -59,7 +59,7 @@ impl<'a> Span<'a> {
         (Bound::Included(self.start), self.end.map_or(Bound::Unbounded, Bound::Excluded))
     }
 
-    /// Returns the bounds in a keyspace where each key has this prefix.
+    /// Returns this span's bounds with `prefix` prepended to each key.
     pub(crate) fn under(&self, prefix: &[u8]) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
         let end = self.end.map(|end| [prefix, end].concat()).or_else(|| successor(prefix));
         let start = [prefix, self.start].concat();
@@ -75,7 +75,8 @@ impl<'a> Span<'a> {
         }))
     }
 
-    /// Lays ascending changes over rows that are in this span's direction.
+    /// Merges `changes`, which are in ascending order, over rows that are sorted in this span's
+    /// direction.
     pub(crate) fn overlay<'r>(
         &self,
         below: RowIter<'r>,

@@ -7,7 +7,7 @@ use aether_consensus::{
 
 use crate::groups::{Counter, Mesh, TIMEOUT, soon};
 
-/// Sets rows to so many bytes, or removes them.
+/// A state machine whose commands set rows to values of a given length, or remove them.
 struct Table;
 
 type Writes = Vec<(u8, Option<usize>)>;
@@ -40,7 +40,7 @@ fn is_compacted<T>(result: Result<T, ChangesError>) -> bool {
     matches!(result, Err(ChangesError::Compacted { .. }))
 }
 
-/// Writes at one member, and follows the keys 2 and 3 at another. Returns the last height.
+/// Writes at one member, and subscribes to keys 2 and 3 at another. Returns the last height.
 async fn follow(
     submit: impl AsyncFn(Writes) -> u64,
     subscribe: impl Fn(std::ops::Range<&[u8]>, u64) -> Result<RowChanges, ChangesError>,
@@ -141,7 +141,8 @@ async fn a_raft_member_has_no_changes_from_before_its_snapshot() {
     let ticket = writer.ticket(mesh.node(0)).await.unwrap();
     let submit = async |writes| writer.submit(&writes).await.unwrap().height;
     let mut reader = RaftGroup::join(mesh.node(1), &ticket, Table, options).await.unwrap();
-    // The leader keeps entries for a member until it presumes it dead. That may take several tries.
+    // The leader retains log entries for a member until it considers that member dead, so this may
+    // take several tries.
     soon("a snapshot", async {
         loop {
             let before = reader.snapshot().await.unwrap().index();

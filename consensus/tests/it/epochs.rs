@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::groups::{Mesh, soon};
 
-/// Stores notes and sets the validators on request. An earlier release can't read such requests.
+/// A state machine that stores notes and changes the validators on request. An earlier release
+/// can't decode those requests.
 struct Council {
     is_earlier: bool,
 }
@@ -90,7 +91,8 @@ async fn a_follower_begins_to_vote_and_a_validator_becomes_a_follower() {
     for (number, group) in (1..).zip(&groups) {
         assert_eq!(note(group, number, 1).await, 1);
     }
-    // One of the four may still be offline, in addition to the validator that left.
+    // The group tolerates one of its four validators being offline, in addition to the validator
+    // that left.
     groups.remove(0).shutdown().await;
     groups.remove(0).shutdown().await;
     mesh.stop(0).await;
@@ -189,7 +191,8 @@ async fn who_missed_an_election_by_an_earlier_program_begins_anew() {
     assert_eq!(note(&groups[1], 1, 1).await, 1);
     earlier.shutdown().await;
     let newer = open(&mesh, 3, &genesis).await;
-    // This member has a block of the new epoch. The others may still be at the last of the old.
+    // This member has a block of the new epoch. The others may still be at the old epoch's last
+    // block.
     let expected = groups[1].status().await.unwrap();
     until(&newer, "what it missed", |status| status.height >= expected.height).await;
     assert_eq!(newer.status().await.unwrap().validators, expected.validators);

@@ -240,7 +240,7 @@ async fn commands_become_final_in_the_order_in_which_they_are_handed_over() {
     assert_eq!(one.max(other), 10_001);
 }
 
-/// This happens when all clocks are set back, by hours or by decades.
+/// The newest block is in the future when all clocks are set back, whether by hours or by decades.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_whose_newest_block_is_ahead_of_all_clocks_goes_on() {
     let mesh = Mesh::new("ahead", 4).await;

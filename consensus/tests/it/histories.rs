@@ -63,7 +63,8 @@ impl Trace {
         self.actions.push((operation, true));
     }
 
-    /// An operation without a response may take effect any time after its call, so it ends last.
+    /// An operation without a response may take effect any time after its call, so it is treated as
+    /// ending last.
     fn is_linearizable(&self) -> bool {
         let done = |operation: usize| self.done[operation];
         let known = self.actions.iter().filter_map(|(operation, is_answer)| {

@@ -9,7 +9,8 @@ use crate::groups::{Mesh, soon};
 
 const MIB: usize = 1 << 20;
 
-/// Stores texts by name. The length of the text named `limit` is the largest command in MiB.
+/// A state machine that stores texts by name. The length of the text named `limit` sets the maximum
+/// command size, in MiB.
 struct Texts;
 
 impl StateMachine for Texts {
@@ -76,7 +77,7 @@ async fn large_commands_are_applied_once_and_their_rows_reach_a_late_member() {
         }
     })
     .await;
-    // The others have the checkpoint, too, once they have applied as much.
+    // The other members have the checkpoint too, once they have applied the same blocks.
     for group in &groups {
         assert!(has(group, "second", 5 * MIB).await);
     }
@@ -152,7 +153,7 @@ async fn blocks_that_only_the_vote_log_holds_are_proved_after_a_restart() {
     let group = open(&mesh, 0, &genesis).await;
     assert!(group.prove(applied.height, applied.index).await.unwrap().is_some());
 
-    // Without the segment the member goes on, and says what is missing.
+    // If the log segment is deleted, the member keeps running and reports the missing data.
     group.shutdown().await;
     for entry in std::fs::read_dir(mesh.node(0).store().path().join("logs")).unwrap() {
         let path = entry.unwrap().path();

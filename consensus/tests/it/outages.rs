@@ -45,7 +45,8 @@ async fn a_leader_that_hangs_is_waited_for_once_and_leads_again_later() {
     let groups = validators(&mesh, 4, Duration::from_secs(3)).await;
     let (place, command) = (groups[3].status().await.unwrap().place, (0, String::new()));
     let release = block(&groups[3]).await;
-    // A timeout in each of its turns would add up to more than the test waits.
+    // If the group waited for a timeout in each view that the stuck member leads, this would exceed
+    // the test's time limit.
     soon("the commands", async {
         for _ in 0..90 {
             groups[0].submit(&command).await.unwrap();
@@ -113,7 +114,8 @@ async fn what_a_snapshot_has_applied_leaves_the_pool() {
     let follower = Group::open(mesh.node(1), &genesis, TextStore, hour).await.unwrap();
     fill(&follower, 0..1).await;
 
-    // The command leaves the follower, which is then stuck until the block is long pruned.
+    // The follower sends the command, and is then blocked until long after the command's block is
+    // pruned.
     let release_validator = block(&validator).await;
     let sent = follower.send(&(99, "sent".to_owned())).await.unwrap();
     until(&follower, "sending", |status| status.waiting == 1).await;
@@ -124,7 +126,7 @@ async fn what_a_snapshot_has_applied_leaves_the_pool() {
     pass_checkpoints(&validator).await;
     drop(release_follower);
 
-    // Even an archive takes a snapshot if nobody has its blocks.
+    // Even an archive node installs a snapshot if no peer has the blocks that it is missing.
     let lost = soon("an answer", sent.wait()).await;
     assert!(matches!(lost, Err(SubmitError::ReplyLost)), "{lost:?}");
     let status = follower.status().await.unwrap();
@@ -158,7 +160,7 @@ async fn a_member_without_room_for_a_snapshot_goes_on_once_there_is_some() {
     while validator.status().await.unwrap().checkpoint == 0 {
         fill(&validator, 0..4).await;
     }
-    // It knows of a final block that it hasn't applied.
+    // The member that is out of space knows of a final block that it hasn't applied.
     soon("the stall", async {
         loop {
             let known = cramped.status().await.unwrap().height;
@@ -191,7 +193,7 @@ async fn a_busy_log_that_was_torn_opens_with_all_its_blocks() {
         mesh.node(0).store().path().join(format!("logs/group-{:.32}.log", group.id().to_string()));
     group.shutdown().await;
     mesh.stop(0).await;
-    // The header of a record of 256 bytes, and a part of those.
+    // A torn write: the header of a 256-byte record, followed by only 100 bytes.
     let torn = [&[0, 0, 1, 0, 255, 255, 254, 255][..], &[9; 100]].concat();
     std::fs::File::options().append(true).open(log).unwrap().write_all(&torn).unwrap();
     mesh.start(0).await;

@@ -194,7 +194,7 @@ async fn a_restored_backup_does_not_help_to_lose_a_command() {
     stop(&mut mesh, 2).await;
     copy(&mesh.data(2), backup.path());
 
-    // Node 1 hears from node 2 after the backup, and then misses a command.
+    // After node 2 is backed up, node 1 receives messages from it. Node 1 then misses a command.
     mesh.start(2).await;
     let two = reopen(&mesh, 2, options()).await;
     two.transfer_leadership(&key(&mesh, 2)).await.unwrap();
@@ -207,7 +207,7 @@ async fn a_restored_backup_does_not_help_to_lose_a_command() {
     fs::remove_dir_all(mesh.data(2)).unwrap();
     copy(backup.path(), &mesh.data(2));
 
-    // These two would be a majority, and neither has the command.
+    // Node 1 and the restored node 2 would form a majority, but neither has the command.
     mesh.start(2).await;
     let (one, two) = (reopen(&mesh, 1, options()).await, reopen(&mesh, 2, options()).await);
     until(&two, "the loss is found", |it| it.me != before).await;
@@ -263,7 +263,8 @@ async fn a_group_has_metrics_while_it_is_open() {
     assert!(!shows("group=\"counter\""));
 }
 
-/// The log is compacted on ticks too, and a group can't open if its log starts after its state.
+/// Ticks also compact the log, and a group can't be opened if there is a gap between its stored
+/// state and the start of its log.
 #[tokio::test]
 async fn state_is_written_on_a_tick_however_little_it_is() {
     let mesh = Mesh::new("raft-tick", 1).await;

@@ -38,7 +38,7 @@ pub(crate) async fn fill(group: &Group<TextStore>, names: std::ops::Range<u64>) 
     }
 }
 
-/// Fills a group until a member at its present height is offered a snapshot.
+/// Writes to a group until a member that stayed at the current height would be offered a snapshot.
 pub(crate) async fn pass_checkpoints(group: &Group<TextStore>) {
     let height = group.status().await.unwrap().height;
     let mut passed = Vec::new();
@@ -90,7 +90,7 @@ async fn a_member_that_comes_late_begins_with_a_snapshot_and_goes_on() {
     let first = soon("a block", blocks.next()).await.unwrap();
     assert_eq!(first.header().height, late.begins_after + 1);
     assert_eq!(groups[4].prove(1, 0).await.unwrap(), None);
-    // It also resumes from there after a restart.
+    // The joiner also resumes from the snapshot after a restart.
     groups.pop().unwrap().shutdown().await;
     mesh.stop(4).await;
     mesh.start(4).await;

@@ -18,8 +18,8 @@ pub(crate) enum Event {
     Vote(Vote, u16),
     /// All of the validator's finalized blocks reach the disk.
     Stored,
-    /// The validator restarts from its log and its disk, which has either all finalized blocks or
-    /// only those reported as stored.
+    /// The validator restarts from its log and its disk. The disk has either all finalized blocks
+    /// or only those reported as stored.
     Restart { has_all: bool },
 }
 
@@ -30,7 +30,8 @@ pub(crate) enum Violation {
     Contradiction,
     /// It notarized a block in a view that it had nullified.
     NotarizedAfterNullified,
-    /// A finalized block does not extend its chain, or differs from the one before a restart.
+    /// A finalized block does not extend the validator's chain, or differs from the block finalized
+    /// at that height before a restart.
     OtherChain,
     /// It reported evidence against an honest validator.
     HonestAccused,
@@ -43,9 +44,10 @@ pub(crate) enum Violation {
 /// The way in which messages are delivered to validators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
-    /// Relevant messages are delivered together with the one that makes the validator act.
+    /// Messages are delivered in batches, each ending with the message that makes the validator
+    /// act.
     Batches,
-    /// The same messages are delivered one by one, at any time.
+    /// The same messages as in `Batches` are delivered one by one, at any time.
     Each,
     /// Single votes are delivered too, one by one at any time, but once per incarnation at most.
     Votes,

@@ -20,32 +20,33 @@
 //!   model chooses.
 //! - **The application** always has work, always builds the same block in a given view, and accepts
 //!   every block immediately.
-//! - **The store** is as slow as possible: except in walks, nothing is ever reported as stored. A
-//!   restarting validator finds either all finalized blocks on its disk, or none.
+//! - **The store** is as slow as possible: except in random walks, nothing is ever reported as
+//!   stored. A restarting validator finds either all finalized blocks on its disk, or none.
 //! - **Bounds**: there are no proposals or timeouts after the last view. Earlier messages may still
 //!   be delivered.
 //!
 //! # Why certificates can replace votes
 //!
-//! A vote has one of four effects. It may complete a quorum, which is equivalent to its
-//! certificate, and that is deliverable as soon as two honest validators have voted. A nullify vote
-//! may start a validator's timer, but here a timeout is always possible. It may reveal
-//! equivocation, which only the Byzantine validator commits, and which only causes a report. Or it
-//! arrives late, and the reply is a message that is deliverable anyway. Walks still deliver single
-//! votes.
+//! A single vote has one of four effects. First, it may complete a quorum. That is equivalent to
+//! delivering the certificate, which is possible as soon as two honest validators have voted.
+//! Second, a nullify vote may start a validator's timer, but in the model a timeout is always
+//! possible. Third, it may reveal equivocation, which only the Byzantine validator commits, and
+//! which only causes a report. Fourth, it may arrive late and trigger a reply, but that reply is
+//! deliverable anyway. Random walks still deliver single votes.
 //!
 //! # Why deliveries can be batched
 //!
-//! A delivery is silent if the validator neither sends nor finalizes anything. No other validator
-//! can observe it, and messages never disappear. It can therefore be postponed until just before
-//! the validator acts, or further if the action does not depend on it. A step consists of all
-//! deliveries up to an action, and is discarded if one of them could be postponed. Proposals are
-//! delivered in their own view: an early one would wait, and a late one has the same effect as its
-//! block. A test checks that delivering everything one by one, at any time, gives the same
-//! observable states.
+//! A delivery is silent if the validator neither sends nor finalizes anything in response. No other
+//! validator can observe a silent delivery, and messages never disappear. The delivery can
+//! therefore be postponed until just before the validator acts, or further if the action does not
+//! depend on it. A step consists of all deliveries up to an action, and is discarded if one of them
+//! could be postponed. Proposals are delivered in their own view: an early proposal would wait, and
+//! a late one has the same effect as delivering its block. A test checks that delivering everything
+//! one by one, at any time, gives the same observable states.
 //!
-//! States that differ only in irrelevant details are merged: see `unsigned`. The Byzantine
-//! validator is known from the start, so it does not matter who detects it; walks cover detection.
+//! States that differ only in irrelevant details are merged: see `unsigned`. All validators know
+//! the Byzantine validator from the start, so it does not matter who detects it. Random walks cover
+//! detection.
 //!
 //! # Not modelled
 //!
@@ -65,9 +66,10 @@
 //! | neither of two | 924,046 | one |
 //! | the only view | 10,348 | one |
 //!
-//! These take about 40 seconds in total, and walks visit about 15,000 states per second. Two larger
-//! models were checked once and passed: three views with honest leaders (12,062,586 states, seven
-//! minutes), and two views with a Byzantine first leader and one restart (4,708,361 states, 80 s).
+//! These tests take about 40 seconds in total, and random walks visit about 15,000 states per
+//! second. Two larger models were checked once and passed: three views with honest leaders
+//! (12,062,586 states, seven minutes), and two views with a Byzantine first leader and one restart
+//! (4,708,361 states, 80 s).
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 

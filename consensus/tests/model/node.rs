@@ -98,7 +98,7 @@ impl Node {
         self.fingerprint
     }
 
-    /// Returns the number of starts.
+    /// Returns how many times the validator has started.
     pub(crate) fn incarnations(&self) -> u64 {
         self.simplex.life().0
     }
@@ -108,7 +108,8 @@ impl Node {
         (self.incarnations(), &self.sent, &self.proposed, &self.chain, &self.violations)
     }
 
-    /// Whether an event is enabled. None may advance beyond the view after the last one.
+    /// Whether an event is enabled. No event may take the validator more than one view past the
+    /// model's last view.
     pub(crate) fn is_enabled(&self, event: &Event, blocks: &BTreeMap<Hash, Arc<Block>>) -> bool {
         let view = self.simplex.view();
         let of = |hash| blocks[hash].header();
@@ -177,7 +178,7 @@ impl Node {
         self.start();
     }
 
-    /// Grants the validator permission to vote, and gives it permanent work.
+    /// Grants the validator permission to vote, and tells it that the application always has work.
     fn start(&mut self) {
         self.drain();
         let (number, _) = self.simplex.life();
@@ -194,7 +195,8 @@ impl Node {
         }
     }
 
-    /// Returns all distinguishing state. The log is left out, since the protocol mirrors it.
+    /// Returns the state that is compared and hashed. The log is left out, since the protocol keeps
+    /// a copy of it in memory.
     fn parts(&self) -> impl PartialEq + std::hash::Hash {
         let did = (&self.sent, &self.proposed, &self.chain, &self.violations, self.before);
         (self.liar, &self.simplex, did, (&self.newest, &self.stored, &self.received))

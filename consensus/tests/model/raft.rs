@@ -2,22 +2,23 @@
 //!
 //! # The model
 //!
-//! Replica 0 has just been elected. Messages and syncs wait in one queue, and happen in order
-//! unless a *deviation* intervenes. Whenever the queue is empty, any *stimulus* that is left may
-//! happen at any replica, with any one replica or none cut off until the queue is empty again.
+//! Initially, replica 0 has just been elected. Messages and disk syncs wait in one queue, and are
+//! processed in order unless a *deviation* (a fault or reordering) intervenes. Whenever the queue
+//! is empty, any *stimulus* (an external event) left in the budget may occur at any replica. At
+//! most one replica may then be partitioned from the others until the queue is empty again.
 //!
-//! - **Stimuli**: an election timeout; at a leader also a heartbeat, a proposal, a read, and the
-//!   removal of another member. A heartbeat promotes a learner, if there is one.
-//! - **Deviations**, at any point: the next message or sync is set aside, to happen whenever the
-//!   queue is empty, or never; a message is delivered and also set aside; a replica crashes, keeps
-//!   any prefix of its unsynced writes, and restarts; or a stimulus, or something that was set
-//!   aside, happens although the queue is not empty.
-//! - **Time** does not pass, and all timeouts are zero. So no follower sticks to its leader, and no
-//!   leader notices that it has lost its quorum: safety must depend on neither.
+//! - **Stimuli**: an election timeout at any replica. At a leader, also a heartbeat, a proposal, a
+//!   read, or the removal of another member. A heartbeat promotes a learner, if there is one.
+//! - **Deviations**, possible at any point: the next message or sync is deferred until some time
+//!   when the queue is empty, or forever; a message is delivered and a duplicate is deferred; a
+//!   replica crashes, keeps any prefix of its unsynced writes, and restarts; or a stimulus or a
+//!   deferred event occurs while the queue is not empty.
+//! - **Time** does not pass, and all timeouts are zero. So there is no leader stickiness, and no
+//!   leader notices that it has lost its quorum. Safety must not depend on either mechanism.
 //!
-//! The invariants: a term has one leader; it has all that earlier terms committed; all apply the
-//! same entries; a committed entry is on a majority's disks; a read covers all that was committed
-//! before it; every disk that a crash leaves passes `Stored::check`.
+//! The invariants: each term has one leader; a leader has every entry committed in earlier terms;
+//! all replicas apply the same entries; a committed entry is on a majority's disks; a read sees
+//! everything committed before it; after any crash, the disk passes `Stored::check`.
 //!
 //! Not modelled: snapshots, transfers, joining, lost disks and liveness. The simulation has those.
 //!
@@ -31,8 +32,8 @@
 //! | 3 | 1 | 0 | 1 | 1 | 0 | 1 | 24,663 |
 //! | 3 | 3 | 0 | 1 | 1 | 1 | 0 | 73,080 |
 //!
-//! These take about 15 seconds of one core. Once no deviation is left, only the states with an
-//! empty queue are counted, though the invariants are checked at every step.
+//! These tests take about 15 seconds on one core. Once the budget of deviations is used up, only
+//! states with an empty queue are counted, though the invariants are checked at every step.
 
 mod world;
 
@@ -47,11 +48,11 @@ enum Action {
     Next,
     SetAside,
     Duplicate,
-    /// Lets what was set aside at this position happen.
+    /// Processes the deferred message or sync at this index.
     Resume(usize),
-    /// Restarts a replica with so many of its unsynced writes.
+    /// Restarts a replica, keeping the given number of its unsynced writes.
     Crash(usize, usize),
-    /// Stimulates a replica, and cuts one off.
+    /// Triggers a stimulus at a replica, and optionally partitions one replica from the others.
     Stimulate(usize, Stimulus, Option<usize>),
 }
 
@@ -86,7 +87,8 @@ impl Model for Space {
             }
             for stimulus in world.stimuli(n) {
                 if is_idle {
-                    // An election would fail at its pre-vote, and change nothing.
+                    // An election at a partitioned replica would fail its pre-vote, and change
+                    // nothing.
                     let is_useful = |cut: &_| stimulus != Stimulus::Election || *cut != Some(n);
                     let cuts = [None, Some(0), Some(1), Some(2)].into_iter().filter(is_useful);
                     actions.extend(cuts.map(|cut| Action::Stimulate(n, stimulus, cut)));
@@ -119,7 +121,7 @@ impl Model for Space {
             Action::Crash(n, kept) => world.crash(n, kept),
             Action::Stimulate(n, stimulus, cut) => world.stimulate(n, stimulus, cut),
         }
-        // States without a choice need not be stored.
+        // States with only one successor need not be stored.
         if world.budget.deviations == 0 {
             world.settle();
         }

@@ -34,7 +34,8 @@ impl State {
         !self.any(|node| node.violations.contains(&wrong))
     }
 
-    /// Returns the votes that make a quorum with the Byzantine vote, each with two honest signers.
+    /// Returns the votes that reach a quorum when the Byzantine validator's vote is added, each
+    /// with two honest signers.
     fn quorums(&self) -> Vec<(Vote, [u16; 2])> {
         let mut said: Vec<(Vote, u16)> = Vec::new();
         for node in &self.nodes {
@@ -125,7 +126,8 @@ impl Space {
         self.table.lock().unwrap()
     }
 
-    /// Returns all blocks: honest proposals, and the possible Byzantine proposals on each.
+    /// Returns all blocks: the honest proposals, and the blocks that the Byzantine validator could
+    /// propose on top of each.
     fn blocks(&self, table: &mut Table, state: &State) -> Vec<Arc<Block>> {
         let mut blocks: Vec<Arc<Block>> = Vec::new();
         for view in (1..=self.params.views).filter(|view| leader(*view) == state.liar) {

@@ -112,7 +112,8 @@ impl Table {
         batches
     }
 
-    /// Whether a silent event could be postponed until after the last, which triggers the action.
+    /// Whether a silent event could be postponed until after the last event, which makes the
+    /// validator act.
     fn can_wait(&mut self, node: &Arc<Node>, heard: &[Event], end: &Arc<Node>) -> bool {
         let (last, silent) = heard.split_last().expect("something happened");
         (0..silent.len()).any(|late| {

@@ -5,8 +5,8 @@ use std::hash::{DefaultHasher, Hasher};
 /// A hasher that ignores the parts of a validator's state that cannot affect its votes.
 ///
 /// - **A certificate's signers**: a signer index followed by a signature. A certificate means the
-///   same whoever signed it. Signers only determine where requests go, and who is caught
-///   equivocating, which only the Byzantine validator does.
+///   same whoever signed it. Signers only determine where requests go and who is caught
+///   equivocating, and only the Byzantine validator equivocates.
 /// - **32-bit numbers**: the counts of consecutive failed views and of timer stages only lengthen
 ///   the next timeout, and no time passes in the model.
 #[derive(Clone, Default)]

@@ -29,7 +29,8 @@ pub(crate) struct Model {
 
 impl Model {
     pub(crate) fn started(&mut self, node: NodeId, boot: &Boot<'_>) {
-        // The node restarts from its disk. Anything it reports again must match.
+        // The node restarts from its disk. Anything that it reports again must match its earlier
+        // reports.
         let _ = boot;
         self.heights.remove(&node);
     }
@@ -81,7 +82,7 @@ impl Model {
         Ok(())
     }
 
-    /// Rule 1, across all incarnations.
+    /// Checks rule 1 across all of a node's incarnations.
     fn on_vote(&mut self, node: NodeId, vote: &Vote) -> Result<(), String> {
         let said = self.votes.entry((node, vote.epoch, vote.view)).or_default();
         said.insert(vote.choice);
@@ -129,8 +130,8 @@ pub(crate) fn watch(world: &mut World<Cluster>, cluster: &Cluster) {
     });
 }
 
-/// Whether all honest nodes have the same chain, with every command that was submitted to one of
-/// them and not lost in a crash.
+/// Whether all honest nodes have the same chain, and it contains every command submitted to an
+/// honest node, except those lost in a crash.
 pub(crate) fn has_converged(world: &World<Cluster>, cluster: &Cluster) -> bool {
     let nodes: Vec<_> = world.nodes().filter_map(|(id, node)| Some((id, node.honest()?))).collect();
     let honest = cluster.validators + cluster.followers - cluster.liars.len();

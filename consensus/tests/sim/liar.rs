@@ -58,7 +58,7 @@ pub(crate) struct Byzantine {
     twins: [Member; 2],
     scheme: Mock,
     draw: Draw,
-    /// The peers of the second twin.
+    /// The peers connected to the second twin.
     second: BTreeSet<usize>,
     received: Vec<Packet>,
     late: BTreeMap<(Time, u64), (usize, Packet)>,

@@ -47,7 +47,7 @@ fn command(world: &mut World<Cluster>, next: &mut u64) {
     world.command(node, *next);
 }
 
-/// Erases a node's log: entirely, or back to when its peers last recorded its incarnation.
+/// Erases a node's log, or rolls it back to when its peers last recorded its incarnation.
 fn lose_log(world: &mut World<Cluster>, node: NodeId) {
     let incarnation = |world: &World<Cluster>| {
         let (number, is_known) = world.node(node)?.honest()?.simplex.life();

@@ -30,10 +30,12 @@ const MAX_UNWRITTEN: u8 = 32;
 /// The maximum time for which finalized blocks stay unwritten.
 const MAX_WRITE_DELAY: Duration = Duration::from_secs(2);
 
-/// The first command that requests a validator set: one bit per node, below a unique number.
+/// Commands from this value up request a validator set. The low bits select the nodes, one bit
+/// each, and the higher bits are a unique number.
 const ELECT: u64 = 1 << 32;
 
-/// The first command that is a ballot: it encodes the voter, the lost node and its replacement.
+/// Commands from this value up are ballots, which encode the voter, the lost node and its
+/// replacement.
 const VOTE: u64 = 1 << 48;
 
 /// Returns a node's ballot for replacing a lost validator.
@@ -259,7 +261,7 @@ pub(crate) struct Member {
     nodes: usize,
     council: Membership,
     pub(crate) chain: Vec<Stored>,
-    /// Finalized blocks that are waiting for the descendant with the certificate.
+    /// Finalized blocks that are waiting for the descendant whose certificate finalizes them.
     fresh: Vec<Stored>,
     roots: Vec<Hash>,
     pub(crate) done: BTreeSet<u64>,

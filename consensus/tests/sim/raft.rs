@@ -32,8 +32,8 @@ const SOMETIMES: [&str; 9] = [
     "sim: unsynced write lost",
 ];
 
-/// What an operator does to the members. A removal or a promotion at about the time of a loss can
-/// cost any group its quorum, so no run has both.
+/// The kind of membership disruption in a run. Removing or promoting a member at about the time a
+/// disk is lost can cost any group its quorum, so no run has both.
 #[derive(Clone, Copy, PartialEq)]
 enum Trouble {
     None,
@@ -44,7 +44,7 @@ enum Trouble {
 struct Trial {
     world: World<Cluster>,
     cluster: Cluster,
-    /// The last number given to a proposal or a read.
+    /// The last serial number assigned to a proposal or a read.
     serial: u64,
 }
 
@@ -66,7 +66,7 @@ impl Trial {
             ],
             ..Limits::default()
         };
-        // A member waits for its disk by itself: see `disk`.
+        // Each member simulates its own sync latency: see `disk`.
         let sync = Duration::ZERO..=Duration::ZERO;
         let scenario = Scenario { sync, ..Scenario::draw(&mut run.draw, &limits) };
         let mut bytes = |choices: &[u64]| *run.draw.pick(choices).unwrap();
@@ -167,7 +167,7 @@ impl Trial {
             }
             self.pause();
         }
-        // Stalls end, and the last removals take effect.
+        // Wait for disk stalls to end and the last removals to take effect.
         while self.world.now() < self.world.heals() + 20 * ELECTION {
             self.pause();
         }

@@ -49,7 +49,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
 struct Verdict {
     /// The response as it would be stored.
     stored: Stored,
-    /// The headers that only the requester gets.
+    /// The headers that are sent only to the client that triggered the fetch.
     own: Vec<(HeaderName, HeaderValue)>,
     refusal: Option<Uncached>,
     /// Whether waiting requests may share the response even if it can't be stored.
@@ -114,7 +114,7 @@ impl EdgeCache {
         if !(is_stored || is_shared) {
             stored.content.release();
         }
-        // The edge's own content is already on disk.
+        // Content that the edge serves itself is already on disk, so don't write it again.
         self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored && !is_own));
         (response, is_stored)
     }
@@ -163,7 +163,8 @@ impl EdgeCache {
         Verdict { stored, own, refusal, is_shareable }
     }
 
-    /// Stores the head of a large response, and passes on its body, which begins at an offset.
+    /// Stores the head of a large response, and streams its body to the client. The body begins at
+    /// the given offset.
     fn admit_sliced(
         &self,
         flight: &Flight,
@@ -211,7 +212,7 @@ impl EdgeCache {
         stored.policy =
             Policy::new(stored.status, &stored.fields, &control, times, self.options.defaults);
         stored.audience = Audience::of(&stored.fields, &control, &stored.policy);
-        // The current request has no bearing on a response stored for earlier ones.
+        // Ignore the current request here: the response was stored for earlier requests.
         let checked = storing::check(
             (&Method::GET, &HeaderMap::new()),
             (stored.status, &stored.fields),
@@ -265,14 +266,15 @@ fn take_private(fields: &mut HeaderMap, control: &Control) -> Vec<(HeaderName, H
     own
 }
 
-/// Records a hint for a URL whose response wasn't stored.
+/// Records how to handle later requests for a URL whose response wasn't stored.
 fn record_hint(
     flight: &Flight,
     req: &KeyedRequest,
     (status, verdict): (StatusCode, &Verdict),
     now: SystemTime,
 ) {
-    // If this request made the response uncacheable, others may still get a cacheable one.
+    // If the response is uncacheable only because of this request, other requests may still get a
+    // cacheable one.
     let is_own = req.parts.method != Method::GET
         || flight.is_solo() && req.audience > Audience::Strangers
         || status == StatusCode::RANGE_NOT_SATISFIABLE;

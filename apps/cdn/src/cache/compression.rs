@@ -33,7 +33,7 @@ const MAX_ENCODERS: usize = 64;
 #[derive(Clone)]
 pub(super) struct Compression(Arc<Semaphore>);
 
-/// The coding of the client's cached copy, taken from the suffix of its entity tag.
+/// The content coding of the client's cached copy, taken from the suffix of its entity tag.
 pub(super) struct ClientCopy(Option<Coding>);
 
 impl EdgeCache {

@@ -1,8 +1,8 @@
 //! Rows derived from a stored response: its slices, and its compressed copies.
 //!
-//! Their keys contain the response's generation after a `#`, which never occurs in a request URL.
-//! So they need no expiry of their own: once the response is replaced or purged, they are
-//! unreachable and eventually evicted.
+//! The key of a derived row contains the response's generation after a `#`, which never occurs in a
+//! request URL. Derived rows therefore need no expiry of their own: once the response is replaced
+//! or purged, they are unreachable and eventually evicted.
 
 use std::{fmt::Display, sync::Arc};
 

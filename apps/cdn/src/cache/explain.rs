@@ -19,7 +19,7 @@ use crate::{
     store::Stored,
 };
 
-/// The maximum number of URLs whose reasons are recorded, and their maximum length.
+/// Limits on recording why responses weren't cached: the number of URLs, and the length of each.
 const MAX_URLS: NonZeroUsize = NonZeroUsize::new(1024).expect("the constant is nonzero");
 const MAX_URL_LEN: usize = 2048;
 
@@ -28,21 +28,21 @@ const MAX_URL_LEN: usize = 2048;
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Uncached {
-    /// It has neither a lifetime nor a validator.
+    /// The response has neither a lifetime nor a validator.
     NoLifetime,
     /// The request had a cookie or credentials, and the response isn't marked as shareable.
     Credentials,
-    /// It sets a cookie.
+    /// The response sets a cookie.
     SetCookie,
-    /// It is marked `private`.
+    /// The response is marked `private`.
     Private,
     /// The response, a rule or the request specifies `no-store`.
     NoStore,
-    /// It has `Vary: *`.
+    /// The response has `Vary: *`.
     Varies,
-    /// Its status code is never cacheable, or only with an explicit lifetime.
+    /// The status code is never cacheable, or is cacheable only with an explicit lifetime.
     Status,
-    /// It is too large to be stored whole, and can't be sliced.
+    /// The response is too large to be stored whole, and can't be sliced.
     TooLarge,
 }
 
@@ -106,7 +106,7 @@ impl Uncached {
     }
 }
 
-/// The latest reasons, by cache key.
+/// The latest reason why each URL wasn't cached, by cache key.
 pub(super) struct Reasons(Mutex<LruCache<Arc<str>, Uncached>>);
 
 impl Reasons {
@@ -152,9 +152,9 @@ pub struct Variant {
     pub left: i64,
     /// The header that determines the response's lifetime.
     pub because: String,
-    /// The requests that it may serve.
+    /// The requests that this response may be served to.
     pub audience: Audience,
-    /// The scheme and host of those requests, if that matters.
+    /// The scheme and host that a request must have to get this response, if restricted.
     pub base: Option<String>,
     /// The names of the request headers that select this variant. Values are omitted, as they may
     /// be secret.
@@ -186,7 +186,8 @@ impl Variant {
 }
 
 impl EdgeCache {
-    /// Explains an address: a host and a path with its query, such as `example.org/a?b`.
+    /// Explains what is cached for an address: a host and a path with its query, such as
+    /// `example.org/a?b`.
     pub async fn explain(&self, address: &str) -> Explanation {
         let key = crate::purge::normal_address(address).into();
         let stored = self.store.solo_flight(&key).load().await;

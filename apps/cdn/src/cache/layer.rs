@@ -30,7 +30,7 @@ impl<S> Layer<S> for CacheLayer {
 pub struct Cached<O> {
     pub(crate) cache: EdgeCache,
     pub(crate) origin: O,
-    /// The host that replaces the one in client requests.
+    /// If set, replaces the host of each client request.
     pub(crate) host: Option<HeaderValue>,
 }
 

@@ -106,8 +106,8 @@ impl EdgeCache {
                 match self.store.join_flight(&req.key, row.as_ref()) {
                     FlightRole::Leader(flight) => flight,
                     FlightRole::Changed => continue,
-                    // A partial response showed that the whole is storable, so waiting again is
-                    // worthwhile.
+                    // Wait a second time only if a partial response has shown that the full
+                    // response is storable.
                     FlightRole::Follower(_) if has_waited && !is_small => {
                         self.store.solo_flight(&req.key)
                     }
@@ -125,7 +125,8 @@ impl EdgeCache {
         }
     }
 
-    /// Serves a miss. If the client disconnects, the fetch continues for the waiting requests.
+    /// Serves a miss by fetching the response. If the client disconnects, the fetch continues for
+    /// the waiting requests.
     fn lead<O: Origin>(
         &self,
         flight: Flight,
@@ -256,7 +257,8 @@ impl EdgeCache {
         let Some(code) = status else {
             return (response, CacheStatus::Forwarded { why, status, is_stored: false });
         };
-        // A solo flight sent the client's validators, not those of the stored response.
+        // A fetch that wasn't collapsed sent the client's validators, not those of the stored
+        // response.
         let (response, is_stored) = match found.filter(|_| !flight.is_solo()) {
             Some(stored) if code == StatusCode::NOT_MODIFIED => {
                 let renewed = self.freshen(flight, req, &stored, response.headers(), times);

@@ -34,7 +34,7 @@ pub(crate) struct CacheCollector {
     pub(crate) sites: Arc<Sites>,
 }
 
-/// The name and help of a site's counter, and its value.
+/// The name and help text of a per-site counter, and a function that reads its value.
 type SiteCounter = (&'static str, &'static str, fn(&Figures) -> u64);
 
 const SITE_COUNTERS: [SiteCounter; 7] = [

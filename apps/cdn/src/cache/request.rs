@@ -26,7 +26,7 @@ pub(crate) struct Lookup {
     pub(crate) key: String,
     pub(super) spelling: Option<String>,
     pub(super) base: Option<String>,
-    /// The flight that will store the response.
+    /// The in-flight fetch that will store the response.
     pub(crate) flight: FlightId,
     /// The byte range of a slice, if the head is already known.
     pub(crate) slice: Option<Range<u64>>,
@@ -34,7 +34,8 @@ pub(crate) struct Lookup {
 
 #[cfg(feature = "mesh")]
 impl Lookup {
-    /// Returns this lookup, addressed to a cache that is fetching the response in `flight`.
+    /// Returns a copy of this lookup that targets `flight`, another cache's fetch of the same
+    /// response.
     pub(crate) fn in_flight(&self, flight: FlightId) -> Self {
         let flight = if self.flight == crate::store::NO_FLIGHT { self.flight } else { flight };
         Self { flight, ..self.clone() }
@@ -46,7 +47,7 @@ impl Lookup {
 pub(super) struct KeyedRequest {
     pub(super) parts: request::Parts,
     pub(super) key: Arc<str>,
-    /// The path as the client spelled it, if that differs from the key.
+    /// The path as the client sent it, if that differs from the cache key.
     pub(super) spelling: Option<Arc<str>>,
     /// The scheme and host forwarded to the origin, if the request was received by a server.
     pub(super) base: Option<Arc<str>>,
@@ -55,7 +56,7 @@ pub(super) struct KeyedRequest {
 }
 
 impl KeyedRequest {
-    /// Returns the request unchanged if it names no host.
+    /// Computes the request's cache key. Returns the request as the error if it has no host.
     pub(super) fn new(mut parts: request::Parts) -> Result<Self, Box<request::Parts>> {
         let host = match parts.uri.authority() {
             Some(authority) => Some(authority.as_str()),
@@ -160,7 +161,7 @@ impl KeyedRequest {
     }
 }
 
-/// Builds the origin request for a shareable response, without this client's preconditions.
+/// Builds an origin request whose response can be shared: it omits this client's preconditions.
 pub(super) fn shared_request(
     req: &KeyedRequest,
     stored: Option<&Stored>,

@@ -17,7 +17,7 @@ use crate::{
     upstreams::Unavailable,
 };
 
-/// A response extension with the stored response that it was built from, and the byte range. For a
+/// A response extension that holds the stored response being served, and the byte range. For a
 /// sliced response, the body must still be added.
 #[derive(Clone)]
 pub(super) struct Source(pub(super) Arc<Stored>, pub(super) Range<u64>);
@@ -27,7 +27,8 @@ pub(super) fn has_failed(response: &Response<Body>) -> bool {
     matches!(response.status().as_u16(), 500 | 502..=504)
 }
 
-/// Serves a collapsed request from the outcome of its flight, if that applies to it.
+/// Serves a collapsed request from the result of the fetch that it waited for, if that result
+/// matches the request.
 pub(super) fn serve_collapsed(
     req: &KeyedRequest,
     outcome: FlightOutcome,
@@ -64,8 +65,8 @@ pub(super) fn serve_stale(
     Some((response, CacheStatus::Hit { left: stored.policy.left(now), is_stand_in: true }))
 }
 
-/// Builds a response from a stored one. `used` is the current time, if the response was stored
-/// earlier. Returns `None` if its body was discarded.
+/// Builds a response from a stored one. `used` is the current time, for the `Age` header, or `None`
+/// if the response has just come from the origin. Returns `None` if the stored body was discarded.
 pub(super) fn respond(
     stored: &Arc<Stored>,
     req: &KeyedRequest,
@@ -103,7 +104,8 @@ pub(super) fn respond(
     Some(response)
 }
 
-/// Applies the client's preconditions, which weren't forwarded, to an unstored response.
+/// Evaluates the client's preconditions against a response that isn't stored. They weren't
+/// forwarded to the origin.
 pub(super) fn apply_conditions(mut response: Response<Body>, req: &KeyedRequest) -> Response<Body> {
     let is_ok = response.status() == StatusCode::OK;
     if is_ok && conditions::is_unchanged(req.fields(), response.headers()) {
@@ -114,7 +116,8 @@ pub(super) fn apply_conditions(mut response: Response<Body>, req: &KeyedRequest)
     response
 }
 
-/// Applies the client's range, which wasn't forwarded, to an unstored response of known length.
+/// Applies the client's `Range` to a response of known length that isn't stored. The range wasn't
+/// forwarded to the origin.
 pub(super) fn apply_range(mut response: Response<Body>, req: &KeyedRequest) -> Response<Body> {
     let len = http_body::Body::size_hint(response.body()).exact();
     let Some(len) = len.filter(|_| response.status() == StatusCode::OK) else { return response };

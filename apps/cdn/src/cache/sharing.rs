@@ -29,7 +29,7 @@ pub(crate) enum Offer {
     Copy(Response<Body>),
     /// The head of a fresh response that is stored in slices, and the length of its body.
     Head(Response<Body>, u64),
-    /// The awaited flight failed with this status.
+    /// The fetch that the lookup waited for failed with this status.
     Failed(StatusCode),
     /// The URL's last response could not be stored.
     Uncacheable,
@@ -40,14 +40,14 @@ pub(crate) enum Offer {
 }
 
 impl EdgeCache {
-    /// Answers another cache's lookup, after waiting for the local flight that the lookup names.
+    /// Answers another cache's lookup, after waiting for the local fetch that the lookup refers to.
     pub(crate) async fn offer(&self, parts: Parts, lookup: &Lookup) -> Offer {
         let mut req = KeyedRequest::of_lookup(parts, lookup);
         if let Some(slice) = &lookup.slice {
             let offered = self.offer_slice(&req, slice, lookup.flight).await;
             return offered.map_or(Offer::Other, Offer::Copy);
         }
-        // Join before reading the store, so that the end of the flight can't be missed.
+        // Subscribe to the fetch before reading the store, so that its completion can't be missed.
         let follower = self.store.follow(&req.key, lookup.flight);
         let offer = self.offer_stored(&mut req, false).await;
         let Some(follower) = follower.filter(|_| matches!(offer, Offer::Stale | Offer::Other))
@@ -107,8 +107,8 @@ impl EdgeCache {
         Some(response)
     }
 
-    /// Sends the requests waiting for a lookup directly to the origin, because another cache found
-    /// the URL uncacheable.
+    /// Makes the requests that are waiting for a lookup go directly to the origin, because another
+    /// cache found the URL uncacheable.
     pub(crate) fn bypass(&self, lookup: &Lookup) {
         let key = lookup.key[..].into();
         self.store.set_hint(&key, Row::Bypass(clock() + BYPASS_TTL));

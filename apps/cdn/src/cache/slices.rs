@@ -59,7 +59,8 @@ impl EdgeCache {
             let (shared, slice) = (shared.clone(), slices.range(number));
             let from = part.start.max(slice.start) - slice.start;
             let to = part.end.min(slice.end) - slice.start;
-            // Others may wait for the slice, so its fetch can't pause when this client does.
+            // Other requests may be waiting for the slice, so the fetch must continue even if this
+            // client stops reading.
             #[expect(
                 clippy::disallowed_methods,
                 reason = "the task ends with the origin's response"
@@ -119,7 +120,7 @@ impl EdgeCache {
         Ok(Body::sized(BodyStream::new(response.into_body()), slice.end - slice.start))
     }
 
-    /// Passes on a body that begins at offset `at`, and stores the whole slices in it.
+    /// Streams a body that begins at offset `at`, and stores each complete slice that it contains.
     pub(super) fn tee(
         &self,
         (head, slices): (Arc<Stored>, Slices),

@@ -16,7 +16,7 @@ use tokio::{runtime::Handle, task::spawn_blocking};
 use crate::body::Failure;
 
 pub(super) struct Bodies {
-    /// The cache's own store. Without one, large bodies stay in memory.
+    /// The cache's own blob store. Without one, large bodies stay in memory.
     own: Option<BlobStore>,
     /// The node's blob store, where earlier releases kept the bodies.
     earlier: Option<BlobStore>,

@@ -21,7 +21,7 @@ pub(super) struct Record {
     status: u16,
     fields: Vec<(String, Value)>,
     selection: Vec<(String, Value)>,
-    /// Absent in rows written by earlier releases.
+    /// The path as the client sent it. Absent in rows written by earlier releases.
     #[serde(default)]
     spelling: Option<String>,
     #[serde(default)]
@@ -72,7 +72,7 @@ impl Record {
         })
     }
 
-    /// Returns the id and length of its body, if that is stored separately.
+    /// Returns the id and length of the response's body, if the body is stored as a separate blob.
     pub(super) fn blob(&self) -> Option<(BlobId, u64)> {
         let RecordBody::Blob(name) = &self.body else { return None };
         Some((name.parse().ok()?, self.len))
@@ -117,7 +117,7 @@ impl Record {
     }
 }
 
-/// Returns the audience of a response stored by an earlier release, if its headers state one. Those
+/// Determines who may receive a response stored by an earlier release, if its headers say so. Those
 /// releases served one user's responses to everyone.
 fn legacy_audience(fields: &HeaderMap, policy: &Policy) -> Option<Audience> {
     let audience = Audience::of(fields, &Control::effective(fields), policy);

@@ -1,10 +1,11 @@
-//! The choice of edges for a client. Pure.
+//! Chooses the edges for a client. Does no I/O.
 
 use std::net::IpAddr;
 
 use crate::edge::{EdgeState, EdgeStatus, Location, Place};
 
-/// Edges that are at most this much farther than the nearest count as equally near, in kilometres.
+/// The distance tolerance in kilometres: edges at most this much farther away than the nearest edge
+/// count as equally near.
 const NEAR: f64 = 200.0;
 const EARTH_RADIUS: f64 = 6371.0;
 /// Maximum addresses in an answer, so that it fits in 512 bytes.

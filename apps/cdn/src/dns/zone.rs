@@ -1,4 +1,4 @@
-//! The reply to a query (RFC 1035, RFC 6891, RFC 7871). Pure.
+//! Builds the reply to a query (RFC 1035, RFC 6891, RFC 7871). Does no I/O.
 
 use std::net::IpAddr;
 
@@ -111,7 +111,7 @@ fn answer(
             let (client, turn) = ((address, zones.place(address)), reply.metadata.id.into());
             let choose = |wants_v6| steering::choose(&edges, wants_v6, client, turn);
             let chosen = choose(kind == RecordType::AAAA);
-            // Resolvers then try the next name server, which may know more.
+            // Resolvers then try the next name server, which may know of a live edge.
             if chosen.is_empty() && choose(kind != RecordType::AAAA).is_empty() {
                 return ResponseCode::ServFail;
             }

@@ -1,9 +1,9 @@
-//! The order in which edges requested a URL, as tracked by the URL's owner edge. Pure.
+//! The order in which edges requested a URL, as tracked by the edge that owns the URL. Does no I/O.
 //!
-//! An edge that misses a URL *claims* it at its owner, and learns which edges claimed it earlier.
-//! It asks those edges for the response, and asks the origin only if they have none. An edge waits
-//! only for fetches that were claimed earlier, so waits can't form a cycle. A lost claim only costs
-//! an extra fetch.
+//! On a cache miss, an edge *claims* the URL at the edge that owns it, and learns which edges
+//! claimed it earlier. It asks those edges for the response, and asks the origin only if they have
+//! none. An edge waits only for fetches that were claimed earlier, so waits can't form a cycle. A
+//! lost claim only costs an extra fetch.
 
 use aether_core::Domain;
 use aether_mesh::PeerId;
@@ -15,7 +15,7 @@ use crate::store::FlightId;
 const RANK: Domain = Domain::new("aether 2026-12 cdn rank v2");
 /// The number of URLs and slices whose claims are remembered, at about 300 bytes each.
 const MAX_CLAIMED: usize = 100_000;
-/// Maximum edges recorded per claim, which is also the most that one miss queries.
+/// Maximum number of edges recorded per URL or slice. A cache miss queries at most this many edges.
 const MAX_HOLDERS: usize = 3;
 
 /// Returns a 64-bit hash that is the same on all edges.
@@ -45,10 +45,10 @@ impl Claim {
     }
 }
 
-/// An edge that has made a claim, and the id of its flight.
+/// An edge that has claimed a URL, and the id of its fetch.
 pub(super) type Holder = (PeerId, FlightId);
 
-/// The latest holders of each URL and slice, newest first.
+/// The edges that most recently claimed each URL and slice, newest first.
 pub(super) struct Claims(LruCache<(u64, Option<u64>), Vec<Holder>>);
 
 impl Default for Claims {

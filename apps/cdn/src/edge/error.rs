@@ -66,10 +66,10 @@ pub enum EdgeError {
     PathRule {
         /// The rule's pattern.
         pattern: String,
-        /// What is wrong, and how to write it.
+        /// What is wrong, and the expected syntax.
         reason: String,
     },
-    /// The edge is a partner's, and so is read-only.
+    /// The edge belongs to a partner, and so is read-only.
     #[error(
         "this edge is a read-only partner: make changes on an edge that has the site's own ticket"
     )]

@@ -1,4 +1,5 @@
-//! An edge as its cache's origin: the site's rules, then the other edges, then the real origin.
+//! The `Origin` behind an edge's cache: it applies the site's rules, then tries the other edges,
+//! then the real origin.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +21,8 @@ use crate::{
     upstreams::Upstreams,
 };
 
-/// Timeout for the origin to begin its response: reports and exports take minutes.
+/// Timeout for the origin to begin its response. It is long because pages such as reports and
+/// exports take minutes.
 pub(super) const ORIGIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 type Fetched = Result<Response<Body>, Failure>;
@@ -55,7 +57,7 @@ impl<O: Origin> AnyOrigin for O {
 pub(super) type OwnOrigin = Arc<dyn AnyOrigin>;
 
 /// The in-process origins behind an edge. If there is exactly one, it also serves requests that
-/// aren't tied to a handle, such as those that warm the cache.
+/// don't come through a particular `Edge` handle, such as those that warm the cache.
 #[derive(Default)]
 pub(super) enum Given {
     #[default]
@@ -101,10 +103,11 @@ impl Edge {
     }
 
     /// Returns a layer that puts this edge in front of services that every edge runs, such as the
-    /// routes of an `axum` router. Only one instance is called for each URL.
+    /// routes of an `axum` router. For each URL, the service is called on only one edge.
     ///
-    /// [`warm`](Self::warm) reaches a service only if the layer wraps no other. A router applies a
-    /// layer to each route separately, so to use `warm`, put the layer around the whole router.
+    /// [`warm`](Self::warm) can call the wrapped service only if the layer wraps exactly one. A
+    /// router applies a layer to each route separately, so to use `warm`, put the layer around the
+    /// whole router.
     pub fn layer(&self) -> EdgeLayer {
         EdgeLayer(self.clone())
     }
@@ -151,7 +154,7 @@ impl Edge {
         Ok(response)
     }
 
-    /// Gives a response the directives of the site's rules.
+    /// Applies the caching directives of the site's rules to a response.
     fn apply_control(&self, address: &str, response: &mut Response<Body>) {
         let rules = self.rule_set();
         let control = rules.controlling(address).and_then(|rule| rule.rule.control.as_ref());

@@ -1,8 +1,8 @@
 //! Partners: untrusted, read-only edges that serve a site.
 //!
-//! A partner isn't a member of the site's space. Its ticket contains a secret that is also stored
-//! in the space, which the partner and the site's own edges use to authenticate each other. The
-//! partner copies the site's rows into its own space.
+//! A partner isn't a member of the site's space. The partner's ticket contains a secret that is
+//! also stored in that space. The partner and the site's own edges use this secret to authenticate
+//! each other. The partner copies the site's rows into a space of its own.
 
 use std::{collections::BTreeMap, fmt, ops::Bound, str::FromStr};
 
@@ -58,7 +58,7 @@ impl Proof {
     }
 }
 
-/// A ticket with which a node serves a site, but can't change it. It begins with `serve-`.
+/// A ticket that lets a node serve a site but not change it. The ticket begins with `serve-`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartnerTicket {
     /// The first half of the site's space id, which isn't enough to join the space.
@@ -152,8 +152,9 @@ impl Edge {
     }
 
     /// Invites a partner, unless it is already invited, and returns its ticket. The partner's edges
-    /// receive the site's settings and the responses that other edges have cached. No other edge
-    /// accepts responses or settings from them. The ticket is valid at any of the site's own edges.
+    /// receive the site's settings and the responses that other edges have cached. No edge accepts
+    /// responses or settings from a partner's edges. The ticket is valid at any of the site's own
+    /// edges.
     ///
     /// # Errors
     /// Fails if the name is invalid, or this node may not write to the space.
@@ -216,8 +217,9 @@ impl Edge {
         }
     }
 
-    /// Verifies a proof. On success, a partner trusts the sender as an edge of the site, while one
-    /// of the site's own edges gets the sending partner's name and secret.
+    /// Verifies a proof. If this edge is a partner, success makes it trust the sender as an edge of
+    /// the site. If this is one of the site's own edges, success yields the sending partner's name
+    /// and secret.
     pub(super) fn check_proof(
         &self,
         state: &mut State,
@@ -237,7 +239,7 @@ impl Edge {
             .then(|| (proof.name.clone(), secret))
     }
 
-    /// Returns the next settings and purges after a row.
+    /// Returns the next page of settings and purges, starting after the row key `after`.
     fn rows_after(&self, after: String) -> Result<Vec<(String, Record)>, Failure> {
         let mut rows = Vec::new();
         for item in self.inner.records.range((Bound::Excluded(after), Bound::Unbounded)) {
@@ -257,8 +259,9 @@ impl Edge {
         self.rows_after(call.value).map_err(|error| Refusal::new(1, error.to_string()))
     }
 
-    /// On a partner, copies an edge's rows if they differ from the local ones. Only the first
-    /// responsive edge is followed, since two edges that disagree would make the settings flap.
+    /// On a partner, copies another edge's rows if they differ from the local ones. Rows are copied
+    /// only from the first responsive edge, since two edges that disagree would make the settings
+    /// flap.
     pub(super) async fn follow(&self, peer: PeerId, digest: u64) {
         let is_due = {
             let state = self.state();

@@ -16,7 +16,7 @@ use crate::{
 /// The header for directives targeted at CDN caches (RFC 9213).
 pub(super) const CONTROL: HeaderName = HeaderName::from_static("cdn-cache-control");
 
-/// The headers that clients need to read a response.
+/// The headers that clients need in order to parse a response.
 const FRAMING: [&str; 8] = [
     "connection",
     "content-encoding",
@@ -45,8 +45,8 @@ const DIRECTIVES: [&str; 13] = [
     "stale-while-revalidate",
 ];
 
-/// What happens to the requests whose path matches a pattern. All rules that match apply. Where
-/// they differ, the one with more fixed characters in its pattern wins.
+/// What happens to the requests whose path matches a pattern. All matching rules apply. Where they
+/// conflict, the rule with more literal characters in its pattern wins.
 ///
 /// ```
 /// let mut rule = aether_cdn::PathRule::new("/live/*.m3u8");
@@ -70,7 +70,7 @@ pub struct PathRule {
     /// A path or URL to redirect to, with the query kept. `$1` stands for what the first `*` has
     /// matched, or for the rest after a prefix, and so on up to `$9`.
     pub redirect: Option<String>,
-    /// Whether that redirect has status 307, not 308.
+    /// Whether the redirect has status 307 instead of 308.
     pub is_temporary: bool,
     /// The URL of a server to use instead of the site's source.
     pub origin: Option<String>,
@@ -91,8 +91,8 @@ impl PathRule {
         !self.pattern.contains('*') && Self { control: None, ..self.clone() }.is_empty()
     }
 
-    /// Rejects a new rule with a misspelt directive, which could expose responses that it was meant
-    /// to keep private.
+    /// Rejects a new rule with a misspelt directive, since the typo could expose responses that the
+    /// rule was meant to keep private.
     pub(super) fn check_spelling(&self) -> Result<(), EdgeError> {
         let directives = split(self.control.as_deref().unwrap_or_default().as_bytes());
         let mut names = directives.filter_map(|it| std::str::from_utf8(it).ok()?.split('=').next());
@@ -261,7 +261,7 @@ fn expand(target: &str, captures: &[&str]) -> String {
             None => location.extend(["$", piece]),
         }
     }
-    // Two leading slashes would name another host.
+    // A URL with two leading slashes would refer to another host.
     match location.starts_with("//") {
         true => format!("/{}", location.trim_start_matches('/')),
         false => location,

@@ -36,13 +36,13 @@ const MAX_CALLS: u32 = 1024;
 struct Report {
     incarnation: u64,
     presence: Presence,
-    /// The digest of its settings and purges.
+    /// The digest of the sender's settings and purges.
     digest: u64,
     /// In a call, the sender's new writes. In a reply, all writes since the caller's cursor.
     writes: Vec<Write>,
     /// In a reply, the last position in the sender's log of writes.
     last_write: u64,
-    /// The sender's position in the receiver's write log.
+    /// How far the sender has read the receiver's write log.
     cursor: Cursor,
     /// Set only between a partner's edge and one of the site's own edges.
     proof: Option<Proof>,
@@ -55,7 +55,7 @@ fn stranger() -> Refusal {
 impl Edge {
     /// Returns the endpoints that the other edges call.
     pub(super) fn service(&self) -> Service {
-        /// Gives each call of a handler its own handle.
+        /// Wraps a handler so that each call gets its own clone of this edge's handle.
         fn with<A, F>(
             edge: &Edge,
             handler: fn(Edge, Call<A>) -> F,
@@ -114,7 +114,7 @@ impl Edge {
         Ok(holders)
     }
 
-    /// Claims a URL at its owner, and returns the edges that have claimed it before.
+    /// Claims a URL at the edge that owns it, and returns the edges that have claimed it before.
     pub(super) async fn claim(&self, claim: Claim) -> Vec<Holder> {
         let me = self.inner.node.id();
         let owner = {
@@ -134,7 +134,7 @@ impl Edge {
         let mut state = self.state();
         match error {
             CallFailed::Overloaded { .. } | CallFailed::Busy => return,
-            // An earlier release lacks the endpoint.
+            // The peer runs an earlier release, which lacks the endpoint.
             CallFailed::Refused(error)
                 if error.code == Code::NotFound && state.is_trusted(peer) =>
             {
@@ -258,7 +258,7 @@ impl Edge {
         Receipt { edges: 1 + peers.len(), done: 1 + done, responses: 0, took }
     }
 
-    /// Makes the other edges invalidate the addresses that a write has changed.
+    /// Makes the other edges invalidate the URLs that a write request has changed.
     pub(super) async fn announce_writes(&self, addresses: &[String]) {
         let log =
             |address: &String| self.state().writes.add(instant(), self.inner.incarnation, address);
@@ -274,8 +274,8 @@ impl Edge {
         self.announce(Vec::new()).await
     }
 
-    /// Announces to the other edges where clients can reach this edge, and that it is ready for
-    /// them.
+    /// Announces to the other edges where clients can reach this edge, and that it is ready to
+    /// serve clients.
     pub async fn set_location(&self, location: Location) -> Receipt {
         self.change_presence(|presence| presence.location = Some(location)).await
     }
@@ -295,8 +295,9 @@ impl Edge {
         [own].into_iter().chain(others).collect()
     }
 
-    /// Waits until this edge has learned the writes that it missed from the other edges, or until
-    /// the timeout expires. Call it before a cache with a disk serves clients again.
+    /// Waits until the other edges have told this edge about the write requests that it missed, or
+    /// until the timeout expires. If the cache has a disk tier, call this after a restart, before
+    /// serving clients.
     pub async fn wait_for_edges(&self, limit: Duration) {
         let caught_up = async {
             while self.state().edges.len() > 1 || self.is_partner() {

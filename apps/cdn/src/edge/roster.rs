@@ -1,4 +1,5 @@
-//! An edge's view of the other edges: whether they respond, and the status that they report. Pure.
+//! An edge's view of the other edges: whether they respond, and the status that they report. Does
+//! no I/O.
 
 use std::{
     collections::BTreeMap,
@@ -59,9 +60,9 @@ pub struct Location {
 pub enum EdgeState {
     /// The edge accepts clients.
     Ready,
-    /// It has no source or no location yet.
+    /// The edge has no source or no location yet.
     Starting,
-    /// It still serves, but wants no new clients.
+    /// The edge still serves requests, but should get no new clients.
     Draining,
     /// The edge has drained, and no longer responds.
     Stopped,
@@ -107,16 +108,16 @@ impl Presence {
     }
 }
 
-/// The incarnation of an edge, and the position up to which its log of writes is known here.
+/// Another edge's incarnation, and how far this edge has read that edge's write log.
 pub(super) type Cursor = (u64, u64);
 
 struct Peer {
     heard: Instant,
     answers: bool,
-    /// `None` for an earlier release.
+    /// The edge's self-reported status, or `None` if it runs an earlier release.
     presence: Option<Presence>,
     cursor: Cursor,
-    /// Whether its writes have been fetched at least once.
+    /// Whether that edge's write log has been fetched at least once.
     is_synced: bool,
     /// The name and secret of the partner that the edge authenticated as.
     partner: Option<(String, Secret)>,
@@ -126,7 +127,7 @@ struct Peer {
 pub(super) struct Roster(BTreeMap<PeerId, Peer>);
 
 impl Roster {
-    /// Records a call or reply from an edge, with its incarnation and presence if it sent them.
+    /// Records a call or reply from an edge, with its incarnation and status if it sent them.
     pub(super) fn hear(&mut self, now: Instant, id: PeerId, told: Option<(u64, Presence)>) {
         let (cursor, presence, partner) = Default::default();
         let new = Peer { heard: now, answers: true, presence, cursor, is_synced: false, partner };
@@ -188,7 +189,7 @@ impl Roster {
         self.0.get(id)?.partner.as_ref()
     }
 
-    /// Returns the responsive edges whose release can cooperate with this edge.
+    /// Returns the responsive edges that run a release compatible with this edge's.
     pub(super) fn cooperating(&self) -> impl Iterator<Item = PeerId> {
         let peers = self.0.iter().filter(|(_, peer)| peer.answers && peer.presence.is_some());
         peers.map(|(id, _)| *id)

@@ -62,7 +62,7 @@ pub struct Rule {
 /// The result of a purge: how many edges acknowledged it, and how quickly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// Number of live edges, and of those that have fallen silent in the last five minutes.
+    /// Number of edges that are live or have stopped responding within the last five minutes.
     pub edges: usize,
     /// Number of edges that have applied the purge. The others apply it once they receive it.
     pub done: usize,
@@ -88,7 +88,7 @@ impl Edge {
         self.publish(vec![(SOURCE.to_owned(), Record::Source(source))], purge).await
     }
 
-    /// Returns the site's rules that only give caching directives to a prefix.
+    /// Returns the site's simple rules: those that only set caching directives for a path prefix.
     pub fn rules(&self) -> Vec<Rule> {
         let rules = self.path_rules().into_iter().filter(PathRule::is_plain);
         rules
@@ -144,8 +144,8 @@ impl Edge {
         }
         let scope = match earlier.into_iter().chain([&rule]).any(PathRule::affects_the_store) {
             true => Scope::Prefix(rule.pattern.split('*').take(1).collect()),
-            // Edges acknowledge a change through its purge, so purge an address that matches
-            // nothing.
+            // Edges acknowledge a change by acknowledging the purge that follows it, so purge an
+            // address that matches nothing.
             false => Scope::Address("/#".to_owned()),
         };
         let pattern = rule.pattern.clone();
@@ -159,7 +159,8 @@ impl Edge {
         record: Record,
         scope: Scope,
     ) -> Result<Receipt, EdgeError> {
-        // Replace equivalent rules that earlier releases stored without normalizing them.
+        // Earlier releases stored patterns without normalizing them. Replace any such rule with an
+        // equivalent pattern.
         let same = |known: &&String| normal(known) == pattern && *known != pattern;
         let old: Vec<String> = self.state().rules.keys().filter(same).cloned().collect();
         let old = old.into_iter().map(|known| (format!("{RULE}{known}"), Record::Rule(None)));
@@ -192,9 +193,9 @@ impl Edge {
         Some(Rule { prefix: rule.pattern.clone(), control: rule.control.clone()? })
     }
 
-    /// Purges responses on all edges, and reports how many acknowledged. Addresses are paths on the
-    /// site, such as `/a?b`. Offline edges apply the purge when they return; until then, edges that
-    /// know of it use no responses from them.
+    /// Purges responses on all edges, and reports how many edges acknowledged. Addresses are paths
+    /// on the site, such as `/a?b`. Offline edges apply the purge when they return. Until then,
+    /// edges that have applied the purge fetch no responses from them.
     ///
     /// # Errors
     /// Fails if the path is invalid, or this node may not write to the space.
@@ -239,8 +240,8 @@ impl Edge {
         })
     }
 
-    /// Writes records and a purge to the space, and applies them here. Returns the purge's row and
-    /// number, and the number of responses purged.
+    /// Writes records and a purge to the space, and applies them locally. Returns the purge's row
+    /// key and sequence number, and how many responses were purged.
     ///
     /// Purges aren't ordered by clocks. Each edge writes its own rows with increasing numbers, and
     /// any new number triggers a purge.
@@ -252,7 +253,8 @@ impl Edge {
         self.check_may_write()?;
         let _one_at_a_time = self.inner.publishing.lock().await;
         self.expire_purges().await?;
-        // Separate rows, so that a soft purge can't replace a hard one that an edge has yet to see.
+        // Use separate rows, so that a soft purge can't overwrite a hard purge that some edge
+        // hasn't seen yet.
         let kind = if is_soft { "soft-purged" } else { "purged" };
         let row = format!("{kind} {scope:?}{}", self.author_mark());
         let least = self.state().purged.get(&row).map_or(0, |known| known.at.saturating_add(1));
@@ -273,8 +275,9 @@ impl Edge {
         format!(" @{}", &id[id.len() - 8..])
     }
 
-    /// Removes this edge's old purges, and those of earlier releases, which name no author. A
-    /// purge's age can only be judged by the clock that timestamped it.
+    /// Removes this edge's old purge records, and those written by earlier releases, which have no
+    /// author. Other edges' records are left alone, since only the clock that timestamped a purge
+    /// can judge its age.
     async fn expire_purges(&self) -> Result<(), EdgeError> {
         let (oldest, mark) = (millis(clock() - PURGE_RETENTION), self.author_mark());
         let is_own =

@@ -36,9 +36,9 @@ use crate::{
     origin::{FileVersion, HeadOnly},
 };
 
-/// The sender's digest and its [`Lookup`], in CBOR and base64.
+/// The header with the sender's settings digest and its [`Lookup`], as base64-encoded CBOR.
 const LOOKUP: HeaderName = HeaderName::from_static("aether-lookup");
-/// The kind of [`Offer`], and after `head` the length of the body.
+/// The header with the kind of [`Offer`]. The kind `head` is followed by the length of the body.
 const OFFER: HeaderName = HeaderName::from_static("aether-offer");
 
 /// Maximum concurrent requests from one edge to another.
@@ -106,7 +106,7 @@ fn decode(response: Response<Incoming>) -> Result<Offer, Failure> {
     })
 }
 
-/// Makes a head into a response whose body the cache will fetch in slices.
+/// Turns a response head into a response without a body. The cache will fetch the body in slices.
 fn without_body(mut response: Response<Body>, len: u64) -> Response<Body> {
     *response.body_mut() = Body::sized(
         stream::iter([Err("the body was omitted and must be fetched in slices".into())]),
@@ -118,7 +118,8 @@ fn without_body(mut response: Response<Body>, len: u64) -> Response<Body> {
 }
 
 impl Edge {
-    /// Returns the response to a miss from an edge that has it or is fetching it, if there is one.
+    /// On a cache miss, gets the response from another edge that has it or is fetching it, if there
+    /// is one.
     pub(super) async fn ask_peers(&self, request: &Parts) -> Option<Response<Body>> {
         let lookup: &Lookup = request.extensions.get()?;
         let (url, slice) = (short_hash(lookup.key.as_bytes()), lookup.slice.as_ref());

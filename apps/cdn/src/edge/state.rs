@@ -41,7 +41,8 @@ pub(super) enum Record {
     Source(Source),
     /// The directives for the prefix in the row's key, or `None` if the rule was removed.
     Rule(Option<String>),
-    /// Registers a node as an edge. Only writers of the space can; no other node is trusted.
+    /// Registers a node as an edge. Only nodes with write access to the space can register, and no
+    /// other node is trusted.
     Edge,
     /// Invalidates responses whenever `at` changes. `at` is the author's time in milliseconds since
     /// the Unix epoch, raised if necessary to exceed the row's previous value.
@@ -67,7 +68,8 @@ pub(super) struct State {
     /// The rules, by prefix or pattern.
     pub(super) rules: BTreeMap<String, Arc<CompiledRule>>,
     pub(super) maintenance: Option<Bytes>,
-    /// The scheme and host of most misses, and their lead in the majority vote.
+    /// The most common scheme and host among cache misses, and its counter in the majority vote
+    /// algorithm.
     pub(super) usual: (Option<Visitor>, u16),
     /// Row keys of the trusted edges.
     pub(super) edges: BTreeSet<String>,
@@ -87,7 +89,7 @@ pub(super) struct State {
 /// A purge that this edge has applied.
 #[derive(Clone, Copy)]
 pub(super) struct AppliedPurge {
-    /// The number in its record.
+    /// The `at` value of the purge's record.
     pub(super) at: u64,
     /// Number of responses purged.
     pub(super) count: usize,
@@ -125,7 +127,8 @@ impl State {
     }
 }
 
-/// Maps a row that can't be decoded, because another release wrote it, to `None`.
+/// Returns `None` instead of an error for a row that can't be decoded because another release wrote
+/// it.
 pub(super) fn readable<T>(read: Result<T, LookupError>) -> Result<Option<T>, LookupError> {
     match read {
         Err(error @ (LookupError::Decode { .. } | LookupError::Key)) => {
@@ -195,7 +198,7 @@ impl Edge {
         self.apply_each(self.inner.records.iter())
     }
 
-    /// Applies settings ahead of a purge, so that responses aren't refetched under the old ones.
+    /// Applies settings before a purge, so that responses aren't refetched under the old settings.
     fn apply_settings(&self) -> Result<(), LookupError> {
         let kinds = [SOURCE, MAINTENANCE, RULE].into_iter();
         self.apply_each(kinds.flat_map(|kind| self.inner.records.prefix(kind)))
@@ -314,7 +317,7 @@ impl Edge {
         if let Some(known) = known.filter(|known| known.at == at) {
             return known.count;
         }
-        // Purge before updating the state, so that no acknowledgement is sent early.
+        // Purge before updating the state, so that the purge isn't acknowledged before it is done.
         let purge = Purge { scope: purge.scope.with_host(&self.inner.service), ..purge };
         let count = self.inner.cache.purge_within(&format!("{}/", self.inner.service), &purge);
         if let Some(before) = known {

@@ -36,8 +36,9 @@ pub struct WarmReport {
 
 impl Edge {
     /// Makes all edges prefetch these paths, such as `/a?b`, unless already cached, so that no
-    /// client has to wait for them. The origin gets one request per path, for the host that most
-    /// clients have requested, or for its own host if there have been no clients yet.
+    /// client has to wait for them. The origin gets one request per path. That request uses the
+    /// host that most clients have requested, or the origin's own host if there have been no
+    /// clients yet.
     pub async fn warm(&self, paths: &[String]) -> WarmReport {
         // Encode the paths as browsers do.
         let forms: Vec<String> = paths.iter().map(|path| normal(path).into_owned()).collect();

@@ -1,4 +1,4 @@
-//! The addresses that writes have changed, at this edge and at the others. Pure.
+//! The log of URLs changed by write requests, at this edge and at the others. Does no I/O.
 //!
 //! Each edge logs every write that it learns of. An edge that was offline can thus learn of a write
 //! from any other edge, even if the edge that received the write has restarted.
@@ -12,18 +12,21 @@ use serde::{Deserialize, Serialize};
 
 use super::claims::short_hash;
 
-/// Maximum bytes of addresses retained for edges that missed them. They fit in one reply.
+/// Maximum size of the log kept for edges that missed writes, in bytes. The whole log fits in one
+/// reply.
 const MAX_LOG: usize = 2 << 20;
 /// The size of an entry in addition to its address, in bytes.
 const OVERHEAD: usize = 48;
-/// The time after a write in which another edge may still have the old response.
+/// How long after a write another edge may still have the old response.
 const SETTLING: Duration = Duration::from_secs(10);
 
-/// A write to an address. It supersedes earlier writes by the same edge, but not those by others.
+/// A write request to a URL. It supersedes earlier writes to that URL through the same edge, but
+/// not those through other edges.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Write {
     pub(super) address: String,
-    /// The incarnation of the edge that received the write, and its sequence number there.
+    /// The incarnation of the edge that received the write, and the write's sequence number at that
+    /// edge.
     author: u64,
     number: u64,
 }
@@ -40,7 +43,8 @@ impl Write {
 
 #[derive(Default)]
 pub(super) struct Writes {
-    /// Each author's latest write to each address, with the time it was learned, oldest first.
+    /// Each edge's latest write to each URL, with the time at which this edge learned of it, oldest
+    /// first.
     log: BTreeMap<u64, (Write, Instant)>,
     /// The position of each write in the log, by its key.
     positions: BTreeMap<(u64, u64), u64>,

@@ -22,19 +22,22 @@ pub(super) type Http = Client<HttpsConnector<OriginConnector>, Body>;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an idle connection stays in the pool, and the TCP keepalive time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Idle timeout of the pools for non-retryable requests: shorter than those of servers.
+/// Idle timeout of the connections used for non-retryable requests. It is shorter than servers'
+/// idle timeouts.
 const FRESH_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum concurrent HTTP/2 requests; further ones use HTTP/1.1. They share one connection, on
-/// which most servers allow 100 streams, so 100 event streams would otherwise block the site.
+/// Maximum concurrent HTTP/2 requests; further requests use HTTP/1.1. HTTP/2 requests share one
+/// connection, on which most servers allow 100 streams, so without this limit 100 event streams
+/// would block the site.
 const MAX_STREAMS: usize = 64;
 /// The maximum number of headers in a response, and their maximum size in HTTP/2.
 const MAX_FIELDS: usize = 500;
 const MAX_HEAD: u32 = 256 << 10;
-/// The HTTP/2 flow control windows, per stream and per connection. The connection's is large enough
-/// that paused downloads never block the others.
+/// The HTTP/2 flow control windows, per stream and per connection. The connection window is large
+/// enough that paused downloads never block other streams.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 1 << 30;
-/// How long pools accept requests. Their replacements resolve the server's name again.
+/// How long a connection pool is used for new requests. It is then replaced, so that the server's
+/// name is resolved again.
 const MAX_AGE: Duration = Duration::from_secs(30);
 
 /// The connections to a server.
@@ -48,8 +51,8 @@ pub(super) struct Connections {
 
 pub(super) struct Pools {
     pub(super) usual: Http,
-    /// Only recently used connections. Many servers close a connection after a few idle seconds,
-    /// and a request sent at that moment is lost.
+    /// A pool of only recently used connections. Many servers close a connection after a few idle
+    /// seconds, and a request sent at that moment is lost.
     pub(super) fresh: Http,
     pub(super) http1: Http,
     pub(super) grpc: Http,
@@ -71,7 +74,8 @@ impl Connections {
         Self { connector: OriginConnector(http, server), name, tls, current: Mutex::default() }
     }
 
-    /// Returns the pools for a new request. The connections of old ones close after their requests.
+    /// Returns the pools for a new request. Connections in replaced pools close once their requests
+    /// finish.
     pub(super) fn pools(&self) -> Arc<Pools> {
         self.pools_at(instant())
     }

@@ -1,4 +1,4 @@
-//! The translation between the address that clients use and an origin server's own.
+//! Translation between the public address that clients use and the origin server's own address.
 
 use std::net::IpAddr;
 
@@ -58,7 +58,8 @@ pub(super) struct Translation {
     public: Base,
     own: Base,
     uses_own_host: bool,
-    /// The path of a safe request, which a redirect must not lead to again.
+    /// The request's path, if its method is safe. A rewritten redirect must not point back to this
+    /// path.
     path: Option<String>,
 }
 
@@ -100,7 +101,8 @@ impl Translation {
             }
         }
         if is_changed {
-            // Some servers compare with these headers instead, which would no longer match.
+            // Some servers check against these headers instead of `Host`, and they don't match the
+            // rewritten values.
             for name in [header::FORWARDED, forwarding::HOST, forwarding::PROTO] {
                 fields.remove(name);
             }
@@ -118,7 +120,8 @@ impl Translation {
             let insecure = |url| self.public.strip(url).filter(|_| self.public.scheme == "https");
             let inner = |url| self.own.strip(url).or_else(|| self.public_at_own_port().strip(url));
             let path = url.and_then(|url| inner(url).or_else(|| insecure(url)));
-            // A server that insists on another address would cause a redirect loop.
+            // Don't rewrite a redirect to the requested path at another address: that would cause a
+            // redirect loop.
             let path = path.filter(|path| !is_bare || self.path.as_deref() != Some(path));
             if let Some(public) = path.and_then(|path| self.public.join(path)) {
                 fields.insert(name, public);
@@ -134,7 +137,7 @@ impl Translation {
         Base { scheme: self.own.scheme.clone(), host }
     }
 
-    /// Removes a `Domain` for which browsers would refuse the cookie.
+    /// Removes a cookie's `Domain` attribute if it would make browsers reject the cookie.
     fn translate_cookies(&self, fields: &mut HeaderMap) {
         let header::Entry::Occupied(mut cookies) = fields.entry(header::SET_COOKIE) else { return };
         let is_foreign = |attribute: &str| {

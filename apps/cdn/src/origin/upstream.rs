@@ -71,8 +71,8 @@ impl Upstream {
         Self::with_tls(address, timeout, tls()?)
     }
 
-    /// Like [`new`](Self::new), with the roots to trust and the client certificate of `tls`. Its
-    /// ALPN protocols are replaced.
+    /// Like [`new`](Self::new), but takes the trusted roots and the client certificate from `tls`.
+    /// The ALPN protocols of `tls` are replaced.
     ///
     /// # Errors
     /// Fails if the address isn't an HTTP or HTTPS URL, or has a path.
@@ -116,8 +116,8 @@ impl Upstream {
     fn address_to(&self, request: &mut Request<Body>, host: HeaderValue) -> Result<(), Failure> {
         let mut parts = request.uri().clone().into_parts();
         parts.scheme = self.base.scheme().cloned();
-        // HTTP/2 takes the host from the URI. Pools are keyed by it too, so keep it unchanged where
-        // possible.
+        // HTTP/2 takes the host from the URI. Connection pools are keyed by the URI's host too, so
+        // leave the URI unchanged where possible.
         if self.has_tls() || is_grpc(request) {
             parts.authority = Some(host.as_bytes().try_into()?);
             request.headers_mut().remove(header::HOST);
@@ -187,7 +187,7 @@ fn repair<B>(response: &mut Response<B>, has_range: bool) {
     if response.headers().contains_key(header::TRANSFER_ENCODING) {
         response.headers_mut().remove(header::CONTENT_LENGTH);
     }
-    // A part must not be stored as the whole.
+    // A partial response must not be stored as if it were the full body.
     if has_range
         && response.status() == StatusCode::OK
         && content_range(response.headers()).is_some()

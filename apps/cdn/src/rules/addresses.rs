@@ -32,8 +32,9 @@ const fn is_plain(byte: u8) -> bool {
         || matches!(byte, b',' | b':' | b'@' | b'[' | b']')
 }
 
-/// Whether a character is a delimiter in or between a path and a query. This includes the dot: `..`
-/// leaves a folder, but some servers don't recognize it when encoded.
+/// Whether a character is a delimiter within a path or a query, or between the two. The dot counts
+/// as one: `..` refers to the parent directory, but some servers don't recognize it when it is
+/// percent-encoded.
 const fn is_delimiter(byte: u8) -> bool {
     matches!(byte, b'.' | b'/' | b'?' | b'#' | b'&' | b'=' | b';' | b'+')
 }

@@ -59,7 +59,7 @@ pub fn freshen(stored: &mut HeaderMap, new: &HeaderMap) {
     for name in of_bytes {
         new.remove(name);
     }
-    // The age now comes from the new response.
+    // Drop the old `Age`: the age is computed from the 304 response.
     stored.remove(header::AGE);
     for name in new.keys() {
         stored.remove(name);

@@ -34,7 +34,7 @@ pub fn date(fields: &HeaderMap, name: &HeaderName) -> Option<SystemTime> {
     httpdate::parse_http_date(text.trim()).ok().or_else(|| parse_leniently(text.trim()))
 }
 
-/// Parses a date in any letter case, and whatever weekday it names (RFC 9111, section 4.2).
+/// Parses a date, ignoring letter case and an incorrect weekday (RFC 9111, section 4.2).
 fn parse_leniently(text: &str) -> Option<SystemTime> {
     const DAYS: [&str; 7] =
         ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];

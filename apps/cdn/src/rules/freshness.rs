@@ -11,7 +11,7 @@ use super::{
 
 const OLDEST: SystemTime = SystemTime::UNIX_EPOCH;
 /// Maximum heuristic freshness lifetime. It is long enough to shield the origin from bursts, and
-/// short enough that a new release or a deleted file shows without a purge.
+/// short enough that a new release or a deleted file becomes visible without a purge.
 const MAX_HEURISTIC: Duration = Duration::from_secs(10);
 
 /// The request time and response time of a fetch.
@@ -56,9 +56,9 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Computes a response's policy from its explicit directives, or else from a tenth of the time
-    /// since it was last modified (RFC 9111, section 4.2) but at most ten seconds, or else from
-    /// `defaults`.
+    /// Computes a response's policy from its explicit directives. Without any, the lifetime is a
+    /// tenth of the time since the response was last modified (RFC 9111, section 4.2), capped at
+    /// ten seconds. Failing that, `defaults` applies.
     pub fn new(
         status: StatusCode,
         fields: &HeaderMap,
@@ -75,7 +75,8 @@ impl Policy {
         // A response that always needs revalidation may be private to the requester.
         let grace = if lifetime.is_zero() { Duration::ZERO } else { defaults.grace };
         Self {
-            // No response predates HTTP; one that claims to is of unknown age.
+            // Clamp the age: a response that claims to be older than HTTP itself has an unknown
+            // age.
             born: times.came.checked_sub(age).map_or(OLDEST, |born| born.max(OLDEST)),
             lifetime,
             is_always_asked: control.no_cache,
@@ -126,8 +127,8 @@ impl Policy {
 }
 
 /// Whether a request asks for a stored response of this age to be revalidated, as a browser's
-/// reload does (RFC 9111, section 5.2.1). Any client can ask for that, so directives targeted at
-/// this cache override it.
+/// reload does (RFC 9111, section 5.2.1). Since any client can send such a request, response
+/// directives targeted at this cache override it.
 pub fn is_reload(request: &HeaderMap, stored: &HeaderMap, age: Duration) -> bool {
     let is_wanted = if request.contains_key(header::CACHE_CONTROL) {
         let control = Control::of(request);
@@ -144,7 +145,7 @@ fn age(fields: &HeaderMap, times: Times) -> Duration {
     let reported = match members(fields, &header::AGE).next() {
         None => Duration::ZERO,
         Some(digits) if digits.iter().all(u8::is_ascii_digit) => seconds(digits),
-        // The response has spent an unknown time in another cache.
+        // The `Age` is invalid, so the response has spent an unknown time in another cache.
         Some(_) => MAX_AGE,
     };
     let delay = times.came.duration_since(times.asked).unwrap_or_default();

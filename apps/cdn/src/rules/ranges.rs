@@ -17,8 +17,9 @@ pub enum RequestedRange {
     Nothing,
 }
 
-/// Returns the range that a request selects from a response with these headers and length. Multiple
-/// ranges aren't worth their cost: they select the whole body, as does an unknown unit.
+/// Returns the range that a request selects from a response with these headers and length. A
+/// request with multiple ranges gets the whole body, since supporting them isn't worth the cost. So
+/// does a request with an unknown range unit.
 pub fn wanted(request: &HeaderMap, fields: &HeaderMap, len: u64) -> RequestedRange {
     let Some(range) = request.get(header::RANGE) else { return RequestedRange::All };
     if request.get(header::IF_RANGE).is_some_and(|wanted| !is_same(wanted, fields)) {
@@ -27,8 +28,8 @@ pub fn wanted(request: &HeaderMap, fields: &HeaderMap, len: u64) -> RequestedRan
     parse(range.as_bytes(), len).unwrap_or(RequestedRange::All)
 }
 
-/// Turns the headers of a full response of `len` bytes into those for what the request selects.
-/// Returns the status, and the bytes to send.
+/// Rewrites the headers of a full response of `len` bytes for the range that the request selects.
+/// Returns the status, and the byte range to send.
 pub(crate) fn select(
     request: &HeaderMap,
     fields: &mut HeaderMap,
@@ -49,7 +50,7 @@ pub(crate) fn select(
     (status, part)
 }
 
-/// Parses `Content-Range` into the part, and the length of the whole.
+/// Parses `Content-Range` into the byte range and the total length.
 pub(crate) fn content_range(fields: &HeaderMap) -> Option<(Range<u64>, u64)> {
     let text = fields.get(header::CONTENT_RANGE)?.to_str().ok()?.strip_prefix("bytes ")?;
     let (part, len) = text.split_once('/')?;

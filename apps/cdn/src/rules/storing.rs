@@ -7,24 +7,26 @@ use super::{
     freshness::{Policy, allows_heuristic},
 };
 
-/// The class of requests that a stored response may serve. Each includes the previous ones.
+/// The class of requests that a stored response may be served to. Each variant includes the ones
+/// before it.
 ///
-/// A response is stored only if it may serve the requester's whole class. So a response to one user
-/// that isn't marked as shareable reaches no one else, and an identified user doesn't get a
-/// response meant for anonymous ones.
+/// A response is stored only if it may be served to every request in the requester's class. So a
+/// response to one user reaches no one else unless it is marked as shareable, and an identified
+/// user doesn't get a response meant for anonymous users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 pub enum Audience {
     /// Anonymous requests, for which heuristic freshness is allowed.
     Strangers,
-    /// Also requests with a `Cookie` or an API key. The response must have an explicit lifetime or
-    /// be public.
+    /// Anonymous requests, and requests with a `Cookie` or an API key. The response must have an
+    /// explicit lifetime or be public.
     Visitors,
-    /// Also requests with `Authorization` (RFC 9111, section 3.5).
+    /// All requests, including those with `Authorization` (RFC 9111, section 3.5).
     All,
 }
 
-/// Headers other than `Authorization` that identify a client. API clients have no cookies.
+/// Headers other than `Authorization` that identify a client. `Cookie` alone isn't enough, since
+/// API clients send no cookies.
 const CREDENTIALS: [HeaderName; 5] = [
     header::COOKIE,
     HeaderName::from_static("x-api-key"),
@@ -59,8 +61,8 @@ impl Audience {
     }
 }
 
-/// Whether concurrent anonymous requests may share a response even if later ones can't reuse it:
-/// the response has no explicit lifetime (RFC 9111, section 4.2.2).
+/// Whether concurrent anonymous requests may share a response even if later requests can't reuse
+/// it. This requires that the response has no explicit lifetime (RFC 9111, section 4.2.2).
 pub fn is_of_the_moment(status: StatusCode, fields: &HeaderMap, control: &Control) -> bool {
     allows_heuristic(status) && !control.no_cache && !has_lifetime(fields, control)
 }
@@ -81,7 +83,7 @@ pub enum Uncacheable {
     Forbidden,
     /// The response is for a single user.
     Private,
-    /// The requests that the response matches can't be determined.
+    /// The `Vary` header makes it impossible to tell which requests the response matches.
     Varies,
     /// The response could never be reused.
     Useless,
@@ -90,7 +92,7 @@ pub enum Uncacheable {
 /// Checks whether the response to a request may be stored (RFC 9111, section 3).
 ///
 /// # Errors
-/// Returns the reason why it may not.
+/// Returns the reason why the response may not be stored.
 pub fn check(
     (method, request): (&Method, &HeaderMap),
     (status, fields): (StatusCode, &HeaderMap),
@@ -104,7 +106,7 @@ pub fn check(
     }
     let is_understood = status.canonical_reason().is_some();
     if status.is_informational()
-        // These answer a range or a precondition, and neither is part of the cache key.
+        // These statuses depend on a range or a precondition, and neither is part of the cache key.
         || matches!(status.as_u16(), 206 | 304 | 412 | 416)
         || control.must_understand && !is_understood
     {
@@ -115,7 +117,8 @@ pub fn check(
     if is_forbidden || Control::of(request).no_store {
         return Err(Uncacheable::Forbidden);
     }
-    // A cookie lets any recipient act as its user, so no directive makes it shareable.
+    // Anyone who receives a user's cookie can act as that user, so no directive makes a cookie
+    // shareable.
     let sets_cookie =
         fields.contains_key(header::SET_COOKIE) && !control.hidden.contains(&header::SET_COOKIE);
     let audience = Audience::of(fields, control, policy);

@@ -11,7 +11,7 @@ pub struct Selection(Vec<(HeaderName, Vec<u8>)>);
 
 impl Selection {
     /// Builds the selection for a request and its response. Returns `None` if the response varies
-    /// on more than headers.
+    /// on something other than request headers.
     pub fn new(request: &HeaderMap, response: &HeaderMap) -> Option<Self> {
         let mut chosen = Vec::new();
         for name in members(response, &header::VARY) {
@@ -58,7 +58,7 @@ impl FromIterator<(HeaderName, Vec<u8>)> for Selection {
     }
 }
 
-/// Adds `Accept-Encoding` to a response's `Vary`, unless it is there.
+/// Adds `Accept-Encoding` to a response's `Vary`, unless it is already listed.
 pub(crate) fn vary_on_encoding(fields: &mut HeaderMap) {
     if !members(fields, &header::VARY).any(|name| name.eq_ignore_ascii_case(b"accept-encoding")) {
         fields.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));

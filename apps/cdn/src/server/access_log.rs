@@ -1,4 +1,4 @@
-//! The record of each request.
+//! The access log entry for each request.
 
 use std::{
     fmt,
@@ -22,7 +22,7 @@ pub struct Access {
     pub time: SystemTime,
     /// The client's address, as reported by trusted proxies.
     pub client: IpAddr,
-    /// The host that the client named.
+    /// The host that the client requested.
     pub host: Option<String>,
     /// The method.
     pub method: Method,
@@ -73,7 +73,7 @@ impl AccessLog {
     }
 }
 
-/// A request that is logged when this is dropped.
+/// A guard that logs its request when dropped.
 pub(super) struct Entry {
     access: Access,
     log: AccessLog,

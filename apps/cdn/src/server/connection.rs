@@ -48,11 +48,11 @@ const MAX_FIELDS: usize = 100;
 /// Maximum concurrent requests on an HTTP/2 connection.
 const MAX_STREAMS: u32 = 128;
 /// The HTTP/2 flow control windows, per stream and per connection. A WebSocket or upload whose
-/// origin doesn't read must not block the others.
+/// origin doesn't read must not block other streams.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
-/// Maximum unsent bytes in the kernel for a slow client: enough to keep it busy. More would cost
-/// memory per connection, and let some clients starve the others.
+/// Maximum unsent bytes in the kernel's socket buffer: enough to keep a slow client busy. More
+/// would cost memory per connection, and let some clients starve the others.
 #[cfg(target_os = "linux")]
 const MAX_UNSENT: u32 = 256 << 10;
 
@@ -104,7 +104,8 @@ impl Connection {
         });
     }
 
-    /// Makes a response hold its permit until it is sent, and ends an event stream on shutdown.
+    /// Keeps a response's file descriptor permit until the response is sent, and ends an event
+    /// stream on shutdown.
     pub(super) fn attach(
         &self,
         response: Response<Body>,

@@ -1,7 +1,7 @@
 //! Fair scheduling for connections that send a lot of data.
 //!
-//! Writes to a client that reads as fast as the server sends never block, so its connection would
-//! otherwise monopolize the thread.
+//! If a client reads as fast as the server sends, writes never block, so without yielding its
+//! connection would monopolize the thread.
 
 use std::{
     io::{self, IoSlice},
@@ -14,10 +14,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Bytes that a connection may write before it yields to others.
 const TURN: usize = 512 << 10;
 
-/// A stream that yields to other tasks after each [`TURN`].
+/// A stream that yields to other tasks after every [`TURN`] bytes written.
 pub(super) struct Fair<S> {
     stream: S,
-    /// The bytes written in this turn.
+    /// The bytes written since the last yield.
     written: usize,
 }
 
@@ -33,7 +33,8 @@ impl<S: Unpin> Fair<S> {
     ) -> Poll<io::Result<usize>> {
         if self.written >= TURN {
             self.written = 0;
-            // Its first poll wakes this task once the runtime has looked for other ready sockets.
+            // Polling `yield_now` once wakes this task again after the runtime has checked for
+            // other ready sockets.
             let _ = std::pin::pin!(tokio::task::yield_now()).poll(cx);
             return Poll::Pending;
         }

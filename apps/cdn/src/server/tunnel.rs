@@ -29,7 +29,7 @@ pub(super) struct Tunnel {
 }
 
 impl Tunnel {
-    /// Marks a request that asks for a tunnel with [`Upgrade`].
+    /// If a request asks for a tunnel, marks it with the [`Upgrade`] extension.
     pub(super) fn requested<B>(request: &mut Request<B>) -> Option<Self> {
         let is_connect = request.method() == Method::CONNECT;
         let protocol = match is_connect {
@@ -48,7 +48,8 @@ impl Tunnel {
         Some(Self { client: request.extensions_mut().remove()?, is_connect })
     }
 
-    /// Adapts the origin's response, and returns the tunnel's task if the origin has agreed.
+    /// Adapts the origin's response, and returns the tunnel's task if the origin accepted the
+    /// upgrade.
     pub(super) fn open(
         self,
         response: &mut Response<Body>,

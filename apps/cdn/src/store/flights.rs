@@ -1,4 +1,4 @@
-//! Flights: requests to the origin that other requests wait for.
+//! Request collapsing. A *flight* is a request to the origin that other requests wait for.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -16,20 +16,21 @@ use crate::{clock::generation, purge::KeyPurge};
 /// response requested before the oldest retained purge isn't stored.
 const MAX_PURGES: usize = 1024;
 
-/// An id that distinguishes a flight from others for its URL, even across restarts.
+/// An id that distinguishes an origin fetch from other fetches of the same URL, even across
+/// restarts.
 pub(crate) type FlightId = u64;
-/// The id of a solo flight, which neither waits for other flights nor can be waited for.
+/// The id of a solo flight: a fetch that neither waits for other fetches nor can be waited for.
 pub(crate) const NO_FLIGHT: FlightId = 0;
 
-/// The outcome of a flight, shared with the requests that wait for it.
+/// The outcome of an origin fetch, shared with the requests that wait for it.
 #[derive(Clone)]
 pub(crate) enum FlightOutcome {
     /// Nothing to share: waiters may find the response in the store.
     Nothing,
     /// The origin failed.
     Failed(StatusCode),
-    /// A response only for the waiting requests from this client address, since it may differ for
-    /// other clients.
+    /// A response that is shared only with waiting requests from this client address, since other
+    /// clients may get a different one.
     Shared(Arc<Stored>, Option<IpAddr>),
 }
 
@@ -43,7 +44,7 @@ pub(crate) enum FlightRole {
     Changed,
 }
 
-/// A request that waits for a flight.
+/// A request that waits for another request's origin fetch.
 pub(crate) struct Follower(watch::Receiver<FlightOutcome>);
 
 impl Follower {
@@ -56,7 +57,7 @@ impl Follower {
 
 #[derive(Default)]
 pub(super) struct InFlight {
-    /// The flights that requests can wait for, by cache key.
+    /// The origin fetches that requests can wait for, by cache key.
     flights: BTreeMap<Arc<str>, (FlightId, watch::Sender<FlightOutcome>)>,
     /// Total number of purges so far.
     generation: u64,
@@ -79,7 +80,7 @@ impl InFlight {
 }
 
 impl ResponseStore {
-    /// Starts or joins the flight for `key`, unless its row has changed from `known`.
+    /// Starts or joins the origin fetch for `key`, unless the key's row has changed from `known`.
     pub(crate) fn join_flight(self: &Arc<Self>, key: &Arc<str>, known: Option<&Row>) -> FlightRole {
         let mut in_flight = self.in_flight();
         if let Some((_, sender)) = in_flight.flights.get(key) {
@@ -99,13 +100,13 @@ impl ResponseStore {
         FlightRole::Leader(Flight { store, key: key.clone(), generation, id: Some(id) })
     }
 
-    /// Starts a flight for a single client, which other requests can't join.
+    /// Starts an origin fetch for a single client, which other requests can't join.
     pub(crate) fn solo_flight(self: &Arc<Self>, key: &Arc<str>) -> Flight {
         let generation = self.in_flight().generation;
         Flight { store: self.clone(), key: key.clone(), generation, id: None }
     }
 
-    /// Joins one particular flight, unless it has ended.
+    /// Joins the origin fetch with this id, unless it has ended.
     #[cfg(feature = "mesh")]
     pub(crate) fn follow(&self, key: &str, id: FlightId) -> Option<Follower> {
         self.in_flight().sender(key, id).map(|sender| Follower(sender.subscribe()))
@@ -115,7 +116,7 @@ impl ResponseStore {
         self.in_flight().sender(key, id).is_some_and(|sender| sender.receiver_count() > 0)
     }
 
-    /// Wakes the requests waiting for a flight, and prevents others from joining it.
+    /// Wakes the requests waiting for an origin fetch, and prevents others from joining it.
     pub(crate) fn dismiss(&self, key: &str, id: FlightId) {
         let mut in_flight = self.in_flight();
         if in_flight.sender(key, id).is_some() {
@@ -123,7 +124,7 @@ impl ResponseStore {
         }
     }
 
-    /// Records a hint for a URL, unless a response is stored.
+    /// Records how to handle later requests for a URL, unless a response is stored for it.
     pub(crate) fn set_hint(&self, key: &Arc<str>, row: Row) {
         let _guard = self.in_flight();
         if !matches!(self.rows.peek(key), Some(Row::Stored(..))) {
@@ -138,7 +139,7 @@ pub(crate) struct Flight {
     key: Arc<str>,
     /// The number of purges when the flight started.
     generation: u64,
-    /// `None` for a solo flight.
+    /// `None` for a fetch that other requests can't join.
     id: Option<FlightId>,
 }
 
@@ -182,7 +183,7 @@ impl Flight {
         !is_purged
     }
 
-    /// Returns the URL's responses, which it loads from the disk tier unless they are in memory.
+    /// Returns the URL's responses, loading them from the disk tier unless they are in memory.
     pub(crate) async fn load(&self) -> Arc<[Arc<Stored>]> {
         if let Some(Row::Stored(known, _)) = self.store.rows.peek(&self.key) {
             return known;
@@ -192,7 +193,8 @@ impl Flight {
             None => Vec::new(),
         };
         let in_flight = self.store.in_flight();
-        // A solo flight may have been overtaken by one that stored a newer response.
+        // If this fetch wasn't collapsed, a concurrent fetch may have stored a newer response
+        // meanwhile.
         if let Some(Row::Stored(known, _)) = self.store.rows.peek(&self.key) {
             return known;
         }
@@ -212,7 +214,7 @@ impl Flight {
         }
     }
 
-    /// Records a hint for the URL, unless a response is stored.
+    /// Records how to handle later requests for the URL, unless a response is stored for it.
     pub(crate) fn set_hint(&self, row: Row) {
         self.store.set_hint(&self.key, row);
     }

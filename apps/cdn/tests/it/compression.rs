@@ -17,7 +17,7 @@ fn text() -> String {
     "All work and no play.\n".repeat(10_000)
 }
 
-/// Decodes as much as there is.
+/// Decompresses as much as possible of a stream that may be incomplete.
 fn decode(coding: &str, bytes: &[u8]) -> String {
     let mut text = Vec::new();
     let _ = match coding {

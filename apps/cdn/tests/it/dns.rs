@@ -1,4 +1,4 @@
-//! The name server, over its sockets.
+//! Tests of the name server over UDP and TCP.
 
 use std::{future::pending, net::SocketAddr, num::NonZeroU32};
 

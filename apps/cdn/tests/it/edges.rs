@@ -74,7 +74,7 @@ pub(crate) async fn three(mesh: &str, source: Source) -> Vec<TestEdge> {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-    // Edges don't use each other's responses until they know of the same purges.
+    // Edges don't use each other's responses until they have applied the same purges.
     let receipt = all[0].edge.purge(Purge { scope: Scope::All, is_soft: false }).await.unwrap();
     assert_eq!((receipt.edges, receipt.done), (3, 3));
     all
@@ -128,7 +128,7 @@ async fn what_an_earlier_release_stored_for_one_user_goes_to_nobody() {
                 None => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         };
-        // The earlier release recorded no audience, and also stored cookies.
+        // The earlier release didn't record who may receive a response, and it stored cookies.
         let mut records: Vec<BTreeMap<String, Value>> = ciborium::from_reader(&row[..]).unwrap();
         let record = &mut records[0];
         record.remove("audience").unwrap();

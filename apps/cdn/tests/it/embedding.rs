@@ -26,7 +26,7 @@ use tokio::{
 
 use crate::{MockOrigin, request, response};
 
-/// Switches to a protocol that greets, as a WebSocket's handshake does.
+/// Accepts a WebSocket upgrade, and writes a greeting to the upgraded connection.
 async fn upgrade(request: axum::extract::Request) -> Response<axum::body::Body> {
     assert_eq!(request.headers()["upgrade"], "websocket");
     #[expect(clippy::disallowed_methods, reason = "it ends after its greeting")]
@@ -90,7 +90,7 @@ async fn routes_keep_them_under_an_edge() {
     one.node.shutdown().await;
 }
 
-/// An origin that wants a tenant, and keeps the tenants' responses apart.
+/// An origin that requires a `tenant` header, and caches each tenant's responses separately.
 #[derive(Clone)]
 struct Tenants(MockOrigin);
 

@@ -1,7 +1,8 @@
-//! Generated histories through three edges, held against what one edge allows.
+//! Runs random request histories through three edges, and checks that a single edge could have
+//! behaved the same way.
 //!
-//! Each history has a URL of its own, and many run at once, while an edge may freeze or restart.
-//! `AETHER_HISTORIES` says how many there are, and `AETHER_SEED` which is the first.
+//! Each history has its own URL, and many run at once, while an edge may freeze or restart.
+//! `AETHER_HISTORIES` sets the number of histories, and `AETHER_SEED` the seed of the first.
 
 #![expect(clippy::disallowed_methods, reason = "real edges take real time")]
 
@@ -22,20 +23,20 @@ use self::{
     plan::{Action, Plan, Trouble, Visit},
 };
 
-/// The histories that run at once, under one fault.
+/// The number of histories that run concurrently during one fault.
 const ROUND: u64 = 100;
 
-/// What a visitor has got.
+/// The result of a client's request.
 #[derive(Debug)]
 enum Got {
     Left,
     Failed(String),
-    /// The version of the page, and the visit for which the origin made the response.
+    /// The version of the page, and the request for which the origin generated the response.
     Page {
         version: u64,
         made_for: usize,
     },
-    /// The version that the visitor's write has made.
+    /// The page version that the client's write created.
     Saved(u64),
 }
 
@@ -79,7 +80,8 @@ async fn visit(cluster: &Cluster, plan: &Plan, number: usize, visit: &Visit) -> 
     Outcome { began, ended: Instant::now(), got }
 }
 
-/// Returns the latest version that a write at one of these edges had acknowledged by a time.
+/// Returns the latest page version whose write was acknowledged before `by`, at an edge that
+/// satisfies `at`.
 fn acknowledged(plan: &Plan, outcomes: &[Outcome], by: Instant, at: impl Fn(usize) -> bool) -> u64 {
     let saved = plan.visits.iter().zip(outcomes).filter_map(|(visit, outcome)| match outcome.got {
         Got::Saved(version) if outcome.ended < by && at(visit.edge) => Some(version),
@@ -88,8 +90,8 @@ fn acknowledged(plan: &Plan, outcomes: &[Outcome], by: Instant, at: impl Fn(usiz
     saved.max().unwrap_or(0)
 }
 
-/// Returns what one edge would not have allowed. `faulty` says which edges were frozen, down or cut
-/// off at some time.
+/// Returns the violations: outcomes that a single edge could not have produced. `faulty` says which
+/// edges were frozen, down or partitioned at some time.
 fn judge(plan: &Plan, outcomes: &[Outcome], asked: &[usize], faulty: [bool; 3]) -> Vec<String> {
     let (mut wrong, has_fault) = (Vec::new(), faulty.contains(&true));
     let has_write = plan.visits.iter().any(|visit| visit.action == Action::Write);
@@ -102,7 +104,8 @@ fn judge(plan: &Plan, outcomes: &[Outcome], asked: &[usize], faulty: [bool; 3]) 
             Got::Left => check(matches!(visit.action, Action::Leave(_)), "never ended"),
             Got::Failed(ref why) => {
                 let has_failed = matches!(plan.trouble, Trouble::Breaks | Trouble::Fails);
-                // A body may have come from the edge that has died, or its file has changed.
+                // A body may be cut short if it came from an edge that died, or if its file
+                // changed.
                 let may_break = plan.is_storable() && (has_fault || plan.is_large() && has_write);
                 let is_excused = may_break && !why.starts_with("status");
                 check(has_failed || faulty[visit.edge] || is_excused, "failed");
@@ -123,7 +126,7 @@ fn judge(plan: &Plan, outcomes: &[Outcome], asked: &[usize], faulty: [bool; 3]) 
     wrong
 }
 
-/// Checks that all edges have forgotten what was replaced, once they are well again.
+/// Checks that no edge serves an overwritten version once the faults have healed.
 async fn judge_afterwards(cluster: &Cluster, plan: &Plan, outcomes: &[Outcome]) -> Vec<String> {
     let known = acknowledged(plan, outcomes, Instant::now(), |_| true);
     let reads = (0..3).filter(|_| known > 0 && plan.is_storable()).map(async |edge| {

@@ -115,7 +115,8 @@ async fn what_may_have_been_done_is_not_done_again() {
     assert_eq!(ask(&both, "GET").await.unwrap().0, 200);
 }
 
-/// Serves requests, but closes a connection just as it is reused after an idle second.
+/// Serves requests, but closes a connection when a request arrives after it has been idle for a
+/// second.
 async fn serve_until_idle(mut stream: TcpStream) {
     let mut head: Vec<u8> = Vec::new();
     loop {

@@ -1,8 +1,9 @@
-//! A property: of two visitors at a time, neither sees anything of the other.
+//! A property test: of two concurrent users, neither sees any of the other's data.
 //!
-//! The origin draws each response's headers. Unless they say that it is for the asker's whole
-//! class, its body names the asker. Whenever it sets a cookie, so does the cookie, and so does the
-//! body unless the headers single the cookie out.
+//! The origin picks each response's headers at random. The body contains the user's name, unless
+//! the headers declare the response shareable with all requests of that user's class. Any cookie
+//! that the origin sets contains the name too. If it sets one, the body also contains the name,
+//! unless the headers exclude just the cookie from caching.
 
 use std::sync::{Arc, Mutex};
 
@@ -18,11 +19,11 @@ use crate::{request, response};
 
 /// The number of seeds, unless `AETHER_SEEDS` overrides it.
 const SEEDS: u64 = 10;
-/// The exchanges of a seed, two at a time.
+/// The number of exchanges per seed. Requests are sent two at a time.
 const EXCHANGES: usize = 1000;
 
-/// Directives, and the widest class of askers for which they promise the same response: 1 is
-/// anonymous, 2 has a cookie or an API key, 3 has `Authorization`.
+/// Directives, each with the widest class of requests that may share the response: 1 is anonymous,
+/// 2 has a cookie or an API key, 3 has `Authorization`.
 const CONTROLS: [(&str, u8); 12] = [
     ("x-nothing: 1", 1),
     ("cache-control: no-store", 0),
@@ -90,7 +91,7 @@ impl Origin for Application {
     }
 }
 
-/// Returns all that a visitor gets, and whether it was stored.
+/// Returns everything that a user receives, and whether it came from the cache.
 async fn visit(
     cache: &EdgeCache,
     application: &Application,
@@ -123,7 +124,7 @@ async fn no_visitor_sees_anything_of_another() {
             assert!(!ann.0.contains("~bob~"), "seed {seed}: {}", ann.0);
             assert!(!bob.0.contains("~ann~"), "seed {seed}: {}", bob.0);
             hits += usize::from(ann.1) + usize::from(bob.1);
-            // A soft purge stands for the passing of time.
+            // A soft purge simulates the expiry of the responses.
             match application.pick(&[0, 0, 0, 0, 0, 0, 1, 1, 1, 2]) {
                 1 => drop(cache.purge(&Purge { scope: Scope::All, is_soft: true })),
                 2 => cache = EdgeCache::new(options),

@@ -1,4 +1,4 @@
-//! The server as a reverse proxy, seen from both of its sockets.
+//! Tests of the server as a reverse proxy, which observe both the client side and the origin side.
 
 use std::{convert::Infallible, net::SocketAddr, num::NonZeroU32, time::Duration};
 
@@ -17,7 +17,7 @@ use tokio::{
     task::JoinSet,
 };
 
-/// An edge, and the listener of its origin, which the test plays.
+/// An edge, and the listener on which the test acts as the edge's origin.
 struct World {
     at: SocketAddr,
     origin: TcpListener,
@@ -43,7 +43,7 @@ impl World {
         client
     }
 
-    /// Takes a request at the origin, and answers it with a head.
+    /// Accepts a request at the origin, and replies with the given response head.
     async fn answer(&self, head: &str) -> (String, TcpStream) {
         let mut server = self.origin.accept().await.unwrap().0;
         let request = read_head(&mut server).await;
@@ -51,7 +51,8 @@ impl World {
         (request, server)
     }
 
-    /// Returns the heads that the origin and the client see.
+    /// Returns the request head that the origin receives, and the response head that the client
+    /// receives.
     async fn exchange(&self, request: &str, response: &str) -> (String, String) {
         let mut client = self.send(request).await;
         let response = format!("{response}\ncontent-length: 0\nconnection: close");
@@ -167,7 +168,8 @@ async fn cookies_that_http_2_has_split_are_joined() {
 const SWITCHED: &str = "HTTP/1.1 101 Switching Protocols\nconnection: upgrade\nupgrade: websocket\n\
                         sec-websocket-protocol: chat";
 
-/// Checks that bytes pass both ways, and so does the end.
+/// Checks that bytes are relayed in both directions, and that the client's close reaches the
+/// server.
 async fn talk(mut client: impl AsyncRead + tokio::io::AsyncWrite + Unpin, mut server: TcpStream) {
     for byte in 0..3 {
         client.write_u8(byte).await.unwrap();
@@ -198,7 +200,7 @@ async fn a_websocket_connects_by_upgrade() {
 async fn a_websocket_connects_by_extended_connect() {
     let mut world = World::new(|server| server).await;
     let mut sender = world.http2().await;
-    // The server's settings have come once it has answered something.
+    // Send a request first: its response shows that the server's HTTP/2 settings have arrived.
     let get = sender.send_request(Request::get("http://a/").body(Body::empty()).unwrap());
     tokio::join!(get, world.answer("HTTP/1.1 204 No Content\nconnection: close")).0.unwrap();
     let protocol = hyper::ext::Protocol::from_static("websocket");

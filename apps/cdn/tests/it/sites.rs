@@ -1,4 +1,4 @@
-//! A site's rules, figures, purges and partners.
+//! A site's rules, traffic statistics, purges and partners.
 
 use aether_cdn::{Body, Edge, EdgeCache, EdgeError, PartnerTicket, PathRule, Purge, Scope, Source};
 use aether_crdt::Spaces;
@@ -78,7 +78,7 @@ async fn a_purge_counts_after_one_from_a_clock_that_is_ahead_and_stays_in_its_si
     assert_eq!(other.edge.purge(purge(Scope::Tag("t".into()))).await.unwrap().responses, 1);
     assert!(is_hit(&one, "/").await);
 
-    // Both this edge's own row, and that of an earlier release.
+    // Test both this edge's own purge row, and a row in an earlier release's format.
     let rows = space.map::<String, ciborium::Value>("site");
     let own = rows.prefix("purged Tag").next().unwrap().unwrap().0;
     for row in [own, "purged Tag(\"t\")".to_owned()] {
@@ -184,7 +184,7 @@ async fn a_partner_serves_and_is_believed_in_nothing() {
     for one in edges.iter().chain([&guest]) {
         until("all to meet", async || one.edge.edges().await == 4).await;
     }
-    // The ticket outlives the edge that has made it.
+    // The ticket stays valid after the edge that issued it has stopped.
     let maker = edges.pop().unwrap();
     maker.edge.set_draining(true).await;
     maker.node.shutdown().await;

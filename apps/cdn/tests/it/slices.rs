@@ -14,7 +14,7 @@ use http::{Request, Response};
 
 use crate::{MockOrigin, ask, request, response};
 
-/// The size of a slice in a cache of [`small_cache`], and of the film.
+/// The size of a slice in a [`small_cache`], and the size of the test video.
 const SLICE: usize = 64 << 10;
 const LEN: usize = 40 * SLICE + 7;
 
@@ -28,7 +28,7 @@ fn film(version: u64) -> &'static str {
     &FILMS[version as usize].get_or_init(make)[..LEN]
 }
 
-/// Answers as a file server does, with these further headers.
+/// Responds like a file server, with these extra headers.
 fn serve<B>(request: &Request<B>, version: u64, said: &str) -> Response<Body> {
     let (said, film) = (format!("accept-ranges: bytes\n{said}"), film(version));
     match wanted(request.headers(), response(200, &said, "").headers(), LEN as u64) {
@@ -42,7 +42,7 @@ fn serve<B>(request: &Request<B>, version: u64, said: &str) -> Response<Body> {
     }
 }
 
-/// Returns a file server, and the version of its film.
+/// Returns a file server, and the version of the video that it serves.
 fn origin() -> (MockOrigin, Arc<AtomicU64>) {
     let version = Arc::new(AtomicU64::new(1));
     let current = version.clone();

@@ -49,7 +49,7 @@ async fn nobody_gets_what_is_for_another() {
         for who in [ANN, BOB, "authorization: bob"] {
             assert_eq!(of(who).await.0, 502, "{said}: {who}");
         }
-        // Anonymous clients share what was fresh once.
+        // Anonymous clients may get a stale response, provided that it was once fresh.
         let is_kept = said == "etag: \"1\"";
         assert_eq!(of("").await.0, if is_kept { 200 } else { 502 }, "{said}");
     }

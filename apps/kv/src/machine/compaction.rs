@@ -10,7 +10,7 @@ use crate::error::Error;
 /// The maximum number of records, and of stored responses, that one purge visits.
 const MAX_PURGE_ROWS: usize = 1024;
 
-/// The bytes of visited records at which a purge stops.
+/// A purge stops once it has visited this many bytes of records.
 const MAX_PURGE_BYTES: u64 = 8 << 20;
 
 /// How long a response is stored for retries, in milliseconds.
@@ -19,14 +19,15 @@ const RESPONSE_TTL_MILLIS: u64 = 3_600_000;
 /// How many revisions a restore skips if the clock is behind: more than a store creates in a day.
 const LEAP: i64 = 1 << 34;
 
-/// The start of the clock that restores derive revisions from: 2025-01-01, in Unix milliseconds.
+/// The epoch of the clock from which a restore derives its new revision: 2025-01-01, in Unix
+/// milliseconds.
 const EPOCH: u64 = 1_735_689_600_000;
 
-/// Revisions per millisecond on that clock: faster than a store can sustain, and slow enough for
-/// revisions to fit in 14 digits until 2056.
+/// The rate of the restore clock, in revisions per millisecond. It is faster than a store can
+/// sustain, and slow enough for revisions to fit in 14 digits until 2056.
 const PER_MILLISECOND: u64 = 100;
 
-/// The lowest 16-digit revision. A store only gets this far through [`leap`].
+/// The lowest 16-digit revision. A store only reaches it by calling [`leap`].
 const LEAPT: i64 = 1_000_000_000_000_000;
 
 pub(super) fn compact(writer: &mut Writer<'_, '_>, revision: i64) -> Result<(), Error> {
@@ -38,12 +39,12 @@ pub(super) fn compact(writer: &mut Writer<'_, '_>, revision: i64) -> Result<(), 
     Ok(())
 }
 
-/// Jumps past every revision that a client may have seen and compacts the history, so that clients
-/// reload their caches.
+/// Raises the revision past every revision that a client may have seen, and compacts the history,
+/// so that clients reload their caches.
 ///
 /// The new revision comes from a clock that runs faster than any store writes, so it also exceeds
-/// the revisions of an earlier restore of the same backup. It has at most 14 digits, the most that
-/// Lua prints exactly, unless the current revision is already longer.
+/// the revisions of an earlier restore of the same backup. Unless the current revision is already
+/// longer, the new revision has at most 14 digits, which is the most that Lua prints exactly.
 pub(super) fn advance(writer: &mut Writer<'_, '_>, past: i64, time: u64) {
     match writer.meta.revision.max(past) {
         LEAPT.. => leap(writer, past, time),
@@ -64,7 +65,7 @@ fn move_to(writer: &mut Writer<'_, '_>, past: i64, clock: u64) {
     writer.meta.is_restoring = false;
 }
 
-/// Returns the time index keys of the stored responses that have expired, oldest first.
+/// Returns the keys, in the index by time, of the stored responses that have expired, oldest first.
 fn due_results(rows: &impl Rows, time: u64) -> impl Iterator<Item = Vec<u8>> {
     let from = rows.meta().forgotten;
     let to = time.saturating_sub(RESPONSE_TTL_MILLIS);

@@ -16,7 +16,8 @@ impl Cost {
     pub(crate) const FREE: Self = Self { per_byte: 0, per_key: 0 };
     pub(crate) const UNENCODED: Self = Self { per_byte: 1, per_key: 192 };
     pub(crate) const PROTOBUF: Self = Self { per_byte: 2, per_key: 128 };
-    /// Covers both the tree of JSON values, with bytes in base64, and the serialized text.
+    /// The cost of a JSON response: the tree of JSON values, with bytes in base64, plus the
+    /// serialized text.
     #[cfg(feature = "door")]
     pub(crate) const JSON: Self = Self { per_byte: 4, per_key: 1024 };
 
@@ -85,7 +86,8 @@ impl Meter {
     }
 
     /// Returns a meter for keys that are held only for sorting. Even a small response may need to
-    /// sort many keys, so this meter never fails if the response has a guaranteed size.
+    /// sort many keys, so if the response is guaranteed to be built, the returned meter never
+    /// fails.
     pub(super) fn for_sorting(&self) -> Self {
         let mut meter = Self::within(&self.budget, Cost::UNENCODED, u64::MAX);
         meter.assure(if self.assured > 0 { u64::MAX } else { 0 });

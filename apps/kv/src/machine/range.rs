@@ -39,8 +39,8 @@ fn passes_filters(request: &RangeRequest, version: &Version) -> bool {
 pub(super) enum Ties {
     /// As in etcd.
     Ascending,
-    /// For responses that are stored for retries. They are replicated state, so their order must
-    /// stay the same across releases.
+    /// The order used in responses that are stored for retries. Those are replicated state, so
+    /// their order must stay the same across releases.
     Descending,
 }
 

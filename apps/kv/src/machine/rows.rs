@@ -123,7 +123,7 @@ pub(crate) struct Version {
     pub(crate) mod_revision: i64,
     #[prost(uint64)]
     pub(crate) sub: u64,
-    /// 0 for a deletion.
+    /// The key's version, or 0 for a deletion.
     #[prost(int64)]
     pub(crate) version: i64,
     #[prost(int64)]
@@ -217,8 +217,7 @@ fn lease_id(bytes: &[u8]) -> i64 {
     bytes.last_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes))
 }
 
-/// Read access to a store's rows, either in a snapshot or during a command.
-/// The store's typed reads.
+/// Typed read access to a store's rows, either in a snapshot or during a command.
 pub(crate) trait Rows: ReadRows {
     fn meta(&self) -> Meta {
         Meta::from_row(self.get(META))
@@ -236,7 +235,7 @@ pub(crate) trait Rows: ReadRows {
                 let found = self.version(key).map(|version| (Bytes::copy_from_slice(key), version));
                 return Box::new(found.into_iter());
             }
-            // No upper bound: stop at the first row after the `k` rows.
+            // The range has no upper bound, so stop at the end of the rows with the prefix `k`.
             [0] => b"l".to_vec(),
             end => index_key(end),
         };

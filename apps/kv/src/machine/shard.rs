@@ -4,8 +4,8 @@
 //! slot*, so a range of slots is a contiguous range of rows. The shard's own state, not the map's
 //! table, decides which slots it owns.
 //!
-//! Slots move to another shard in three steps: the source releases them, the target adopts their
-//! rows, and the source discards those rows. Each step tolerates being repeated or applied late.
+//! Slots move to another shard in three steps: the source releases the slots, the target adopts
+//! their rows, and the source discards those rows. Each step is safe to repeat or to apply late.
 
 use aether_consensus::ReadRows as _;
 use bytes::Bytes;

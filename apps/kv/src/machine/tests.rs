@@ -57,7 +57,7 @@ async fn a_member_without_memory_for_responses_reaches_the_same_state() {
             assert!(matches!(outcome, Ok(_) | Err(Error::Unrecorded)));
             answered.push(outcome.is_ok());
         }
-        // Rows from `t` on contain log timestamps, which differ between runs.
+        // Rows with the prefix `t` or later contain log timestamps, which differ between runs.
         let rows = store.0.group.query_local(|_, view| view.range(&b"a"[..]..b"t").collect());
         let rows: Vec<(Vec<u8>, Vec<u8>)> = rows.unwrap();
         (answered, rows)

@@ -44,7 +44,7 @@ fn holds(rows: &impl Rows, compare: &Compare) -> bool {
         }
     };
     let mut found = live(rows, &compare.key, &compare.range_end, 0).map(|(_, version)| version);
-    // An empty range is compared as one missing key.
+    // A range without keys is compared as if it were a single missing key.
     test(&found.next().unwrap_or_default()) && found.all(|version| test(&version))
 }
 
@@ -62,7 +62,7 @@ pub(crate) const MAX_UPDATE: u64 = 128 << 20;
 /// The fixed memory overhead of a changed key until it is written to disk.
 const CHANGE_OVERHEAD: u64 = 512;
 
-/// How often a changed key or value is copied before it is written to disk.
+/// How many times a changed key or value is copied before it is written to disk.
 const CHANGE_COPIES: u64 = 4;
 
 /// The branches and operations that a transaction will run.
@@ -110,8 +110,8 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// Adds a read to the response bound: `bytes` from the old state, plus everything that was put
-    /// so far, which the read may also return.
+    /// Adds a read to the upper bound on the response size. The read may return `bytes` from the
+    /// old state, plus everything that the transaction has put so far.
     fn count(&mut self, bytes: impl FnOnce() -> u64) -> Result<(), Error> {
         self.read = self.read.map(|read| read + bytes() + self.written);
         if self.read > Some(MAX_UPDATE) { Err(Error::LargeResponse) } else { Ok(()) }

@@ -73,7 +73,7 @@ pub(crate) fn extent(request: &TxnRequest) -> Extent {
 /// The keys that a branch or an operation may change.
 #[derive(Default)]
 struct Writes<'a> {
-    /// The keys that are put, each with whether a put requires the key to exist.
+    /// The keys that are put, each with a flag for whether a put requires the key to exist.
     puts: BTreeMap<&'a [u8], bool>,
     deletes: Vec<&'a DeleteRangeRequest>,
 }
@@ -106,7 +106,7 @@ fn check_txn(request: &TxnRequest, max_ops: usize, depth: usize) -> Result<Write
             return Err(Error::Invalid("invalid comparison: unknown operator or target"));
         }
     }
-    // Only one branch runs, so the two may overlap.
+    // Only one branch runs, so the two branches may write the same keys.
     let mut writes = check_branch(&request.success, left, depth)?;
     writes.extend(check_branch(&request.failure, left, depth)?);
     Ok(writes)

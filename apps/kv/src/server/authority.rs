@@ -1,10 +1,10 @@
 //! Works around HTTP/2 requests with an invalid `:authority` header.
 //!
-//! etcd's Go client sends `http://HOST:PORT` as the authority of maintenance calls up to 3.4, and
-//! `#initially=[...]` for all calls in 3.5.0. etcd ignores the header, but `h2` resets such
-//! streams. So the header is renamed before `h2` sees it. The new name has the same length, which
-//! keeps the HPACK tables of both sides in sync. Go sends `:authority` as the last pseudo-header,
-//! so a regular header is valid in its place.
+//! Up to version 3.4, etcd's Go client sends `http://HOST:PORT` as the authority of maintenance
+//! calls. In 3.5.0, it sends `#initially=[...]` for all calls. etcd ignores the header, but `h2`
+//! resets such streams. So the header is renamed before `h2` sees it. The new name has the same
+//! length, which keeps the HPACK tables of both sides in sync. Go sends `:authority` as the last
+//! pseudo-header, so a regular header is valid in its place.
 
 use std::{
     io,
@@ -26,7 +26,8 @@ const HEADERS: u8 = 1;
 const PADDED_OR_PRIORITY: u8 = 0x28;
 /// The first byte of an HPACK literal with incremental indexing that is named `:authority`.
 const AUTHORITY: u8 = 0x41;
-/// The same for the name `set-cookie`, which the server ignores.
+/// The first byte of an HPACK literal with incremental indexing that is named `set-cookie`, a
+/// header that the server ignores.
 const IGNORED: u8 = 0x77;
 
 /// Consumes an HPACK integer that starts in the low `bits` of the first byte.

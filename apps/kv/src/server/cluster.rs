@@ -139,7 +139,8 @@ pub(super) fn snapshot(caller: Caller, _: Messages<Empty>) -> Messages<SnapshotR
     let chunks = stream::once(backup).try_flatten();
     let responses = stream::unfold(Box::pin(chunks.peekable()), |mut chunks| async move {
         let blob = chunks.next().await?;
-        // The size isn't known in advance, and clients stop reading at 0.
+        // The size isn't known in advance, and clients stop reading when `remaining_bytes` is 0, so
+        // report 1 until the last chunk.
         let remaining_bytes = chunks.as_mut().peek().await.is_some().into();
         let response = |blob| SnapshotResponse { header: None, remaining_bytes, blob };
         Some((blob.map(response).map_err(Status::from), chunks))

@@ -29,9 +29,9 @@ use crate::{
     store::Store,
 };
 
-/// How long a stream that requires a leader survives without one.
+/// How long a stream that requires a leader stays open while there is no leader.
 const LEADERLESS: Duration = Duration::from_secs(3);
-/// How often such a stream checks for a leader.
+/// How often a stream that requires a leader checks that there is one.
 const LEADER_CHECK: Duration = Duration::from_secs(1);
 
 pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;

@@ -16,7 +16,7 @@ use crate::error::Error;
 const MAX_MESSAGE: usize = 2 << 20;
 /// The maximum size of a JSON message. It is larger because values are in base64.
 const MAX_JSON: usize = 2 * MAX_MESSAGE;
-/// How often a request is copied before it is in the log.
+/// How many times a request is copied before it is in the log.
 const COPIES: usize = 4;
 /// How long the rest of a rejected body is read and discarded. Closing earlier would reset the
 /// connection, and the client could miss the error.
@@ -77,7 +77,8 @@ impl JsonReader {
     async fn next(&mut self) -> Result<Option<Value>, Status> {
         loop {
             let mut values = serde_json::Deserializer::from_slice(&self.buffer).into_iter();
-            // Each attempt parses the whole buffer, so only try when it could end with an object.
+            // Each attempt parses the whole buffer, so only try if the buffer ends with a closing
+            // brace.
             let may_be_whole = self.buffer.trim_ascii_end().ends_with(b"}");
             if let Some(Ok(value)) = may_be_whole.then(|| values.next()).flatten() {
                 self.buffer.drain(..values.byte_offset());

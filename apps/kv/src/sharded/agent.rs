@@ -1,6 +1,7 @@
 //! The tasks that reconcile a node's Raft groups with the shard table.
 //!
-//! They are stateless: each round compares the table with the actual state, and takes one step.
+//! The tasks are stateless: each round compares the table with the actual state, and takes one
+//! step.
 
 use std::{
     collections::BTreeSet,
@@ -31,13 +32,14 @@ use crate::{
     maintenance::submit,
 };
 
-/// The delay between rounds for a shard that is changing.
+/// The delay between reconciliation rounds for a shard that is changing.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The delay between rounds for a settled shard, and after an error.
+/// The delay between reconciliation rounds for a stable shard, and after an error.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often calls retry nodes that had failed, and preferred leaders reclaim their shards.
+/// How often previously failed nodes are tried again for calls, and how often preferred leaders
+/// take back the leadership of their shards.
 const FAILBACK_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Debug, thiserror::Error)]
@@ -72,8 +74,8 @@ pub(super) async fn forget_shards(node: &Node, directory: &str) -> Result<(), Op
     Ok(())
 }
 
-/// Deletes leftover shards of a map whose directory is gone, so that a new map with the same name
-/// doesn't reuse them.
+/// Deletes the leftover shards of a map whose directory group is gone, so that a new map with the
+/// same name doesn't reuse them.
 pub(super) async fn clear_remains(node: &Node, directory: &str) -> Result<(), OpenError> {
     if raft::list(node).await?.iter().any(|name| name == directory) {
         return Ok(());
@@ -81,7 +83,7 @@ pub(super) async fn clear_remains(node: &Node, directory: &str) -> Result<(), Op
     forget_shards(node, directory).await
 }
 
-/// Opens the stored shards. They serve requests even if the directory has no majority.
+/// Opens the stored shards. They serve requests even if the directory group has no majority.
 pub(super) async fn open_shards(router: &Router) -> Result<(), OpenError> {
     let node = &router.node;
     let directory = router.directory.group.name();
@@ -108,11 +110,12 @@ fn set_replica(router: &Router, number: usize, group: Option<RaftGroup<Machine>>
     };
 }
 
-/// Runs a node's agent until the directory stops on that node.
+/// Runs a node's reconciliation agent until the directory group stops on that node.
 pub(super) async fn run(router: Arc<Router>) {
     let directory = &router.directory;
     let clock = Clock::start();
-    // After a crash, this node's table may be older than its groups.
+    // After a crash, this node's copy of the shard table may be older than the state of its Raft
+    // groups.
     while directory.current().await.is_err() && directory.group.status().is_ok() {}
     if let Err(error) = forget_surplus(&router).await {
         tracing::debug!(map = directory.group.name(), %error, "failed to delete obsolete shards");
@@ -135,13 +138,14 @@ pub(super) async fn run(router: Arc<Router>) {
     }
     shards.shutdown().await;
     if matches!(directory.group.status(), Err(SubmitError::Removed)) {
-        // Normally no shards are left, but a node that was down has missed its removal from their
-        // groups.
+        // Normally no shards are left. But a node that was down may not have learned that it was
+        // removed from their groups.
         let _ = clear_remains(&router.node, directory.group.name()).await;
     }
 }
 
-/// Deletes the shards that the table has no entry for. They belong to a map that was superseded.
+/// Deletes the shards that the table has no entry for. They belong to an older map that a restore
+/// or recovery replaced.
 async fn forget_surplus(router: &Router) -> Result<(), StepError> {
     let node = &router.node;
     let directory = router.directory.group.name();
@@ -153,7 +157,7 @@ async fn forget_surplus(router: &Router) -> Result<(), StepError> {
     Ok(())
 }
 
-/// Starts shard moves and removes drained nodes, if this node leads the directory.
+/// Starts shard moves and removes drained nodes, if this node leads the directory group.
 async fn plan(router: &Router, table: &Table) -> Result<(), Error> {
     let directory = &router.directory;
     if !directory.group.status()?.is_leader() || table.epoch == 0 {
@@ -248,8 +252,8 @@ impl Agent<'_> {
         };
         let members: BTreeSet<PeerId> =
             status.membership.members().map(|id| peer_id(&id.node)).collect();
-        // If this node was down while it was replaced, its old peers may all have left the group,
-        // so nobody can tell it that it was removed.
+        // If this node was replaced while it was down, all its old peers may have left the group,
+        // so no peer can tell this node that it was removed.
         let is_forgotten = status.leader.is_none()
             && self.shard.joining.contains(&self.me)
             && members.len() > 1
@@ -270,8 +274,8 @@ impl Agent<'_> {
         }
     }
 
-    /// Creates the shard's group if this node is responsible for that. If two nodes both create
-    /// one, the table keeps the first that is reported.
+    /// Creates the shard's group if this node is responsible for that. If two nodes both create a
+    /// group, the table keeps the one that is reported first.
     async fn found(&self) -> Result<(), StepError> {
         let leads = |number| {
             let replica = self.router.replica(number);
@@ -289,7 +293,7 @@ impl Agent<'_> {
             Some(replica) if self.shard.recovering.is_none() || replica.is_sole_member() => {
                 replica.group.clone()
             }
-            // This replica is an empty member of the lost group.
+            // This replica belongs to the group that was lost, and has no data.
             Some(_) => return self.forget().await,
             None => {
                 RaftGroup::found(node, &self.name(), self.table.replicas, Machine, options).await?
@@ -298,7 +302,7 @@ impl Agent<'_> {
         set_replica(self.router, self.number, Some(group.clone()));
         let start = self.shard.points.start;
         let end = self.shard.points.end;
-        // The child of a split starts without slots, and adopts them from its parent.
+        // A shard created by a split starts without hash slots, and adopts them from its parent.
         let end = if self.shard.is_splitting { start } else { end };
         submit(&group, Op::Own(Slots { start, end })).await?;
         if self.shard.recovering.is_some() {
@@ -333,7 +337,7 @@ impl Agent<'_> {
         Ok(())
     }
 
-    /// Reports this node as a replica of the shard once it has caught up.
+    /// Once this node has caught up, reports it as a replica of the shard.
     async fn catch_up(&self, replica: &Replica) -> Result<(), StepError> {
         if !replica.group.status()?.has_joined() {
             return Ok(());
@@ -347,7 +351,7 @@ impl Agent<'_> {
     async fn fill(&self, replica: &Replica) -> Result<(), StepError> {
         let voters = replica.group.status()?.membership.voters.clone();
         let votes = |node: &PeerId| voters.iter().any(|id| peer_id(&id.node) == *node);
-        // After a recovery, a shard may name nodes that are no longer in the map.
+        // After a recovery, a shard's table entry may list nodes that are no longer in the map.
         let wanted = &(&self.shard.replicas | &self.shard.joining) & &self.table.nodes;
         let nodes = || wanted.iter();
         let is_whole = nodes().all(|node| votes(node) || self.table.draining.contains(node));
@@ -370,7 +374,7 @@ impl Agent<'_> {
             return Ok(());
         }
         if let Some(extra) = members.difference(&self.shard.replicas).next().and_then(public_key) {
-            // Check the current table first: in a stale one, a joining node looks like an extra
+            // Check the current table first: in a stale table, a joining node looks like an extra
             // member.
             if self.router.directory.current().await?.shards[self.number] == *self.shard {
                 replica.group.remove(&extra).await?;

@@ -1,8 +1,8 @@
 //! Backups of a sharded map: its layout, and a scan of its keys.
 //!
-//! The file is an [envelope](aether_consensus::raft::backup) with the line `aether map backup 1`.
-//! Its header holds the number of shards (4 bytes), the number of replicas (1 byte) and the split
-//! size (8 bytes). Each part is an [`Import`] of keys.
+//! The file is an [envelope](aether_consensus::raft::backup) identified by the line `aether map
+//! backup 1`. Its header holds the number of shards (4 bytes), the number of replicas (1 byte) and
+//! the split size (8 bytes). Each part is an [`Import`] of keys.
 
 use std::{
     io::{Read, Seek},
@@ -75,7 +75,7 @@ fn slots_without(table: &Table, skipped: &[usize]) -> Vec<Range<u64>> {
 }
 
 impl<R: Read + Seek> Backup<R> {
-    /// Reads the whole file, verifying its checksum and decoding every part. Blocks.
+    /// Reads the whole file, verifying its checksum and decoding every part. This call blocks.
     ///
     /// # Errors
     /// The file is not a sharded map's backup, is damaged, or can't be read.
@@ -91,8 +91,8 @@ impl ShardedMap {
     /// Returns the chunks of a backup, which has every write that was acknowledged before the call.
     ///
     /// **Consistency.** As with a [scan](Self::scan), this is not a point-in-time snapshot of the
-    /// whole map. The keys of one tag are read atomically if they total less than 1 MiB and 4,096
-    /// keys.
+    /// whole map. Keys with the same hash tag are read atomically if they total less than 1 MiB and
+    /// 4,096 keys.
     ///
     /// # Errors
     /// The directory is unavailable. The stream ends with an error if a shard is unavailable.
@@ -105,7 +105,8 @@ impl ShardedMap {
     /// `skipped` shards are left out; see [`Health::without_copy`](super::Health::without_copy).
     ///
     /// # Errors
-    /// The node has no table. The stream ends with an error if no copy of a shard is reached.
+    /// The node has no shard table. The stream ends with an error if no copy of some shard is
+    /// reachable.
     pub fn backup_local(
         &self,
         skipped: &[usize],
@@ -152,7 +153,7 @@ impl ShardedMap {
     ///
     /// If the node already has a map with this name, shut that map down first. **This node's data
     /// of the old map is deleted.** The other nodes of the old map stop when they learn of the new
-    /// one, and keep their data until they [join](Self::join) it.
+    /// map, and keep their data until they [join](Self::join) the new map.
     ///
     /// # Errors
     /// The name is invalid, the file can't be read, or storage fails.

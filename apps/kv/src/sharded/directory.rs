@@ -48,7 +48,7 @@ pub(super) struct Directory {
     cached: Mutex<(u64, Arc<Table>)>,
     /// The reports to include in the next table update, by shard number.
     reports: Mutex<Vec<(usize, Report)>>,
-    /// Held while reports are submitted, so that later reports accumulate into one batch.
+    /// A lock held while reports are submitted, so that later reports accumulate into one batch.
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -114,7 +114,7 @@ impl Directory {
         if reports.is_empty() { Ok(()) } else { self.update(enter).await }
     }
 
-    /// Changes the table atomically. `change` runs again if another change came first.
+    /// Changes the table atomically. `change` runs again after a conflicting update.
     pub(super) async fn update<T>(
         &self,
         mut change: impl FnMut(&mut Table) -> Result<T, Error>,

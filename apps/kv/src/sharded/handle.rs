@@ -96,9 +96,9 @@ impl ShardedMap {
     /// the table, and fetches its share of the shards in the background; see
     /// [`Health::has_joined`](super::Health::has_joined).
     ///
-    /// If the node has a map with the same name that was [recovered](Self::recover) or
-    /// [restored](Self::restore) on another node, shut that map down first. Its shards are kept if
-    /// they are still valid, and deleted otherwise.
+    /// If the node already has a map with this name, and that map was [recovered](Self::recover) or
+    /// [restored](Self::restore) on another node, shut the local map down first. Its shards are
+    /// kept if they are still valid, and deleted otherwise.
     ///
     /// # Errors
     /// The ticket is not for a map of this mesh, the name is taken, or storage fails.
@@ -230,7 +230,8 @@ impl ShardedMap {
     }
 
     /// Whether [joining](Self::join) another map with the same name would replace this one. That is
-    /// the case if this map was superseded, or if the node has never received data from it.
+    /// the case if this map was superseded by a restore or recovery, or if the node has never
+    /// received this map's data.
     pub fn is_replaceable(&self) -> bool {
         match self.0.router.directory.group.status() {
             Ok(status) => status.applied == 0,
@@ -239,7 +240,7 @@ impl ShardedMap {
     }
 
     /// Starts draining a node, which may be down or may be this node. Its shards move to the other
-    /// nodes one by one, and then it is removed from the table. Linearizable.
+    /// nodes one by one, and then the node is removed from the table. Linearizable.
     ///
     /// # Errors
     /// The node is not in the map, too few nodes would remain, or the directory is unavailable.

@@ -42,7 +42,8 @@ impl Health {
         self.table.shards.iter().all(is_covered) && self.groups().all(raft::Health::is_available)
     }
 
-    /// Returns how many more arbitrary nodes can fail before some group loses its majority.
+    /// Returns how many more node failures every group can tolerate without losing its majority,
+    /// whichever nodes fail.
     pub fn spare(&self) -> usize {
         self.groups().map(raft::Health::spare).min().unwrap_or(0)
     }
@@ -54,7 +55,7 @@ impl Health {
         states.max_by_key(|state| state.is_up()).unwrap_or(MemberState::Down)
     }
 
-    /// Returns the number of shards that are assigned to a node but that it hasn't fetched yet.
+    /// Returns the number of shards assigned to a node that the node hasn't fetched yet.
     pub fn missing(&self, node: &PeerId) -> usize {
         let has = |group: &raft::Health| public_key(node).is_some_and(|key| group.has_joined(&key));
         let shards = self.table.shards.iter().zip(&self.shards);
@@ -83,7 +84,7 @@ impl Health {
             let is_absent = |node: &PeerId| !self.state_of(node).is_up();
             let splitters = shard.replicas.iter().filter(|_| shard.is_splitting);
             let mut needed = shard.joining.iter().chain(&shard.recovering).chain(splitters);
-            // After a recovery, no agent can finish a move while the shard's other nodes are down.
+            // After a recovery, a shard's move can't finish while its other nodes are down.
             let is_led =
                 |shard: &Shard| !shard.replicas.iter().chain(&shard.leaving).any(is_absent);
             shard.is_settled() || needed.any(is_absent) || !is_led(shard)
@@ -101,8 +102,8 @@ impl Health {
         self.is_table_current() && self.table.is_settled() && self.table.nodes.iter().all(is_done)
     }
 
-    /// Whether the map stays available and loses no data if a node stops or loses its disk now.
-    /// Always false while shards are moving or splitting.
+    /// Whether the map would stay available and lose no data if `node` stopped or lost its disk
+    /// now. Always false while shards are moving or splitting.
     pub fn may_stop(&self, node: &PeerId) -> bool {
         let Some(key) = public_key(node) else { return true };
         self.is_table_current()

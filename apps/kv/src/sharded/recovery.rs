@@ -1,7 +1,8 @@
 //! Recovery after the directory or some shards have permanently lost their majority.
 //!
-//! The directory is recovered on the node that runs the recovery. For each lost shard, the table
-//! then names the node with the best copy, and that node's agent recreates the shard's group.
+//! The directory group is recovered on the node that runs the recovery. For each lost shard, the
+//! table then records the node with the best copy, and that node's agent recreates the shard's
+//! group.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -16,8 +17,8 @@ use crate::error::Error;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovery {
-    /// Whether the directory has lost its majority. The map then gets a new ticket, with which all
-    /// other nodes must join again.
+    /// Whether the directory group has lost its majority. The map then gets a new ticket, and all
+    /// other nodes must rejoin with that ticket.
     pub needs_new_ticket: bool,
     /// The shards that are recovered from a surviving copy, each with the node that has the copy.
     pub recovered: Vec<(usize, PeerId)>,
@@ -92,8 +93,8 @@ impl Health {
 
 impl ShardedMap {
     /// Carries out a [`Recovery`], and returns the handle to use from then on. Returns as soon as
-    /// the plan is recorded in the table. Each shard becomes available once the node with its copy
-    /// has joined. If the call is interrupted, plan the recovery again and repeat it.
+    /// the plan is recorded in the table. Each shard becomes available once the node that has its
+    /// copy has joined. If the call is interrupted, make a new recovery plan and call this again.
     ///
     /// **Acknowledged writes that had not reached the surviving copies are lost.** The revisions of
     /// the recovered shards jump ahead and their history is compacted, so watches must start over.

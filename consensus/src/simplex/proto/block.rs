@@ -112,7 +112,8 @@ impl Block {
         }
     }
 
-    /// Returns those bytes in parts, which share the items instead of copying them.
+    /// Returns the block's encoding as several buffers, which share the items instead of copying
+    /// them.
     pub fn parts(&self) -> impl Iterator<Item = Arc<[u8]>> {
         let mut header = Writer::with_capacity(Header::MAX_LEN);
         self.header.write(&mut header);

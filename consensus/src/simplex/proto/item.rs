@@ -33,11 +33,13 @@ pub struct CommandBatchId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(clippy::large_enum_variant, reason = "an item is read, looked at, and let go")]
 pub enum Item<'a> {
-    /// A batch of commands that one member submitted together. They share the per-item cost.
+    /// A batch of commands that one member submitted together, which amortizes the per-item
+    /// overhead.
     Lot {
         /// The batch's id.
         id: CommandBatchId,
-        /// The expiry. The batch is skipped by a block that is later, or over an hour earlier.
+        /// The expiry time. A block skips the batch if the block's timestamp is after this time, or
+        /// more than an hour before it.
         expires: u64,
         /// The encoded commands.
         commands: Commands<'a>,
@@ -162,8 +164,8 @@ impl std::fmt::Debug for Commands<'_> {
     }
 }
 
-/// Reads a byte of each cache line. The processor overlaps these misses, but not those of a walk
-/// from one length prefix to the next.
+/// Prefetches `bytes` by reading one byte of each cache line. The CPU overlaps these cache misses,
+/// which it can't do while following one length prefix to the next.
 fn prefetch(bytes: &[u8]) {
     std::hint::black_box(bytes.iter().step_by(64).fold(0, |all, byte| all ^ byte));
 }
@@ -187,7 +189,7 @@ pub enum ItemError {
         /// Length in bytes.
         len: usize,
     },
-    /// A batch continues after it is full.
+    /// A batch has further commands after reaching its size limit.
     #[error("command batch too large: it continues after exceeding 65,536 bytes")]
     Lot,
     /// The kind byte is unknown.

@@ -2,7 +2,8 @@
 
 use aether_light::Validators;
 
-/// The resolution of the schedule: the smallest share gets one of about this many turns.
+/// The approximate number of turns in one rotation. The validator with the least stake gets at
+/// least one.
 const TURNS: u64 = 1024;
 
 /// The leader schedule of an epoch. Each validator leads in proportion to its stake, with turns

@@ -69,7 +69,7 @@ pub enum Message {
         number: u64,
         /// The nonce that distinguishes incarnations with the same number.
         nonce: Nonce,
-        /// The nonce that distinguishes starts within one incarnation.
+        /// The nonce that distinguishes restarts within one incarnation.
         start: Nonce,
     },
     /// The reply to a hello.
@@ -80,7 +80,8 @@ pub enum Message {
         number: u64,
         /// The hello's start nonce.
         start: Nonce,
-        /// An equal or higher number seen earlier, or `None` if the sender recorded this one.
+        /// An equal or higher incarnation number that the sender already knows, or `None` if it
+        /// recorded the hello's number.
         known: Option<u64>,
         /// The certificate that ended the sender's previous view; `None` at an epoch's start.
         latest: Option<Certificate>,

@@ -5,9 +5,11 @@ use std::time::Duration;
 /// The bounds of a validator's view timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Pacing {
-    /// The minimum, however fast views are. A leader that stalls for longer loses its view.
+    /// The minimum timeout, however quickly views complete. A leader that stalls for longer loses
+    /// its view.
     pub least: Duration,
-    /// The maximum, however many views failed. It bounds how long a dead leader stalls the group.
+    /// The maximum timeout, however many views have failed. It bounds how long a dead leader stalls
+    /// the group.
     pub most: Duration,
 }
 
@@ -17,7 +19,7 @@ impl Default for Pacing {
     }
 }
 
-/// The view timeout estimator. The timeout runs from when there is something to agree on, and is
+/// The view timeout estimator. The timer starts once there is something to agree on. The timeout is
 /// four times the recent view duration, doubled for each consecutive failed view.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Pacemaker {

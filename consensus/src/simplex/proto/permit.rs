@@ -7,22 +7,24 @@
 //!
 //! - **A quorum recorded the incarnation.** No later incarnation was permitted to vote, since any
 //!   two quorums share an honest validator. The log is thus the latest, and the validator votes.
-//! - **So many know a higher number that no quorum is possible.** The log was lost. The validator
-//!   starts an incarnation above the lowest reported number, repeats the request, and abstains.
-//!   Each lost vote was cast in a view that it had entered, which is at most one above the highest
-//!   view of an honest validator in any quorum: entering a view takes a certificate, and its
-//!   signers had logged the certificate that let them into the certified view.
+//! - **Too many validators know a higher number for a quorum to form.** The log was lost. The
+//!   validator starts an incarnation above the lowest reported number, repeats the request, and
+//!   abstains in every view in which it may have voted. It voted only in views that it had entered,
+//!   and those are at most one above the highest view of an honest validator in any quorum. This is
+//!   because entering a view takes a certificate, whose signers had logged their own entry into the
+//!   certified view.
 //!
-//! An incarnation that no quorum is known to have recorded, and that never voted, is reused after a
-//! restart rather than incremented. Otherwise a validator that lost its log and restarts often
-//! would count up to a number that no peer knows.
+//! After a restart, the incarnation number is reused rather than incremented if the validator never
+//! voted under it and no quorum is known to have recorded it. Otherwise a validator that lost its
+//! log and restarts often would count up to a number that no peer knows.
 //!
 //! A restarting validator thus needs replies from a quorum but no votes, so all may restart at
 //! once. A validator with a lost log counts as faulty until the loss is detected.
 //!
-//! A copy made and restored within one incarnation would have the right number. A voting validator
-//! therefore periodically increments the number and repeats the request, without waiting for the
-//! replies. A copy is detected if a quorum has recorded a number since it was made.
+//! A backup of the log that is made and restored within one incarnation would have the right
+//! number. A voting validator therefore periodically increments the number and repeats the request,
+//! without waiting for the replies. A restored backup is detected if a quorum has recorded a new
+//! number since the backup was made.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +47,7 @@ pub(crate) struct VotingPermit {
     number: u64,
     nonce: Nonce,
     start: Nonce,
-    /// Each validator's reply, with the last view that it proved to have left.
+    /// Each validator's reply, with the last view that its certificate shows to have ended.
     replies: BTreeMap<u16, (Reply, u64)>,
     is_pending: bool,
     is_accepted: bool,
@@ -63,13 +65,13 @@ pub(crate) enum Verdict {
 }
 
 impl VotingPermit {
-    /// Creates this start's request for an incarnation that no peer has confirmed yet.
+    /// Creates the request sent at startup, for an incarnation that no peer has confirmed yet.
     pub(crate) const fn new((number, nonce): (u64, Nonce), start: Nonce) -> Self {
         let replies = BTreeMap::new();
         Self { number, nonce, start, replies, is_pending: true, is_accepted: false }
     }
 
-    /// Starts a new request under the next number, while voting continues.
+    /// Starts a new request with the next incarnation number. The validator keeps voting meanwhile.
     pub(crate) fn renew(&mut self) {
         (self.number, self.nonce) = (self.number.saturating_add(1), self.start);
         self.replies.clear();
@@ -91,7 +93,7 @@ impl VotingPermit {
         (self.number, self.nonce)
     }
 
-    /// Returns the nonce that identifies this start.
+    /// Returns the nonce that was chosen at startup.
     pub(crate) const fn start(&self) -> Nonce {
         self.start
     }
@@ -101,7 +103,7 @@ impl VotingPermit {
         self.is_accepted
     }
 
-    /// Handles a reply from validator `by`, which has left view `left`.
+    /// Handles a reply from validator `by`, which has advanced past view `left`.
     pub(crate) fn on_reply(
         &mut self,
         by: u16,

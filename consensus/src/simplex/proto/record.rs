@@ -13,7 +13,8 @@ use aether_light::{Certificate, Choice, GroupId, Vote};
 
 use super::block::{Block, BlockError};
 
-/// A random value that identifies an incarnation, or a start, of a validator.
+/// A random value that identifies an incarnation of a validator, or one startup within an
+/// incarnation.
 pub type Nonce = [u8; 16];
 
 /// An entry of the log.
@@ -64,9 +65,9 @@ pub enum Record {
     },
     /// A block that this validator votes for.
     Block(Arc<Block>),
-    /// A certificate that justifies a vote: one that ended a view, the notarization behind a
-    /// `Finalize` vote, or the finalization of the state claimed by a block that gets a `Notarize`
-    /// vote.
+    /// A certificate that justifies a vote. It is the certificate that ended a view, or the
+    /// notarization that a `Finalize` vote relies on, or, for a `Notarize` vote, the finalization
+    /// of the state that the block commits to.
     Certificate(Certificate),
     /// A vote.
     Vote(Vote),
@@ -101,7 +102,7 @@ impl Record {
         writer.finish()
     }
 
-    /// Returns the encoding in parts, so that a block's items needn't be copied.
+    /// Returns the encoding as several buffers, so that a block's items needn't be copied.
     pub fn parts(&self) -> Vec<Arc<[u8]>> {
         match self {
             Self::Block(block) => std::iter::once([5].into()).chain(block.parts()).collect(),
@@ -196,8 +197,8 @@ impl LogState {
         state
     }
 
-    /// Returns the records that are still needed, in replay order. They replace the log once it has
-    /// grown to many times their size.
+    /// Returns the records that are still needed, in replay order. The log is compacted to these
+    /// records once it has grown to many times their size.
     pub fn records(&self) -> Vec<Record> {
         let mut records = Vec::new();
         let incarnation = |(epoch, number, nonce)| Record::Life { epoch, number, nonce };
@@ -233,7 +234,8 @@ impl LogState {
                 self.known.insert(*validator, (*number, *nonce));
             }
             Record::Abstain { through } => self.abstain = self.abstain.max(Some(*through)),
-            // The store lost the end of this epoch, and a later epoch's votes aren't tracked.
+            // The record is from a later epoch, so the store must have lost this epoch's last
+            // blocks. Votes of later epochs aren't tracked, so abstain through that view.
             Record::Vote(Vote { epoch, view, .. }) | Record::Floor { through: (epoch, view) }
                 if *epoch > self.epoch =>
             {
@@ -329,7 +331,8 @@ impl LogState {
         view <= self.floor || self.certificates.range((view, 0)..=(view, u8::MAX)).next().is_some()
     }
 
-    /// Whether the log has a certificate for this vote, or the store makes one unnecessary.
+    /// Whether the log has a certificate for this vote, or the finalized blocks in the store make
+    /// one unnecessary.
     pub(crate) fn has_certificate(&self, of: &Vote) -> bool {
         let is_stored = (of.epoch, of.view) <= (self.epoch, self.floor);
         is_stored

@@ -9,21 +9,22 @@
 //! 1. **Propose.** The leader proposes a child of the latest block that `Q` notarized, provided
 //!    that `Q` nullified every view in between. It does so when there is something to agree on, or
 //!    when a notarized block is still not final after half the timeout.
-//! 2. **Notarize.** A validator notarizes the leader's first proposal in its current view if it has
-//!    that notarization and those nullifications, has the parent, and its application accepts the
-//!    block, unless it has nullified the view.
+//! 2. **Notarize.** A validator votes to notarize the leader's first proposal in its current view,
+//!    unless it has nullified the view. It must have the notarization and nullifications that rule
+//!    1 requires and the parent block, and its application must accept the block.
 //! 3. **Nullify.** On timeout, or at once if [the leader is absent](Simplex::skip_leader), a
 //!    validator nullifies its current view, unless it has voted to finalize in it.
-//! 4. **Next.** A notarization or nullification of the current or a later view ends the view. A
-//!    leader sends the certificates that ended the preceding views with its proposal. Other members
-//!    forward the latest after a quarter of the timeout, and to any peer seen to be behind.
+//! 4. **Next.** A notarization or nullification of the current or a later view ends the view. With
+//!    its proposal, a leader sends the certificates that ended the preceding views. Other members
+//!    forward the latest certificate after a quarter of the timeout, and also send it to any peer
+//!    that is seen to be behind.
 //! 5. **Finalize.** A validator votes to finalize a block that `Q` notarized if it has the block,
 //!    has accepted it, and did not nullify the view.
 //! 6. **Final.** A block that `Q` finalized is final, as are all its ancestors.
 //! 7. **End.** A block that commits to the next epoch's validators is the last of its epoch:
-//!    nothing is built on it. While it is notarized but not final, leaders re-propose it unchanged,
-//!    and a validator notarizes it in any view in which rule 2 would allow notarizing a child of
-//!    it.
+//!    nothing is built on it. While it is notarized but not final, leaders re-propose it unchanged.
+//!    A validator votes to notarize this block again in any view in which rule 2 would allow
+//!    notarizing its child.
 //!
 //! A proposal is also the leader's notarize vote, with a single signature. Blocks therefore follow
 //! every two message delays, and each is final one delay later.
@@ -51,14 +52,14 @@
 //! Once an epoch's last block is on disk, [`Input::Resumed`] starts the next epoch: the validator
 //! set changes, views restart at 1, and earlier votes are discarded. Each validator requests
 //! permission to vote from the new set, under a fresh incarnation number. A member that sees a
-//! later epoch requests the blocks in between, and one that sees a peer in an earlier epoch sends
-//! it the latest finalization.
+//! later epoch requests the blocks in between. A member that sees a peer in an earlier epoch sends
+//! that peer the latest finalization.
 //!
 //! # Idle groups
 //!
-//! A validator runs no view timer unless its application has something to agree on, a notarized
-//! block is not final, or validators with more than the tolerated faulty stake have voted in this
-//! or a later view. An idle group therefore sends no messages.
+//! A validator runs its view timer only if its application has something to agree on, a notarized
+//! block is not final, or the stake that has voted in this or a later view exceeds the tolerated
+//! faulty stake. An idle group therefore sends no messages.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -89,7 +90,8 @@ mod voting;
 /// The number of views above its current one for which a validator accepts votes.
 pub const WINDOW: u64 = 16;
 
-/// The maximum number of non-empty blocks after the last block whose state is agreed.
+/// The maximum number of non-empty blocks that may follow the last block whose resulting state the
+/// validators have agreed on.
 pub const MAX_BACKLOG: u64 = 8;
 
 /// The local number of a peer in this group. Validators use their index; the driver assigns higher
@@ -123,8 +125,8 @@ pub struct Config {
     pub me: Option<u16>,
     /// The bounds of the view timeout.
     pub pacing: Pacing,
-    /// The interval at which a voting validator has its peers record a new incarnation number. A
-    /// restored copy of its log that is older than this is detected.
+    /// The interval at which a voting validator asks its peers to record a new incarnation number.
+    /// Restoring the log from a backup older than this interval is detected.
     pub renewal: Duration,
 }
 
@@ -203,8 +205,8 @@ pub enum Input {
         /// The view.
         view: u64,
     },
-    /// The store is ahead of the protocol: a whole epoch is on disk, so the next may start, or the
-    /// application has installed a snapshot of a later block.
+    /// The store is ahead of the protocol. Either a whole epoch is on disk, so the next epoch may
+    /// start, or the application has installed a snapshot of a later block.
     Resumed {
         /// The epoch of the next block, if it is a later one.
         epoch: Option<Epoch>,
@@ -237,7 +239,7 @@ pub enum Fault {
     Signature,
     /// An invalid certificate.
     Certificate,
-    /// A vote or proposal on behalf of another, or a nonexistent, validator.
+    /// A vote or proposal in the name of another validator, or of one that doesn't exist.
     Impostor,
     /// Finalized blocks that do not form a chain, or do not extend the known chain.
     Chunk,
@@ -264,7 +266,8 @@ pub enum Output {
         view: u64,
         /// The unfinalized ancestors, oldest first. Their items must not be proposed again.
         ancestors: Vec<Arc<Block>>,
-        /// Whether to build even an empty block, because its ancestors are not final yet.
+        /// Whether to build a block even if it would be empty, because its ancestors are not final
+        /// yet.
         even_empty: bool,
     },
     /// Check whether the application accepts a block, and reply with [`Input::Verdict`].
@@ -280,7 +283,8 @@ pub enum Output {
     Finalized {
         /// The block.
         block: Arc<Block>,
-        /// The certificate, or `None` if finality follows from a descendant that is output next.
+        /// The certificate, or `None` if the block is final because of a descendant, which is
+        /// output next.
         finalization: Option<Certificate>,
     },
     /// A validator equivocated. Output once per offender.
@@ -331,22 +335,25 @@ pub struct Simplex<S> {
     renewed: Time,
     pacemaker: Pacemaker,
     tip: Tip,
-    /// The tip's finalization, if known. At the start of an epoch, it is from the previous one.
+    /// The tip's finalization, if known. At the start of an epoch, this certificate is from the
+    /// previous epoch.
     finalization: Option<Certificate>,
     /// Whether the tip ends its epoch, and the next epoch has not started.
     is_epoch_over: bool,
     /// A peer that is in a later epoch.
     ahead: Option<PeerAhead>,
     view: u64,
-    /// The view timer: its start if running, its timeout, how often it fired, and when it is due.
+    /// The view timer: its start time if it is running, its timeout, the number of times it has
+    /// fired, and its next deadline.
     since: Option<Time>,
     timeout: Duration,
     stage: u32,
     due: Time,
-    /// The time of the next request for missing finalized blocks. Independent of the view timer,
-    /// because the others may advance without this node faster than that timer fires.
+    /// The time of the next request for missing finalized blocks. It is independent of the view
+    /// timer, because the other validators may advance through views too fast for that timer to
+    /// fire.
     fetch_at: Option<Time>,
-    /// Whether to propose even an empty block.
+    /// Whether to propose a block even if it would be empty.
     propose_empty: bool,
     /// Whether the application had nothing to propose at the last request.
     has_declined: bool,
@@ -364,7 +371,7 @@ pub struct Simplex<S> {
 
 impl<S: Scheme> Simplex<S> {
     /// Creates a member from its replayed log, its latest finalized block, and that block's
-    /// certificate (none at genesis). `start` must be random for each start.
+    /// certificate (none at genesis). `start` must be a new random nonce at each startup.
     pub fn new(
         config: Config,
         scheme: S,
@@ -452,7 +459,8 @@ impl<S: Scheme> Simplex<S> {
         (self.permit.incarnation().0, !self.permit.is_pending())
     }
 
-    /// Whether this validator votes: a quorum has confirmed that this start is its latest.
+    /// Whether this validator may vote: a quorum has confirmed that this run of the validator is
+    /// the latest.
     pub fn is_voting(&self) -> bool {
         self.config.me.is_some() && self.permit.is_accepted()
     }
@@ -463,7 +471,7 @@ impl<S: Scheme> Simplex<S> {
     }
 
     /// Nullifies the current view without waiting for the timeout, unless the group is idle or the
-    /// proposal has come. For a leader that is known to be absent.
+    /// proposal has arrived. Call this when the leader is known to be absent.
     pub fn skip_leader(&mut self, now: Time) {
         let has_proposal = self.rounds.get(&self.view).is_some_and(|it| it.proposal.is_some());
         if self.since.is_some() && !has_proposal {
@@ -474,7 +482,7 @@ impl<S: Scheme> Simplex<S> {
         }
     }
 
-    /// Returns the blocks that are notarized but not final, as far as this node has them.
+    /// Returns the locally available blocks that are notarized but not final.
     pub fn notarized(&self) -> impl Iterator<Item = &Arc<Block>> {
         let held = |round: &Round| Some(&self.blocks.get(round.notarized()?)?.block);
         self.rounds.values().filter_map(held)
@@ -512,8 +520,8 @@ impl<S: Scheme> Simplex<S> {
         let set = &self.config.validators;
         let starts = self.config.me.is_some() && self.permit.is_pending();
         let open = || self.rounds.values().any(|round| round.notarized().is_some());
-        // The others may have finalized a block without this node: a Byzantine validator can
-        // withhold the vote that would have shown it.
+        // The other validators may have finalized a block without this node noticing, because a
+        // Byzantine validator can withhold its vote from this node.
         let others = || {
             let mut rounds = self.rounds.range(self.view..);
             rounds.any(|(_, round)| round.voted_stake(set) > set.faulty())

@@ -93,8 +93,8 @@ impl Round {
         certificate.vote().choice.block()
     }
 
-    /// Counts a vote. Its signature is verified now, unless it cannot matter: a certificate for it
-    /// exists and the voter has cast no conflicting vote.
+    /// Counts a vote. Its signature is verified immediately, unless the vote already has a
+    /// certificate and the voter has cast no conflicting vote.
     pub(crate) fn count<S: Verify>(
         &mut self,
         signed: SignedVote,
@@ -125,8 +125,8 @@ impl Round {
         *slots.slot(&signed.vote.choice) = Some(StoredVote { signed, is_verified: true });
     }
 
-    /// Whether a certificate adds nothing: one for the same vote is stored, and none of its signers
-    /// was seen to cast a conflicting vote.
+    /// Whether a certificate is redundant: a certificate for the same vote is stored, and no signer
+    /// of the new one was seen to cast a conflicting vote.
     pub(crate) fn is_redundant(&self, certificate: &Certificate) -> bool {
         let vote = certificate.vote();
         let contradicts = |stored: &StoredVote| stored.signed.vote.choice.contradicts(&vote.choice);

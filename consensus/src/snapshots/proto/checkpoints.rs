@@ -8,7 +8,7 @@
 //! The next checkpoint is due when the last one is certified and the blocks since then total
 //! [`FACTOR`] times its snapshot's size, and at least [`MIN_VOLUME`]. As long as the state does not
 //! grow, snapshots thus take at most a quarter as many bytes as blocks, whatever the state's size.
-//! A late joiner reads at most five times the state, or the state plus `MIN_VOLUME`.
+//! A late joiner reads at most five times the state's size, or the state's size plus `MIN_VOLUME`.
 
 use aether_core::{
     Hash,
@@ -23,7 +23,7 @@ pub const MIN_VOLUME: u64 = 4 << 20;
 /// a snapshot at the same time, which slows block processing.
 pub const FACTOR: u64 = 4;
 
-/// The bytes counted per block on top of its length: roughly its certificate.
+/// The bytes added to each block's length, roughly the size of its certificate.
 const OVERHEAD: u64 = 256;
 
 /// A checkpoint certified by a quorum.
@@ -99,7 +99,7 @@ impl Checkpoints {
     }
 
     /// Returns the latest certified checkpoint, or `None` if there is none or this member started
-    /// above it.
+    /// from a greater height.
     pub fn agreed(&self) -> Option<&StableCheckpoint> {
         (self.agreed.named > 0).then_some(&self.agreed)
     }
@@ -119,12 +119,12 @@ impl Checkpoints {
         self.pending.filter(|pending| pending.made.is_none()).map(|pending| pending.height)
     }
 
-    /// Whether applying this block must wait until the snapshot in its header is built.
+    /// Whether this block can't be applied until the snapshot that its header refers to is built.
     pub fn waits(&self, header: &Header) -> bool {
         header.applied.snapshot != self.agreed.snapshot && self.wanted().is_some()
     }
 
-    /// Returns the snapshot hash for a new header, given the one in its parent.
+    /// Returns the snapshot hash for a new header, given the snapshot hash in the parent's header.
     pub fn named(&self, parent: &Hash) -> Hash {
         self.pending.and_then(|pending| pending.made).map_or(*parent, |made| made.snapshot)
     }
@@ -134,7 +134,7 @@ impl Checkpoints {
         &self.agreed.snapshot
     }
 
-    /// Checks a header's snapshot hash, given the one in its parent.
+    /// Checks a header's snapshot hash, given the snapshot hash in the parent's header.
     pub fn judge(&self, claimed: &Applied, parent: &Hash) -> SnapshotVerdict {
         if claimed.snapshot == *parent {
             return SnapshotVerdict::Valid;
@@ -181,9 +181,10 @@ impl Checkpoints {
         }
     }
 
-    /// Encodes the certified checkpoint: height (8), snapshot (32), size (8), named (8), before
-    /// (8); then volume (8); 0, or 1 and the pending height (8) followed by 0, or 1 and the built
-    /// snapshot's hash (32) and size (8).
+    /// Encodes this state, with sizes in bytes. First the certified checkpoint: height (8),
+    /// snapshot (32), size (8), named (8), before (8). Then the volume (8). Then 0 if no checkpoint
+    /// is pending, or 1 and its height (8). A pending checkpoint ends with 0 if its snapshot isn't
+    /// built, or 1 and the snapshot's hash (32) and size (8).
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         let StableCheckpoint { height, snapshot, size, named, before } = &self.agreed;

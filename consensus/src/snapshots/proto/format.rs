@@ -45,7 +45,8 @@ pub struct Head {
     pub sessions: Vec<(Session, Vec<u8>)>,
     /// The epoch and index of each equivocating validator reported to the application.
     pub offenders: Vec<(u64, u16)>,
-    /// The validator set of the next block's epoch, and the requested sets.
+    /// The validator set of the next block's epoch, and the validator sets requested for later
+    /// epochs.
     pub elections: Elections,
 }
 

@@ -17,7 +17,7 @@ use crate::{
 const BUSY: u64 = (MAX_BYTES / MAX_PAYLOAD + 1) as u64;
 const FULL: usize = MAX_PAYLOAD - 3;
 
-/// A member's log and chain, driven as the group's task does.
+/// A member's log and chain, driven in the same way as by the group's task.
 struct Member {
     store: Store,
     genesis: Genesis,
@@ -77,7 +77,7 @@ impl Member {
         self.blocks.last().unwrap().clone()
     }
 
-    /// Writes records, without telling the file that they are synced.
+    /// Writes records, without calling `on_synced`.
     fn start(&mut self, records: &[Record]) {
         records.iter().for_each(|record| self.state.apply(record));
         let batch = self.file.write(records, &self.state, self.chain.height());
@@ -100,7 +100,7 @@ impl Member {
         self.chain.on_written(height);
     }
 
-    /// Votes for blocks and stores them. Returns how many rows refer to the log.
+    /// Votes for blocks and stores them. Returns how many block rows point into the log.
     fn finalize(&mut self, count: u64, len: usize) -> u64 {
         let mut shared = 0;
         for _ in 0..count {

@@ -13,7 +13,7 @@ use aether_consensus::raft::proto::{
 };
 use aether_core::{Protocol as _, PublicKey, Time};
 
-/// What may still happen.
+/// The remaining number of events of each kind that the model may inject.
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
 pub(super) struct Budget {
     pub(super) elections: u8,
@@ -59,7 +59,7 @@ struct Node {
     /// The writes, applied entries and syncs that have not reached the disk.
     tail: VecDeque<Output>,
     is_removed: bool,
-    /// The hash of the rest, since most transitions leave most nodes as they are.
+    /// The cached hash of the other fields, since most transitions leave most nodes unchanged.
     digest: OnceLock<u64>,
 }
 
@@ -75,7 +75,7 @@ impl Hash for Node {
 }
 
 impl Node {
-    /// Makes the start of the tail durable.
+    /// Makes the first `count` outputs in `tail` durable.
     fn save(&mut self, count: usize) {
         for output in self.tail.drain(..count) {
             match output {
@@ -100,7 +100,7 @@ pub(super) struct World {
     committed: Vec<Entry>,
     /// The commit index at the start of each read, by id.
     reads: Vec<u64>,
-    /// The invariant that was broken on the way here.
+    /// The invariant that was violated on the path to this state.
     pub(super) violation: Option<&'static str>,
 }
 
@@ -152,7 +152,8 @@ impl World {
         matches!(self.queue.front(), Some(Event::Message { .. }))
     }
 
-    /// Whether a leader after the first has committed data, or else a change of members.
+    /// Whether an entry from after the first term is committed: a membership change if `is_change`,
+    /// and otherwise data.
     pub(super) fn has_committed_late(&self, is_change: bool) -> bool {
         let mut late = self.committed.iter().filter(|entry| entry.term > 1);
         late.any(|entry| match entry.payload {
@@ -162,7 +163,8 @@ impl World {
         })
     }
 
-    /// Returns the stimuli left for a replica. Followers would only forward requests.
+    /// Returns the stimuli still possible at a replica. Followers get no requests, since they would
+    /// only forward them.
     pub(super) fn stimuli(&self, n: usize) -> impl Iterator<Item = Stimulus> {
         let (budget, leads) = (self.budget, self.nodes[n].raft.role() == Role::Leader);
         let removals = (0..3).filter(move |other| *other != n).map(Stimulus::Removal);
@@ -196,7 +198,8 @@ impl World {
         self.forget_cut();
     }
 
-    /// Merges states that differ only in a cut that nothing will cross any more.
+    /// Heals the partition once the queue is empty, so that states that differ only in the
+    /// partition are merged.
     fn forget_cut(&mut self) {
         self.cut.take_if(|_| self.queue.is_empty());
     }

@@ -1,4 +1,4 @@
-//! The invariants, and the goal after healing.
+//! The safety invariants, and the convergence check after all faults have healed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use super::{
 
 #[derive(Debug)]
 pub(super) enum Event {
-    /// An entry was applied by a replica whose log ends with the membership `latest`.
+    /// A replica applied an entry. `latest` is the newest membership in that replica's log.
     Applied {
         last: LogId,
         digest: u64,
@@ -26,7 +26,7 @@ pub(super) enum Event {
         last: LogId,
         digest: u64,
     },
-    /// A vote was sent, or a request that implies one.
+    /// A replica granted a vote, or sent a vote request, which implies a vote for itself.
     Voted(HardState),
     Reading(u64),
     Read {
@@ -51,7 +51,7 @@ pub(super) struct History {
     removed: BTreeSet<ReplicaId>,
     /// The commit index at the start of each read.
     reads: BTreeMap<u64, u64>,
-    /// The highest numbers of a served read and of a committed proposal.
+    /// The highest serial numbers among served reads and among committed proposals.
     pub(super) served: u64,
     pub(super) proposed: u64,
 }
@@ -98,7 +98,7 @@ impl History {
         }
     }
 
-    /// Checks and records an entry that is applied for the first time, which its leader does.
+    /// Checks and records an entry when it is first applied, which happens at the leader.
     fn on_commit(
         &mut self,
         world: &World<Cluster>,
@@ -110,7 +110,7 @@ impl History {
             return Ok(());
         }
         self.committed.push((*last, *digest));
-        // A disk may have been lost while its acknowledgement was on the way.
+        // A replica may have lost its disk while its acknowledgement was in flight.
         let has =
             |id: &ReplicaId| !cluster.is_current(id) || holds(world.disk(node_of(*id)), *last);
         let holders = latest.voters.iter().filter(|id| has(id)).count();
@@ -144,7 +144,8 @@ impl History {
         let Some(raft) = raft.filter(|raft| raft.role() == Role::Leader) else { return Ok(()) };
         let first = *self.leaders.entry(raft.term()).or_insert(raft.id());
         ensure(first == raft.id(), "a term has one leader")?;
-        // An entry may be committed in a later term than its own, but only with one of that term.
+        // A leader may commit an entry from an earlier term, but only together with an entry from
+        // its own term.
         let term_of = |index| raft.log().id(index).map(|id| id.term);
         let (since, commit) =
             (*self.elected_at.entry(raft.term()).or_insert(raft.commit()), raft.commit());

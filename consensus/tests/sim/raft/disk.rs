@@ -1,7 +1,8 @@
-//! A replica's rows on the simulated disk, and the queue in front of it.
+//! A replica's rows on the simulated disk, and its queue of pending disk operations.
 //!
-//! A sync of the simulator blocks all later effects, including the messages that Raft sends without
-//! waiting. So those syncs take no time here, and the [`Queue`] delays them instead.
+//! In the simulator, a sync blocks all later effects, including messages that Raft would send
+//! without waiting for the sync. So the simulator's syncs take no time here, and the [`Queue`]
+//! models the sync latency instead.
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
@@ -87,7 +88,7 @@ pub(super) fn load(disk: &Disk) -> (Stored, Machine) {
     (Stored { hard: hard_state(disk), log, applied: applied.index }, machine)
 }
 
-/// Whether an entry is synced, or a snapshot that covers it.
+/// Whether an entry, or a snapshot that covers it, is synced to the disk.
 pub(super) fn holds(disk: &Disk, id: LogId) -> bool {
     let term = |bytes| Entry::read(&mut Reader::new(bytes)).unwrap().term;
     disk.get(&entry_key(id.index)).map(term) == Some(id.term) || base(disk).last.index >= id.index
@@ -99,13 +100,14 @@ pub(super) enum Job {
     Sync(u64),
 }
 
-/// Passes jobs on in order. What is behind a sync in progress is only in memory.
+/// A queue that runs disk jobs in order. Jobs queued behind a sync in progress exist only in
+/// memory.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     pub(super) jobs: VecDeque<Job>,
-    /// The end of the sync in progress.
+    /// The time at which the sync in progress completes.
     pub(super) due: Option<Time>,
-    /// No sync that starts from now on ends before this time.
+    /// The end of a disk stall: new syncs don't complete before this time.
     pub(super) stalled: Option<Time>,
 }
 

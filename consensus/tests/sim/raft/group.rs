@@ -78,7 +78,7 @@ impl Packet {
 #[derive(Debug)]
 pub(super) enum Command {
     Propose(u64),
-    /// Holds up the disk.
+    /// Stalls the disk for this long.
     Stall(Duration),
     Raft(Input),
 }
@@ -107,12 +107,12 @@ impl Cluster {
     }
 
     pub(super) fn reincarnate(&self, node: NodeId) {
-        // Scrambled, since real incarnations have no order.
+        // Scramble the number, since real incarnation ids are unordered.
         let incarnation = &mut self.incarnations.borrow_mut()[node.0];
         *incarnation = (*incarnation * 75 + 74) % 65_537;
     }
 
-    /// Whether the group has three voters or more, and has replaced all that it lost.
+    /// Whether the group has at least three voters, and has replaced every lost replica.
     pub(super) fn can_spare_one(&self) -> bool {
         let membership = &self.history.borrow().membership;
         membership.voters.len() >= 3 && membership.members().all(|id| self.is_current(id))
@@ -133,7 +133,8 @@ impl Subject for Cluster {
         let mut draw = Draw::new(u64::from_be_bytes(*boot.seed.first_chunk().unwrap()));
         let raft = Raft::new(me, self.config, stored, draw.number(0..=1 << 60), now);
         let mut member = Member::new(raft, machine, boot.nodes, draw, now);
-        // The founder's first sync, that of its vote, covers these.
+        // These initial writes become durable with the founder's first sync, which persists its
+        // vote.
         member.queue.jobs.extend(founding.iter().flatten().map(|write| Job::Write(rows(write))));
         member
     }

@@ -44,11 +44,11 @@ pub(super) struct Member {
     nodes: usize,
     draw: Draw,
     next_tick: Time,
-    /// The time until which inputs are collected, before the replica's outputs are polled.
+    /// The end of the current input batch. The replica's outputs are polled after this time.
     batch: Option<Time>,
-    /// The snapshot that the replica is deciding on.
+    /// The received snapshot, while the replica decides whether to install it.
     offered: Option<Machine>,
-    /// The last index at the time of each requested sync, and at that of the last completed one.
+    /// The last log index covered by each pending sync, and by the last completed sync.
     syncing: VecDeque<u64>,
     synced: u64,
     outputs: VecDeque<Out>,
@@ -120,7 +120,7 @@ impl Member {
         }
     }
 
-    /// Acts on the replica's outputs and moves the disk on, until both have to wait.
+    /// Handles the replica's outputs and runs disk jobs, until neither can make progress.
     fn drain(&mut self, now: Time) {
         while !self.is_removed {
             if let Some(output) = self.raft.poll_output() {
@@ -217,7 +217,8 @@ impl Protocol for Member {
         if self.is_removed {
             return;
         }
-        // A snapshot is exchanged for the state that it describes, so nothing may be pending.
+        // Sending or installing a snapshot needs an up-to-date state machine, so handle pending
+        // outputs first.
         let is_snapshot = matches!(input, In::Packet(_, Packet::Fetch | Packet::Snapshot(..)));
         if is_snapshot {
             self.drain(now);

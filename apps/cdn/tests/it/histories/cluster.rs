@@ -85,7 +85,7 @@ impl Cluster {
         self.running[number].lock().unwrap().as_ref().map(|(_, one)| one.edge.clone())
     }
 
-    /// Waits until all edges hear each other, and have exchanged what they had missed.
+    /// Waits until all edges are in contact, and have caught up on what they missed.
     async fn settle(&self) {
         for edge in (0..3).filter_map(|number| self.edge(number)) {
             let nothing = || Purge { scope: Scope::Address("/none".into()), is_soft: false };
@@ -98,7 +98,8 @@ impl Cluster {
         }
     }
 
-    /// Has a visitor ask an edge. Returns `None` if the edge is down, or dies meanwhile.
+    /// Runs a client's request against an edge. Returns `None` if the edge is down, or dies
+    /// meanwhile.
     pub(super) async fn ask<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         number: usize,
@@ -129,8 +130,8 @@ impl Cluster {
         }
     }
 
-    /// Runs `work` during a fault. Also returns which edges were faulty: on a busy machine, one
-    /// that is well may be too slow for another.
+    /// Runs `work` during a fault. Also returns which edges were faulty, since on a busy machine
+    /// even a healthy edge may respond too slowly for its peers.
     pub(super) async fn under<T>(
         &self,
         fault: Fault,

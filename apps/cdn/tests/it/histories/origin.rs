@@ -1,4 +1,5 @@
-//! The origin of all histories, which follows each one's plan and notes who has asked.
+//! The origin shared by all histories. It follows each history's plan, and records the requests
+//! that it receives.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +25,8 @@ use super::plan::{LARGEST, Plan, Trouble};
 struct Page {
     version: u64,
     reads: usize,
-    /// The visits that have reached the origin. The edges' requests for slices don't count.
+    /// The client requests that have reached the origin. The edges' requests for slices don't
+    /// count.
     visits: Vec<usize>,
 }
 
@@ -52,7 +54,7 @@ impl Origin {
     }
 }
 
-/// Returns a part of a version of a page.
+/// Returns a byte range of the given version of a page.
 pub(super) fn content(version: u64, part: Range<u64>) -> Vec<u8> {
     let period: Vec<u8> = (0..251).map(|at| ((part.start + at) % 251 + version) as u8).collect();
     let len = (part.end - part.start) as usize;

@@ -1,4 +1,4 @@
-//! What the origin and the visitors of one history do.
+//! The plan of one history: what its origin and its clients do.
 
 use std::{ops::Range, time::Duration};
 
@@ -15,7 +15,7 @@ pub(super) enum Action {
     Read,
     Range(Range<u64>),
     Write,
-    /// Reads, and gives up after this long.
+    /// Sends a read, and disconnects after this long.
     Leave(Duration),
 }
 
@@ -26,16 +26,16 @@ pub(super) struct Visit {
     pub(super) action: Action,
 }
 
-/// What happens to the origin's first response.
+/// The fault injected into the origin's first response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trouble {
     None,
-    /// The body comes in pieces, as a stream does.
+    /// The body arrives in pieces, with pauses in between.
     Pauses,
-    /// It stops halfway for longer than an edge may be silent.
+    /// The body stalls halfway, for longer than the timeout for an unresponsive edge.
     Stalls,
     Breaks,
-    /// It has status 503.
+    /// The response has status 503.
     Fails,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Plan {
     pub(super) seed: u64,
     pub(super) control: &'static str,
     pub(super) len: u64,
-    /// Whether the origin states the length, and serves ranges.
+    /// Whether the origin sends `Content-Length` and supports range requests.
     pub(super) has_length: bool,
     /// The time that the origin takes for its first response.
     pub(super) delay: Duration,

@@ -133,7 +133,7 @@ impl<S: Scheme> Simplex<S> {
         }
     }
 
-    /// Picks one of a certificate's signers, in rotation. A signer has the block.
+    /// Picks one of a certificate's signers, round-robin. Every signer has the certified block.
     fn pick_signer(&self, certificate: &Certificate) -> Option<Peer> {
         let others = certificate.votes().map(|vote| vote.signer);
         let others: Vec<u16> = others.filter(|place| Some(*place) != self.config.me).collect();
@@ -141,7 +141,8 @@ impl<S: Scheme> Simplex<S> {
         Some(Peer::validator(others[at]))
     }
 
-    /// Returns the view before the first one whose certificate is missing but needed to vote.
+    /// Finds the first view whose certificate is missing and is needed for voting. Returns the view
+    /// before it.
     fn gap(&self) -> Option<u64> {
         let round = self.rounds.get(&self.view);
         let proposal = round.and_then(|round| self.blocks.get(&round.proposal?));

@@ -14,13 +14,15 @@ use super::{
 };
 use crate::simplex::proto::{block::Block, message::Message, record::Record, round::Verifier};
 
-/// The number of views above which those before a finalized one are dropped.
+/// The number of views kept in memory. Beyond this limit, views older than a finalized view are
+/// dropped.
 const MAX_ROUNDS: usize = 256;
 
 impl<S: Scheme> Simplex<S> {
     pub(super) fn on_certificate(&mut self, from: Peer, certificate: Certificate) {
         let vote = *certificate.vote();
-        // A peer that reports the end of the previous epoch is level with this node, not behind.
+        // A peer that sends the previous epoch's final certificate is up to date, so it needs no
+        // catch-up.
         let is_known = vote.choice == Choice::Finalize(self.tip.hash);
         if is_known || !self.check_epoch(from, vote.epoch) || vote.view <= self.tip.view {
             return;
@@ -69,8 +71,8 @@ impl<S: Scheme> Simplex<S> {
         self.forget_overtaken();
     }
 
-    /// Drops the oldest views of a member that is far behind. Their blocks come with their own
-    /// certificates.
+    /// Drops the oldest views if this member is far behind. Their blocks will be fetched along with
+    /// their certificates.
     fn forget_overtaken(&mut self) {
         while self.rounds.len() > MAX_ROUNDS
             && self.rounds.values().skip(1).any(|round| round.finalization.is_some())
@@ -155,8 +157,8 @@ impl<S: Scheme> Simplex<S> {
         });
     }
 
-    /// Prunes the votes of views whose blocks are now stored. This must not happen earlier: if all
-    /// members lost those blocks together, none could finalize them again.
+    /// Prunes the votes of views whose blocks are on disk. Pruning earlier is unsafe: if all
+    /// members lost those blocks at the same time, no member could finalize them again.
     pub(super) fn on_stored(&mut self, (epoch, view): (u64, u64)) {
         let through = (epoch, view.min(self.tip.view));
         if epoch == self.config.epoch && !self.log.is_closed(through.1) && through.1 > 0 {
@@ -174,8 +176,8 @@ impl<S: Scheme> Simplex<S> {
         ended.or(last.filter(|last| last.vote().epoch == self.config.epoch))
     }
 
-    /// Returns the missing blocks that are certified or are ancestors of a certified block, each
-    /// with a certificate whose signers have it.
+    /// Returns the missing blocks that are certified or are ancestors of a certified block. Each
+    /// comes with a certificate whose signers have that block.
     pub(super) fn missing(&self) -> BTreeMap<Hash, &Certificate> {
         let mut visited = BTreeSet::new();
         let missing = self.rounds.values().filter_map(|round| {

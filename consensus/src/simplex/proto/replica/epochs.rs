@@ -13,7 +13,7 @@ const MAX_ATTEMPTS: u8 = 5;
 /// A peer that claims to be in a later epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct PeerAhead {
-    /// The peer, until an epoch change renumbers it.
+    /// The peer's number, or `None` once an epoch change has renumbered the peers.
     peer: Option<Peer>,
     epoch: u64,
     /// The number of requests since blocks last arrived.
@@ -27,7 +27,7 @@ impl<S: Scheme> Simplex<S> {
         match epoch.cmp(&self.config.epoch) {
             Ordering::Less => self.send_catch_up(from),
             Ordering::Equal => return true,
-            // That epoch is about to start here too.
+            // This node is about to start the peer's epoch too.
             Ordering::Greater if self.is_epoch_over && epoch == self.config.epoch + 1 => {}
             Ordering::Greater => {
                 if self.ahead.is_none_or(|ahead| ahead.epoch < epoch) {
@@ -75,7 +75,7 @@ impl<S: Scheme> Simplex<S> {
         }
     }
 
-    /// Handles the store reaching a later block, or holding a complete epoch.
+    /// Resumes after the store has advanced to a later block, or has the last block of the epoch.
     pub(super) fn on_resumed(
         &mut self,
         epoch: Option<Epoch>,

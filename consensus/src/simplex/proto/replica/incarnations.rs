@@ -10,8 +10,8 @@ use crate::simplex::proto::{
 };
 
 impl<S: Scheme> Simplex<S> {
-    /// Requests permission to vote: in the log's latest incarnation if no quorum is known to have
-    /// recorded it, and otherwise in the next.
+    /// Requests permission to vote. Reuses the log's latest incarnation if no quorum is known to
+    /// have recorded it, and otherwise starts the next incarnation.
     pub(super) fn start(&mut self, start: Nonce) {
         let Some(me) = self.config.me else { return };
         match self.log.incarnation() {

@@ -59,7 +59,8 @@ fn begin() -> Tip {
     Tip { view: 0, height: 0, hash: *group().as_hash(), time: 0, applied: 0 }
 }
 
-/// The first of four validators. It leads views 1 and 5; the test plays all others.
+/// A harness around the first of four validators, which leads views 1 and 5. The test plays the
+/// other three.
 struct Script {
     simplex: Simplex<Mock>,
     now: Time,
@@ -315,7 +316,7 @@ fn a_vote_is_written_down_with_all_that_it_stands_on_before_it_leaves() {
     let (start, known, latest) = ([7; 16], None, None);
     let outputs = again.hear(2, Message::Welcome { epoch: 0, number: 2, start, known, latest });
     assert_eq!(votes(&outputs).len(), 2, "{outputs:?}");
-    // Its own votes count as before.
+    // The validator's own votes from before the restart still count.
     again.vote(1, 2, Choice::Finalize(*block.hash()));
     let outputs = again.vote(2, 2, Choice::Finalize(*block.hash()));
     assert_eq!(finals(&outputs), [1]);

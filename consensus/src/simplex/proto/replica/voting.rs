@@ -15,7 +15,8 @@ use crate::simplex::proto::{
     round::{Verifier, VoteOutcome},
 };
 
-/// The number of views below the tip within which a vote may simply be delayed.
+/// A vote at most this many views below the tip may just be delayed, so it doesn't show that its
+/// sender is behind.
 pub(super) const LATE_VIEWS: u64 = 4;
 
 /// Whether a block extends the notarized chain, as a vote for it requires.
@@ -166,7 +167,8 @@ impl<S: Scheme> Simplex<S> {
     /// Finalizes blocks and casts any votes that new information has made possible.
     pub(super) fn make_progress(&mut self) {
         self.try_commit();
-        // When behind, newer blocks build on missing ones, and older ones are already decided.
+        // Don't vote while catching up: newer blocks build on missing ones, and older blocks are
+        // already decided.
         if !self.is_behind() {
             self.try_notarize();
             self.try_finalize();
@@ -251,10 +253,10 @@ impl<S: Scheme> Simplex<S> {
     }
 
     /// Logs the data that a restart needs besides the vote: the certificate that started the view,
-    /// the block, and either the block's notarization (for a finalize vote) or the finalization of
-    /// the state that it claims (for a notarize vote). Otherwise, if all members lost their
-    /// unsynced blocks, none could verify the block, and one Byzantine validator could prevent it
-    /// from being finalized again.
+    /// the block, and one more certificate. For a finalize vote, that is the block's notarization.
+    /// For a notarize vote, it is the finalization of the state that the block commits to. Without
+    /// this data, if all members lost their unsynced blocks, none could verify the block, and one
+    /// Byzantine validator could prevent it from being finalized again.
     fn persist_justification(&mut self, view: u64, choice: &Choice) {
         if let Some(hash) = choice.block()
             && !self.log.has_block(hash)
@@ -412,8 +414,8 @@ impl<S: Scheme> Simplex<S> {
         self.count_own(vote);
     }
 
-    /// Returns whether the application has accepted a block and all its ancestors. Requests the
-    /// first missing verdict.
+    /// Returns whether the application has accepted a block and all its ancestors. Asks the
+    /// application to verify the first block that has no verdict yet.
     fn check_validity(&mut self, hash: &Hash) -> bool {
         let Some(chain) = self.ancestors(hash) else { return false };
         let (mut before, mut is_over) = (self.tip, self.is_epoch_over);

@@ -28,7 +28,8 @@ fn one_to_whom_a_liar_said_nothing_finds_out_what_the_others_agreed_on() {
     // A single voter may be Byzantine, and honest validators are silent in an idle view.
     says(&mut script, 1);
     assert_eq!(script.simplex.poll_timeout(), None);
-    // One of two is honest. Its quorum is those two and a faulty node that ignores this one.
+    // One of the two voters is honest. It may have formed a quorum from these two votes and that of
+    // a faulty node that ignores this node.
     says(&mut script, 2);
     let said: Vec<Output> = (0..20).flat_map(|_| script.wait(Duration::from_millis(50))).collect();
     let nullify = Message::Vote(signed(0, 1, Choice::Nullify));
@@ -122,7 +123,7 @@ fn one_that_is_behind_is_helped_and_one_whose_vote_comes_late_is_not() {
     );
     assert_eq!(helps(&script.vote(3, 2, Choice::Notarize(*block.hash()))), 0);
     assert_eq!(helps(&script.vote(3, 2, choice)), 1, "it doesn't know that");
-    // The same applies in a view that is not final.
+    // A repeated vote also triggers catch-up in a view that is not final.
     script.certify(3, Choice::Nullify);
     script.certify(4, Choice::Nullify);
     assert_eq!(helps(&script.vote(3, 3, Choice::Nullify)), 0);

@@ -90,7 +90,7 @@ fn an_epoch_ends_in_silence_and_the_next_begins_with_new_votes() {
     let (mut script, last) = ending();
     let outputs = script.certify(2, Choice::Finalize(*last.hash()));
     assert_eq!(finals(&outputs), [1]);
-    // This holds even if the others lag and this node would lead.
+    // This node stays silent between epochs, even if the others lag and it would be the leader.
     script.certify(3, Choice::Nullify);
     script.certify(4, Choice::Nullify);
     assert_eq!(script.simplex.view(), 5);

@@ -1,4 +1,4 @@
-//! Permission to vote after a start.
+//! Permission to vote after startup.
 
 use super::*;
 
@@ -87,7 +87,7 @@ fn a_start_that_no_quorum_heard_of_is_not_counted() {
     }
     let script = script.welcomed();
     assert_eq!(incarnation(&Script::from(&records(&script), begin())), 2);
-    // A reply to an earlier start does not count for this one.
+    // A reply to a hello from before the restart is ignored.
     let mut script = Script::from(&[], begin());
     for from in [1, 2, 3] {
         let (start, known, latest) = ([6; 16], None, None);
