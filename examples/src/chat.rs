@@ -57,7 +57,7 @@ async fn main() -> anyhow::Result<()> {
     let Args { name, room, seed, local } = Args::parse();
     let preset = if local { Preset::Local } else { Preset::Lan };
     let node = Node::builder(preset).mesh("aether chat").seeds(seed).spawn().await?;
-    // Express mode: people type too slowly to benefit from batching into envelopes.
+    // Express mode sends each message immediately. People type too slowly to benefit from batching.
     let topic = node.topic::<Line>(&room).await?.express();
     let mut lines = topic.subscribe().await?;
     let mut members = node.member_events();

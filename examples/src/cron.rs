@@ -1,4 +1,4 @@
-//! A job that runs once per interval on one of several servers, whichever are up.
+//! A job that runs once per interval on exactly one of the available servers.
 //!
 //! ```text
 //! cargo run -p aether-examples --bin cron -- --name ada
@@ -6,8 +6,8 @@
 //! cargo run -p aether-examples --bin cron -- --name cy --join TICKET
 //! ```
 //!
-//! Kill the one that runs the job, and another takes over. Pause it instead, and it finds out on
-//! waking that it was replaced: no run happens twice.
+//! If you kill the server that runs the job, another takes over. If you pause it instead, it learns
+//! on resuming that it was replaced, so no run happens twice.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -66,7 +66,8 @@ async fn run_jobs(
 ) -> Result<std::convert::Infallible, Error> {
     let mut number = store.setting::<u64>("runs").get().await?.unwrap_or(0);
     loop {
-        // A run is claimed first, and only by the current leader. A crash may skip it.
+        // Claim the run first, with a write that only the current leader can make. A crash after
+        // the claim skips the run.
         number += 1;
         store.fenced(lock.fence(), [RequestOp::put("runs", number.to_string())]).await?;
         println!("run {number}");

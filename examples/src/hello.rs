@@ -1,4 +1,4 @@
-//! Three lines to the first message: two nodes in one program, no server.
+//! Sends a first message in three lines of code: two nodes in one program, without a server.
 //!
 //! ```text
 //! cargo run -p aether-examples --bin hello

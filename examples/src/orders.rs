@@ -1,11 +1,12 @@
-//! Orders that charge a card once, however often the program is killed.
+//! Order processing that charges each card exactly once, even if the program is killed repeatedly.
 //!
 //! ```text
 //! cargo run -p aether-examples --bin orders -- --data shop --bank bank   # kill it; start it again
 //! ```
 //!
-//! Two ids are needed. The order id makes a repeated push harmless. Since a worker can die between
-//! the charge and its report, the bank gets an idempotency key, as real ones do.
+//! This needs two ids. The order id deduplicates repeated pushes of a task. An idempotency key lets
+//! the bank deduplicate charges, since a worker can die after charging but before reporting the
+//! result.
 
 use std::{
     fs::{self, File},
@@ -27,7 +28,7 @@ struct Args {
     /// The shop's data folder.
     #[arg(long)]
     data: PathBuf,
-    /// A folder that stands for the bank. It gets a file for each charge.
+    /// A folder that simulates the bank, with one file per charge.
     #[arg(long)]
     bank: PathBuf,
     /// The number of orders.
@@ -72,11 +73,12 @@ async fn pay(bank: PathBuf, task: Task) -> Result<Vec<u8>, Failure> {
     Ok(b"paid".to_vec())
 }
 
-/// The bank: makes a charge unless it knows the key, and returns whether it did.
+/// Simulates the bank: makes a charge unless the key was already used. Returns whether it charged.
 fn charge(bank: &Path, idempotency_key: &str, amount: &[u8]) -> io::Result<bool> {
     let draft = bank.with_extension(idempotency_key);
     fs::create_dir_all(bank)?;
-    // An earlier draft may be the charge itself, under a second name.
+    // A leftover draft may be a hard link to the charge file, so unlink it instead of overwriting
+    // it.
     let _ = fs::remove_file(&draft);
     File::create(&draft)?.write_all(amount)?;
     let made = fs::hard_link(&draft, bank.join(idempotency_key));

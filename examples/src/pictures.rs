@@ -1,10 +1,10 @@
-//! A CDN of one's own: three edges that check signed URLs and resize pictures.
+//! A self-hosted CDN: three edge nodes that check signed URLs and resize pictures.
 //!
 //! ```text
 //! cargo run -p aether-examples --bin pictures -- FOLDER
 //! ```
 //!
-//! Each size of a picture is made once, whichever edge is asked and whichever link leads to it.
+//! Each size of a picture is generated only once, across all edge nodes and signed URLs.
 
 use std::{
     io::Cursor,
@@ -40,7 +40,8 @@ impl Pictures {
 }
 
 impl Origin for Pictures {
-    // Runs for hits too. Without its query, all links to a picture are one address to the cache.
+    // Runs on cache hits too. Strips the query, so that all signed URLs of a picture share a cache
+    // key.
     async fn before_cache(&self, request: &mut Parts) -> Option<Response<Body>> {
         let Some(path) = self.check(request) else {
             let refusal =

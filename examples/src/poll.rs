@@ -1,7 +1,7 @@
 //! A poll without a central authority: several validators count the votes, and none can cheat.
 //!
-//! Each validator generates a key. One of them founds the poll with all the keys and distributes
-//! the file, then each runs it. Votes are read from standard input:
+//! Each validator generates a key. One of them creates the poll file from all the keys and
+//! distributes it, then each validator runs the poll. Votes are read from standard input:
 //!
 //! ```text
 //! cargo run -p aether-examples --bin poll -- key --data ada
@@ -12,7 +12,7 @@
 //! ```
 //!
 //! With four validators, counting continues if one is malicious, offline or killed. Anyone with the
-//! file can vote and read, even without a key in it.
+//! poll file can vote and read the results, even if their key isn't listed in it.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -60,7 +60,7 @@ enum Role {
         #[arg(long, value_parser = key)]
         key: Vec<PublicKey>,
     },
-    /// Vote, and also count if the folder's key is one of the poll's validators.
+    /// Vote in a poll. Also acts as a validator if the data folder's key is listed in the poll.
     Run {
         /// The poll file.
         file: PathBuf,

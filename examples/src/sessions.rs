@@ -1,4 +1,4 @@
-//! Web servers whose users stay logged in, whichever of the servers dies.
+//! Web servers whose users stay logged in when any of the servers fails.
 //!
 //! Every server replicates all sessions, so a load balancer may send any request to any server:
 //!
@@ -106,7 +106,8 @@ async fn login(State(site): State<Site>, login: Query<Login>) -> Result<Response
     // The token alone grants access, so it has 128 random bits.
     let token = format!("{:016x}{:016x}", getrandom::u64()?, getrandom::u64()?);
     let session = Session { user: login.0.user };
-    // Once this returns, the session outlives this server, unless it dies before reaching a peer.
+    // Once this returns, the session survives the loss of this server, provided it has reached a
+    // peer.
     site.sessions.put(&token, &session).await?;
     Ok((cookie(&token, ""), format!("welcome, {}\n", session.user)).into_response())
 }
@@ -129,7 +130,7 @@ async fn logout(State(site): State<Site>, headers: HeaderMap) -> Result<Response
     Ok((cookie("", "; Max-Age=0"), "goodbye\n").into_response())
 }
 
-/// Returns the header that stores a token in the browser, hidden from scripts and other sites.
+/// Returns the header that sets the session cookie, which is hidden from scripts and other sites.
 fn cookie(token: &str, more: &str) -> [(header::HeaderName, String); 1] {
     let cookie = format!("session={token}; Path=/; HttpOnly; SameSite=Strict{more}");
     [(header::SET_COOKIE, cookie)]

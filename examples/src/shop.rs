@@ -1,13 +1,13 @@
-//! A shop of four services on three servers, which stays up while any one of them dies.
+//! A shop with four services on three servers. It stays available if any one server fails.
 //!
 //! ```text
 //! cargo run -p aether-examples --bin shop                    # prints --join for the other two
 //! curl -X PUT http://127.0.0.1:PORT/accounts/ada/orders/1    # at any of them; safe to repeat
 //! ```
 //!
-//! The **gateway** calls **orders**, which queues a task. Its worker calls **stock** and
-//! **accounts**, which keep their state in a store. Any step may be repeated, so each carries the
-//! order's id.
+//! The **gateway** calls **orders**, which queues a task. The task's worker calls **stock** and
+//! **accounts**, which keep their state in a store. Any step may be retried, so each call carries
+//! the order id.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use axum::{
 };
 use clap::Parser;
 
-/// The tea in stock, and the orders that an account has credit for.
+/// The initial stock of tea, and the number of orders that an account can pay for.
 const STOCK: u64 = 100;
 const CREDIT: u64 = 5;
 
@@ -119,7 +119,8 @@ fn counter(store: Store, name: &'static str, start: u64) -> Service {
             let (count, taken) = (format!("{name}/count/{what}"), format!("{name}/order/{order}"));
             async move {
                 loop {
-                    // The count is read first, so the transaction fails if either has changed.
+                    // Read the count first. Both keys are written together, so checking the count's
+                    // revision detects a change to either.
                     let (old, has_taken) =
                         (store.get(&count).await?, store.get(&taken).await?.is_some());
                     let left = old

@@ -4,8 +4,8 @@
 //! cargo run -p aether-examples --bin stock
 //! ```
 //!
-//! Sixty customers order at once from a stock of 25, each through two servers, as an impatient
-//! customer behind a load balancer would. The leading server stops in the middle.
+//! Sixty customers order concurrently from a stock of 25. Each sends the order to two servers, as
+//! an impatient customer behind a load balancer would. The leader is stopped midway.
 
 use aether_kv::{
     Error, Options, Store,
@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 const STOCK: &str = "stock/tea";
 
-/// Takes one item for an order, and returns whether the order has one. Safe to repeat.
+/// Reserves one item for an order, and returns whether the order got an item. Idempotent.
 async fn order(store: &Store, customer: u32) -> Result<bool, Error> {
     let order = format!("orders/{customer}");
     loop {
@@ -26,7 +26,8 @@ async fn order(store: &Store, customer: u32) -> Result<bool, Error> {
             return Ok(true);
         }
         let Some(left) = left.checked_sub(1) else { return Ok(false) };
-        // Every order changes the stock, so this fails if any came in between, this one included.
+        // Every order changes the stock, so this fails after any concurrent order, even a
+        // duplicate.
         let unchanged = [Compare::modified_at(STOCK, stock.mod_revision)];
         let take = [RequestOp::put(STOCK, left.to_string()), RequestOp::put(&order, "tea")];
         if store.txn(TxnRequest::new(unchanged, take)).await?.succeeded {

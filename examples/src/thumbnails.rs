@@ -1,12 +1,13 @@
-//! Thumbnails, made by workers that come and go.
+//! Thumbnail generation by workers that can join and leave at any time.
 //!
 //! ```text
 //! cargo run -p aether-examples --bin thumbnails -- make --into small photos/*.jpg
 //! cargo run -p aether-examples --bin thumbnails -- work   # on any machines of the LAN
 //! ```
 //!
-//! Pictures travel as blobs, and tasks carry only their ids. Stop a worker with Ctrl-C and it
-//! finishes its pictures; kill it, and others get them when its leases end.
+//! Pictures are transferred as blobs, and tasks carry only the blob ids. A worker stopped with
+//! Ctrl-C finishes its current tasks. If a worker is killed, its tasks are reassigned when their
+//! leases expire.
 
 use std::{io::Cursor, path::PathBuf, time::Duration};
 
@@ -23,7 +24,7 @@ const NAME: &str = "thumbnails";
 /// Make thumbnails with the help of other machines.
 #[derive(Parser)]
 enum Args {
-    /// Hand out pictures, and save their thumbnails.
+    /// Send pictures to the workers, and save the thumbnails.
     Make {
         /// Pictures in JPEG or PNG.
         #[arg(required = true)]

@@ -64,8 +64,8 @@ async fn main() -> anyhow::Result<()> {
         Start::Join { ticket } => spaces.join(&ticket).await?,
         Start::Open => spaces.get("todo").await?,
     };
-    // All replicas start from the same empty list. If each created its own, one list would hide the
-    // other after a merge.
+    // All replicas start from the same template. If each created its own list, a merge would keep
+    // only one of the lists.
     let list = space.document_from("list", &Template::of(&List::default())?);
 
     println!("{HELP}\nothers: todo join {}", space.ticket().await?);
@@ -91,7 +91,7 @@ async fn main() -> anyhow::Result<()> {
                     }
                 }
             },
-            // A local or remote change. Showing the whole list also covers missed patches.
+            // A local or remote change. Print the whole list, so that missed patches don't matter.
             Some(_) = patches.next() => show(&list).await?,
         }
     }
@@ -123,8 +123,8 @@ impl List {
     /// Returns the items' indices in display order.
     fn display_order(&self) -> Vec<usize> {
         let mut shown: Vec<usize> = (0..self.items.len()).collect();
-        // Concurrent edits can assign equal places. Ties follow the list's order, which is the same
-        // on every replica.
+        // Concurrent edits can give items the same `place`. Ties keep the stored order, which is
+        // the same on every replica.
         shown.sort_by_key(|index| self.items[*index].place);
         shown
     }

@@ -32,7 +32,7 @@ async fn answer_greeting(node: &Node) -> Result<(), Box<dyn Error>> {
     if value != "hello from JavaScript" {
         return Err(format!("unexpected greeting {value:?}").into());
     }
-    // Publish repeatedly: gossip losses aren't repaired for a program that isn't a member.
+    // Publish repeatedly, since lost messages are only retransmitted to members of the mesh.
     loop {
         topic.publish(&"hello from Rust".to_owned()).await?;
         tokio::time::sleep(Duration::from_millis(500)).await;

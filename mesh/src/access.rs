@@ -6,16 +6,16 @@
 //! forged, or issued for another mesh or peer.
 //!
 //! An admin creates the mesh's genesis and [`Invite`]s with a key that can stay offline. A node
-//! that holds an admin key or has the admin role renews the members connected to it. The rules are
-//! in [`proto::access`](crate::proto::access).
+//! that holds an admin key or has the admin role renews the memberships of its connected peers. The
+//! rules are in [`proto::access`](crate::proto::access).
 //!
 //! | item | controls |
 //! |---|---|
 //! | capability | which peer may connect, and for how long |
 //! | role | admins may admit others; higher layers enforce the other roles, by `Node::may_write` |
 //!
-//! The mesh doesn't prevent a reader from publishing. Every connected peer forwards gossip, so
-//! subscribers must check the author's role themselves.
+//! The mesh doesn't prevent a peer with the reader role from publishing. Every connected peer
+//! forwards gossip, so subscribers must check the author's role themselves.
 
 pub mod proto;
 

@@ -83,7 +83,7 @@ pub(crate) use self::{
 #[doc(hidden)]
 pub type Getting = GetBuilder;
 
-// The released name. Variants can't be imported through a type alias.
+// An alias for backward compatibility. A type alias wouldn't allow importing the variants.
 #[cfg(feature = "net")]
 #[doc(hidden)]
 pub use self::PinScope as Reach;

@@ -1,4 +1,4 @@
-//! Every example is run as a person would run it.
+//! Runs each example as a user would.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 

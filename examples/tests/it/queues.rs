@@ -1,4 +1,4 @@
-//! The examples with task queues, whose processes are killed.
+//! Tests of the task queue examples, which kill their processes midway.
 
 use std::{
     fs,
@@ -49,7 +49,7 @@ fn each_order_is_charged_once_through_kills() {
     assert_eq!(run().sees(|_| true), "20 orders are paid");
 }
 
-/// Places an order until that is answered.
+/// Places an order, retrying until it gets a response.
 fn order(address: &str, number: u32) -> String {
     let attempt = |_| {
         let (mut stream, mut answer) = (TcpStream::connect(address).unwrap(), String::new());

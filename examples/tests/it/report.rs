@@ -44,8 +44,8 @@ fn get(address: &str, query: &str) -> String {
 fn a_report_is_made_once_for_all_who_ask_at_once() {
     let (first, at, ticket) = starts(&["0"]);
     let (second, other, _) = starts(&["0", &ticket]);
-    // Until they discover each other, each server renders its own page. After that, a response
-    // fetched from the other server has a `Cache-Status` from both.
+    // Until the servers discover each other, each renders its own page. After that, a response
+    // fetched through the other server has a `Cache-Status` entry from each.
     let is_of_both = |at: &str, query: &str| get(at, query).matches("cache-status").count() == 2;
     (0..).find(|n| is_of_both(&at, &format!("{n}")) || is_of_both(&other, &format!("{n}")));
     let places = [at, other].into_iter().cycle().take(20);

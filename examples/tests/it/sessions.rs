@@ -43,7 +43,7 @@ impl Server {
     }
 }
 
-/// A user's browser, to which each response reports the visit count.
+/// A simulated browser. Each response tells it the visit count.
 struct Browser {
     cookie: String,
     visits: usize,

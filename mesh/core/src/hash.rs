@@ -41,7 +41,8 @@ impl Domain {
 
     fn key(self) -> ContextKey {
         DERIVED.with(|derived| {
-            // Index by address: the constants are adjacent, and about eight bytes long at least.
+            // Index by the name's address: the string constants are adjacent, and mostly 8 bytes or
+            // longer.
             let slot = &derived[self.0.as_ptr().addr() / 8 % KEY_SLOTS];
             match slot.get() {
                 Some((name, key)) if ptr::eq(name, self.0) => key,

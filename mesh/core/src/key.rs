@@ -1,10 +1,10 @@
-//! Ed25519 keys and the signature rule of Aether.
+//! Ed25519 keys, and Aether's rules for signature verification.
 //!
 //! Every signature is over a [`struct@Hash`] in some [`Domain`](crate::Domain), so a signature made
 //! for one purpose is invalid for another. Verification always uses `verify_strict`, which rejects
 //! small-order keys and non-canonical signatures, so that all verifiers agree (RFC 8032 allows them
 //! to differ; see "Taming the many EdDSAs", eprint 2020/1244). The only exception is ledger
-//! transactions, whose rule allows batch verification.
+//! transactions, which use validity criteria that allow batch verification.
 
 use std::fmt;
 
@@ -137,8 +137,8 @@ mod tests {
 
     const DOMAIN: Domain = Domain::new("aether tests key");
 
-    /// The identity point: a key under which one signature fits every message unless verification
-    /// is strict.
+    /// The identity point. With this key, one signature is valid for every message unless
+    /// verification is strict.
     const WEAK: PublicKey = PublicKey::from_bytes([
         1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
         0, 0,

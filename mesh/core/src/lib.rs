@@ -1,8 +1,8 @@
 //! Aether's base layer: the identifiers, signatures, encodings and proofs that all layers share.
 //!
-//! The crate does no I/O, starts no task and reads no clock. It ensures that the same bytes mean
-//! the same thing everywhere: one hash (BLAKE3), one signature rule (Ed25519, strict), one Merkle
-//! tree (RFC 9162), and one interface for pure protocols.
+//! The crate does no I/O, starts no task and reads no clock. It gives all layers the same
+//! primitives: one hash (BLAKE3), one signature scheme (Ed25519 with strict verification), one
+//! Merkle tree (RFC 9162), and one trait for sans-I/O protocols.
 //!
 //! In reading order:
 //!

@@ -1,4 +1,4 @@
-//! The trait for pure protocols, and their time type.
+//! The trait for sans-I/O protocols, and their time type.
 
 use std::{
     fmt,

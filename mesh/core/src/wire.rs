@@ -146,7 +146,7 @@ impl Writer {
         self.slice(bytes)
     }
 
-    /// Writes bytes without a length prefix; the reader must know the length otherwise.
+    /// Writes bytes without a length prefix. The reader must already know the length.
     pub fn slice(&mut self, bytes: &[u8]) -> &mut Self {
         self.bytes.extend_from_slice(bytes);
         self
@@ -198,7 +198,7 @@ pub fn count_cbor_sequence(bytes: &[u8]) -> Result<usize, WireError> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WireError {
-    /// The input ends before the layout does.
+    /// The input ended unexpectedly.
     #[error("unexpected end of input")]
     TooShort,
     /// A length exceeds its bound.
@@ -209,7 +209,7 @@ pub enum WireError {
         /// The maximum allowed.
         max: usize,
     },
-    /// The input continues after the end of the layout.
+    /// The input has trailing bytes.
     #[error("{len} unexpected trailing bytes")]
     Trailing {
         /// Number of trailing bytes.

@@ -1,7 +1,7 @@
 //! The admission check: state shared by the capability exchanges of all connections.
 //!
-//! The access driver writes the state and the exchanges read it. Locks are held for a few signature
-//! checks at most, off the swarm's task.
+//! The access driver writes the state and the exchanges read it. A lock is held for at most a few
+//! signature checks, and not on the swarm's task.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -17,11 +17,11 @@ use super::{
     wall_now,
 };
 
-/// Maximum peers whose last presented capability is cached. Exceeds the number that connect between
-/// an exchange and the swarm's report of its connection.
+/// Maximum number of peers whose last presented capability is cached. Must be large enough for an
+/// entry to survive from the exchange until the swarm reports the connection.
 const MAX_PRESENTED: usize = 1024;
 
-/// Maximum self-announced admin nodes that are tracked; more than a node contacts.
+/// Maximum number of tracked peers that claim to be admin nodes. A node dials fewer than this.
 const MAX_ANNOUNCED: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ impl Admission {
         self.0.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns this node's encoded capability and its pass.
+    /// Returns this node's encoded capability and its verified claims.
     pub(super) fn own(&self) -> (Vec<u8>, Pass) {
         let state = self.read();
         (state.policy.own.0.encode(), state.policy.own.1)
@@ -146,13 +146,14 @@ impl Admission {
         }
     }
 
-    /// Returns the admin nodes to dial: none if no renewal is due or a connected one renews.
+    /// Returns the admin nodes to dial. Empty if no renewal is due, or if a connected admin node
+    /// can renew this node's membership.
     pub(crate) fn wanted_admins(&self) -> Vec<PublicKey> {
         let (state, now) = (self.read(), wall_now());
         let own = &state.policy.own.1;
         let renewed_from = own.issued + own.expires.since(own.issued) / 2;
         let needs_one = own.provisional || now > renewed_from;
-        // A delegated admin can't renew others beyond its own expiry.
+        // A connected admin may not suffice: a delegated admin can't renew beyond its own expiry.
         if !needs_one || (state.has_admin() && state.expiry_warning().is_none()) {
             return Vec::new();
         }
@@ -167,7 +168,7 @@ impl Admission {
         self.read().policy.members.iter().copied().collect()
     }
 
-    /// Returns the revocations in force.
+    /// Returns the active revocations.
     pub(crate) fn revocations(&self) -> Vec<Revocation> {
         self.read().policy.revocations.iter().cloned().collect()
     }
@@ -195,7 +196,8 @@ impl Admission {
         self.write().policy.revocations.forget(key);
     }
 
-    /// Records why a member was rejected. Returns whether the reason is new, as members retry.
+    /// Records why a member was rejected. Returns `false` if a retry was rejected for the same
+    /// reason.
     pub(super) fn record_rejected(&self, peer: PublicKey, why: Refusal) -> bool {
         let mut state = self.write();
         if state.rejected.len() >= MAX_PRESENTED {
@@ -216,7 +218,8 @@ impl Admission {
     }
 
     /// Returns the role of this node or of a peer. A connection can carry streams before the driver
-    /// has admitted its peer, so the capability that was presented counts until then.
+    /// has admitted the peer. Until then, the role comes from the capability that the peer
+    /// presented.
     pub(crate) fn role(&self, key: &PublicKey) -> Option<Role> {
         let known = {
             let state = self.read();
@@ -255,7 +258,7 @@ impl State {
         self.admitted.values().any(|pass| pass.role == Role::Admin)
     }
 
-    /// Explains why members refuse this node, and the remedy.
+    /// Explains why members refuse this node, and how to fix it.
     fn lockout_warning(&self, refusal: &Refusal) -> String {
         let (own, by_itself) = (self.policy.own.1, self.policy.own.0.is_renewable(wall_now()));
         match refusal {
@@ -280,7 +283,8 @@ impl State {
         }
     }
 
-    /// Warns if peers refuse this node for a reason that it missed while offline.
+    /// Warns if this node has no connected members and its last attempt was refused, for example
+    /// because of a revocation while it was offline.
     fn refusal_warning(&self) -> Option<String> {
         let why = self.refused.as_ref().filter(|_| self.admitted.is_empty())?;
         Some(format!("not connected to any member; the last connection attempt was refused: {why}"))

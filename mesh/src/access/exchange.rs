@@ -21,8 +21,8 @@
 //!
 //! An admin node that refuses with code 2 or 3 may continue by sending a length-prefixed
 //! replacement capability (rules 13 and 14 of [`proto::access`](crate::proto::access)). The peer
-//! adopts it, presents it with its length, and receives a second verdict. Nodes without this
-//! extension stop at the refusal.
+//! adopts the replacement, presents it with a length prefix, and receives a second response. Nodes
+//! without this extension stop at the refusal.
 //!
 //! A listener reveals nothing about itself to non-members. Only peers whose capability an admin
 //! really signed get a more specific reason than "not a member".
@@ -130,7 +130,7 @@ async fn run(
     let key = public_key(&peer).ok_or(ExchangeError::Key)?;
     let stream = poll_fn(|cx| match dials {
         true => {
-            // Opening a stream doesn't drive the connection, accepting one does.
+            // Opening a stream doesn't drive the connection, so poll it here.
             if let std::task::Poll::Ready(Err(error)) = muxer.poll_unpin(cx) {
                 return std::task::Poll::Ready(Err(error));
             }
@@ -252,7 +252,7 @@ async fn check_peer(
         let renewed = renewed.encode();
         stream.write_all(&[&[code(&refusal)][..], &framed(&renewed)].concat()).await?;
         stream.flush().await?;
-        // A peer of an earlier release has disconnected by now.
+        // A peer that runs an older release has already disconnected.
         let again = read_capability(stream).await.ok().flatten();
         if let Some(again) = again.filter(|again| admission.check(peer, again).is_ok()) {
             tracing::info!(peer = %crate::identity::peer_id(peer), %refusal, "renewed a member");
@@ -264,7 +264,7 @@ async fn check_peer(
     Err(ExchangeError::NotAdmitted(refusal))
 }
 
-/// Discards input until the peer closes the stream or has sent far too much.
+/// Discards input until the peer closes the stream or exceeds a size limit.
 async fn drain(stream: &mut SubstreamBox) {
     let mut buffer = [0; 1024];
     for _ in 0..1024 {

@@ -7,49 +7,53 @@
 //!
 //! Capability rules:
 //!
-//! 1. **Chain.** The first link is signed by an admin of the genesis, and each later one by the key
-//!    named in the previous link. The last link names a peer, and only that peer can use the chain.
-//! 2. **Attenuation.** A link's role, expiry and term don't exceed those of the previous link.
+//! 1. **Chain.** The first link is signed by an admin key listed in the genesis, and each later one
+//!    by the key named in the previous link. The last link names a peer, and only that peer can use
+//!    the chain.
+//! 2. **Attenuation.** A link's role, expiry and renewal term don't exceed those of the previous
+//!    link.
 //! 3. **Delegation.** Only an invite's key, or a peer with the admin role, may extend a chain.
 //! 4. **Bounds.** One to [`MAX_LINKS`] links; a link lasts [`MAX_TERM`] at most.
 //! 5. **Clocks.** Times are compared with a tolerance of [`CLOCK_SKEW`] both ways.
-//! 6. **Order of checks.** Mesh, peer, rules 2 to 4, signatures, and last the checks whose result
-//!    can change: times and revocations. So a forger learns only that the forgery was detected.
+//! 6. **Order of checks.** The mesh id is checked first, then the peer, rules 2 to 4, and the
+//!    signatures. Times and revocations are checked last. So a forger learns only that the forgery
+//!    was detected.
 //!
 //! Mesh rules, enforced by each node's [`AccessControl`]:
 //!
-//! 7. **Joining.** An [`Invite`] holds a fresh key that an admin authorizes to sign for others
-//!    until the invite expires. The joiner uses it to sign a link to its own key. That capability
-//!    expires with the invite, because the link's date can't be proved, so a new member requests a
-//!    full membership immediately.
+//! 7. **Joining.** An [`Invite`] holds a fresh key, which an admin authorizes to sign links until
+//!    the invite expires. The joining peer uses it to sign a link to its own key. The resulting
+//!    capability expires with the invite, because the link's date can't be verified. A new member
+//!    therefore requests a full membership immediately.
 //! 8. **Membership.** A member whose capability came from an invite, or is halfway to expiry,
-//!    requests renewal from the connected admins in turn. An admin node signs a new one with the
-//!    same role and the granted term. If it lasts longer, the member adopts it and presents it to
-//!    all neighbours, so no connection is closed.
-//! 9. **Revocation.** An admin of the genesis permanently revokes a peer's or an invite's key. A
-//!    capability is invalid if any link is signed by that key, names it, or lists it as the invite
-//!    that the holder joined with. Rejoining requires a new key.
+//!    requests renewal from the connected admins in turn. An admin node signs a new capability with
+//!    the same role and the granted term. If the new capability expires later, the member adopts it
+//!    and presents it to all neighbours, so no connection is closed.
+//! 9. **Revocation.** An admin listed in the genesis can permanently revoke a peer's or an invite's
+//!    key. A capability is invalid if any link is signed by that key, names it, or lists it as the
+//!    invite that the holder joined with. Rejoining requires a new key.
 //! 10. **Dissemination.** A new revocation is forwarded to all neighbours. Neighbours compare a
 //!     hash of their sets on connecting and periodically, and send each other the missing ones. A
 //!     revocation is dropped after [`REVOCATION_LASTS`], when everything it revoked has long
-//!     expired. That of an admin key is never dropped, because the key could sign again.
+//!     expired. The revocation of an admin key is never dropped, because the key could sign again.
 //! 11. **Disconnection.** A neighbour whose capability is revoked or expired is disconnected.
 //! 12. **Bounds.** At most [`MAX_REVOCATIONS`] are stored, and only if signed by an admin. Replies
 //!     to each peer are rate-limited as configured.
 //!
 //! Readmission rules, enforced by the exchange at the start of a connection:
 //!
-//! 13. **Lapse.** An admin node replaces an expired capability if an admin signed it for that very
+//! 13. **Lapse.** An admin node replaces an expired capability if an admin signed it for that same
 //!     peer, it expired less than [`RENEWABLE`] ago, and neither the peer nor its original invite
 //!     is revoked. A capability that came from an invite and was never renewed doesn't qualify,
-//!     because the joiner chose its date.
-//! 14. **Revoked signer.** An admin node also replaces a capability if only its signer was revoked,
-//!     provided that it knew the peer as a member before. The new role is no wider than the known
-//!     one, and never admin. This lets a mesh survive the theft of an admin key. The thief can sign
-//!     any date, so the date of the previously seen capability counts, not the presented one.
+//!     because the joining peer chose its date.
+//! 14. **Revoked signer.** An admin node also replaces a capability whose only defect is a revoked
+//!     signer, if the node knew the peer as a member before the revocation. The new role is at most
+//!     the recorded one, and never admin. This lets a mesh survive the theft of an admin key. Since
+//!     the thief can sign any date, the node uses the dates in its record and ignores the presented
+//!     ones.
 //!
-//! Invariant: every neighbour's capability passed all checks against all stored revocations when
-//! either last changed, and it expires no sooner than the next timeout.
+//! Invariant: a neighbour's capability is checked again whenever it or the set of revocations
+//! changes, and it doesn't expire before the next timeout.
 //!
 //! **Why not Biscuit.** Biscuit tokens (`biscuit-auth` 6.0) also verify strictly, but have four
 //! drawbacks. Any holder may append Datalog, including regular expressions, which verifiers run
@@ -99,8 +103,9 @@ pub const REVOCATION_LASTS: Duration = Duration::from_secs(2 * 366 * 24 * 3600);
 
 /// A member's role in the mesh, least privileged first.
 ///
-/// The mesh itself only distinguishes admins from other members. A reader connects, forwards and
-/// reads; receivers must reject its writes themselves, based on the role that it connected with.
+/// The mesh itself only distinguishes admins from other members. A reader can connect, forward and
+/// read. Receivers must reject a reader's writes themselves, based on the role that it connected
+/// with.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
@@ -111,7 +116,7 @@ pub enum Role {
     Reader,
     /// Also writes.
     Writer,
-    /// Also votes, if a group's epoch lists it.
+    /// Can also vote in a group, if it is in the validator set of the group's epoch.
     Validator,
     /// Also admits others.
     Admin,
@@ -167,11 +172,11 @@ impl FromStr for Role {
     }
 }
 
-// The released name. Variants can't be imported through a type alias.
+// An alias for backward compatibility. A type alias wouldn't allow importing the variants.
 #[doc(hidden)]
 pub use self::ChainError as Broken;
 
-// The released name. Variants can't be imported through a type alias.
+// An alias for backward compatibility. A type alias wouldn't allow importing the variants.
 #[doc(hidden)]
 pub use self::InsertOutcome as Noted;
 

@@ -94,9 +94,9 @@ pub enum EnterError {
          another data folder"
     )]
     OtherMesh {
-        /// The source of the mismatch.
+        /// Which credential is for the wrong mesh: the invite or the data folder.
         what: &'static str,
-        /// The mesh that the source belongs to.
+        /// The mesh that the invite or data folder belongs to.
         found: String,
         /// The configured mesh.
         named: String,

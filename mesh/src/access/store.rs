@@ -184,7 +184,7 @@ impl AccessStore {
         }
     }
 
-    /// Returns a commit that succeeds once all earlier writes are durable, or `None` if some of
+    /// Returns a ticket that resolves once all earlier writes are durable, or `None` if some of
     /// them couldn't be queued or written.
     pub(super) fn barrier(&mut self) -> Option<Ticket> {
         self.retry();
@@ -202,7 +202,7 @@ impl AccessStore {
         self.retry();
     }
 
-    /// Retries outstanding writes: a few kilobytes, a few times a month.
+    /// Retries outstanding writes. These are rare and small: a few kilobytes, a few times a month.
     pub(super) fn retry(&mut self) {
         self.enqueue();
         let Some(data) = self.data.as_deref().filter(|_| self.is_dirty) else { return };

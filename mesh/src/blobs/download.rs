@@ -45,7 +45,7 @@ pub(crate) struct Waiter {
     pub(super) within: Option<BlobId>,
     /// The requested byte range, or `None` for the whole blob.
     pub(super) range: Option<Range<u64>>,
-    /// Bytes held so far, and the size once it is proved.
+    /// The number of bytes stored so far, and the size once it is verified.
     pub(super) progress: Option<watch::Sender<(u64, Option<u64>)>>,
     /// Timeout for finding a provider. If `None`, the fetch's own timeout applies.
     pub(super) look_for: Option<Duration>,
@@ -73,7 +73,8 @@ pub(super) enum FromDownload {
         id: BlobId,
         /// Whether the blob is complete.
         is_whole: bool,
-        /// Waiters that joined just as the download was cancelled. It is restarted for them.
+        /// Callers that started waiting just as the download was cancelled. The driver restarts the
+        /// download for them.
         late: Vec<Waiter>,
     },
 }
@@ -124,7 +125,7 @@ struct Provider {
 }
 
 impl DownloadTask {
-    /// Resumes any earlier download. Checks the stored groups, which may be slow.
+    /// Resumes any earlier download. Verifies the chunk groups already on disk, which may be slow.
     pub(super) fn open(parts: Parts) -> Self {
         let held = held(&parts.store, &parts.id);
         let size = held.as_ref().map(|(size, _)| *size);
@@ -391,14 +392,14 @@ impl DownloadTask {
     fn send_to(&mut self, peer: PublicKey, message: ToProvider) {
         let Some(provider) = self.providers.get(&peer) else { return };
         if provider.queue.try_send(message).is_err() {
-            // The stream's task has either ended, which it reports itself, or is stuck.
+            // The queue is closed or full, so the stream's task has ended or is stuck.
             let stream = provider.stream;
             let _ = self.inputs.0.try_send((stream, Input::Lost { peer }));
         }
     }
 
-    /// Queues an event for the blob's collection and then for the blob, because a holder of the
-    /// collection can help with all of its files.
+    /// Queues an event for the blob's collection and then for the blob, because a peer that has the
+    /// collection may have all of its files.
     fn emit(&mut self, message: impl Fn(BlobId) -> FromDownload) {
         let both = [self.parts.within, Some(self.parts.id)];
         self.pending_events.extend(both.into_iter().flatten().map(message));
@@ -424,7 +425,7 @@ fn no_providers(id: BlobId, peers: &[(PublicKey, ProviderError)]) -> GetError {
     GetError::NoProviders { id, peers: Arc::new(peers) }
 }
 
-/// Returns the size and stored groups of a partial blob, if its size is proved.
+/// Returns the size and stored chunk groups of a partial blob, if its size is verified.
 fn held(store: &BlobStore, id: &BlobId) -> Option<(u64, Ranges)> {
     let BlobStatus::Partial { size, proved: true, .. } = store.status(id) else { return None };
     // Verifies the data left by a crash, and protects it from eviction meanwhile.

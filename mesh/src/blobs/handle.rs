@@ -39,11 +39,11 @@ pub const MAX_READ: u64 = 64 * 1024 * 1024;
 
 /// A handle to a node's blobs: content addressed by its BLAKE3 hash.
 ///
-/// **Promise.** Returned content always matches the requested hash: each 16 KiB group is verified
-/// before it is written, and again when it is read or sent. A peer that sends a wrong byte is
-/// logged, penalized and not used again. Downloads resume where they stopped, even after a restart.
-/// [Added](Self::add_path) content is synced to disk before its id is returned. The node serves its
-/// blobs, including partial ones, to every node of the mesh.
+/// **Guarantees.** Returned content always matches the requested hash: each 16 KiB chunk group is
+/// verified before it is written, and again when it is read or sent. A peer that sends a wrong byte
+/// is logged, penalized and not used again. Downloads resume where they stopped, even after a
+/// restart. [Added](Self::add_path) content is synced to disk before its id is returned. The node
+/// serves its blobs, including partial ones, to every node of the mesh.
 ///
 /// **Bounds.** The store has a quota (`blobs.store` in [`Config`](crate::Config)), enforced by
 /// evicting unpinned blobs. Without a data folder, nothing survives a restart.
@@ -60,7 +60,7 @@ pub struct Blobs {
     within: Option<BlobId>,
     /// See [`look_for`](Self::look_for).
     look_for: Option<Duration>,
-    /// Dropped after the store, since it may signal that the data folder is released.
+    /// Must be dropped after the store, since dropping it may signal that the data folder is free.
     _node: KeepAlive,
 }
 
@@ -85,14 +85,14 @@ impl Blobs {
         Self { _node: node, store, requests, within: None, look_for: None }
     }
 
-    /// Returns a handle for the files of a [`Collection`]: a missing file is first requested from
-    /// the collection's holders. Searching all nodes for it takes half a second.
+    /// Returns a handle for fetching the files of a [`Collection`]. It asks the collection's
+    /// providers first, which avoids a half-second search of all nodes for each file.
     pub fn within(&self, collection: BlobId) -> Self {
         Self { within: Some(collection), ..self.clone() }
     }
 
-    /// Returns a handle with a search timeout: after it, fetching a missing blob fails if no
-    /// potential provider is known. The default is two minutes, because a holder may be about to
+    /// Returns a handle with this timeout for finding a provider. A fetch fails if no potential
+    /// provider is known by then. The default is two minutes, because a provider may be about to
     /// come online.
     pub fn look_for(&self, timeout: Duration) -> Self {
         Self { look_for: Some(timeout), ..self.clone() }
@@ -152,8 +152,8 @@ impl Blobs {
         }
     }
 
-    /// Reads a byte range of a blob, fetching only the missing groups that cover it. The range is
-    /// truncated at the end of the blob. At most 64 MiB can be read at a time.
+    /// Reads a byte range of a blob, fetching only the missing chunk groups that cover it. The
+    /// range is truncated at the end of the blob. At most 64 MiB can be read at a time.
     pub async fn read(&self, id: BlobId, range: Range<u64>) -> Result<Bytes, GetError> {
         let len = range.end.saturating_sub(range.start);
         if len > MAX_READ {
@@ -301,7 +301,7 @@ impl GetBuilder {
         self
     }
 
-    /// Reports the bytes stored so far, and the total size once it is proved.
+    /// Reports the bytes stored so far, and the total size once it is verified.
     pub fn progress(mut self, progress: watch::Sender<(u64, Option<u64>)>) -> Self {
         self.progress = Some(progress);
         self

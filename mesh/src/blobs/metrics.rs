@@ -9,9 +9,9 @@ use crate::metrics::{Reason, Registrar};
 
 #[derive(Clone, Debug)]
 pub(super) struct Metrics {
-    /// Bytes of groups that were verified and stored.
+    /// Bytes that were downloaded, verified and stored.
     pub(super) fetched: Counter,
-    /// Bytes of verified groups that were already stored.
+    /// Bytes that were downloaded and verified, but were already stored.
     pub(super) excess: Counter,
     /// Bytes sent to peers.
     pub(super) served: Counter,

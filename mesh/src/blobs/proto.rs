@@ -14,11 +14,11 @@
 //! BLAKE3 paper, section 6.4) and the unit of transfer, verification and tracking. Each spans 16
 //! BLAKE3 chunks, so hashes add less than 1% to the content.
 //!
-//! **The last group comes first.** A blob's size is only a claim until the last group is verified
-//! under that size: the hashes on its path fix the shape of the whole tree (Bao specification,
-//! "Security": the length is proved by the final chunk). A download therefore starts with that
-//! group and writes nothing before it. Every partial holder thus has the last group and can prove
-//! the size in turn.
+//! **The last group comes first.** A blob's size is untrusted until the last group is verified
+//! against it: the hashes on that group's path determine the shape of the whole tree (Bao
+//! specification, "Security": the length is proved by the final chunk). A download therefore starts
+//! with the last group and writes nothing before it. So every node with a partial blob has the last
+//! group, and can prove the size to others.
 
 pub mod fetch;
 pub mod finder;
@@ -43,13 +43,13 @@ pub enum Eviction {
     Lru,
 }
 
-/// Size of a group in bytes: 16 BLAKE3 chunks.
+/// Size of a chunk group in bytes: 16 BLAKE3 chunks.
 pub const GROUP: u64 = 16 * 1024;
 
 /// Maximum number of groups in a piece, the payload of one data frame.
 pub const PIECE: u64 = 16;
 
-/// Returns the number of groups in a blob of this size, which is at least one.
+/// Returns the number of chunk groups in a blob of this size. Even an empty blob has one.
 pub const fn groups_of(size: u64) -> u64 {
     let groups = size.div_ceil(GROUP);
     if groups == 0 { 1 } else { groups }
@@ -67,8 +67,8 @@ pub fn bytes_of(group: u64, size: u64) -> Range<u64> {
 }
 
 /// Returns the first piece of a request's remaining groups, or `None` if none remain. A piece is a
-/// run within one aligned window of [`PIECE`] groups. That window is one subtree, which minimizes
-/// the encoding.
+/// contiguous range within one aligned window of [`PIECE`] groups. Each window is a single subtree,
+/// which minimizes the size of the encoding.
 ///
 /// Both ends split requests by this rule, so piece boundaries are never transmitted.
 pub fn first_piece(left: &Ranges) -> Option<Range<u64>> {

@@ -27,8 +27,7 @@ pub struct Options {
     /// Use short runs, for a quick check; the rows are marked accordingly
     #[arg(long)]
     quick: bool,
-    /// The history that `documents` applies, types and opens: a sequential editing trace, plain or
-    /// gzipped
+    /// The edit history for the `documents` workload: a sequential editing trace, plain or gzipped
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// How long `soak` writes to each subject, and how long `kills` runs
@@ -68,11 +67,12 @@ pub enum Name {
     /// Minutes of sustained writes to the store, a space, a group and a ledger. The exit status is
     /// 1 if a write took more than two seconds, or memory or journals grew without bound.
     Soak,
-    /// A sharded map of 10 million keys while a node joins, one is drained and a shard splits. The
-    /// exit status is 1 if a put failed or took a second.
+    /// Puts to a sharded map of 10 million keys while a node joins, a node is drained and a shard
+    /// splits. The exit status is 1 if a put failed or took a second or longer.
     Shards,
-    /// A broker with 10 million messages and as many tasks. The exit status is 1 if it takes 1 GiB
-    /// of memory, 10 seconds to start, or half as long again for a fetch.
+    /// A broker with 10 million messages and 10 million tasks. The exit status is 1 if the broker
+    /// uses 1 GiB of memory, takes 10 seconds to start, or fetches 50 % slower than with a small
+    /// backlog.
     Backlog,
     /// A group at full load whose validators are killed again and again. The exit status is 1 if an
     /// acknowledged command is lost, or any is applied twice.
@@ -114,7 +114,7 @@ impl Name {
 
 const UNKNOWN: &str = "invalid trial: it is not from this release";
 
-/// Runs the selected benchmarks. The exit status is 1 if a goal has no row.
+/// Runs the selected benchmarks. The exit status is 1 if a goal was not measured.
 pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     if let Some(trial) = &options.trial {
         println!("{}", sample(options.name, trial)?);

@@ -57,7 +57,7 @@ const fn at_most(id: &'static str, bound: f64) -> Goal {
     Goal { id, bound: Bound::AtMost(bound) }
 }
 
-/// All goals. Each has a row in every complete run of its workload.
+/// All goals. A complete run of a workload reports a result row for each of its goals.
 pub const GOALS: &[Goal] = &[
     at_least("gossip/throughput-64/tcp", 50.0),
     at_least("gossip/throughput-64/quic", 50.0),
@@ -117,7 +117,7 @@ pub const GOALS: &[Goal] = &[
     at_most("cdn/p99-10m", 2.0),
 ];
 
-/// One figure of one subject.
+/// A result row: one metric of one system under test.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     /// The workload: `gossip`, `service`, `blob`, `crdt`, `documents`, `consensus`, `ledger`,
@@ -166,8 +166,8 @@ impl Row {
 
     /// Computes the ratio to a baseline, and checks it against this metric's goal, if any.
     ///
-    /// A missing figure fails the goal if the baseline has a figure. Without a baseline figure the
-    /// goal can't be checked and is left without a row.
+    /// If only this row's value is missing, the goal fails. If the baseline's value is missing, the
+    /// goal can't be checked and is not attached to this row.
     #[must_use]
     pub fn against(mut self, baseline: &Self) -> Self {
         let Some(base) = baseline.value.filter(|base| *base > 0.0) else { return self };
@@ -209,8 +209,8 @@ impl Report {
         &self.rows
     }
 
-    /// Completes the report by adding a failing row for each goal of these workloads that has no
-    /// row. Returns the ids of those goals.
+    /// Adds a failing row for each goal of these workloads that was not measured. Returns the ids
+    /// of those goals.
     pub fn complete(&mut self, works: &[&str]) -> Vec<&'static str> {
         let judged: BTreeSet<_> = self.rows.iter().filter_map(|row| row.goal.clone()).collect();
         let mut missing = Vec::new();
@@ -281,7 +281,8 @@ fn cells(row: &Row, note: usize) -> Vec<Cell> {
     ]
 }
 
-/// Formats a value with three significant digits, or all integer digits in groups of three.
+/// Formats a value with three significant digits. Large values keep all integer digits, with
+/// thousands separators.
 fn figure(value: f64) -> String {
     let digits = match value.abs() {
         v if v >= 99.95 => 0,

@@ -49,7 +49,7 @@ impl Transport {
         }
     }
 
-    /// Describes the protocol stack, for a row's conditions.
+    /// Describes the protocol stack, for the report.
     pub fn describe(self) -> &'static str {
         match self {
             Self::Tcp => "loopback tcp, noise, yamux",

@@ -15,7 +15,7 @@ pub mod shards;
 pub mod soak;
 pub mod transfer;
 
-/// The number and length of the runs behind each figure.
+/// The number and duration of the runs for each measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
     /// The number of runs; the median is reported.
@@ -30,7 +30,7 @@ impl Effort {
         if self.quick { 2 } else { 10 }
     }
 
-    /// Describes the effort, for a row's conditions.
+    /// Describes the number and length of the runs, for the report.
     pub fn describe(self) -> String {
         let quick = if self.quick { ", quick" } else { "" };
         let build = if cfg!(debug_assertions) { ", debug build" } else { "" };

@@ -34,11 +34,11 @@ pub struct Node {
     pub name: String,
     /// The node's data folder, which persists across restarts.
     pub data: PathBuf,
-    /// The log file, shared by all incarnations.
+    /// The log file, which is kept across restarts.
     pub log: PathBuf,
     /// The node's peer id.
     pub peer: String,
-    /// The listen addresses of the current incarnation, each including the peer id.
+    /// The listen addresses of the running process, each including the peer id.
     pub addresses: Vec<String>,
     settings: Vec<(String, String)>,
     api: Option<Api>,
@@ -115,8 +115,9 @@ impl Drop for Cluster {
 impl Cluster {
     /// Creates folders for `count` nodes: in `data`, where they persist, or in a temporary folder.
     ///
-    /// `aether` is the node executable and `leash` the lab's own (see [`leash`](mod@leash)). `mesh`
-    /// is the mesh name, which must be unique.
+    /// `aether` is the node executable. `leash` is the lab executable, which wraps each node so
+    /// that it dies with the lab (see [`leash`](mod@leash)). `mesh` is the mesh name, which must be
+    /// unique.
     pub fn new(
         count: usize,
         mesh: &str,
@@ -281,7 +282,7 @@ impl Cluster {
         let file = node.data.join("api.json");
         let url = loop {
             node.check()?;
-            // A file left by an earlier incarnation has a different pid.
+            // A file left over from before a restart has a different pid.
             let found = fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
             match found {
                 Some(ApiFile { api, pid }) if Some(pid) == node.pid() => break api,

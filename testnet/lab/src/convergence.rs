@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::{api::Peer, cluster::Node};
 
 /// Describes the first problem in a node's peer list, if any. The members must be exactly the other
-/// nodes, each alive and with the addresses of its current incarnation.
+/// nodes, each alive and with its current addresses.
 pub(crate) fn roster_problem(me: usize, nodes: &[Node], peers: &[Peer]) -> Option<String> {
     let name = &nodes[me].name;
     for other in nodes.iter().enumerate().filter(|(index, _)| *index != me).map(|(_, node)| node) {

@@ -1,13 +1,16 @@
-//! An operator's drill: a seeded sequence of the guide's own commands, under writes.
+//! An operations drill: runs a seeded random sequence of the guide's commands while a client
+//! writes.
 //!
-//! Four nodes hold a store, a sharded map or a broker, by the seed. The operator gives nodes new
-//! disks, replaces and removes them, restores backups, and recovers from the loss of two. Commands
-//! are run twice, and interrupted. The operator knows only what the program says: each step starts
-//! as soon as the last command has returned, on a node that the status says may be stopped.
+//! Four nodes run a store, a sharded map or a broker, depending on the seed. A simulated operator
+//! replaces disks, replaces and removes nodes, restores backups, and recovers from the loss of two
+//! nodes. Commands are sometimes repeated or interrupted. The operator relies only on the CLI's
+//! output: each step starts as soon as the previous command returns, on a node that the status
+//! reports as safe to stop.
 //!
-//! Two things must hold. While such a node is down, everything still takes reads and writes. And no
-//! acknowledged write is lost, except those that the guide gives up: the writes after a backup that
-//! is restored, and the last ones before a majority is lost.
+//! The drill checks two properties. First, reads and writes keep working while a node that was safe
+//! to stop is down. Second, no acknowledged write is lost, with the exceptions that the guide
+//! documents: writes made after a restored backup was taken, and the last writes before a majority
+//! is lost.
 
 mod commands;
 mod steps;
@@ -32,7 +35,7 @@ const STEPS: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(200);
 
-/// What drills have done.
+/// Statistics of the drills that have run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) stops: usize,
@@ -51,17 +54,17 @@ struct Drill {
     subject: Subject,
     cluster: Cluster,
     rng: ChaCha12Rng,
-    /// The nodes that are in the subject.
+    /// The nodes that are members of the store, map or broker under test.
     members: BTreeSet<usize>,
-    /// The first ticket since the subject was created, restored or recovered.
+    /// The first join ticket issued since the system under test was created, restored or recovered.
     ticket: String,
     writes: Rc<Writes>,
-    /// What was done so far, for the report of a failure.
+    /// A log of the actions so far, for failure reports.
     transcript: Vec<String>,
     tally: Tally,
 }
 
-/// Runs the drill of a seed with the programs of another cluster, in a folder of its own.
+/// Runs the drill for `seed` in its own folder, using the same executables as `programs`.
 pub(crate) async fn run(programs: &Cluster, seed: u64, folder: &Path) -> Result<Tally> {
     let mesh = format!("{}-drill-{seed}", programs.mesh());
     let (aether, leash) = (programs.aether().to_owned(), programs.leash().to_owned());
@@ -95,7 +98,7 @@ impl Drill {
             Box::pin(self.step()).await?;
             self.cluster.check()?;
         }
-        // However it has ended, one more node may fail, and the rest have everything.
+        // After any drill, the system must survive one more node failure without losing data.
         self.stop_one().await?;
         let survivor = self.draw_running();
         self.audit(survivor).await
@@ -110,7 +113,7 @@ impl Drill {
         self.rng.next_u32() as usize % bound
     }
 
-    /// Returns the members that run.
+    /// Returns the running members.
     fn running(&self) -> Vec<usize> {
         let runs = |node: &usize| self.cluster.nodes()[*node].pid().is_some();
         self.members.iter().copied().filter(runs).collect()
@@ -125,7 +128,7 @@ impl Drill {
         self.cluster.nodes()[node].peer.clone()
     }
 
-    /// Points the writer at the members that run.
+    /// Directs the client's writes to the running members.
     fn serve(&self) {
         let api = |node: usize| Some(self.cluster.nodes()[node].api().ok()?.url().to_owned());
         self.writes.set_urls(self.running().into_iter().filter_map(api).collect());
@@ -138,7 +141,7 @@ impl Drill {
         Ok(())
     }
 
-    /// Starts nodes, and has each dial the others that run: its seed may be the one that is gone.
+    /// Starts nodes and connects each to the other running nodes, since its seed node may be down.
     async fn start(&mut self, nodes: &[usize]) -> Result<()> {
         self.note(format!("start {nodes:?}"));
         self.cluster.launch(nodes, TIMEOUT).await?;
@@ -153,7 +156,7 @@ impl Drill {
         Ok(())
     }
 
-    /// Checks that a node finds every write that must be there.
+    /// Checks that a node can read every write that must have survived.
     async fn audit(&mut self, node: usize) -> Result<()> {
         self.note(format!("audit at {node}"));
         let url = self.cluster.nodes()[node].api()?.url();

@@ -23,8 +23,8 @@ pub struct Equivocator {
     group: GroupId,
     /// The node's index in the validator set.
     index: u16,
-    /// Links to the other validators. A link breaks if its connection is one of two dialed
-    /// simultaneously and is closed.
+    /// Streams to the other validators. A stream can break when a simultaneous dial creates a
+    /// duplicate connection, which is then closed.
     links: Vec<(PeerId, Option<Stream>)>,
 }
 

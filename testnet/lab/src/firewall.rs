@@ -1,4 +1,4 @@
-//! A firewall between nodes on the loopback interface, which leaves their clients alone.
+//! A firewall between nodes on the loopback interface. Client traffic is not affected.
 //!
 //! The lab moves into a network namespace of its own before it starts any node, and drops packets
 //! there by their ports. That requires Linux, `unshare` (util-linux), `ip` and `ss` (iproute2),
@@ -18,9 +18,9 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::cluster::Node;
 
-/// The environment variable that names the namespace which the lab has left.
+/// The environment variable that identifies the lab's original network namespace.
 const OUTSIDE: &str = "LAB_OUTER_NETWORK";
-/// The link that names a process's network namespace.
+/// The symlink that identifies a process's network namespace.
 const NAMESPACE: &str = "/proc/self/ns/net";
 
 /// The script that prepares a new namespace, and then executes its arguments.
@@ -28,8 +28,8 @@ const SETUP: &str = r#"ip link set lo up &&
     nft 'add table inet lab; add chain inet lab cuts { type filter hook input priority 0; }' &&
     exec "$@""#;
 
-/// Executes this program anew in a network namespace of its own, with the same pid and arguments.
-/// Returns if it is in one already, or none can be made.
+/// Re-executes this program in a new network namespace, with the same pid and arguments. Returns
+/// only if that has already happened, or if no namespace can be created.
 ///
 /// # Errors
 /// Fails if the program can't be executed.
@@ -52,7 +52,7 @@ pub fn enter_namespace() -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the search path, with the folders of `ip` and `nft`, which a user's may lack.
+/// Returns `PATH` plus the directories of `ip` and `nft`, which a user's `PATH` may lack.
 fn path() -> OsString {
     let mut path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
     path.push(":/usr/sbin:/sbin");
@@ -64,12 +64,13 @@ fn path() -> OsString {
 pub(crate) struct Firewall(());
 
 impl Firewall {
-    /// Returns the firewall, if the lab has entered a namespace. The machine's own is never used.
+    /// Returns the firewall if the lab runs in its own namespace. The host's firewall is never
+    /// used.
     pub(crate) fn find() -> Option<Self> {
         (env::var_os(OUTSIDE)? != fs::read_link(NAMESPACE).ok()?).then_some(Self(()))
     }
 
-    /// Drops all packets on these links, each from one node to another.
+    /// Drops all packets on these directed links between nodes.
     pub(crate) fn cut(self, nodes: &[Node], links: &[(usize, usize)]) -> Result<()> {
         let mut commands = String::new();
         for protocol in ["tcp", "udp"] {
@@ -94,11 +95,12 @@ fn run(program: &str, args: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// A node's ports of one protocol.
+/// A node's ports for one transport protocol.
 struct Ports<'a> {
-    /// The ports on which it listens for peers.
+    /// The ports on which the node listens for peers.
     listening: BTreeSet<&'a str>,
-    /// The ports of all its sockets. It dials from a random one if its own is taken.
+    /// The ports of all the node's sockets. A node dials from a random port if its listen port is
+    /// taken.
     bound: BTreeSet<&'a str>,
 }
 
@@ -113,8 +115,8 @@ impl<'a> Ports<'a> {
     }
 }
 
-/// Returns the commands that cut links. One end of a connection is a listening port, and the other
-/// is spared only if it is known to be a third node's: the link's ends may dial from new ports.
+/// Returns the commands that cut links. Nodes may dial from new ports, so the rules match a
+/// listening port at one end, and at the other end any port not known to belong to a third node.
 fn rules(protocol: &str, nodes: &[Ports<'_>], links: &[(usize, usize)]) -> String {
     let all: BTreeSet<&str> = nodes.iter().flat_map(|node| &node.bound).copied().collect();
     let mut rules = String::new();

@@ -61,7 +61,7 @@ impl Count {
         self.tried.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts one as open until the returned guard is dropped.
+    /// Counts a connection or stream as open until the returned guard is dropped.
     fn open(&self) -> OpenGuard<'_> {
         let open = self.open.fetch_add(1, Ordering::Relaxed) + 1;
         self.peak.fetch_max(open, Ordering::Relaxed);
@@ -82,8 +82,8 @@ impl Drop for OpenGuard<'_> {
 pub struct Tally {
     /// Connections, including those that never complete their handshake.
     pub connections: Count,
-    /// Streams. A stream counts as open once the target has accepted its protocol or, if it never
-    /// names one, once its first bytes are written.
+    /// Streams. A stream counts as open once the target has accepted its protocol. A stream that
+    /// never negotiates a protocol counts once its first bytes are written.
     pub streams: Count,
     /// Bytes sent on streams after protocol negotiation.
     pub said: AtomicUsize,

@@ -226,8 +226,8 @@ impl World {
         Ok((host, format!("203.0.113.{}", 100 + n)))
     }
 
-    /// Makes the router of a host's site forward a UDP port to the host's port 4001, and returns
-    /// the router's public address. Like most routers, it doesn't forward traffic from inside.
+    /// Makes the host's router forward a UDP port to the host's port 4001, and returns the router's
+    /// public address. Like most routers, it doesn't support hairpinning.
     ///
     /// # Errors
     /// Fails if the host is not behind exactly one router, or the OS rejects the change.
@@ -244,8 +244,8 @@ impl World {
         Ok(format!("203.0.113.{}", 100 + site))
     }
 
-    /// Moves public hosts to a region of their own: packets between it and the rest of the world
-    /// take `delay` each way. Needs Python 3 and `/dev/net/tun`.
+    /// Moves public hosts to a separate region, which adds `delay` in each direction between them
+    /// and all other hosts. Needs Python 3 and `/dev/net/tun`.
     ///
     /// # Errors
     /// Fails if there is no host, or the OS rejects the change.
@@ -365,13 +365,14 @@ fn nat_script(name: &str, nat: Nat) -> String {
 }
 
 impl Host {
-    /// Returns the number of the host's site and its index there, unless it is a public host.
+    /// Returns the index of the host's site and the host's index in it, or `None` for a public
+    /// host.
     fn position(&self) -> Option<(u8, u8)> {
         let (site, index) = self.name.strip_prefix('s')?.split_once('h')?;
         Some((site.parse().ok()?, index.parse().ok()?))
     }
 
-    /// A command that runs there.
+    /// Returns a command that runs `program` on this host.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--all", "--target", &self.shell_pid.to_string()]);

@@ -29,7 +29,8 @@ pub const TOPIC: &str = "tour";
 pub struct Options {
     /// The node executable.
     pub aether: PathBuf,
-    /// The lab's own executable, which launches each node on a [leash](crate::leash).
+    /// The lab's own executable, which [wraps](crate::leash) each node so that it dies with the
+    /// lab.
     pub leash: PathBuf,
     /// The number of nodes, at least two.
     pub nodes: usize,
@@ -109,8 +110,8 @@ impl Lab {
         self.cluster.kill(which)
     }
 
-    /// Waits until every node lists exactly the other nodes as alive members, each with the
-    /// addresses of its current incarnation.
+    /// Waits until every node lists exactly the other nodes as alive members, each with its current
+    /// addresses.
     pub async fn wait_for_members(&mut self) -> Result<()> {
         self.until(async |lab| {
             for node in 0..lab.nodes() {

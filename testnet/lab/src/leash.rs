@@ -3,8 +3,8 @@
 //! A lab killed with SIGKILL can't stop its nodes, but the kernel can: a process may request a
 //! signal on its parent's death (Linux, `PR_SET_PDEATHSIG`), and the setting survives `exec`. So
 //! the lab spawns itself with [`COMMAND`] as the first argument; that process requests the signal
-//! (the "leash") and then executes the node under the same pid. Other systems have no leash, so
-//! nodes are stopped only if the lab exits normally.
+//! and then executes the node under the same pid. On other systems, nodes are stopped only if the
+//! lab exits normally.
 
 use std::{
     convert::Infallible,
@@ -15,17 +15,19 @@ use std::{
     process::{self, Command},
 };
 
-/// The first argument that makes the lab's executable act as a leash.
+/// The first argument that makes the lab executable act as a wrapper for a node.
 pub const COMMAND: &str = "leash";
 
-/// Returns a command that runs `program` on a leash. The spawning thread must outlive the node.
+/// Returns a command that runs `program` and kills it if the lab dies. The spawning thread must
+/// outlive the child process.
 pub fn command(leash: &Path, program: &Path) -> Command {
     let mut command = Command::new(leash);
     command.arg(COMMAND).arg(process::id().to_string()).arg(program);
     command
 }
 
-/// Executes a node on a leash, given the arguments after [`COMMAND`]. Returns only on error.
+/// Requests the parent-death signal and executes a node, given the arguments after [`COMMAND`].
+/// Returns only on error.
 pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Result<Infallible> {
     let wrong = || io::Error::new(io::ErrorKind::InvalidInput, "usage: leash PARENT PROGRAM ARGS");
     let parent = args.next().and_then(|id| id.to_str()?.parse().ok()).ok_or_else(wrong)?;

@@ -1,4 +1,4 @@
-//! End-to-end tests of real `aether` processes on one machine, run as a tour of stages.
+//! End-to-end tests of real `aether` processes on one machine, run as a sequence of stages.
 //!
 //! A lab starts the requested number of node processes and uses only their public interfaces: the
 //! command line, `api.json` in the data folder, and the HTTP API. However it exits, it leaves no
@@ -71,6 +71,6 @@ pub use self::{
     workers::Workers,
 };
 
-// The released name of `equivocator`.
+// An alias of `equivocator`, for backward compatibility.
 #[doc(hidden)]
 pub use self::equivocator as liar;

@@ -1,4 +1,4 @@
-//! `aether-lab`: starts nodes, runs the tour, prints a report, and cleans up.
+//! `aether-lab`: starts nodes, runs the test stages, prints a report, and cleans up.
 
 use std::{
     env, fs,
@@ -28,7 +28,7 @@ struct Args {
     /// Write the measurements to this file
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Leave the nodes running after the tour, until Ctrl-C
+    /// Leave the nodes running after the last stage, until Ctrl-C
     #[arg(long)]
     keep: bool,
     /// Stages to run [default: all but outage, shards, queue and drill; churn from 25
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
         return fail(&format!("failed to execute the node: {error}"));
     }
     let args = Args::parse();
-    // Nodes that are kept must be reachable from other terminals.
+    // With `--keep`, the nodes must be reachable from other terminals.
     if args
         .stages()
         .iter()

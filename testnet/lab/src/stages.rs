@@ -1,4 +1,5 @@
-//! The stages, in tour order. Each is a variant here and a module with a `run` function.
+//! The test stages, in the order they run. Each is a variant here and a module with a `run`
+//! function.
 
 mod agree;
 mod churn;
@@ -30,15 +31,15 @@ use crate::{
     store::Subject,
 };
 
-/// The minimum number of nodes for the tour to include [`Stage::Churn`].
+/// The minimum number of nodes for a default run to include [`Stage::Churn`].
 const MIN_CHURN_NODES: usize = 25;
 
 /// The environment variable that sets the number of kills in stages that kill repeatedly.
 const KILLS_VARIABLE: &str = "AETHER_KILLS";
-/// The environment variable that sets the least number of histories to check.
+/// The environment variable that sets the minimum number of histories to check.
 const HISTORIES_VARIABLE: &str = "AETHER_HISTORIES";
 
-/// One stage of the tour.
+/// One stage of a test run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[non_exhaustive]
 pub enum Stage {
@@ -56,10 +57,10 @@ pub enum Stage {
     Maps,
     /// All nodes type into one text, one is killed midway, and no edit is lost.
     Type,
-    /// A node is repeatedly killed with SIGKILL during writes, and loses nothing.
+    /// A node is repeatedly killed with SIGKILL during writes, and loses no acknowledged write.
     Kills,
-    /// Four validators and a follower increment a counter while one is killed, one is suspended,
-    /// one equivocates, and finally all validators are killed at once.
+    /// Four validators and a follower increment a counter. One validator is killed, one is
+    /// suspended and one equivocates; finally all are killed at once.
     Agree,
     /// Accounts of a ledger pay each other through all nodes, and a validator is killed.
     Pay,
@@ -72,17 +73,17 @@ pub enum Stage {
     Flood,
     /// A fifth of the nodes are killed with SIGKILL and restarted, three times.
     Churn,
-    /// All members of a key-value store are repeatedly killed at once, and lose nothing. Runs only
-    /// when named.
+    /// All members of a key-value store are repeatedly killed at once, and no acknowledged write is
+    /// lost. Not run by default.
     Outage,
-    /// Clients of a sharded map see linearizable histories while its shards move and split, and
-    /// its nodes are killed, suspended and partitioned. Runs only when named.
+    /// Clients of a sharded map see linearizable histories while its shards move and split, and its
+    /// nodes are killed, suspended and partitioned. Not run by default.
     Shards,
-    /// A broker loses no task or message, and takes no second result, while its members are killed,
-    /// suspended, replaced and partitioned. Runs only when named.
+    /// A broker loses no task or message, and accepts only one result per task, while its members
+    /// are killed, suspended, replaced and partitioned. Not run by default.
     Queue,
-    /// An operator follows the guide for a store, a sharded map or a broker, in seeded orders and
-    /// under writes, and loses nothing. Runs only when named.
+    /// A simulated operator runs the guide's procedures for a store, a sharded map or a broker in
+    /// seeded random order while a client writes. Checks for lost writes. Not run by default.
     Drill,
 }
 
@@ -160,7 +161,7 @@ pub async fn tour(lab: &mut Lab, stages: &[Stage]) {
         return;
     }
     for stage in stages {
-        // Every stage needs a fully formed mesh, whatever ran before; only the first has to wait.
+        // Every stage needs a fully formed mesh. The `Form` stage waits for that itself.
         let whole = if *stage == Stage::Form { Ok(()) } else { form::wait(lab).await.map(drop) };
         let result = match whole {
             Ok(()) => stage.run(lab).await,

@@ -1,12 +1,12 @@
-//! A trial of a key-value store, a sharded map or a broker: clients use it while a stage injects
-//! faults, and what they saw is checked afterwards.
+//! Fault injection tests of a key-value store, a sharded map or a broker. Clients record their
+//! operations while a stage injects faults, and the histories are checked afterwards.
 //!
-//! - [`members`]: the nodes that hold the store, and what can happen to them; [`clocks`]: their
-//!   wall clocks; [`partition`]: the links between them; [`shards`]: changes of a map.
-//! - [`endpoints`]: etcd's JSON API, through whichever member answers.
-//! - [`registers`]: clients that read and write keys; [`history`]: the check of what they saw.
-//! - [`holders`]: clients that hold leases; [`lease`]: the check of what they saw.
-//! - [`queues`]: clients of a broker; [`effects`]: the check of what they saw.
+//! - [`members`]: the store's nodes and their faults; [`clocks`]: wall clock jumps; [`partition`]:
+//!   network partitions; [`shards`]: reconfiguration of a sharded map.
+//! - [`endpoints`]: a client for etcd's JSON API that fails over between members.
+//! - [`registers`]: clients that read and write keys; [`history`]: the linearizability checker.
+//! - [`holders`]: clients that hold leases; [`lease`]: the lease expiry checker.
+//! - [`queues`]: clients of a broker; [`effects`]: the checker for delivery guarantees.
 
 mod clocks;
 mod effects;
@@ -33,14 +33,14 @@ use crate::{
     report::float,
 };
 
-/// The number of concurrent clients of the keys, and of the leases.
+/// The number of concurrent key-value clients, and of lease clients.
 const CLIENTS: usize = 12;
 const HOLDERS: usize = 3;
 
 /// The interval for polling the clients' progress.
 const POLL: Duration = Duration::from_millis(10);
 
-/// The service under trial.
+/// The service under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
     Store,
@@ -49,7 +49,7 @@ pub(crate) enum Subject {
     Broker,
 }
 
-/// The clients, and what they have seen.
+/// The clients and their recorded histories.
 pub(crate) struct Load {
     endpoints: Endpoints,
     registers: Registers,
@@ -59,7 +59,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Returns the number of operations on keys, tasks and messages that were answered.
+    /// Returns the number of completed operations on keys, tasks and messages.
     pub(crate) fn answered(&self) -> usize {
         self.registers.answered() + self.queues.answered()
     }
@@ -69,7 +69,7 @@ impl Load {
         self.registers.answered() / HISTORY + self.queues.checked.borrow().len()
     }
 
-    /// Waits until this many more operations are answered.
+    /// Waits until this many more operations have completed.
     pub(crate) async fn advance(&self, operations: usize) {
         let wanted = self.answered() + operations;
         while self.answered() < wanted {
@@ -78,7 +78,8 @@ impl Load {
     }
 }
 
-/// Founds a store, puts it under load until `faults` returns, reports the checks, and deletes it.
+/// Creates a store and runs clients against it until `faults` returns. Then reports the check
+/// results and deletes the store.
 pub(crate) async fn trial(
     lab: &mut Lab,
     (stage, subject): (&str, Subject),
@@ -116,7 +117,7 @@ pub(crate) async fn trial(
     let all = async { futures::try_join!(keys, holders) };
     let ended = unless_stalled(timeout, || load.answered(), all).await;
     let took = started.elapsed();
-    // A node that has died explains more than the clients' errors.
+    // Report a crashed node first, since it is more informative than the clients' errors.
     members.lab.cluster.check()?;
     let Some(ended) = ended else {
         let (last, members) = (load.endpoints.last_failure(), members.describe().await);

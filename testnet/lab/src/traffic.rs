@@ -56,7 +56,8 @@ struct Sent {
 /// The delivery state of one subscriber.
 #[derive(Clone, Debug, Default)]
 struct Reader {
-    /// The first message published after the node subscribed, from which on delivery is required.
+    /// The first message published after the node subscribed. It and all later ones must be
+    /// delivered.
     since: Option<usize>,
     /// The delivery count of each message.
     counts: Vec<u8>,
@@ -114,7 +115,8 @@ impl Tracker {
         };
         let Reader { since, counts, last } = &mut self.readers[reader];
         if since.is_none_or(|since| number < since) {
-            // Published before the subscription: neither guaranteed nor a duplicate.
+            // The message predates the subscription, so its delivery is optional and is not
+            // counted.
             return false;
         }
         counts.resize(self.sent.len(), 0);

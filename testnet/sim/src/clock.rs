@@ -12,8 +12,9 @@ pub struct Clock {
     /// Drift of the monotonic clock against virtual time, in parts per million; negative is slower.
     /// Real clocks stay within 200. Must be between -900,000 and 9,000,000.
     pub drift: i32,
-    /// Upper bound of the monotonic clock's random starting value in each incarnation, which
-    /// exposes protocols that store or send a time. If zero, the clock starts at virtual time.
+    /// Upper bound of the monotonic clock's starting value, which is drawn at each boot. This
+    /// catches protocols that store or send monotonic times. If zero, the clock starts at virtual
+    /// time.
     pub origin: Duration,
     /// How far the wall clock is ahead. It doesn't drift, as it is set externally.
     pub ahead: Duration,
@@ -38,7 +39,7 @@ impl Clock {
     }
 }
 
-/// A node's clocks during one incarnation.
+/// A node's clocks from boot until its next crash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunningClock {
     booted: Time,

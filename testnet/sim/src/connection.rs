@@ -1,4 +1,4 @@
-//! Connections: streams that break as a whole instead of silently losing a message.
+//! Simulated connections, which break entirely instead of silently losing a message.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ struct Pair {
     connecting: bool,
 }
 
-/// The connections, at most one per pair of nodes. The world decides when two nodes can reach each
+/// The connections, at most one per pair of nodes. `World` decides when two nodes can reach each
 /// other.
 #[derive(Debug)]
 pub(crate) struct Connections {
@@ -45,12 +45,12 @@ impl Connections {
         Self { detection, nodes, pairs: vec![pair; nodes * nodes] }
     }
 
-    /// Returns the time needed to detect a break, and again to reconnect.
+    /// Returns the time needed to detect a broken connection. Reconnecting takes the same time.
     pub(crate) fn detection(&self) -> Duration {
         self.detection
     }
 
-    /// Returns the session that carries messages from `from` to `to`, if one still does.
+    /// Returns the id of the connection from `from` to `to`, if that direction still works.
     pub(crate) fn session(&mut self, from: NodeId, to: NodeId) -> Option<u64> {
         let direction = usize::from(from > to);
         let pair = self.pair(from, to);
@@ -78,7 +78,8 @@ impl Connections {
         pair.incarnations
     }
 
-    /// Returns whether to start connecting: true only once until [`open`](Self::open).
+    /// Returns whether a connection attempt should start. After `true`, returns `false` until
+    /// [`open`](Self::open) is called.
     pub(crate) fn connect(&mut self, a: NodeId, b: NodeId) -> bool {
         let pair = self.pair(a, b);
         let begin = pair.state == State::Down && !pair.connecting;

@@ -7,7 +7,7 @@ use crate::Draw;
 /// One write: a key, and its new value or `None` to erase it.
 pub type Change = (Vec<u8>, Option<Vec<u8>>);
 
-/// A key-value disk with a volatile tail.
+/// A key-value disk with a tail of unsynced writes.
 ///
 /// Writes are appended to the tail in batches, and a sync makes the whole tail durable. A crash
 /// preserves the synced data and a random prefix of the tail, in whole batches, like an engine that
@@ -39,7 +39,7 @@ impl Disk {
         Self { synced: self.synced.clone(), tail: Vec::new() }
     }
 
-    /// Restores `copy`, except for keys that start with `but`, if that is non-empty.
+    /// Restores the backup `copy`. If `but` is non-empty, keys with that prefix are left unchanged.
     pub(crate) fn restore(&mut self, copy: &Self, but: &[u8]) {
         let stays = |key: &[u8]| !but.is_empty() && key.starts_with(but);
         self.tail.clear();

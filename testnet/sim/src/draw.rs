@@ -33,7 +33,8 @@ impl Draw {
         usize::try_from(self.scaled(bound)).expect("below a usize")
     }
 
-    /// Draws a number from `range`. If there is no choice, returns its start without drawing.
+    /// Draws a number from `range`. If the range has at most one value, returns its start without
+    /// consuming randomness.
     pub fn number(&mut self, range: RangeInclusive<u64>) -> u64 {
         let (low, high) = range.into_inner();
         match high.saturating_sub(low) {
@@ -57,8 +58,8 @@ impl Draw {
         numerator / 9_007_199_254_740_992.0
     }
 
-    /// Returns `true` with the given probability. A probability of 0 or less, or of 1 or more, is
-    /// decided without drawing.
+    /// Returns `true` with the given probability. Consumes no randomness unless the probability is
+    /// strictly between 0 and 1.
     pub fn chance(&mut self, probability: f64) -> bool {
         probability >= 1.0 || (probability > 0.0 && self.fraction() < probability)
     }

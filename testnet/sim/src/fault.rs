@@ -29,7 +29,7 @@ pub enum Fault {
     Partition(Vec<Vec<NodeId>>),
     /// Holds back messages to and from a node, up to each link's queue size.
     Clog(NodeId),
-    /// Undoes a clog: the held messages arrive immediately.
+    /// Undoes `Clog`: the held messages arrive immediately.
     Unclog(NodeId),
     /// Changes the quality of a link.
     Degrade {
@@ -56,11 +56,12 @@ pub enum Fault {
     Restore {
         /// The node.
         node: NodeId,
-        /// Keys with this prefix are on another disk and aren't restored. Empty means none.
+        /// Keys with this prefix are treated as being on another disk, and aren't restored. If
+        /// empty, all keys are restored.
         but: Vec<u8>,
     },
-    /// Removes all cuts, clogs, loss, duplication and reordering, and starts every stopped node
-    /// with its disk. Latency, bandwidth and clock skew remain.
+    /// Ends all link cuts, held-back traffic, loss, duplication and reordering, and restarts every
+    /// stopped node with its disk. Latency, bandwidth and clock skew remain.
     Heal,
 }
 
@@ -117,7 +118,7 @@ impl Schedule {
 /// Faults and when they happen.
 pub type Timeline = Vec<(Time, Fault)>;
 
-/// The start and end of one half of a span.
+/// The start and end times of the first or second half of a fault interval.
 type Half = (Time, Time);
 
 /// Splits the period into spans of 1/16 to 1/4 of its length. The last may be shorter.
@@ -150,7 +151,7 @@ fn sample_nodes(draw: &mut Draw, nodes: usize, count: RangeInclusive<usize>) -> 
 fn groups(draw: &mut Draw, nodes: usize) -> Vec<Vec<NodeId>> {
     let mut groups = vec![Vec::new(); 2 + draw.below(2)];
     for (index, node) in sample_nodes(draw, nodes, nodes..=nodes).into_iter().enumerate() {
-        // The first nodes give every group a member.
+        // Assign the first nodes to distinct groups, so that no group is empty.
         let group = if index < groups.len() { index } else { draw.below(groups.len()) };
         groups[group].push(node);
     }

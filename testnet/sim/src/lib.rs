@@ -1,4 +1,4 @@
-//! A deterministic discrete-event simulator for pure protocols, those of Aether and your own.
+//! A deterministic discrete-event simulator for sans-I/O protocols, both Aether's and your own.
 //!
 //! It drives any [`Protocol`](aether_core::Protocol) through virtual time, with a network, clocks
 //! and disks that fail as real ones do. The seed and the test determine everything: a failing run
@@ -8,14 +8,15 @@
 //! In reading order:
 //!
 //! - [`Subject`]: the adapter that you write, and the [`Effects`] that outputs can have.
-//! - [`Scenario`]: the conditions of a run. Written by hand to test one rule, or drawn within
-//!   [`Limits`] for a search: [`Link`], [`Clock`], [`Fault`], [`Schedule`].
+//! - [`Scenario`]: the conditions of a run, made of [`Link`], [`Clock`], [`Fault`] and [`Schedule`]
+//!   settings. Write one by hand for a specific test, or generate one within [`Limits`] for a
+//!   randomized test.
 //! - [`World`]: the nodes, the event loop, invariants, commands, and [`Disk`].
 //! - [`Runner`]: runs a test over many seeds, one [`Run`] each. It reads `AETHER_SEEDS`,
 //!   `AETHER_SECONDS` and `AETHER_SEED`, and checks that required [`Sometimes`] counters were hit.
 //!
-//! A search has two phases. While faults are injected, invariants check safety. Once [everything
-//! has healed](Fault::Heal), [`World::eventually`] checks liveness.
+//! A randomized test has two phases. While faults are injected, invariants check safety. Once
+//! [everything has healed](Fault::Heal), [`World::eventually`] checks liveness.
 //!
 //! The example spreads a rumor to all nodes, and checks that no node acknowledges it before it is
 //! durable. Remove the `sync`, and a seed exposes the bug.

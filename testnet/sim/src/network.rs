@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn bandwidth_makes_messages_wait_their_turn() {
-        // Ten milliseconds each, one sent every millisecond.
+        // Each message takes 10 ms to transmit, and one is sent every millisecond.
         let link = Link { bandwidth: Some(100_000), ..Link::GOOD };
         let times = arrivals(&stream(link, 20, 1_000));
         let due = |n: u64| Time::from_millis(1 + 10 * n);

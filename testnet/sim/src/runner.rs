@@ -13,7 +13,7 @@ use crate::{Draw, Sometimes};
 
 /// One run of a test: its seed and random number generator.
 ///
-/// Displayed as the command that replays it.
+/// `Display` prints the command that replays the run.
 #[derive(Clone, Debug)]
 pub struct Run {
     /// The seed.
@@ -113,8 +113,9 @@ impl Runner {
     /// harness shows if a test fails or with `-- --nocapture`.
     ///
     /// # Panics
-    /// If a run panics, with its message and replay command; if a seed produces different traces;
-    /// if a required counter stays at zero; or if an environment variable isn't a number.
+    /// Panics with the run's message and replay command if a run panics. Also panics if a seed
+    /// produces different traces, a required counter stays at zero, or an environment variable
+    /// isn't a number.
     pub fn run(&self, body: impl Fn(Run) -> Outcome) -> Summary {
         let plan = Plan::read(self.seeds, |name| std::env::var(name).ok());
         let plan = plan.unwrap_or_else(|error| panic!("{error}"));

@@ -29,12 +29,14 @@ pub struct Scenario {
     pub clocks: BTreeMap<NodeId, Clock>,
     /// The range from which each sync's duration is drawn.
     pub sync: RangeInclusive<Duration>,
-    /// The time that both endpoints need to detect a broken connection, and again to reconnect; or
-    /// `None` if messages are datagrams. With connections, messages travel only between nodes that
-    /// were notified of one, and others are dropped. Any lost message (by a cut, a crash, a full
-    /// queue or loss) breaks the connection. An intact direction keeps delivering until detection.
+    /// The time that the endpoints need to detect a broken connection, which is also the time to
+    /// reconnect. If `None`, messages are datagrams. With connections, a message is dropped unless
+    /// both nodes have been notified of their connection. Any lost message (due to a cut, a crash,
+    /// a full queue or packet loss) breaks the connection. The other direction keeps delivering
+    /// until the break is detected.
     pub connections: Option<Duration>,
-    /// Nodes that are down until a [`Fault::Start`](crate::Fault::Start) or the heal.
+    /// Nodes that stay down until a [`Fault::Start`](crate::Fault::Start), or until all faults
+    /// heal.
     pub late: BTreeSet<NodeId>,
     /// The scheduled faults.
     pub faults: Timeline,
@@ -46,8 +48,8 @@ impl Scenario {
     /// Maximum nodes in a world. Memory for links grows quadratically, to 150 MB at this limit.
     pub const MAX_NODES: usize = 1000;
 
-    /// Returns a scenario with [good](Link::GOOD) links, exact clocks, no faults and 1 ms syncs. It
-    /// heals immediately, so also set `heals` if you add faults or late nodes.
+    /// Returns a scenario with [good](Link::GOOD) links, exact clocks, no faults and 1 ms syncs.
+    /// Faults heal at time zero, so also set `heals` if you add faults or late nodes.
     pub fn calm(nodes: usize) -> Self {
         Self {
             nodes,

@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, fmt};
 
 /// A set of named coverage counters.
 ///
-/// A test that never reached a state hasn't tested it: count the states that matter, and have the
-/// [`Runner`](crate::Runner) require a non-zero count for each. The simulator counts its own faults
-/// under names that start with `sim:`; [`World`](crate::World) lists them.
+/// Use them to ensure that a test reaches the states that matter: count each state, and have the
+/// [`Runner`](crate::Runner) require a non-zero count. The simulator counts its own faults under
+/// names that start with `sim:`; [`World`](crate::World) lists them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sometimes(BTreeMap<&'static str, u64>);
 

@@ -9,9 +9,9 @@ use aether_core::{Protocol, Time};
 
 use crate::{Change, Disk};
 
-/// The input of a subject's protocol.
+/// The input type of the protocol under test.
 pub type InputOf<S> = <<S as Subject>::Node as Protocol>::Input;
-/// The output of a subject's protocol.
+/// The output type of the protocol under test.
 pub type OutputOf<S> = <<S as Subject>::Node as Protocol>::Output;
 
 /// A node's zero-based index.
@@ -58,9 +58,9 @@ pub struct Boot<'a> {
 
 /// The adapter between a [`Protocol`] and the [`World`](crate::World), in the role of the driver.
 ///
-/// A subject is shared by all nodes and should be stateless: node state belongs in the protocol,
-/// and checkers get their information from observed events. Messages are bytes, so that bandwidth
-/// is realistic and the production encoding is tested.
+/// One `Subject` is shared by all nodes and should be stateless: node state belongs in the
+/// protocol, and checkers get their information from observed events. Messages are bytes, so that
+/// bandwidth is realistic and the production encoding is tested.
 pub trait Subject {
     /// The protocol; [`Mixed`] if some nodes are Byzantine.
     type Node: Protocol;

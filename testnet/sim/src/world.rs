@@ -20,12 +20,13 @@ use nodes::Slot;
 
 /// Number of recent events that a failed run prints.
 const TRACE_LINES: usize = 200;
-/// Maximum events at one instant. A protocol that runs on without time passing is livelocked.
+/// Maximum events at one instant of virtual time. A protocol that exceeds it is considered
+/// livelocked.
 const MAX_PER_INSTANT: u64 = 1 << 20;
 /// Maximum number of scheduled events, and of effects waiting for one node's disk.
 const MAX_PENDING: usize = 1 << 20;
 
-/// Nodes of one subject in a simulated network, driven through virtual time.
+/// A simulated network of nodes that run one protocol in virtual time.
 ///
 /// A world is a heap of events, ordered by time and then by insertion. Each [`step`](Self::step)
 /// pops one event, feeds one input to one node, processes its outputs, and then checks every
@@ -76,7 +77,7 @@ pub struct World<S: Subject> {
 type Invariant<S> = Box<dyn FnMut(&World<S>) -> Result<(), String>>;
 
 impl<S: Subject> World<S> {
-    /// Starts all nodes that aren't late, at time zero.
+    /// Starts all nodes at time zero, except those in the scenario's `late` set.
     ///
     /// # Panics
     /// If the scenario has no node or more than [`Scenario::MAX_NODES`].
@@ -213,7 +214,7 @@ impl<S: Subject> World<S> {
         self.schedule(at, Event::Fault(fault));
     }
 
-    /// Processes the next event. Returns `false` if none is left, so the world is idle for good.
+    /// Processes the next event. Returns `false` if no events are left.
     ///
     /// # Panics
     /// If an invariant is violated, with its name, the seed and the replay command.

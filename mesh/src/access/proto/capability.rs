@@ -25,7 +25,7 @@ pub const MAX_CAPABILITY: usize = HEADER + MAX_LINKS * LINK;
 /// The recipient of a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// An invite's key, which signs for anyone who holds the invite.
+    /// An invite's key. Anyone who holds the invite can sign with it.
     Invite(PublicKey),
     /// A peer's key.
     Peer(PublicKey),
@@ -51,7 +51,7 @@ pub struct Grant {
     pub issued: Wall,
     /// Expiry time.
     pub expires: Wall,
-    /// Lifetime of a membership that an admin node issues as its renewal, in whole seconds.
+    /// The lifetime of each renewal of this membership, in whole seconds.
     pub term: Duration,
     /// The invite that the holder originally joined with, as known to the signer.
     pub origin: Option<PublicKey>,
@@ -103,7 +103,7 @@ pub enum ChainError {
     /// The granted role exceeds the signer's.
     #[error("the granted role exceeds the signer's own role")]
     Role,
-    /// The grant outlasts the signer's.
+    /// The grant expires later than the signer's own grant.
     #[error("the grant would expire later than the signer's own grant")]
     Outlives,
     /// The first signer is not an admin of the mesh.
@@ -146,9 +146,10 @@ struct Link {
 /// | 32 | public key of the invite that the holder joined with, or zeros |
 /// | 64 | signature |
 ///
-/// The signature is over BLAKE3, context `aether 2026-11 access link v1`, of the mesh id, the hash
-/// of the link before (BLAKE3, context `aether 2026-11 access link hash v1`, of its 150 bytes) or
-/// 32 zeros if there is none, and the link without its signature.
+/// The signature covers a BLAKE3 hash, with context `aether 2026-11 access link v1`, of three
+/// fields: the mesh id, the previous link's hash, and this link without its signature. The previous
+/// link's hash is BLAKE3 of its 150 bytes, with context `aether 2026-11 access link hash v1`. The
+/// first link uses 32 zero bytes instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Capability {
     mesh: MeshId,
@@ -169,9 +170,11 @@ pub struct Pass {
     pub expires: Wall,
     /// Lifetime of each renewal.
     pub term: Duration,
-    /// The invite that the peer joined with: the first in the chain, or as named by a renewal.
+    /// The invite that the peer joined with, taken from the chain or from a renewal's `origin`
+    /// field.
     pub origin: Option<PublicKey>,
-    /// Whether the peer signed it with an invite, and an admin node has yet to replace it.
+    /// Whether the capability was signed with an invite, and hasn't yet been renewed by an admin
+    /// node.
     pub provisional: bool,
 }
 
@@ -222,7 +225,7 @@ impl Capability {
         self.links.iter().map(|link| &link.grant)
     }
 
-    /// Returns the admin of the genesis who signed the first link.
+    /// Returns the admin key that signed the first link.
     pub const fn admin(&self) -> PublicKey {
         self.admin
     }
@@ -317,7 +320,8 @@ impl Capability {
         })
     }
 
-    /// Returns the last holder's invite: the first of the invites that signed it in.
+    /// Returns the invite that the holder joined with. For a derived invite, returns the original
+    /// one.
     fn origin(&self) -> Option<PublicKey> {
         let before = self.links.iter().rev().skip(1).map(|link| link.grant.to);
         let invites = before.map_while(|to| match to {
@@ -366,7 +370,7 @@ impl Capability {
         Ok(Self { mesh, admin: admin.public(), links: vec![Link { grant, signature }] })
     }
 
-    /// Signs the next link with the key that the last one names.
+    /// Appends a link. `key` must be the key that the current last link names.
     pub(super) fn extend(&self, key: &SecretKey, grant: Grant) -> Result<Self, ChainError> {
         if self.last().to.key() != key.public() {
             return Err(ChainError::Key);

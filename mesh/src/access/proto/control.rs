@@ -24,7 +24,7 @@ pub struct AccessControl {
     root: Option<Issuer>,
     own: (Capability, Pass),
     locked_out: bool,
-    /// The last wall-clock reading and its protocol time.
+    /// The last wall-clock reading, and the monotonic time at which it was taken.
     clock: (Time, Wall),
     revocations: Revocations,
     neighbours: BTreeMap<PublicKey, Neighbour>,
@@ -69,8 +69,8 @@ impl AccessControl {
     /// admin key, if the node holds one. `revocations` must already be verified.
     ///
     /// # Errors
-    /// `own` isn't this node's or breaks the rules. Expiry and revocation are reported as an output
-    /// instead.
+    /// Fails if `own` belongs to another node or breaks the chain rules. Expiry and revocation are
+    /// reported as an output instead.
     pub fn new(
         config: Config,
         genesis: Genesis,
@@ -131,7 +131,7 @@ impl AccessControl {
         self.clock.1 + now.since(self.clock.0)
     }
 
-    /// Returns the first protocol time at which the wall clock is past `wall`.
+    /// Returns the first monotonic time at which the wall clock is past `wall`.
     fn time_after(&self, wall: Wall) -> Time {
         self.clock.0 + wall.since(self.clock.1) + Duration::from_secs(1)
     }
@@ -159,7 +159,8 @@ impl AccessControl {
         let wall = self.wall(now);
         match self.verify(wall, &peer, &capability) {
             Ok(pass) => {
-                // A second connection may have started before the peer's renewal.
+                // Keep the newer capability: this connection may have started before the peer's
+                // renewal.
                 let known = self.neighbours.get(&peer);
                 if known.is_none_or(|known| known.pass.expires <= pass.expires) {
                     self.admit(capability, pass);

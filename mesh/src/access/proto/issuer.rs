@@ -6,7 +6,8 @@ use aether_core::{Genesis, PublicKey, SecretKey};
 
 use super::{Capability, ChainError, Grant, Holder, Pass, Role, Wall};
 
-/// An authority that admits members: an admin key of the genesis, or a peer with that role.
+/// An authority that admits members: an admin key listed in the genesis, or a peer with the admin
+/// role.
 #[derive(Clone, Debug)]
 pub struct Issuer {
     genesis: Genesis,
@@ -23,8 +24,8 @@ impl Issuer {
         Ok(Self { genesis: genesis.clone(), key, own: None })
     }
 
-    /// Creates an issuer for a peer with the admin role. Its grants expire with its own capability
-    /// and become invalid if it is revoked.
+    /// Creates an issuer for a peer with the admin role. Grants from this issuer become invalid
+    /// when the peer's own capability expires or is revoked.
     pub fn delegate(
         genesis: &Genesis,
         key: SecretKey,
@@ -57,7 +58,7 @@ impl Issuer {
         &self.genesis
     }
 
-    /// Whether the issuer is an admin of the genesis.
+    /// Whether the issuer is an admin key listed in the genesis.
     pub const fn is_root(&self) -> bool {
         self.own.is_none()
     }

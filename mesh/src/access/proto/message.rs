@@ -11,8 +11,8 @@ use super::MAX_REVOCATIONS;
 /// Maximum revocations in one message.
 pub const MAX_STATEMENTS: usize = 512;
 
-/// Maximum bytes of a revocation and of a capability in a message. Both allow for the formats of
-/// later releases, which are skipped.
+/// Maximum sizes of a revocation and of a capability in a message, in bytes. Both leave room for
+/// future formats, which this release skips.
 const MAX_STATEMENT: usize = 512;
 const MAX_PRESENTED: usize = 4096;
 
@@ -37,7 +37,8 @@ pub enum Message {
     /// A request for the revocations that the sender is missing.
     #[n(1)]
     Want {
-        /// [`Revocation::id`](super::Revocation::id) of each that it has, 16 bytes apiece.
+        /// The [`Revocation::id`](super::Revocation::id) of each revocation that the sender has, 16
+        /// bytes each.
         #[n(0)]
         held: ByteVec,
     },

@@ -47,7 +47,7 @@ impl AdmissionPolicy {
         let issuer = Issuer::for_node(self.root.as_ref(), &self.genesis, &self.key, &self.own)?;
         let known = self.members.get(peer);
         let renewed = issuer.readmit(peer, presented, now, &self.revocations, known)?;
-        // The replacement is only as valid as this node's own authority.
+        // Check the replacement too, since this node's own authority may be expired or revoked.
         self.check(peer, &renewed, now).ok().map(|_| renewed)
     }
 }

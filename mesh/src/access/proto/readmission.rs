@@ -5,8 +5,9 @@ use aether_core::PublicKey;
 use super::{Capability, Holder, Issuer, MAX_TERM, Member, Revocations, Role, Wall};
 
 /// Period after expiry in which a membership can be renewed: 183 days. An admin node that was
-/// offline for half a year may renew a member revoked meanwhile. That absence, this period and one
-/// term still fit within [`REVOCATION_LASTS`](super::REVOCATION_LASTS).
+/// offline for half a year may renew a member that was revoked meanwhile.
+/// [`REVOCATION_LASTS`](super::REVOCATION_LASTS) covers that half year, plus this period, plus one
+/// membership term.
 pub const RENEWABLE: std::time::Duration = std::time::Duration::from_secs(MAX_TERM.as_secs() / 2);
 
 impl Capability {
@@ -41,8 +42,8 @@ impl Issuer {
         let signers = presented.grants().map(|grant| grant.to.key()).filter(|key| key != peer);
         for signer in signers.chain([presented.admin()]) {
             let Some(revocation) = revocations.get(&signer) else { continue };
-            // A thief can sign anything, so the presented capability proves nothing. Only the
-            // record from before the revocation counts.
+            // A stolen key can sign anything, so the presented capability proves nothing. Trust
+            // only this node's record of the peer from before the revocation.
             let known = known.filter(|known| {
                 known.first < revocation.at() && now <= known.pass.expires + RENEWABLE
             })?;

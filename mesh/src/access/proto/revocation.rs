@@ -42,8 +42,8 @@ impl Revocation {
     /// Length in bytes.
     pub const LEN: usize = 1 + 32 + 32 + 8 + 32 + Signature::LEN;
 
-    /// Revokes a key. Requires an admin of the genesis, since a delegate's authority can become
-    /// invalid and a revocation never does.
+    /// Revokes a key. Requires an admin key listed in the genesis, since revocations are permanent
+    /// and a delegate's authority isn't.
     pub fn sign(issuer: &Issuer, key: PublicKey, at: Wall) -> Result<Self, ChainError> {
         if !issuer.is_root() {
             return Err(ChainError::Admin);
@@ -175,7 +175,7 @@ pub enum InsertOutcome {
     Full,
 }
 
-/// A node's set of revocations, one per key. The longer-lasting of two wins.
+/// A node's set of revocations. For each key, it keeps the revocation that lasts longest.
 ///
 /// The set is grow-only apart from expiry, so nodes that receive the same revocations converge.
 #[derive(Clone, Debug, Default)]
@@ -260,7 +260,7 @@ impl Revocations {
 
     /// Removes expired revocations and returns their keys.
     pub fn forget_over(&mut self, now: Wall) -> Vec<PublicKey> {
-        // Remove a little later than insertion starts refusing it, so that it isn't re-added.
+        // Wait `CLOCK_SKEW` past expiry, so that `insert` is sure to reject a removed revocation.
         let gone: Vec<PublicKey> = self
             .by_key
             .values()

@@ -1,9 +1,9 @@
 //! Tokens that users paste: invites, memberships, and their text encoding.
 //!
-//! A token is a prefix that names its kind, followed by base64url (RFC 4648, section 5, without
-//! padding) of the bytes and the first 6 bytes of a checksum: BLAKE3, context `aether 2026-11
-//! access token v1`, of prefix and bytes. It is safe in shells and URLs, a double click selects it,
-//! and a truncated paste is detected. Whitespace is ignored.
+//! A token is a prefix that names its kind, followed by the payload and a checksum in base64url
+//! (RFC 4648, section 5, without padding). The checksum is the first 6 bytes of the BLAKE3 hash of
+//! the prefix and payload, with context `aether 2026-11 access token v1`. A token is safe in shells
+//! and URLs, a double click selects it, and a truncated paste is detected. Whitespace is ignored.
 
 use std::time::Duration;
 
@@ -191,8 +191,8 @@ impl Invite {
         self.key.public()
     }
 
-    /// Returns the id that renewed members record as their origin: that of the first invite in the
-    /// chain, which differs from [`id`](Self::id) if this one is [derived](Self::attenuate).
+    /// Returns the id of the first invite in the chain, which renewed members record as their
+    /// origin. It differs from [`id`](Self::id) if this invite is [derived](Self::attenuate).
     pub fn origin(&self) -> PublicKey {
         let mut holders = self.capability.grants().map(|grant| grant.to);
         holders.find(|to| matches!(to, Holder::Invite(_))).map_or(self.id(), |to| to.key())
@@ -208,8 +208,9 @@ impl Invite {
         self.capability.grants().last().expect("a chain has at least one link")
     }
 
-    /// Derives a narrower invite to pass on. Revoking this invite also invalidates the derived one.
-    /// After renewal, members that joined with it have this invite recorded as their origin.
+    /// Derives a more restricted invite to pass on. Revoking this invite also invalidates the
+    /// derived one. Members that join with the derived invite have this one recorded as their
+    /// origin after renewal.
     pub fn attenuate(
         &self,
         key: SecretKey,

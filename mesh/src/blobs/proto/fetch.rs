@@ -3,45 +3,50 @@
 //! A fetch knows a blob's id and the groups held locally. Given potential holders, it opens streams
 //! to some of them, requests groups from each, and reports misbehavior. Rules:
 //!
-//! 1. **Size first.** A provider's size is only a claim until the last group is verified under it.
-//!    That group is requested first, from one provider per claimed size, and from another if it
-//!    takes more than a second. Further requests may be pipelined behind it on the same stream, but
-//!    nothing counts before the proof. The first size proved is the blob's, and providers that
-//!    claimed another are blamed. Memory scales with runs and providers, never with a claimed size.
-//! 2. **Window.** Each provider has a window: the groups it sends in `ahead` plus a round trip at
-//!    its measured speed, at least 2 and at most `max_ahead`. The window starts at 4 and at most
-//!    doubles with each completed request. A request covers at most half a window, so one is queued
-//!    at the provider while another is being answered.
+//! 1. **Size first.** The size that a provider claims is untrusted until the last group is verified
+//!    against it. That group is requested first, from one provider per claimed size, and from
+//!    another if it takes more than a second. Further requests may be pipelined behind it on the
+//!    same stream, but their data is ignored until the size is verified. The first verified size is
+//!    final, and providers that claimed another are blamed. Memory use depends on the number of
+//!    ranges and providers, never on a claimed size.
+//! 2. **Window.** Each provider has a window of groups in flight. Its size is what the provider can
+//!    send at its measured speed in `ahead` plus one round trip, at least 2 and at most
+//!    `max_ahead`. The window starts at 4 and at most doubles with each completed request. A
+//!    request covers at most half a window, so one is queued at the provider while another is being
+//!    answered.
 //! 3. **Order.** First the ranges that readers want, in order, then `read_ahead` groups after them;
 //!    then groups that only this provider holds; then the groups from `begin` on, wrapping around.
-//! 4. **No duplicates.** A group is requested from one provider at a time. A second is used only if
-//!    a reader wants the group or nothing else is left to request, and the first would take twice
-//!    as long plus half a second. This is limited to `max_excess` groups per download. Groups
-//!    received from one provider are cancelled at the other.
+//! 4. **No duplicates.** A group is normally requested from one provider at a time. A second
+//!    provider is asked only if two conditions hold: a reader wants the group or nothing else is
+//!    left to request; and the first provider would take twice as long plus half a second. This is
+//!    limited to `max_excess` groups per download. Groups received from one provider are cancelled
+//!    at the other.
 //! 5. **Partial holders** get requests only for groups they advertised, and may advertise more.
-//! 6. **Stalls.** A provider with outstanding requests that sends nothing valid for `stall_timeout`
-//!    is closed, and its groups are freed for others. It backs off, for longer each time, as does a
-//!    provider whose stream is lost. After `max_losses` in a row it is dropped until found again.
+//! 6. **Stalls.** If a provider with outstanding requests sends nothing valid for `stall_timeout`,
+//!    its stream is closed and its groups are reassigned. After a stall or a lost stream, the
+//!    provider is retried with increasing backoff. After `max_losses` in a row, it is dropped until
+//!    it is discovered again.
 //! 7. **Blame.** A provider is reported and banned for this download if it sends a wrong byte,
 //!    claims a false size, violates the protocol, or is missing advertised groups more than
 //!    `max_false_claims` times. The driver attributes bytes to the stream they arrived on, so no
 //!    provider is blamed for another.
 //! 8. **Selection.** At most `max_parallel` streams are open. Providers named by the user are tried
 //!    first, then untried ones, then the fastest. At each `review`, a provider with less than half
-//!    the average speed, or nothing to offer, is replaced by a waiting one, unless that one is
-//!    known to be no better. Beyond `max_peers`, useless providers are forgotten first.
+//!    the average speed, or with no useful groups, is replaced by a waiting provider that may be
+//!    better. If more than `max_peers` are known, useless providers are evicted first.
 //! 9. **Discovery.** While fewer than `enough_peers` are usable, or nothing can be requested, the
 //!    fetch searches for more, with exponential backoff.
 //! 10. **Termination.** The fetch ends exactly once: when the blob is complete, when the user
 //!     cancels or the store fails, or when nothing was verified for `patience`. A failure lists
 //!     each provider's error.
 //!
-//! Invariant: every held group was verified under a proved size. The download completes as long as
-//! one honest provider with the whole blob is reachable.
+//! Invariant: every stored group was verified against the blob's proven size. The download
+//! completes as long as one honest provider with the whole blob is reachable.
 //!
-//! Cost: a fetch uses memory for its runs (one per gap), its providers, each with at most
-//! [`MAX_HELD_RUNS`](super::frame::MAX_HELD_RUNS) runs, and their requests. An input takes time
-//! linear in the runs in flight, and a request time linear in its provider's runs.
+//! Cost: a fetch stores its own ranges (one per gap), up to
+//! [`MAX_HELD_RUNS`](super::frame::MAX_HELD_RUNS) ranges per provider, and the pending requests.
+//! Handling an input is linear in the number of ranges in flight. Making a request is linear in the
+//! number of its provider's ranges.
 //!
 //! # The driver
 //!
@@ -51,8 +56,8 @@
 //! - opens one stream named [`STREAM`](super::frame::STREAM) for each [`Output::Open`], writes
 //!   [`Frame::Get`](super::frame::Frame::Get), and reads while the stream is open. It reports
 //!   [`Input::Lost`] once if the stream can't be opened or ends by itself;
-//! - translates frames one to one, in arrival order. A requester's frame or undecodable bytes
-//!   become [`Input::Wrong`] with [`Blame::Protocol`];
+//! - turns each frame into one input, in arrival order. Undecodable bytes, or a frame that only a
+//!   requester may send, become [`Input::Wrong`] with [`Blame::Protocol`];
 //! - tracks each stream's unfinished requests in order, with their remaining groups. A piece for
 //!   any but the first request is [`Blame::Protocol`]. Otherwise the next piece
 //!   ([`first_piece`](super::first_piece)) is verified under the size in [`Output::Ask`] and
@@ -85,7 +90,7 @@ use self::provider::{PendingRequest, Provider, State};
 pub use self::types::{Blame, Config, Failure, Input, Output, ProviderError, Reason, Stats};
 use super::{Ranges, groups_of, last_group};
 
-/// Interval between checks for slow providers' groups to request from idle ones.
+/// Interval between checks for groups that an idle provider could take over from a slow one.
 const TICK: Duration = Duration::from_millis(250);
 
 /// Maximum backoff of a provider.
@@ -96,7 +101,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 pub struct Fetch {
     config: Config,
     id: BlobId,
-    /// The size, once proved.
+    /// The blob's size, once verified.
     size: Option<u64>,
     held: Ranges,
     peers: BTreeMap<PublicKey, Provider>,
@@ -116,8 +121,8 @@ pub struct Fetch {
 }
 
 impl Fetch {
-    /// Creates a fetch, given any size and groups already stored. The size counts as proved if its
-    /// last group is among them.
+    /// Creates a fetch, given the size and groups already stored, if any. The size is trusted only
+    /// if the last group is among them.
     ///
     /// The fetch's timeout starts with its first input.
     ///
@@ -162,12 +167,12 @@ impl Fetch {
         self.id
     }
 
-    /// Returns the blob's size in bytes, once it is proved.
+    /// Returns the blob's size in bytes, once it is verified.
     pub fn size(&self) -> Option<u64> {
         self.size
     }
 
-    /// Returns the groups held.
+    /// Returns the chunk groups stored locally.
     pub fn held(&self) -> &Ranges {
         &self.held
     }
@@ -364,7 +369,7 @@ impl Protocol for Fetch {
     }
 }
 
-// The released name. Variants can't be imported through a type alias.
+// An alias for backward compatibility. A type alias wouldn't allow importing the variants.
 #[doc(hidden)]
 pub use self::ProviderError as Trouble;
 

@@ -4,8 +4,8 @@
 //! ignores.
 //!
 //! - **Idle**: one command at a time, submitted to each validator in turn after a pause, so usually
-//!   not to the leader. *Allowed* is 3 ms plus three disk syncs. The sync time is measured in the
-//!   same run, with four threads concurrently writing 4 KiB to separate files.
+//!   not to the leader. The latency budget (*allowed*) is 3 ms plus three disk syncs. The sync time
+//!   is measured in the same run, with four threads concurrently writing 4 KiB to separate files.
 //! - **Load**: commands arrive at a fixed rate, whether or not earlier ones are final (an open
 //!   loop), a quarter at each validator. *The knee* is the highest rate at which 95 % of the
 //!   commands are finalized during the load, over 30 seconds after a 10-second warm-up; rates are

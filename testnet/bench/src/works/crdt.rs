@@ -9,9 +9,9 @@
 //!   the same folder, measured in the same run.
 //! - **Written**: bytes that the process wrote to disk (`/proc/self/io`) until the node shut down,
 //!   per byte of keys and values.
-//! - **Kept**: bytes per key in the data folder, excluding the engine's 64 MiB journal. Each key is
-//!   written eleven times, in batches of 1,000 and in a new order each round; then the space is
-//!   compacted and closed.
+//! - **Kept**: disk usage per key in the data folder, excluding the engine's 64 MiB journal. Each
+//!   key is written eleven times, in batches of 1,000 and in a new order each round; then the space
+//!   is compacted and closed.
 //! - **Sync**: two in-memory replicas, running as on a node but without disk or network. Counts all
 //!   traffic from connection to convergence. The differences are single-put entries, all written by
 //!   one replica.
@@ -113,7 +113,7 @@ async fn sync(effort: Effort, report: &mut Report) {
             effort.describe()
         );
         let metric = format!("sync-{differences}");
-        // The traffic budget of a session: twice the size of the differences, plus 1 KiB.
+        // The traffic budget of a sync: twice the size of the differing entries, plus 1 KiB.
         let base = runs.row("allowed", &metric, &conditions, SYNC_BUDGET);
         compare(report, base, [runs.row(AETHER, &metric, &conditions, SENT)]);
     }

@@ -1,5 +1,5 @@
-//! Documents compared with plain Automerge: the CPU time and memory that an edit history costs a
-//! replica, and the cost of reopening it. Also the time for a new peer to sync many documents.
+//! Documents compared with plain Automerge: the CPU time and memory needed to apply an edit history
+//! and to reopen the document. Also measures how long a new peer takes to sync many documents.
 //!
 //! - **Apply**: a replica with in-memory storage receives a history of one change per edit, in
 //!   entries of 64 changes. Measures CPU time from the peer's messages to the final text, including

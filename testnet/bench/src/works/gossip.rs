@@ -5,9 +5,8 @@
 //!
 //! - **Throughput** is deliveries (messages times receivers) divided by the time from the first
 //!   publish to the last delivery. Only lossless runs count. Aether's publish loop is limited by
-//!   its own back-pressure. Plain gossipsub has none, so a window bounds the messages in flight. To
-//!   show it at its best, it gets the window from [`WINDOWS`] that was fastest in a lossless
-//!   preliminary run.
+//!   its own back-pressure. Plain gossipsub has no back-pressure, so a window bounds its messages
+//!   in flight. A preliminary run picks the fastest lossless window from [`WINDOWS`].
 //! - **Latency** is the time from publish to delivery at the last receiver, at a low, steady rate.
 //! - **Bytes** is the total that all nodes wrote to their streams, before encryption and transport
 //!   framing, divided by the payload bytes delivered.

@@ -1,16 +1,19 @@
-//! A key-value store beside etcd: three durable members in a process each, with 256-byte values
-//! under 100,000 random keys.
+//! The key-value store compared with etcd: three durable members in separate processes, with
+//! 256-byte values and 100,000 random keys.
 //!
 //! - **Puts** and **linearizable gets**: 256 clients, each with one call in flight, spread over all
-//!   members. Both systems get the same gRPC client, on the same cores as they are.
-//! - **Empty calls**: the same with serializable gets of a missing key, which bounds both rates.
+//!   members. Both systems are driven by the same gRPC client, which shares the servers' cores.
+//! - **Empty calls**: the same clients make serializable gets of a missing key. This gives an upper
+//!   bound for the put and get rates.
 //! - **One client**: the median time of a put, at each member in turn.
-//! - **Embedded**: 256 clients that call the library inside the members, against etcd's puts.
-//! - **Watches**: 10,000 watches of a key each on a follower, which takes 1,000 puts a second. The
-//!   time from when a put was due until its event arrives.
-//! - **Idle**: the processor time of the member that leads 100 further stores of three voters.
+//! - **Embedded**: 256 clients call the library inside the member processes. Compared with etcd's
+//!   put rate.
+//! - **Watches**: a follower has 10,000 single-key watches and receives 1,000 puts per second.
+//!   Measures the time from a put's scheduled start to its watch event.
+//! - **Idle**: the CPU time of a member that leads 100 additional stores, each with three voters.
 //!
-//! etcd is found on the path or by `AETHER_ETCD`. Without it, the first goals have no row.
+//! etcd is looked up in `PATH` or given by `AETHER_ETCD`. Without etcd, the goals that compare with
+//! it are not measured.
 
 mod client;
 pub mod member;

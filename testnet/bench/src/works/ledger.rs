@@ -5,10 +5,10 @@
 //! one-coin payments among 256 accounts, a quarter submitted to each validator.
 //!
 //! - **Transfers**: payments finalized per second when all are submitted at once. Two baselines are
-//!   measured in the same run and process. *Unavoidable* is four threads with a store each, doing
-//!   only a validator's essential work for blocks of the same size: one strict check per signature,
-//!   the balances, their Merkle tree, and one synced write per block. *Signatures alone* is four
-//!   threads that only verify the signatures.
+//!   measured in the same run and process. The *unavoidable* baseline runs four threads, each with
+//!   its own store, that do only a validator's essential work for blocks of the same size: verify
+//!   each signature strictly, update the balances and their Merkle tree, and sync once per block.
+//!   The *signatures alone* baseline runs four threads that only verify the signatures.
 //! - **Half load**: payments arrive at half that rate, whether or not earlier ones are final (an
 //!   open loop). Latency is from a payment's scheduled time to finality on the submitting
 //!   validator.

@@ -1,15 +1,17 @@
-//! A broker of three durable members in a process each, beside the servers whose clients it serves.
-//! All that is sent has 256 bytes, and the clients share the servers' cores.
+//! A broker with three durable members in separate processes, compared with nats-server, RabbitMQ
+//! and beanstalkd. All payloads are 256 bytes, and the clients share the servers' cores.
 //!
-//! - **Publishes** that are acknowledged, one and 64 at a time, through each member in turn. Beside
-//!   a stream of nats-server with three replicas and `sync_interval: always`.
-//! - **Core messages** from one client to another at the same member.
-//! - **Tasks** from push to stored result, 1,024 at a time, with producers and workers embedded in
-//!   all members. Beside a quorum queue of three RabbitMQ nodes, from publish to delivery.
-//! - **Jobs** that 256 connections put, reserve and delete. Beside one beanstalkd, without a log.
+//! - **Publishes**: acknowledged publishes, with 1 and 64 in flight, through each member in turn.
+//!   Compared with a nats-server stream with three replicas and `sync_interval: always`.
+//! - **Core messages**: Core NATS messages between two clients of the same member.
+//! - **Tasks**: from push to stored result, with 1,024 in flight. Producers and workers are
+//!   embedded in all members. Compared with publish to delivery in a three-node RabbitMQ quorum
+//!   queue.
+//! - **Jobs**: 256 connections put, reserve and delete jobs. Compared with a single beanstalkd
+//!   without a binlog.
 //!
-//! The peers are found on the path, or by `AETHER_NATS_SERVER`, `AETHER_BEANSTALKD` and
-//! `AETHER_RABBITMQ`. Without nats-server, its goals have no row.
+//! The other servers are looked up in `PATH`, or given by `AETHER_NATS_SERVER`, `AETHER_BEANSTALKD`
+//! and `AETHER_RABBITMQ`. Without nats-server, the goals that compare with it are not measured.
 
 mod amqp;
 pub mod backlog;
@@ -33,7 +35,7 @@ use crate::{
 const WORK: &str = "queue";
 /// The size of a message, task or job.
 const SIZE: usize = 256;
-/// The tasks that are under way at a time.
+/// The number of tasks in flight.
 const TASKS_AT_A_TIME: usize = 1024;
 
 const BY_1: Figure<Sample> = ("by 1", "publishes/s", |sample| sample.by_1);

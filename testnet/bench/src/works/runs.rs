@@ -2,7 +2,7 @@
 
 use crate::report::{Report, Row, median};
 
-/// The parameters of a run, and the means to execute it.
+/// A benchmark configuration that can be run repeatedly.
 pub(super) trait Trial: std::fmt::Debug {
     /// The measurements of one run.
     type Sample: Sample;
@@ -13,7 +13,7 @@ pub(super) trait Trial: std::fmt::Debug {
 
 /// The measurements of one run.
 pub(super) trait Sample {
-    /// A phrase that describes the failure of invalid runs.
+    /// A phrase for the report that says why a run was invalid.
     const TROUBLE: &str;
 
     /// Whether the run is valid.
@@ -23,7 +23,7 @@ pub(super) trait Sample {
     fn summary(&self) -> String;
 }
 
-/// A figure of a sample: its name, its unit, and the function that computes it.
+/// A metric: its name, its unit, and the function that computes it from a sample.
 pub(super) type Figure<S> = (&'static str, &'static str, fn(&S) -> f64);
 
 /// All runs of one trial so far.
@@ -71,8 +71,8 @@ impl<T: Trial> Runs<T> {
         self.samples.iter().filter(|sample| sample.is_clean())
     }
 
-    /// Returns a figure's row. Its value is the median of the valid runs, if more than half are
-    /// valid. Returns `None` if no run completed.
+    /// Returns the result row for a metric. Its value is the median of the valid runs, if more than
+    /// half are valid. Returns `None` if no run completed.
     pub(super) fn row(
         &self,
         subject: &str,

@@ -1,9 +1,9 @@
 //! Services compared with plain request-response and NATS: calls per second, latency, CPU time and
 //! memory.
 //!
-//! One node calls another, which echoes the request: fresh random bytes for each call. One task per
-//! in-flight call makes sequential calls for a fixed time, after an unmeasured warm-up of
-//! connections and caches. A run is valid if every reply matches its request.
+//! One node calls another, which echoes the request. Each request has fresh random bytes.
+//! Concurrent tasks each make one call at a time for a fixed duration, after an unmeasured warm-up
+//! of connections and caches. A run is valid if every reply matches its request.
 //!
 //! - **Aether** and **request-response** run both nodes in one process, on real sockets and one
 //!   multi-threaded runtime, so that neither pays for context switches that the other avoids.

@@ -1,10 +1,10 @@
-//! A sharded map while nodes come and go: 16 shards of three replicas on five nodes, in a process
-//! each, with 10 million keys of 32-byte values (200,000 if quick).
+//! A sharded map under membership changes: 16 shards with three replicas each, on five node
+//! processes. The map has 10 million keys (200,000 in a quick run) with 32-byte values.
 //!
-//! Clients on four of the nodes make 1,000 puts a second in all, on a schedule that waits for no
-//! answer. Meanwhile a sixth node joins, the fifth is drained, and a shard is split. A put's time
-//! counts from when it was due. Each is read back, and at the end all keys are
-//! counted. There is no baseline, so `all` skips this workload.
+//! Clients on four of the nodes make a total of 1,000 puts per second, in an open loop. Meanwhile a
+//! sixth node joins, the fifth is drained, and a shard is split. A put's latency is measured from
+//! its scheduled time. Each put is read back, and at the end all keys are counted. There is no
+//! baseline, so `all` skips this workload.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -35,7 +35,7 @@ const WRITERS: usize = 4;
 const INTERVAL: Duration = Duration::from_millis(4);
 /// The number of keys in one call while the map is filled.
 const BATCH: u64 = 8000;
-/// The time that no put may take.
+/// The latency limit for a put.
 const LONGEST: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -45,11 +45,11 @@ enum Ask {
     /// Create the map. The response is its ticket.
     Create,
     Join(String),
-    /// Wait until the map has settled with these many nodes and shards.
+    /// Wait until the map is stable with the given numbers of nodes and shards.
     Settle(usize, usize),
-    /// Put the keys of this range of numbers.
+    /// Put the keys whose indices are in this range.
     Fill(u64, u64),
-    /// Put keys of this range until the next request. The response is [`Puts`].
+    /// Keep putting keys from this range until the next request arrives. The response is [`Puts`].
     Write(u64, u64),
     Stop,
     /// Start to drain this node.
@@ -107,7 +107,7 @@ pub async fn host(data: PathBuf) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Puts until the next line arrives, and reads back what was put.
+/// Puts keys until the next input line arrives, and reads the keys back.
 async fn write(
     map: &ShardedMap,
     (start, end): (u64, u64),
@@ -116,7 +116,7 @@ async fn write(
     let (begin, mut calls) = (now(), JoinSet::new());
     for turn in 0_u32.. {
         let (due, map) = (begin + INTERVAL * turn, map.clone());
-        // A stride that is prime to the range's length visits its keys in a scattered order.
+        // A stride that is coprime with the range's length visits the keys in a scattered order.
         let key = key(start + u64::from(turn) * 7919 % (end - start));
         tokio::select! {
             _ = lines.next_line() => break,
@@ -147,7 +147,8 @@ async fn ask<T: DeserializeOwned>(node: &mut JsonProcess, ask: Ask) -> anyhow::R
     node.hear(TIMEOUT).await
 }
 
-/// Has clients write during a change, and prints how they fared. Returns whether they fared well.
+/// Runs client writes during a change to the map, and prints their statistics. Returns whether the
+/// writes stayed within the limits.
 async fn phase(
     (name, keys): (&str, u64),
     writers: &mut [JsonProcess],
@@ -176,7 +177,7 @@ async fn phase(
     Ok(errors.is_empty() && most(|it| it.longest_ms) < 1000.0 * LONGEST.as_secs_f64())
 }
 
-/// Runs the workload, and returns whether no put failed or took a second.
+/// Runs the workload. Returns `true` if every put succeeded in under a second.
 pub async fn measure(quick: bool) -> anyhow::Result<bool> {
     let (folder, keys) = (tempfile::tempdir_in(".")?, if quick { 200_000 } else { 10_000_000 });
     let mut nodes = Vec::new();
@@ -200,7 +201,7 @@ pub async fn measure(quick: bool) -> anyhow::Result<bool> {
         tokio::time::sleep(Duration::from_secs(if quick { 2 } else { 30 })).await;
         Ok(())
     };
-    // The disks catch up with the filling meanwhile, so this is shown but not judged.
+    // The disks are still busy with the initial data, so this phase is reported but can't fail.
     phase(("no change", keys), writers, rest).await?;
     let add = async {
         ask::<String>(new, join()).await?;

@@ -39,7 +39,7 @@ impl runs::Sample for Sample {
     }
 }
 
-/// The figures of a transfer.
+/// The metrics reported for a transfer.
 pub(super) const FIGURES: [Figure<Sample>; 4] = [
     ("speed", "MiB/s", |sample| sample.bytes as f64 / MIB / sample.seconds),
     ("excess", "% of the file", |sample| {

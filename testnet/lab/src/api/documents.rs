@@ -1,4 +1,4 @@
-//! Client methods for documents, which start with an empty text.
+//! Client methods for documents. Each document starts with an empty text field.
 
 use anyhow::Result;
 use serde::Deserialize;
@@ -18,7 +18,7 @@ pub struct Document {
 /// The content of a [`Document`].
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 pub struct DocumentContent {
-    /// The current value of the text that every document starts with.
+    /// The current value of the document's text field.
     pub text: String,
 }
 

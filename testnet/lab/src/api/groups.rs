@@ -55,7 +55,7 @@ struct Member {
 }
 
 impl Api {
-    /// Founds a group with this many validators, and returns its ticket.
+    /// Creates a group with this many validators, and returns its ticket.
     pub async fn create_group(&self, name: &str, validators: usize) -> Result<String> {
         let body = json!({ "name": name, "validators": validators });
         self.post("/v1/groups", &body).await?;

@@ -30,7 +30,7 @@ pub struct LedgerAccount {
 }
 
 impl Api {
-    /// Founds a ledger with this many validators and these accounts, and returns its ticket.
+    /// Creates a ledger with this many validators and these accounts, and returns its ticket.
     pub async fn create_ledger(
         &self,
         name: &str,

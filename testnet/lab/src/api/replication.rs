@@ -1,4 +1,4 @@
-//! The route for the health of what a node replicates.
+//! Client methods for the replication health endpoint.
 
 use anyhow::Result;
 use serde::Deserialize;
@@ -22,7 +22,7 @@ struct Replica {
 }
 
 impl Replication {
-    /// Whether the status says of a member that it may be stopped.
+    /// Whether the status reports that this member is safe to stop.
     pub(crate) fn may_stop(&self, peer: &str) -> bool {
         self.members.iter().any(|member| member.peer == peer && member.may_stop)
     }
@@ -33,7 +33,7 @@ impl Api {
         self.get("/v1/replication").await
     }
 
-    /// Has the node connect to an address.
+    /// Tells the node to dial an address.
     pub(crate) async fn dial(&self, address: &str) -> Result<()> {
         self.post("/v1/peers/dial", &json!({ "address": address })).await.map(drop)
     }

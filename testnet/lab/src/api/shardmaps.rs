@@ -1,4 +1,4 @@
-//! The routes for the sharded map named `lab`.
+//! Client methods for the sharded map named `lab`.
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
@@ -25,7 +25,7 @@ impl Api {
         self.post("/v1/shardmaps", &json!({ "name": "lab", "shards": shards })).await.map(drop)
     }
 
-    /// Starts to join the map of which `member` is a node.
+    /// Starts joining the sharded map that `member` belongs to.
     pub(crate) async fn join_shardmap(&self, member: &Self) -> Result<()> {
         let ticket: Value = member.get(&format!("{MAP}/ticket")).await?;
         let ticket = ticket["ticket"].as_str().context("the response has no ticket")?;

@@ -20,7 +20,7 @@ pub struct Site {
 /// The result of a purge.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct Purged {
-    /// The number of edges that should purge.
+    /// The number of edge nodes that were asked to purge.
     pub edges: usize,
     /// The number of edges that confirmed.
     pub done: usize,

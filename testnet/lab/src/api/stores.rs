@@ -1,4 +1,4 @@
-//! The routes for the key-value store named `default`, which the broker has too.
+//! Client methods for the key-value store named `default`. The broker has the same routes.
 
 use anyhow::{Context as _, Result};
 use reqwest::StatusCode;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Api, CALL_TIMEOUT, check};
 
-/// The paths under which a Raft group is created, and then found.
+/// The API paths for creating a Raft group and for accessing it afterwards.
 pub(crate) type Paths = (&'static str, &'static str);
 
 pub(crate) const STORE: Paths = ("/v1/stores", "/v1/stores/default");
@@ -32,19 +32,19 @@ pub(crate) struct StoreMember {
 }
 
 impl StoreStatus {
-    /// Returns the node's own entry, once it has caught up.
+    /// Returns this node's entry in the member list, once the node has caught up.
     pub(crate) fn me(&self) -> Option<&StoreMember> {
         self.members.iter().find(|member| member.is_self)
     }
 }
 
 impl Api {
-    /// Creates the store, which is to have this many voters.
+    /// Creates the store with this target number of voters.
     pub(crate) async fn create_store(&self, paths: Paths, voters: usize) -> Result<()> {
         self.post(paths.0, &json!({ "name": "default", "members": voters })).await.map(drop)
     }
 
-    /// Starts to join the store of which `member` is a member.
+    /// Starts joining the store that `member` belongs to.
     pub(crate) async fn join_store(&self, (all, own): Paths, member: &Self) -> Result<()> {
         let ticket: Value = member.get(&format!("{own}/ticket")).await?;
         let ticket = ticket["ticket"].as_str().context("the response has no ticket")?;

@@ -1,4 +1,4 @@
-//! Running the program's commands as an operator does: once, twice, or again after an interruption.
+//! Runs CLI commands as an operator might: once, twice, or again after an interruption.
 
 use std::{
     process::{Output, Stdio},
@@ -10,10 +10,10 @@ use tokio::{process::Command, time::timeout};
 
 use super::{Drill, TIMEOUT};
 
-/// The longest time after which a command is interrupted, in milliseconds.
+/// The maximum delay before a command is interrupted, in milliseconds.
 const MAX_INTERRUPTION: usize = 400;
 
-/// Returns a command's words, without the long tail of a ticket.
+/// Formats a command for display, with tickets truncated.
 fn shown(arguments: &[String]) -> String {
     let words =
         arguments.iter().map(|word| if word.starts_with("raft-") { "TICKET" } else { word });
@@ -30,7 +30,7 @@ impl Drill {
         command
     }
 
-    /// Runs a command at a node, whatever its outcome.
+    /// Runs a command on a node. The command is allowed to fail.
     pub(super) async fn attempt(&mut self, node: usize, arguments: &[String]) -> Result<Output> {
         let output = timeout(TIMEOUT, self.command(node, arguments).output()).await;
         let output = output.with_context(|| format!("`{}` timed out", shown(arguments)))??;
@@ -47,8 +47,9 @@ impl Drill {
         Ok(String::from_utf8(output.stdout)?.trim().to_owned())
     }
 
-    /// Runs a command that must succeed. Now and then it is run twice, or is first interrupted by
-    /// the end of the command or of its node. A repeat may be refused in the words `if_done`.
+    /// Runs a command that must succeed. At random, the command is run twice, or a first attempt is
+    /// interrupted by killing the command or its node. The second attempt may fail with one of the
+    /// messages in `if_done`.
     pub(super) async fn run_roughly(
         &mut self,
         node: usize,

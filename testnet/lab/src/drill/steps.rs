@@ -7,13 +7,13 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Drill, NODES, subject::Subject, until};
 use crate::api::Replication;
 
-/// The words in which removing a node for the second time is refused.
+/// The error messages for removing a node that was already removed.
 const IS_GONE: [&str; 2] = ["is not a member of the", "is not in the map"];
-/// The words in which recovering a map for the second time is refused.
+/// The error message for recovering a map that was already recovered.
 const IS_RECOVERED: [&str; 1] = ["nothing to recover"];
 
 impl Drill {
-    /// Creates the subject on the first node, and joins two or three more.
+    /// Creates the system under test on the first node, and adds two or three more nodes.
     pub(super) async fn found(&mut self) -> Result<()> {
         let options: &[&str] = if self.subject == Subject::Map { &["--shards", "4"] } else { &[] };
         self.ticket = self.run(0, &self.subject.command("create", options)).await?;
@@ -38,13 +38,13 @@ impl Drill {
         }
     }
 
-    /// Returns a node's account of the subject, unless it isn't in it.
+    /// Returns a node's replication status, or `None` if the node isn't a member.
     async fn health(&self, node: usize) -> Result<Option<Replication>> {
         Ok(self.cluster.nodes()[node].api()?.replication().await?.pop())
     }
 
-    /// Kills a node as soon as the status says that one may be stopped, and checks that this has
-    /// stopped nothing.
+    /// Kills a node as soon as the status reports one as safe to stop, and checks that the system
+    /// stays available.
     pub(super) async fn stop_one(&mut self) -> Result<usize> {
         let asked = self.draw_running();
         let allowed = until(async || {
@@ -72,7 +72,7 @@ impl Drill {
         Ok(node)
     }
 
-    /// Deletes a stopped node's data, and with `is_key_lost` its key too.
+    /// Deletes a stopped node's data, including its key if `is_key_lost` is set.
     fn wipe(&mut self, node: usize, is_key_lost: bool) -> Result<()> {
         self.note(format!("wipe {node}{}", if is_key_lost { " and its key" } else { "" }));
         self.members.remove(&node);
@@ -81,7 +81,7 @@ impl Drill {
         Ok(fs::create_dir_all(data)?)
     }
 
-    /// Joins a node with the first ticket, in place of a peer if one is given.
+    /// Adds a node using the saved ticket. If `old` is given, the node replaces that peer.
     async fn join(&mut self, node: usize, old: Option<&str>) -> Result<()> {
         let subject = self.subject;
         let join = match old.filter(|_| subject != Subject::Map) {
@@ -144,7 +144,7 @@ impl Drill {
         Ok(file)
     }
 
-    /// Joins the other members that run to what a node has restored or recovered.
+    /// Makes the other running members join `founder` after a restore or recovery.
     async fn rejoin(&mut self, founder: usize) -> Result<()> {
         self.ticket = self.run(founder, &self.subject.command("ticket", &[])).await?;
         for node in self.running().into_iter().filter(|node| *node != founder) {
@@ -166,8 +166,8 @@ impl Drill {
         self.rejoin(founder).await
     }
 
-    /// Loses two members at once, recovers if the status advises it, and brings the two back: with
-    /// new disks, or with the data that was thought to be lost.
+    /// Kills two members at once, and runs recovery if the status recommends it. Then restarts both
+    /// members, with either empty disks or their old data.
     async fn recover(&mut self) -> Result<()> {
         let mark = self.writes.mark();
         let mut survivors = self.running();
@@ -196,7 +196,7 @@ impl Drill {
         Ok(())
     }
 
-    /// Recovers the subject if it has lost a majority. Returns whether it has a new ticket.
+    /// Runs recovery if a majority was lost. Returns whether recovery produced a new ticket.
     async fn recover_if_advised(&mut self, mark: u64, survivors: &[usize]) -> Result<bool> {
         let outage = until(async || {
             let health = self
@@ -227,7 +227,7 @@ impl Drill {
         Ok(self.subject != Subject::Map || summary.contains("for the shard table"))
     }
 
-    /// Waits until a node that has come back has stopped its old copy, and says why.
+    /// Waits until a restarted node has stopped its outdated replica and reports the reason.
     async fn wait_until_superseded(&self, node: usize) -> Result<()> {
         until(async || {
             let health = self.health(node).await?.context("the node has deleted its copy")?;

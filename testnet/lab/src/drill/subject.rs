@@ -1,4 +1,4 @@
-//! The three things that the operator looks after, and the words of their commands.
+//! The three systems that a drill can test, and their CLI commands.
 
 /// The name of the map.
 pub(super) const MAP: &str = "lab";
@@ -11,12 +11,12 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    /// Returns the subject of a seed. Consecutive seeds take turns.
+    /// Returns the system to test for a seed. Consecutive seeds cycle through the systems.
     pub(super) const fn of(seed: u64) -> Self {
         [Self::Store, Self::Map, Self::Broker][(seed % 3) as usize]
     }
 
-    /// Returns the arguments of one of its commands.
+    /// Returns the CLI arguments for a command on this system.
     pub(super) fn command(self, verb: &str, rest: &[&str]) -> Vec<String> {
         let start: &[&str] = match (self, verb) {
             (Self::Store, _) => &["kv", verb],

@@ -16,7 +16,7 @@ use super::subject::{MAP, Subject};
 
 /// The pause between two writes.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The time after which a write is given up. It may still take effect.
+/// The write timeout. A write that times out may still take effect.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,12 +25,12 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Writes {
     subject: Subject,
     http: Client,
-    /// The APIs that take writes in turn.
+    /// The API URLs that writes are sent to, round-robin.
     urls: RefCell<Vec<String>>,
-    /// The number of the write that is under way, or comes next.
+    /// The sequence number of the write in flight, or else of the next write.
     current: Cell<u64>,
     acknowledged: RefCell<BTreeSet<u64>>,
-    /// The writes that the operator has given up.
+    /// The ranges of writes that are allowed to be lost.
     forgiven: RefCell<Vec<Range<u64>>>,
 }
 
@@ -85,17 +85,17 @@ impl Writes {
         })
     }
 
-    /// Returns the number below which no write is under way any more.
+    /// Returns the current sequence number. All earlier writes have finished.
     pub(super) fn mark(&self) -> u64 {
         self.current.get()
     }
 
-    /// Gives up the writes from a mark through the one that is under way.
+    /// Allows the writes from `mark` up to and including the current one to be lost.
     pub(super) fn forgive_since(&self, mark: u64) {
         self.forgiven.borrow_mut().push(mark..self.mark() + 1);
     }
 
-    /// Whether a write that began after a mark has been acknowledged.
+    /// Whether a write that started after `mark` has been acknowledged.
     pub(super) fn has_written_after(&self, mark: u64) -> bool {
         self.acknowledged.borrow().last() > Some(&mark)
     }
@@ -116,7 +116,7 @@ impl Writes {
             .await?)
     }
 
-    /// Returns the numbers in the map. Every shard has to answer for that.
+    /// Returns the numbers stored in the map. This requires a response from every shard.
     pub(super) async fn scan_map(&self, url: &str) -> Result<BTreeSet<u64>> {
         let mut found = BTreeSet::new();
         let mut query = String::new();

@@ -43,8 +43,8 @@ pub enum Attack {
     Blobs,
     /// Calls whose responses aren't read, followed by more data, on as many streams as possible.
     Answers,
-    /// The same on a few streams of as many connections as possible, since a connection's window is
-    /// larger than those of its streams.
+    /// Like `Answers`, but with a few streams on as many connections as possible, since a
+    /// connection's flow control window is larger than a stream's.
     Windows,
     /// Calls to this service with incomplete bodies.
     Bodies(&'static str),

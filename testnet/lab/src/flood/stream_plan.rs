@@ -61,7 +61,7 @@ pub(super) fn unfinished(protocol: &str, len: usize) -> StreamPlan {
 /// Sends service calls without reading the responses until the target's buffers must be full, then
 /// frames of an unknown kind indefinitely.
 pub(super) fn unread_calls(protocol: &str) -> StreamPlan {
-    /// The responses to half this many calls exceed any stream's buffer.
+    /// Half this many calls is enough for the responses to fill any stream's buffer.
     const CALLS: u64 = 16_384;
     const UNKNOWN: u8 = 99;
     let mut number = 0;

@@ -1,11 +1,12 @@
-//! Four nodes found a group, a fifth follows, and all of them repeatedly increment one counter.
-//! Meanwhile one validator is killed with SIGKILL and restarted; another is suspended (SIGSTOP) for
-//! a while, which looks like a partition to the others; and a third is replaced by [an
-//! equivocator](crate::liar). Four validators tolerate one fault at a time, so counting continues,
-//! no value is returned twice, and the others prove who equivocated.
+//! Four nodes create a group, a fifth joins as a follower, and all of them repeatedly increment one
+//! counter. Meanwhile one validator is killed with SIGKILL and restarted; another is suspended
+//! (SIGSTOP) for a while, which looks like a partition to the others; and a third is replaced by
+//! [an equivocator](crate::liar). Four validators tolerate one fault at a time, so counting
+//! continues, no value is returned twice, and the honest validators obtain proof of the
+//! equivocation.
 //!
 //! Then all four validators are repeatedly killed at once, at random moments. Nothing is finalized
-//! until they restart; the group then resumes unaided, with every acknowledged increment.
+//! until they restart. The group then recovers automatically, with every acknowledged increment.
 
 use std::{
     cell::{Cell, RefCell},
@@ -33,10 +34,10 @@ const VALIDATORS: usize = 4;
 /// The number of times that all validators are killed at once, unless [`super::KILLS_VARIABLE`]
 /// overrides it.
 const KILLS: usize = 3;
-/// The maximum time from an incarnation's first increment to its kill, in milliseconds.
+/// The maximum time from the first increment after a restart to the next kill, in milliseconds.
 const MAX_UPTIME: usize = 500;
 
-/// The validators that suffer faults. Node 0 is spared, being the seed for the others.
+/// The validators to inject faults into. Node 0 is excluded, because it is the seed node.
 const KILLED: usize = 1;
 const SUSPENDED: usize = 2;
 const BYZANTINE: usize = 3;
@@ -92,7 +93,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     report(lab, &load, started.elapsed()).await
 }
 
-/// Founds the group with four validators and one follower.
+/// Creates the group with four validators and one follower.
 async fn found(lab: &mut Lab) -> Result<()> {
     let nodes = lab.cluster.nodes();
     let ticket = nodes[0].api()?.create_group(GROUP, VALIDATORS).await?;

@@ -1,6 +1,6 @@
-//! Three times, a seeded random fifth of the nodes is killed at once with SIGKILL and restarted,
-//! before or after the others notice. Once the roster has converged, published messages reach every
-//! node.
+//! In each of three rounds, a seeded random fifth of the nodes is killed at once with SIGKILL and
+//! restarted, before or after the others notice. Once membership has converged, published messages
+//! must reach every node.
 
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ const DOWNTIME: Duration = Duration::from_secs(1);
 pub(super) struct Writer {
     /// The index of the node to write through.
     pub(super) node: usize,
-    /// The client for the node's current incarnation.
+    /// The API client for the node's current process.
     pub(super) api: Api,
     restarted: Option<watch::Receiver<Option<Api>>>,
 }

@@ -1,4 +1,4 @@
-//! Seeded [drills](crate::drill) of an operator, each on four nodes of its own.
+//! Runs seeded operations [drills](crate::drill), each on a separate set of four nodes.
 
 use std::fs;
 
@@ -13,13 +13,12 @@ use crate::{
 
 const STAGE: &str = "drill";
 
-/// The environment variables that set the number of drills, the seed of the first, and how many run
-/// at a time.
+/// The environment variables that set the number of drills, the first seed, and the concurrency.
 const COUNT_VARIABLE: &str = "AETHER_DRILLS";
 const SEED_VARIABLE: &str = "AETHER_DRILL_SEED";
 const WIDTH_VARIABLE: &str = "AETHER_DRILLS_AT_ONCE";
 
-/// The name of a measurement, and its part of a tally.
+/// A metric's name, and the function that reads its value from a `Tally`.
 type Count = (&'static str, fn(&Tally) -> usize);
 
 const COUNTS: [Count; 9] = [

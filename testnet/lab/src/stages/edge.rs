@@ -119,7 +119,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     form::wait(lab).await.map(drop)
 }
 
-/// Purges while an edge is suspended, and checks that the edge purges too once it resumes.
+/// Purges while an edge node is suspended, and checks that it applies the purge after resuming.
 async fn miss_a_purge(lab: &mut Lab, nodes: &[usize], edges: &[String]) -> Result<()> {
     let (Some(away), Some(url)) = (nodes.last(), edges.last()) else { return Ok(()) };
     lab.cluster.stop(*away)?;
@@ -169,8 +169,8 @@ async fn open(lab: &mut Lab, nodes: &[usize], origin: &str) -> Result<Vec<String
         };
         urls.push(site.url);
     }
-    // Once a purge reaches every edge, all agree on the site and are fully connected. Until then,
-    // just-restarted edges may still be dialed at their old addresses.
+    // A purge that reaches every edge shows that all edges agree on the site and are fully
+    // connected. Until then, a restarted edge may still be dialed at its old address.
     for node in nodes {
         let api = lab.cluster.nodes()[*node].api()?;
         while api.purge("/").await?.done < nodes.len() {
@@ -188,7 +188,8 @@ async fn restart(lab: &mut Lab, node: usize, settings: &[(&str, String)]) -> Res
     form::wait(lab).await.map(drop)
 }
 
-/// Has clients of all edges fetch all pages, each in its own order. Returns how many were wrong.
+/// Fetches all pages from all edges, each client in a different order. Returns the number of wrong
+/// responses.
 async fn visit(edges: &[String]) -> Result<usize> {
     let http = crate::api::Api::client()?;
     let client = async |number: usize| {

@@ -3,11 +3,11 @@
 //! nodes are served, some through that node, and afterwards a new node joins through it.
 //!
 //! The limit is not a hard cap. Above `network.max_memory` a node neither dials nor accepts
-//! connections, and it sizes QUIC's windows to fit the number of connections. Accepted connections
-//! are constrained only by per-connection bounds and by each protocol's global bounds, which are
-//! independent of the limit; and not all freed memory is returned to the OS. So the limit is no
-//! guarantee against every attack of any duration: this stage shows the cost of a few seconds of
-//! each. `AETHER_FLOOD_SECONDS` lengthens each attack.
+//! connections, and it sizes QUIC's windows to fit the number of connections. Existing connections
+//! are constrained only by per-connection and per-protocol bounds, which don't depend on the limit.
+//! Also, not all freed memory is returned to the OS. So this stage only shows the memory cost of a
+//! few seconds of each attack, not of attacks of any duration. `AETHER_FLOOD_SECONDS` lengthens
+//! each attack.
 
 use std::{
     cell::{Cell, RefCell},
@@ -178,7 +178,8 @@ async fn run_attack(
     let is_forgotten = memory::forget_peak(victim.pid);
     let flood = Flood::start(attack, victim.target.clone())?;
     let (most, seen) = honest_load(lab, victim.pid, attack_time()?, honest).await?;
-    // If the kernel's peak can't be reset, it includes earlier attacks: use the sampled one.
+    // If the kernel's peak RSS can't be reset, it includes earlier attacks, so use the sampled
+    // peak.
     let peak = if is_forgotten { memory::peak(victim.pid)? } else { seen };
     let tally = flood.tally();
     let (connections, streams) = (&tally.connections, &tally.streams);

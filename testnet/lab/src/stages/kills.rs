@@ -1,6 +1,6 @@
 //! A node is repeatedly killed with SIGKILL at random moments during writes, and sometimes during
-//! startup. Each time it recovers unaided, with every acknowledged write. No other node has its
-//! data, so nothing can be restored by replication.
+//! startup. Each time it recovers automatically, with every acknowledged write. No other node has
+//! its data, so nothing can be restored by replication.
 
 use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 
@@ -19,9 +19,9 @@ const STAGE: &str = "kills";
 /// The number of kills, unless [`super::KILLS_VARIABLE`] overrides it.
 const KILLS: usize = 5;
 
-/// The maximum time from an incarnation's first write to its kill, in milliseconds.
+/// The maximum time from the first write after a restart to the next kill, in milliseconds.
 const MAX_UPTIME: usize = 800;
-/// Every how many rounds the node is also killed during startup, and within how many milliseconds.
+/// The interval in rounds between kills during startup, and their maximum delay in milliseconds.
 const EARLY_KILL_EVERY: usize = 4;
 const EARLY_KILL_WITHIN: usize = 300;
 
@@ -31,7 +31,7 @@ const BATCH: usize = 5;
 
 const DOCUMENT: &str = "diary";
 
-/// The writes that one incarnation of the node acknowledged.
+/// The writes that the node acknowledged between a start and the next kill.
 #[derive(Default)]
 struct Acknowledged {
     /// Batches of keys, by their writer and number.
@@ -134,7 +134,7 @@ async fn write_for(
     Ok(all.into_inner())
 }
 
-/// Returns the number of keys present from each batch of an incarnation.
+/// Returns the number of keys present from each batch written during one run of the node.
 async fn read_all(
     api: &Api,
     space: &str,

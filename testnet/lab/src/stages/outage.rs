@@ -1,6 +1,6 @@
 //! All members of a key-value store are repeatedly killed at once with SIGKILL, at random moments
-//! under load. The store resumes unaided. Clients retry what was in flight, and their histories
-//! show that no acknowledged write is lost and none is applied twice.
+//! under load. The store recovers automatically. Clients retry their pending requests, and their
+//! histories show that no acknowledged write is lost or applied twice.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const STAGE: &str = "outage";
 
 /// The number of kills, unless [`super::KILLS_VARIABLE`] overrides it.
 const KILLS: usize = 3;
-/// An incarnation is killed after at most this many answers, and this many milliseconds more.
+/// Each kill comes after at most `MAX_ANSWERS` responses plus `MAX_DELAY` milliseconds.
 const MAX_ANSWERS: usize = 200;
 const MAX_DELAY: usize = 100;
 

@@ -33,14 +33,14 @@ const LEDGER: &str = "coins";
 /// The number of nodes required: the validators and one follower.
 const NODES: usize = 5;
 const VALIDATORS: usize = 4;
-/// The validator to kill. Node 0 is spared, being the seed for the others.
+/// The validator to kill. Node 0 is excluded, because it is the seed node.
 const KILLED: usize = 1;
 
 const ACCOUNTS: usize = 100;
 /// The total number of payments, unless [`PAYMENTS_VARIABLE`] overrides it.
 const PAYMENTS: usize = 1000;
 const PAYMENTS_VARIABLE: &str = "AETHER_PAYMENTS";
-/// The transaction fee, and an account's initial coins per payment that it makes.
+/// The transaction fee, and an account's initial balance for each payment that it will make.
 const FEE: u64 = 1;
 const COINS: u64 = 4;
 
@@ -118,7 +118,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     prove(lab).await
 }
 
-/// Founds the ledger and returns the total coin supply.
+/// Creates the ledger and returns the total coin supply.
 async fn found(lab: &Lab, each: usize) -> Result<u64> {
     let has = COINS * u64::try_from(each)?;
     let accounts: BTreeMap<String, u64> =

@@ -1,6 +1,6 @@
-//! Four nodes hold a sharded map, and clients use it through all of them. In turn a node is
-//! drained, it joins again, and a shard splits; during each of these, a node is killed with
-//! SIGKILL, suspended or cut off. What the clients see is linearizable.
+//! Four nodes run a sharded map, and clients use it through all of them. In turn, a node is
+//! drained, the node rejoins, and a shard splits. During each change, a node is killed with
+//! SIGKILL, suspended or partitioned. The clients' histories must be linearizable.
 
 use std::time::Duration;
 
@@ -19,12 +19,12 @@ const STAGE: &str = "shards";
 const HISTORIES: usize = 2;
 /// A map of three replicas needs a fourth node to drain one.
 const NODES: usize = 4;
-/// No split leads beyond this many shards, as few would then hold a key that is in use.
+/// Splitting stops at this many shards, since few additional shards would hold an active key.
 const MAX_SHARDS: usize = 12;
 
 /// A fault begins at most this many milliseconds after a change.
 const MAX_DELAY: usize = 300;
-/// The number of operations that a fault lasts, and its least duration.
+/// The length of a fault in client operations, and its minimum duration.
 const DURING: usize = 100;
 const DOWNTIME: Duration = Duration::from_millis(1500);
 
@@ -38,7 +38,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
         .await
 }
 
-/// Changes the map in rounds, until there are enough histories.
+/// Keeps reconfiguring the map until enough histories are recorded.
 async fn change(members: &mut Members<'_>, load: &Load, histories: usize) -> Result<()> {
     let (mut shards, mut rounds, mut jumps) = (1, 0, 0);
     while rounds == 0 || load.answered() / HISTORY < histories {
@@ -66,7 +66,7 @@ async fn change(members: &mut Members<'_>, load: &Load, histories: usize) -> Res
     Ok(())
 }
 
-/// Draws two different members.
+/// Picks two distinct members at random.
 fn two_nodes(members: &mut Members<'_>) -> (usize, usize) {
     let (first, one) = (members.nodes().start, members.lab.draw(NODES));
     (first + one, first + (one + 1 + members.lab.draw(NODES - 1)) % NODES)

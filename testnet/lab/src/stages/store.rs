@@ -1,9 +1,9 @@
-//! Three voters and a learner hold a key-value store, and clients use it through all of them.
+//! Three voters and a learner run a key-value store, and clients use it through all of them.
 //! Meanwhile one voter after another, mostly the leader, is killed with SIGKILL, suspended,
-//! replaced, or cut off from other nodes. What the clients see is linearizable, and no lease ends
-//! early. A lab with fewer nodes has fewer members.
+//! replaced or partitioned. The clients' histories must be linearizable, and no lease may expire
+//! early. In a lab with fewer nodes, the store has fewer members.
 //!
-//! A broker is put through the same. It loses nothing, and no task has two results.
+//! A broker is tested with the same faults. It must lose nothing, and no task may have two results.
 
 use std::time::Duration;
 
@@ -19,18 +19,19 @@ use crate::{
 /// The minimum number of histories, unless [`super::HISTORIES_VARIABLE`] overrides it.
 const HISTORIES: usize = 2;
 
-/// The number of operations that a fault lasts.
+/// The length of a fault, in client operations.
 const DURING: usize = 100;
-/// The most operations between two of the first faults. Later ones are up to a history apart.
+/// The maximum number of operations between faults, until each kind has been injected once. After
+/// that, the maximum is the length of a history.
 const MAX_BETWEEN: usize = 300;
-/// The time that a fault lasts if the store can't work meanwhile.
+/// The duration of a fault if it makes the store unavailable.
 const DOWNTIME: Duration = Duration::from_secs(1);
-/// The least time that a partition lasts: a leader without a quorum steps down in it.
+/// The minimum duration of a partition: long enough for a leader without a quorum to step down.
 const PARTITION: Duration = Duration::from_millis(2500);
-/// Every so many partitions, one lasts until connections have timed out.
+/// One in this many partitions lasts long enough for connections to time out.
 const LONG_EVERY: usize = 7;
 const LONG_PARTITION: Duration = Duration::from_secs(20);
-/// The number of faults between two lines of progress.
+/// The number of faults between progress reports.
 const PROGRESS_EVERY: usize = 25;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,10 +53,10 @@ const FAULTS: [(Fault, &str); 7] = [
 ];
 /// The number of faults at the start of [`FAULTS`] that need no firewall.
 const WITHOUT_FIREWALL: usize = 3;
-/// The number of them that even the shortest run has.
+/// The number of entries of `FAULTS` that even the shortest run injects.
 const ALWAYS: usize = 5;
 
-/// The faults so far.
+/// Statistics of the faults injected so far.
 #[derive(Default)]
 struct Tally {
     faults: Vec<Fault>,
@@ -83,8 +84,8 @@ pub(super) async fn run(lab: &mut Lab, stage: &str, subject: Subject) -> Result<
     .await
 }
 
-/// Injects each kind of fault into the leader, and then random ones, until there are enough
-/// histories.
+/// Injects each kind of fault into the leader, then random faults until enough histories are
+/// recorded.
 async fn inject_faults(
     members: &mut Members<'_>,
     load: &Load,
@@ -118,7 +119,7 @@ async fn inject_faults(
     }
 }
 
-/// Injects a fault into `victim`, and heals it with the help of the voter `other`.
+/// Injects a fault into `victim` and heals it. `other` is a second voter, for faults that need one.
 async fn inject(
     members: &mut Members<'_>,
     load: &Load,

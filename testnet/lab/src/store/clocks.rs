@@ -1,4 +1,4 @@
-//! Wall clocks that jump, by libfaketime. Monotonic clocks are left alone.
+//! Wall clock jumps, injected with libfaketime. Monotonic clocks are not affected.
 
 use std::{fs, path::PathBuf, process::Command};
 
@@ -27,7 +27,7 @@ impl Clocks {
         Ok(Some(Self { library: String::from_utf8(found.stdout)?.trim().to_owned() }))
     }
 
-    /// Returns the environment under which a node follows [`set`].
+    /// Returns the environment variables that let [`set`] control a node's clock.
     pub(super) fn settings(&self, node: &Node) -> [(&'static str, String); 6] {
         [
             ("LD_PRELOAD", self.library.clone()),
@@ -44,7 +44,7 @@ fn file(node: &Node) -> PathBuf {
     node.log.with_extension("clock")
 }
 
-/// Sets a node's clock this many seconds ahead of the real one. It follows within two seconds.
+/// Sets a node's clock this many seconds ahead of real time. Takes effect within two seconds.
 pub(super) fn set(node: &Node, seconds: i64) -> Result<()> {
     let new = node.log.with_extension("clock.new");
     fs::write(&new, format!("{seconds:+}\n"))?;

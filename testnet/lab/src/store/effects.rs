@@ -1,11 +1,11 @@
-//! What the clients of one queue or stream have seen, and the check of that.
+//! The client history of one queue or stream, and its checker.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Instant,
 };
 
-/// An item that was stored, under a task's or message's number.
+/// An item that the broker stored, with its task id or message sequence number.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     pub(super) item: usize,
@@ -14,7 +14,7 @@ pub(super) struct Sent {
     pub(super) answered: Instant,
 }
 
-/// A lease with its token, or a delivery with its count.
+/// A task lease with its token, or a message delivery with its delivery count.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Grant {
     pub(super) item: usize,
@@ -27,9 +27,10 @@ pub(super) struct Grant {
 pub(super) struct Effects {
     pub(super) sent: Vec<Sent>,
     pub(super) grants: Vec<Grant>,
-    /// The id and token of each result or acknowledgement that was accepted, and when.
+    /// The id, token and time of each accepted result or acknowledgement.
     pub(super) accepted: Vec<(u64, u64, Instant)>,
-    /// The token in each task's stored result. Messages have none, and may be acknowledged twice.
+    /// The lease token in each task's stored result. Messages have no result, and may be
+    /// acknowledged twice.
     pub(super) results: BTreeMap<u64, Option<u64>>,
 }
 
@@ -39,7 +40,7 @@ impl Effects {
         self.accepted.iter().map(|it| it.0).collect::<BTreeSet<_>>().len()
     }
 
-    /// Returns the promises that are broken, given how many items the broker counts.
+    /// Returns the violated guarantees. `counted` is the number of items that the broker reports.
     pub(super) fn check(&self, counted: u64) -> Vec<&'static str> {
         let Self { sent, grants, accepted, results } = self;
         let sent_pairs = || sent.iter().flat_map(|one| sent.iter().map(move |other| (one, other)));

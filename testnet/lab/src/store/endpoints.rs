@@ -1,4 +1,4 @@
-//! A client for etcd's JSON API, or a broker's, that tries random members until one answers.
+//! A client for etcd's JSON API or the broker's API. It tries random members until one responds.
 
 use std::{
     cell::RefCell,
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::Subject;
 use crate::{api::Api, lab::now};
 
-/// The timeout of a first attempt. The n-th has n times as long, for the sake of slow machines.
+/// The timeout of the first attempt. Attempt n waits n times as long, to allow for slow machines.
 const TIMEOUT: Duration = Duration::from_millis(500);
 const MAX_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between attempts.
@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A successful response.
 pub(super) struct Reply {
     pub(super) body: Value,
-    /// When the attempt that got it was sent.
+    /// When the successful attempt was sent.
     pub(super) sent: Instant,
     pub(super) is_retried: bool,
 }
@@ -51,12 +51,12 @@ impl Endpoints {
         self.urls.borrow_mut().insert(node, url);
     }
 
-    /// Keeps new attempts away from a node, and returns the URL that they used.
+    /// Removes a node from the clients' endpoints, and returns its URL.
     pub(super) fn close(&self, node: usize) -> Option<String> {
         self.urls.borrow_mut().remove(&node)
     }
 
-    /// Returns the nodes whose endpoints are open.
+    /// Returns the nodes that clients currently send requests to.
     pub(super) fn nodes(&self) -> Vec<usize> {
         self.urls.borrow().keys().copied().collect()
     }
@@ -70,15 +70,15 @@ impl Endpoints {
         self.rng.borrow_mut().next_u32() as usize % bound.max(1)
     }
 
-    /// Sends a request until it is answered: through `node` if given, and with `id` as its
-    /// idempotency key. Fails if the store refuses it for good.
+    /// Retries a request until it gets a response, through `node` if given. `id` is the idempotency
+    /// key. Fails if the store returns a permanent error.
     pub(super) async fn call(
         &self,
         node: Option<usize>,
         (path, body): (&str, Value),
         id: Option<usize>,
     ) -> Result<Reply> {
-        // A map takes transactions only, so any other request is sent as a transaction's step.
+        // A sharded map only accepts transactions, so wrap any other request in one.
         let step = match (self.subject, path) {
             (Subject::Store | Subject::Broker, _) => {
                 return self.send(node, (&format!("v3/{path}"), body), id).await;
@@ -108,7 +108,7 @@ impl Endpoints {
         Ok(Reply { body: body.context("the server reported a conflict")?, sent, is_retried })
     }
 
-    /// Calls the API of a broker's member until it answers. Returns `None` for a conflict.
+    /// Calls the broker's API, retrying until a member responds. Returns `None` on a conflict.
     pub(super) async fn call_api(
         &self,
         node: Option<usize>,
@@ -135,8 +135,8 @@ impl Endpoints {
         }
     }
 
-    /// Tries endpoints until one answers. Returns also when that attempt began, and whether another
-    /// came before it.
+    /// Tries endpoints until one responds. Also returns the start time of the successful attempt,
+    /// and whether it was a retry.
     pub(super) async fn repeat<T>(
         &self,
         node: Option<usize>,
@@ -160,7 +160,7 @@ impl Endpoints {
     }
 }
 
-/// Sends a request once. The inner error is a reason to try again.
+/// Sends a request once. The inner error is retryable.
 async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Option<Value>, String>> {
     let answer = async {
         let response = call.header("content-type", "application/json").send().await?;
@@ -174,7 +174,7 @@ async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Option<Value>, 
         StatusCode::OK => {}
         StatusCode::NO_CONTENT => return Ok(Ok(Some(Value::Null))),
         StatusCode::CONFLICT => return Ok(Ok(None)),
-        // A node that a map has drained knows it no more.
+        // A node that was drained from a sharded map responds with 404.
         StatusCode::NOT_FOUND
         | StatusCode::TOO_MANY_REQUESTS
         | StatusCode::SERVICE_UNAVAILABLE
@@ -183,7 +183,8 @@ async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Option<Value>, 
     }
     let body: Value =
         serde_json::from_str(&text).with_context(|| format!("malformed response {text:?}"))?;
-    // A stream reports its errors in the body. A task's is that of an attempt.
+    // Streaming responses report errors in the body. But a task's `error` field only describes a
+    // failed attempt at the task.
     Ok(if body.get("error").is_some() && body.get("task").is_none() {
         Err(text)
     } else {
@@ -191,7 +192,7 @@ async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Option<Value>, 
     })
 }
 
-/// Parses a 64-bit field, which is a string, and absent if it is 0.
+/// Parses a 64-bit field. The JSON API encodes these as strings, and omits them if they are 0.
 pub(super) fn number<T: std::str::FromStr>(field: &Value) -> Result<T> {
     let text = if field.is_null() { Some("0") } else { field.as_str() };
     text.and_then(|text| text.parse().ok()).with_context(|| format!("{field} is not a number"))

@@ -1,11 +1,11 @@
-//! What clients saw of one key, and whether that is linearizable (Wing and Gong 1993, Lowe 2017).
+//! The client history of one key, and its linearizability check (Wing and Gong 1993, Lowe 2017).
 //!
 //! Every operation returns the key's previous value and version, and the version counts the puts.
-//! So the operation after a write shows whether that was lost or applied twice. Clients retry until
-//! they are answered, so no outcome is unknown.
+//! So the operation after a write shows whether the write was lost or applied twice. Clients retry
+//! until they get a response, so no outcome is unknown.
 //!
-//! The search is exponential in the number of concurrent operations wherever it has to backtrack.
-//! [`Pruned`] spares it that.
+//! Backtracking makes the search exponential in the number of concurrent operations. [`Pruned`]
+//! avoids the backtracking.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -38,7 +38,7 @@ pub(super) enum Request {
 pub(super) struct Response {
     /// The key's state before the request.
     pub(super) found: Register,
-    /// Whether an increment's comparison held.
+    /// Whether an increment's comparison succeeded.
     pub(super) is_swapped: bool,
 }
 
@@ -63,16 +63,17 @@ impl Specification for Register {
     }
 }
 
-/// A [`Register`] that refuses a write until all operations that only saw its state are done.
+/// A [`Register`] that rejects a write until all reads of its current state have been applied. Any
+/// operation that leaves the state unchanged counts as a read.
 ///
-/// It allows no order that a register forbids. It forbids none that could succeed, since a key
-/// never has the same state twice, except for being absent.
+/// It accepts the same histories as a plain register, because a key never has the same state twice,
+/// except for being absent.
 struct Pruned;
 
 impl Specification for Pruned {
-    /// The register, and the number of operations that have left it as it is.
+    /// The register, and the number of reads of its current state applied so far.
     type State = (Register, usize);
-    /// An operation, and the number of those in the history that only saw what it found.
+    /// An operation, and the number of reads in the history that observed the same state.
     type Operation = ((Request, Response), usize);
 
     fn init() -> Self::State {
@@ -94,7 +95,7 @@ impl Specification for Pruned {
 #[derive(Debug, Default)]
 pub(super) struct History {
     operations: Vec<(Request, Option<Response>)>,
-    /// An operation's number, with its response unless this is its call.
+    /// Each event is an operation's index, with `None` for the call or `Some` for the response.
     events: Vec<(usize, Option<Response>)>,
 }
 
@@ -116,7 +117,7 @@ impl History {
         self.events.push((operation, Some(response)));
     }
 
-    /// Takes time and memory that are quadratic in the length, at least.
+    /// Time and memory are at least quadratic in the length of the history.
     pub(super) fn is_linearizable(&self) -> bool {
         let answered = |number: usize| {
             let (request, response) = self.operations[number];
@@ -155,7 +156,7 @@ mod tests {
         StaleRead,
         LostWrite,
         DoubleApply,
-        /// A repeated increment is run again, and reports that its comparison failed.
+        /// A retried increment is executed again, and reports that its comparison failed.
         ForgottenAnswer,
     }
 
@@ -170,7 +171,7 @@ mod tests {
         response
     }
 
-    /// Runs rounds of four concurrent requests on a store that shows the bug once.
+    /// Runs rounds of four concurrent requests against a store that triggers the bug once.
     fn history(bug: Option<Bug>) -> History {
         let (mut history, mut state) = (History::default(), Register::default());
         let mut stale = state;
@@ -179,7 +180,7 @@ mod tests {
             let last = if round % 7 == 0 { Request::Delete } else { Request::Put(100 * round) };
             let increment = Request::Increment(state.value);
             let requests = [Request::Read, increment, increment, last];
-            // The order of the calls is the opposite of that in which they take effect.
+            // The requests take effect in the reverse order of their calls.
             let mut calls: Vec<_> = requests.iter().rev().map(|it| history.call(*it)).collect();
             calls.reverse();
             for (at, (request, call)) in requests.into_iter().zip(calls).enumerate() {
@@ -212,7 +213,7 @@ mod tests {
         }
     }
 
-    /// Without pruning, all subsets of the 40 reads are tried before the slow one is.
+    /// Without pruning, the checker tries all subsets of the 40 reads before the slow operation.
     #[test]
     fn a_slow_answer_causes_no_search() {
         let mut history = History::default();

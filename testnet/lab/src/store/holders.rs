@@ -1,4 +1,4 @@
-//! Clients that take leases, renew them a few times, and watch them run out.
+//! Clients that acquire leases, renew them a few times, and wait for them to expire.
 
 use std::{
     cell::{Cell, RefCell},
@@ -20,7 +20,7 @@ const MAX_RENEWALS: usize = 3;
 /// The interval at which a holder asks whether its lease still exists.
 const POLL: Duration = Duration::from_millis(100);
 
-/// The leases that have run out.
+/// The leases that have expired.
 #[derive(Default)]
 pub(super) struct Holders(RefCell<Vec<Lease>>);
 
@@ -29,7 +29,7 @@ impl Holders {
         self.0.take()
     }
 
-    /// Runs one client. It returns only when its last lease has run out.
+    /// Runs one client. Returns only after its last lease has expired.
     pub(super) async fn run(&self, endpoints: &Endpoints, is_over: &Cell<bool>) -> Result<()> {
         while !is_over.get() {
             let lease = hold(endpoints, is_over).await?;

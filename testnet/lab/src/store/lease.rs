@@ -1,15 +1,15 @@
-//! What the holder of a lease saw, and whether the store kept its promise: a lease lasts for its
-//! time to live after any acknowledged renewal was sent.
+//! The client history of a lease, and its checker. After an acknowledged renewal is sent, the lease
+//! must last for at least its time to live.
 
 use std::time::Duration;
 
-/// The life of a lease. Times count from any fixed moment.
+/// The history of one lease. Times are relative to an arbitrary origin.
 #[derive(Debug)]
 pub(super) struct Lease {
     pub(super) ttl: Duration,
     /// When the grant and each acknowledged renewal were sent.
     pub(super) renewals: Vec<Duration>,
-    /// When the first answer arrived that the lease is gone. It ended no later.
+    /// When the first response reported the lease as expired. This is an upper bound on its expiry.
     pub(super) gone: Duration,
 }
 

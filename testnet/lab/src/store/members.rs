@@ -1,4 +1,4 @@
-//! The nodes that hold the store, and what can happen to them.
+//! The store's member nodes, and the faults that can be injected into them.
 
 use std::{ops::Range, time::Duration};
 
@@ -21,26 +21,26 @@ use crate::{
 const VOTERS: usize = 3;
 const MEMBERS: usize = 4;
 
-/// The most that a clock is wrong, in seconds. The store remembers an idempotency key for an hour
-/// of its leaders' time, so two clocks must differ by less.
+/// The maximum clock offset, in seconds. The store keeps an idempotency key for an hour by the
+/// leader's clock, so any two clocks must differ by less than an hour.
 const MAX_SKEW: usize = 20 * 60;
 
 /// The interval for polling a node.
 pub(super) const POLL: Duration = Duration::from_millis(50);
-/// The time in which clients send requests to a suspended member before it resumes.
+/// How long clients queue requests at a suspended member before it is resumed.
 const QUEUEING: Duration = Duration::from_millis(200);
 
-/// The members of the store: the lab's last nodes, so that the seed is spared if possible.
+/// The members of the store. They are the lab's last nodes, to avoid the seed node if possible.
 pub(crate) struct Members<'a> {
     pub(crate) lab: &'a mut Lab,
     pub(super) endpoints: &'a Endpoints,
     clocks: Option<Clocks>,
-    /// The stage's latest fault, for the message if the store stalls.
+    /// The most recent fault, for the error message if the store stalls.
     pub(crate) last_fault: String,
 }
 
 impl<'a> Members<'a> {
-    /// Restarts the nodes with endpoints, and has them found the store.
+    /// Restarts the nodes with client endpoints enabled, and creates the store on them.
     pub(super) async fn found(lab: &'a mut Lab, endpoints: &'a Endpoints) -> Result<Self> {
         let mut members =
             Self { lab, endpoints, clocks: Clocks::from_env()?, last_fault: String::new() };
@@ -99,7 +99,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Returns the latest fault and each member's view of the store, a line each.
+    /// Describes the latest fault and each member's view of the store, one per line.
     pub(super) async fn describe(&self) -> String {
         let mut lines = vec![self.last_fault.clone()];
         for node in self.nodes() {
@@ -117,8 +117,8 @@ impl<'a> Members<'a> {
         lines.join("\n  ")
     }
 
-    /// Waits until all nodes are members, enough of them vote and one leads. Opens their
-    /// endpoints, and returns the leader, and the other voters.
+    /// Waits until all nodes are members, enough of them are voters, and there is a leader. Enables
+    /// their client endpoints, and returns the leader and the other voters.
     pub(crate) async fn settle(&mut self) -> Result<(usize, Vec<usize>)> {
         let started = now();
         loop {
@@ -153,7 +153,7 @@ impl<'a> Members<'a> {
         self.lab.kill(nodes)
     }
 
-    /// Restarts killed members, and lets clients at them before they have caught up.
+    /// Restarts killed members, and sends client traffic to them before they have caught up.
     pub(crate) async fn restart(&mut self, nodes: &[usize]) -> Result<()> {
         self.launch(nodes).await?;
         for &node in nodes {
@@ -177,7 +177,8 @@ impl<'a> Members<'a> {
             let mut settings = vec![(variable, "127.0.0.1:0".to_owned())];
             settings.extend(self.clocks.iter().flat_map(|clocks| clocks.settings(&all[node])));
             if node == 0 {
-                // The seed of the others has none itself, and nobody knows its new address.
+                // Node 0 has no seed, and no other node knows its new address, so give it a running
+                // node to dial.
                 let running = all.iter().filter(|other| other.pid().is_some());
                 let seed = running.filter_map(|other| other.addresses.first()).next_back();
                 settings.extend(seed.map(|seed| ("AETHER_NETWORK__SEEDS", seed.clone())));
@@ -190,8 +191,8 @@ impl<'a> Members<'a> {
         self.lab.cluster.launch(others, timeout).await
     }
 
-    /// Suspends a member during `meanwhile`. When it resumes, requests are waiting that were sent
-    /// after all that it has missed.
+    /// Suspends a member while `meanwhile` runs. Before it resumes, clients queue new requests at
+    /// it, which it then receives while its state is stale.
     pub(crate) async fn suspend(&self, node: usize, meanwhile: impl Future) -> Result<()> {
         self.lab.cluster.stop(node)?;
         let url = self.endpoints.close(node).context("the member has no client endpoint")?;
@@ -201,7 +202,7 @@ impl<'a> Members<'a> {
         self.lab.cluster.go_on(node)
     }
 
-    /// Cuts links of `victim`, until the firewall is told to heal them.
+    /// Cuts some of `victim`'s links. Use the returned firewall to restore them.
     pub(crate) fn cut(&self, how: Partition, (victim, other): (usize, usize)) -> Result<Firewall> {
         let firewall = Firewall::find().context("the lab has no firewall")?;
         let nodes = self.lab.cluster.nodes();
@@ -209,8 +210,9 @@ impl<'a> Members<'a> {
         Ok(firewall)
     }
 
-    /// Cuts links of `victim` during `meanwhile`, in which writes must be answered if the store
-    /// tolerates a fault. Returns the time from healing until all members answer again.
+    /// Cuts some of `victim`'s links while `meanwhile` runs. If the store tolerates a fault, writes
+    /// must succeed during the partition. Returns the time from healing until all members respond
+    /// again.
     pub(crate) async fn partition(
         &self,
         partition: Partition,
@@ -235,7 +237,7 @@ impl<'a> Members<'a> {
         Ok(healed.elapsed())
     }
 
-    /// Has the member `by` remove a node, dead or alive. The learner, if any, takes its place.
+    /// Removes a running or dead node through the member `by`. The learner, if any, replaces it.
     pub(crate) async fn remove(&self, node: usize, by: usize) -> Result<()> {
         let (started, peer) = (now(), &self.lab.cluster.nodes()[node].peer);
         loop {
@@ -246,7 +248,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Has a removed node delete its copy and join again, with a ticket from the member `by`.
+    /// Deletes a removed node's replica and rejoins the node, with a ticket from the member `by`.
     pub(crate) async fn rejoin(&mut self, node: usize, by: usize) -> Result<()> {
         self.endpoints.close(node);
         if self.lab.cluster.nodes()[node].pid().is_none() {
@@ -256,7 +258,7 @@ impl<'a> Members<'a> {
         self.api(node)?.join_store(self.paths(), self.api(by)?).await
     }
 
-    /// Makes a member's clock jump, if the environment asks for that. Returns whether it did.
+    /// Makes a member's clock jump, if clock jumps are enabled. Returns whether they are.
     pub(crate) fn jump_clock(&mut self, node: usize) -> Result<bool> {
         if self.clocks.is_some() {
             let seconds = i64::try_from(self.lab.draw(2 * MAX_SKEW))? - i64::try_from(MAX_SKEW)?;
@@ -274,7 +276,8 @@ impl<'a> Members<'a> {
         if matches!(self.endpoints.subject, Subject::Broker) { BROKER } else { STORE }
     }
 
-    /// Returns a member's endpoint: for a broker, the API's URL, a space, and the NATS address.
+    /// Returns a member's endpoint. For a broker, this is the API URL and the NATS address,
+    /// separated by a space.
     fn endpoint(&self, node: usize, status: &StoreStatus) -> Result<String> {
         let endpoint = status.doors.first().context("the member has no client endpoint")?;
         Ok(endpoint.replace("nats nats://", &format!("{} ", self.api(node)?.url())))

@@ -1,20 +1,20 @@
-//! The shapes of network partitions.
+//! The kinds of network partition.
 
-/// The way in which a victim is cut off. Clients still reach it.
+/// How a victim node is partitioned from the other nodes. Clients can always reach it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Partition {
-    /// It can't talk to any node.
+    /// The victim can't communicate with any node.
     Isolated,
-    /// It can't talk to one other voter. The remaining nodes reach both.
+    /// The victim can't communicate with one other voter. The remaining nodes reach both.
     Bridge,
-    /// It sends, but receives nothing.
+    /// The victim's incoming packets are dropped.
     Deaf,
-    /// It receives, but what it sends is lost.
+    /// The victim's outgoing packets are dropped.
     Mute,
 }
 
 impl Partition {
-    /// Returns the links that are cut among this many nodes, as pairs of sender and recipient.
+    /// Returns the links to cut in a cluster of `nodes` nodes, as (sender, recipient) pairs.
     pub(super) fn links(self, nodes: usize, victim: usize, other: usize) -> Vec<(usize, usize)> {
         let rest = (0..nodes).filter(|node| *node != victim);
         let outgoing = rest.clone().map(|node| (victim, node));

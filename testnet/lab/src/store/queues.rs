@@ -1,5 +1,6 @@
-//! Clients of a broker. A history is one queue and one stream, each filled and emptied through all
-//! members by producers that repeat themselves, and by workers that fail, vanish and come late.
+//! Clients of a broker. Each history covers one queue and one stream, accessed through all members.
+//! Producers sometimes send duplicates, and workers sometimes fail, abandon their work or respond
+//! late.
 
 use std::{
     cell::{Cell, RefCell},
@@ -21,13 +22,13 @@ use super::{
 };
 use crate::lab::now;
 
-/// The tasks of a history, and its messages.
+/// The number of tasks, and of messages, in each history.
 const ITEMS: usize = 60;
 const PRODUCERS: usize = 2;
 const WORKERS: usize = 3;
-/// The length of a lease, and the time that a message has for its acknowledgement.
+/// The duration of a task lease, and the acknowledgement deadline of a message.
 const LEASE: Duration = Duration::from_millis(400);
-/// The time for which a worker waits for something to do.
+/// How long a worker's request waits for a task or message.
 const WAIT: Duration = Duration::from_millis(100);
 
 /// All histories so far.
@@ -35,9 +36,9 @@ const WAIT: Duration = Duration::from_millis(100);
 pub(super) struct Queues {
     answered: Cell<usize>,
     begun: Cell<usize>,
-    /// For each finished history, the promises that it breaks.
+    /// The guarantees violated by each finished history.
     pub(super) checked: RefCell<Vec<Vec<String>>>,
-    /// The results that were refused as stale, and the messages that were delivered again.
+    /// The numbers of results rejected as stale, and of redelivered messages.
     pub(super) stale: Cell<usize>,
     pub(super) redelivered: Cell<usize>,
 }
@@ -67,7 +68,7 @@ impl Queues {
     }
 }
 
-/// Sends a request by NATS on a new connection. Returns the answer's reply subject and content.
+/// Sends a NATS request on a new connection. Returns the response's reply subject and payload.
 async fn request(
     address: &str,
     subject: &str,
@@ -98,7 +99,7 @@ fn number(value: &Value) -> Result<u64> {
 }
 
 impl History<'_> {
-    /// Calls the API until it answers. Returns `None` if that is a conflict.
+    /// Calls the API, retrying until it responds. Returns `None` on a conflict.
     async fn api(&self, method: reqwest::Method, path: &str, body: Value) -> Result<Option<Value>> {
         let answer = self.endpoints.call_api(None, method, path, &body).await?;
         self.all.answered.set(self.all.answered() + 1);
@@ -163,7 +164,7 @@ impl History<'_> {
             .collect())
     }
 
-    /// Pushes and publishes its share of the items, some of them twice.
+    /// Pushes and publishes one producer's share of the items, some of them twice.
     async fn produce(&self, first: usize) -> Result<()> {
         for item in (first..ITEMS).step_by(PRODUCERS) {
             for _ in 0..=usize::from(self.endpoints.draw(8) == 0) {

@@ -1,4 +1,4 @@
-//! Clients that read, put, increment and delete a few keys, and record what they see.
+//! Clients that read, put, increment and delete a few keys, and record the results.
 
 use std::cell::{Cell, RefCell};
 
@@ -16,16 +16,17 @@ use super::{
 pub(crate) const HISTORY: usize = 1000;
 /// The number of keys in use at a time.
 const KEYS: usize = 2;
-/// One in this many answered writes is sent again, as if the answer had been lost.
+/// One in this many completed writes is resent, as if its response had been lost.
 const REPEAT_EVERY: usize = 10;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     called: usize,
     answered: usize,
-    /// Writes whose first attempt got no answer.
+    /// Writes whose first attempt got no response.
     pub(super) retried: usize,
-    /// Writes that were sent again after their answer, and those that then got another.
+    /// The numbers of completed writes that were resent, and of those that got a different
+    /// response.
     pub(super) repeated: usize,
     pub(super) contradicted: usize,
 }
@@ -33,7 +34,7 @@ pub(super) struct Counts {
 /// The state that the clients share.
 #[derive(Default)]
 pub(super) struct Registers {
-    /// Each key's history, and the value that it had most recently, as far as is known.
+    /// Each key's history and last known value.
     keys: RefCell<Vec<(History, u64)>>,
     counts: RefCell<Counts>,
 }
@@ -63,7 +64,7 @@ impl Registers {
             }
             let request = match endpoints.draw(20) {
                 0..8 => Request::Read,
-                // No increments lead from one put's value to another's.
+                // Space the values so far apart that increments never reach another put's value.
                 8..12 => Request::Put(u64::try_from((id + 1) * HISTORY)?),
                 12..19 => Request::Increment(self.keys.borrow()[key].1),
                 _ => Request::Delete,
@@ -80,7 +81,8 @@ impl Registers {
         Ok(())
     }
 
-    /// Reads every key through every member, so that no write is the last word of its history.
+    /// Reads every key through every member, so that a read verifies the last write of each
+    /// history.
     pub(super) async fn read_all(&self, endpoints: &Endpoints) -> Result<()> {
         let keys = self.keys.borrow().len();
         for key in 0..keys {
@@ -90,7 +92,7 @@ impl Registers {
         Ok(())
     }
 
-    /// Sends a request until it is answered, and records both.
+    /// Retries a request until it gets a response, and records the request and the response.
     async fn perform(
         &self,
         endpoints: &Endpoints,

@@ -1,4 +1,4 @@
-//! The nodes of a sharded map, and the changes that make its shards move.
+//! The nodes of a sharded map, and the reconfigurations that move its shards.
 
 use anyhow::{Result, bail};
 
@@ -6,7 +6,7 @@ use super::members::{Members, POLL};
 use crate::{api::MapStatus, lab::now};
 
 impl Members<'_> {
-    /// Has all members found a map of one shard.
+    /// Creates a map with one shard on all members.
     pub(super) async fn found_map(&mut self) -> Result<()> {
         let first = self.nodes().start;
         self.api(first)?.create_shardmap(1).await?;
@@ -21,7 +21,8 @@ impl Members<'_> {
         self.api(node)?.shardmap_status().await
     }
 
-    /// Has a node join with a ticket from the node `by`, and lets clients at it at once.
+    /// Starts joining a node with a ticket from the node `by`, and immediately sends it client
+    /// traffic.
     pub(crate) async fn start_join(&self, node: usize, by: usize) -> Result<()> {
         self.api(node)?.join_shardmap(self.api(by)?).await?;
         self.endpoints.open(node, self.api(node)?.shardmap_url());
@@ -36,7 +37,7 @@ impl Members<'_> {
         self.api(by)?.start_split(shard).await
     }
 
-    /// Waits until all nodes see that nothing moves, and the `drained` one has left.
+    /// Waits until no node reports a moving shard, and the `drained` node has left.
     pub(crate) async fn settle_map(&mut self, drained: Option<usize>, shards: usize) -> Result<()> {
         let (started, nodes) = (now(), self.nodes().len() - usize::from(drained.is_some()));
         let is_settled =

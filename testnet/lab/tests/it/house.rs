@@ -22,7 +22,7 @@ fn rank(folder: &str) -> Option<usize> {
     match folder.split_once('/') {
         // The node program bundles the other applications.
         Some(("apps", "node")) => Some(LAYERS.len() + 1),
-        // The applications share it, and it knows nothing of the mesh.
+        // The listener crate is shared by the applications and doesn't depend on the mesh.
         Some(("apps", "listener")) => Some(0),
         Some(("apps", _)) => Some(LAYERS.len()),
         Some(("testnet", _)) => Some(LAYERS.len() + 2),

@@ -1,8 +1,8 @@
-//! Checks that the features of a crate import each other in one direction.
+//! Checks that imports between a crate's top-level modules follow its layering.
 //!
-//! The order is the table under `# Source layout` in the crate's `lib.rs`: a module may import only
-//! from the rows before its own. Re-exports of the crate root would hide an item's feature, so they
-//! count as imports from above. Tests are exempt.
+//! The table under `# Source layout` in the crate's `lib.rs` defines the order: a module may import
+//! only from earlier rows. Importing a re-export from the crate root counts as a violation, since
+//! it hides which module the item comes from. Tests are exempt.
 
 use std::{fs, path::Path};
 

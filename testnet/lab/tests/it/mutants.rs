@@ -1,4 +1,4 @@
-//! Checks the mutant lists: each mutant must apply to an existing line.
+//! Checks the lists for mutation testing: each mutant must apply to an existing line.
 
 use std::{fs, path::Path};
 

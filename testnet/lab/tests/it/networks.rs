@@ -72,8 +72,8 @@ struct Node {
     process: Child,
 }
 
-/// Returns a command for the program without the caller's `AETHER_` variables, since it rejects
-/// unknown ones.
+/// Returns a command that runs `aether` without inherited `AETHER_` variables, since `aether`
+/// rejects unknown ones.
 fn aether_on(host: &Host, data: &Path) -> Command {
     let mut command = host.command(aether());
     for (name, _) in env::vars_os() {

@@ -10,7 +10,7 @@ use crate::house::workspace;
 const MAX_FUNCTION: usize = 70;
 const MAX_COLUMNS: usize = 100;
 
-/// Identifiers that a pure protocol must not use.
+/// Identifiers that a sans-I/O protocol must not use.
 const IMPURE: [&str; 6] = ["HashMap", "HashSet", "Instant", "SystemTime", "tokio", "libp2p"];
 
 /// Returns all source files of the workspace members, without duplicates.
@@ -82,7 +82,7 @@ fn long_functions(_: &Path, text: &str) -> Vec<String> {
     wrong
 }
 
-/// Whether a file belongs to a pure protocol.
+/// Whether a file belongs to a sans-I/O protocol.
 fn is_proto(path: &Path) -> bool {
     let mut modules = path.iter().rev().take_while(|part| *part != "src");
     path.iter().any(|part| part == "src")

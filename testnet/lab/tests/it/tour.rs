@@ -1,4 +1,4 @@
-//! Runs a small tour with real processes, and checks that none outlives its lab.
+//! Runs a few stages with real processes, and checks that no process outlives the lab.
 
 use std::{
     env, fs,

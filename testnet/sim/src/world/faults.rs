@@ -126,7 +126,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Accounts for a lost message; in a world with connections, the connection breaks.
+    /// Records a lost message. If connections are simulated, this breaks the connection.
     pub(super) fn on_loss(&mut self, from: NodeId, to: NodeId, why: &'static str) {
         self.sometimes(why);
         self.break_connection(from, to);
@@ -179,7 +179,7 @@ impl<S: Subject> World<S> {
         can
     }
 
-    /// Notifies both endpoints, provided that they are still in the given incarnations.
+    /// Notifies each endpoint, unless it has restarted since the given incarnation.
     fn notify(&mut self, a: NodeId, b: NodeId, [low, high]: [u32; 2], up: bool) {
         let (a, b) = (a.min(b), a.max(b));
         for (node, incarnation, peer) in [(a, low, b), (b, high, a)] {

@@ -156,7 +156,8 @@ impl<S: Subject> World<S> {
         self.arm(node);
     }
 
-    /// Applies a node's effects until a sync blocks or an input is reached, which is returned.
+    /// Applies a node's effects until one is a blocking sync or an input. Returns that input, if
+    /// any.
     pub(super) fn apply_effects(&mut self, node: NodeId) -> Option<InputOf<S>> {
         while !self.nodes[node.0].syncing {
             let slot = &mut self.nodes[node.0];
@@ -210,7 +211,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Ensures that a timer fires by the node's deadline. An earlier timer is left in place and
-    /// re-arms itself, so a postponed deadline or a new incarnation costs nothing.
+    /// re-arms itself, so postponing a deadline or restarting the node needs no new timer.
     pub(super) fn arm(&mut self, node: NodeId) {
         let slot = &mut self.nodes[node.0];
         let Some(deadline) = slot.node.as_ref().and_then(S::Node::poll_timeout) else { return };

@@ -1,4 +1,4 @@
-//! One test for each rule of the world.
+//! One test for each documented behaviour of `World`.
 
 use std::{
     cell::RefCell,

@@ -54,7 +54,7 @@ impl AccessControl {
                 decoded.and_then(|one| Ok(self.insert_revocation(now, &one)?.then_some(one)));
             match taken {
                 Ok(news) => new.extend(news),
-                // A revocation from a later release is not a fault.
+                // A revocation in a newer format is not a protocol violation.
                 Err(RevocationError::Version { .. }) => {}
                 Err(_) => {
                     self.outputs.push_back(Output::Fault { from });
@@ -89,7 +89,7 @@ impl AccessControl {
         if new.is_empty() {
             return;
         }
-        // Revoked peers receive them too: they are no secret to those peers.
+        // Also send them to the revoked peers, since revocations aren't secret.
         for message in statements(new) {
             self.broadcast(from, &message);
         }

@@ -25,7 +25,8 @@ impl AccessControl {
             Ok((capability, pass)) => self.admit(capability, pass),
             Err(ReadError::Fault) => self.outputs.push_back(Output::Fault { from }),
             Err(ReadError::Invalid(why @ Refusal::Revoked { .. })) => self.disconnect(from, why),
-            // The previous capability is still valid, or the next sweep catches it.
+            // Keep the peer's previous capability. If that is invalid too, `sweep` disconnects the
+            // peer.
             Err(ReadError::Invalid(_) | ReadError::Newer) => {}
         }
     }
@@ -75,7 +76,7 @@ impl AccessControl {
         match self.read(now, &key, bytes) {
             Ok((capability, pass)) => self.adopt_if_better(now, capability, pass),
             Err(ReadError::Fault) => self.outputs.push_back(Output::Fault { from }),
-            // The admin itself may be revoked; the next request goes to another.
+            // The admin itself may be revoked. The next request goes to a different admin.
             Err(ReadError::Invalid(_) | ReadError::Newer) => {}
         }
     }

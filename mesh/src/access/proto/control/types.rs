@@ -9,8 +9,8 @@ use crate::access::proto::{CLOCK_SKEW, Capability, Message, Pass, Refusal, Revoc
 /// Access control configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Interval between state digests (about 70 bytes) sent to neighbours. Bounds how long a lost
-    /// revocation stays unknown to a neighbour of a node that has it.
+    /// Interval between state digests (about 70 bytes) sent to neighbours. If a revocation message
+    /// is lost, the neighbour catches up within this interval.
     pub state_interval: Duration,
     /// Time that a member waits for an admin's reply before trying the next admin.
     pub renew_interval: Duration,

@@ -16,7 +16,8 @@ fn peer(seed: u8) -> Holder {
     Holder::Peer(public(seed))
 }
 
-/// Returns the chain admin, admin node 3, invite 4, peer 5: one link short of the maximum.
+/// Returns a chain from the admin key through admin node 3 and invite 4 to peer 5. It has one link
+/// fewer than the maximum.
 fn long() -> Capability {
     let admin = root().grant(grant(peer(3), Role::Admin, 300)).unwrap();
     let delegate = Issuer::delegate(&genesis(), key(3), admin).unwrap();
@@ -76,8 +77,8 @@ fn no_bit_of_a_chain_can_be_changed() {
 
 #[test]
 fn links_can_not_be_moved_to_another_chain() {
-    // Two grants for one key, one of them wider. A link signed under one is invalid under the
-    // other, though every link is genuine.
+    // One key gets two grants with different roles. A link signed under one grant is invalid under
+    // the other, even though every signature is valid.
     let narrow = root().grant(grant(Holder::Invite(public(4)), Role::Writer, 7)).unwrap();
     let wide = root().grant(grant(Holder::Invite(public(4)), Role::Admin, 9)).unwrap();
     let joined = narrow.extend(&key(4), grant(peer(5), Role::Writer, 7)).unwrap();
@@ -106,7 +107,7 @@ fn the_first_link_is_an_admins() {
     let other = Genesis::closed("tests", [public(9)]).unwrap();
     let stranger = Issuer::root(&other, key(9)).unwrap();
     let capability = stranger.admit(public(5), Role::Writer, NOW, TERM, None).unwrap();
-    // Refused both with the foreign mesh id, and with ours under the foreign signature.
+    // The capability is refused as it is, and also after its mesh id is replaced with ours.
     assert_eq!(verify(&capability, NOW), Err(Refusal::OtherMesh));
     let mut bytes = capability.encode();
     bytes[1..33].copy_from_slice(genesis().mesh_id().as_hash().as_bytes());
@@ -131,7 +132,7 @@ fn a_link_narrows() {
 
 #[test]
 fn a_wider_link_is_void_whoever_signs_it() {
-    // Signed by a library without these rules: every signature is genuine.
+    // Simulates a signer that ignores the chain rules, so every signature is valid.
     let invite = root().grant(grant(Holder::Invite(public(4)), Role::Writer, 7)).unwrap();
     let writer = member(4, Role::Writer);
     let cases = [

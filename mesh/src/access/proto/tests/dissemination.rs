@@ -234,7 +234,7 @@ fn what_is_held_is_bounded() {
     let outputs = node.hear(6, statement(&nth(MAX_REVOCATIONS)));
     assert_eq!(outputs, [Output::Full], "and it isn't passed on");
 
-    // The full set fits in frames and reaches a peer that has none.
+    // A full set of revocations fits in the messages, and syncs to a peer that has none.
     let mut other = Node::new(6, member(6, Role::Writer));
     other.meet(5, member(5, Role::Writer));
     let outputs = node.hear(6, Message::Want { held: vec![].into() });

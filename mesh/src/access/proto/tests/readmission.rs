@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Has the admin with seed 2 readmit seed 5, which presents `shown` at `now`.
+/// Asks the admin with key 2 to readmit peer 5, which presents `shown` at `now`.
 fn readmit(
     shown: &Capability,
     now: Wall,
@@ -76,10 +76,10 @@ fn who_was_here_before_an_admins_key_was_revoked_is_signed_in_by_another() {
     assert_eq!(readmit(&shown, now, &revocations, None), None, "a stranger");
     let late = met(&shown, NOW + 2 * DAY);
     assert_eq!(readmit(&shown, now, &revocations, Some(&late)), None, "the thief's friend");
-    // The thief may have signed a later date for a peer whose revocation has long expired.
+    // A stolen admin key may sign a recent date for a peer whose revocation expired long ago.
     let later = root().admit(public(5), Role::Writer, NOW + 300 * DAY, TERM, None).unwrap();
     assert_eq!(readmit(&later, NOW + 301 * DAY, &revocations, Some(&known)), None);
-    // The thief may have signed a wider role for a member.
+    // A stolen admin key may grant a member a higher role.
     let wider = member(5, Role::Admin);
     assert_eq!(readmit(&wider, now, &revocations, Some(&known)).unwrap().role, Role::Writer);
     let known = met(&wider, NOW + DAY);

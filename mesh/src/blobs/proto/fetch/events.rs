@@ -34,7 +34,7 @@ impl Fetch {
         let rank = |provider: &Provider| match provider.state {
             State::Gone => Some(0),
             State::Backoff { .. } => Some(1),
-            // A banned peer that is evicted can return, but must be found again first.
+            // Evicting a banned peer lifts its ban, but it must be discovered again first.
             State::Banned => Some(2),
             State::Waiting => Some(3),
             State::Opening { .. } | State::Open => None,
@@ -77,7 +77,7 @@ impl Fetch {
         let provider = self.peers.get_mut(&peer);
         let ask = provider.and_then(|provider| {
             let (size, ask) = (provider.size?, provider.asks.get_mut(&number)?);
-            // Before the size is proved, only the proof counts.
+            // Until the size is verified, accept only the last group, which proves it.
             let counts = proved == Some(size) || ask.is_proof;
             counts.then_some((size, provider.asks.get_mut(&number)?, &mut provider.speed))
         });
@@ -151,7 +151,7 @@ impl Fetch {
                     self.blame(peer, Blame::FalseClaim);
                 }
             }
-            // Requests that we cancelled are already forgotten, so this one wasn't cancelled.
+            // We remove a request when we cancel it, so we never cancelled this one.
             EndReason::Cancelled => self.blame(peer, Blame::Protocol),
             EndReason::Failed => {
                 self.outputs.push_back(Output::Close { peer });
@@ -160,7 +160,8 @@ impl Fetch {
         }
     }
 
-    /// Handles a refused request. Requests pipelined behind a proof are useless without it.
+    /// Handles a refused request. If it was the size proof, the requests pipelined behind it are
+    /// useless.
     fn on_refused(&mut self, peer: PublicKey, was_proof: bool) {
         let Some(provider) = self.peers.get_mut(&peer) else { return };
         if was_proof && self.size.is_none() {
@@ -258,7 +259,8 @@ impl Fetch {
         self.peers.values().filter(|provider| provider.is_active()).count()
     }
 
-    /// Returns the provider to open next: named by the user, else untried, else fastest.
+    /// Returns the next provider to open a stream to. Prefers providers named by the user, then
+    /// untried ones, then the fastest.
     fn best_waiting(&self) -> Option<PublicKey> {
         let waiting = self.peers.iter().filter(|(_, provider)| provider.state == State::Waiting);
         let rank = |provider: &Provider| {

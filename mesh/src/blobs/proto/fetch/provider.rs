@@ -24,7 +24,7 @@ pub(super) enum State {
     Open,
     /// Not retried before `until`.
     Backoff { until: Time },
-    /// Not retried unless it is found again.
+    /// Not retried unless it is discovered again.
     Gone,
     /// The provider misbehaved.
     Banned,
@@ -38,7 +38,7 @@ pub(super) struct PendingRequest {
     /// Requested groups that this provider hasn't sent.
     pub(super) unsent: Ranges,
     pub(super) sent_at: Time,
-    /// Whether this request is to prove the size.
+    /// Whether this is a request for the last group, which proves the size.
     pub(super) is_proof: bool,
     pub(super) answered: bool,
 }
@@ -158,7 +158,7 @@ impl SpeedEstimator {
         (self.since, self.count) = (Some(now), 0);
     }
 
-    /// Returns groups per second, capped by the arrivals since the last sample.
+    /// Returns the speed in groups per second, capped at the rate observed in the current sample.
     fn rate_now(&self, now: Time) -> f64 {
         let Some(since) = self.since else { return self.rate };
         // Assume that the next group is about to arrive.

@@ -17,7 +17,7 @@ use crate::blobs::proto::{
 const PROOF_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Fetch {
-    /// Requests the last group for each claimed size, unless a size is already proved.
+    /// Requests the last group for each claimed size, unless the size is already verified.
     pub(super) fn request_proofs(&mut self) {
         if self.size.is_some() {
             return;
@@ -63,7 +63,7 @@ impl Fetch {
             let len = provider.speed.request_len(&self.config);
             let in_flight = provider.in_flight();
             let is_full = in_flight > 0 && in_flight + len > provider.speed.window();
-            // Leave headroom for cancelled requests that the provider still counts.
+            // Leave headroom for cancelled requests that still count towards the provider's limit.
             if is_full || provider.asks.len() >= MAX_ASKS / 2 {
                 return;
             }

@@ -9,7 +9,7 @@ fn peer(n: u8) -> PublicKey {
     PublicKey::from_bytes([n; 32])
 }
 
-/// Returns a single run.
+/// Returns an array with a single range.
 fn one(run: Range<u64>) -> [Range<u64>; 1] {
     [run]
 }
@@ -61,7 +61,7 @@ impl Fixture {
         self.handle(Input::Held { peer: peer(n), size, groups: groups.into() });
     }
 
-    /// Adds a provider that is found, opened and advertises all of `groups` groups.
+    /// Adds a provider with an open stream that advertises all `groups` groups.
     fn provider(&mut self, n: u8, groups: u64) {
         self.found(n);
         self.holds(n, groups * GROUP, 0..groups);
@@ -150,7 +150,7 @@ impl Fixture {
         failures.into_iter().next()
     }
 
-    /// Creates a download whose size is proved by a first node that holds nothing else.
+    /// Creates a download with a verified size. Its first provider has only the last group.
     fn proved(config: Config, groups: u64) -> Self {
         let mut f = Self::new(config);
         f.found(1);

@@ -16,8 +16,9 @@ pub struct Config {
     pub max_peers: usize,
     /// Maximum blob size in bytes. Providers that claim more aren't used.
     pub max_size: u64,
-    /// The amount requested ahead from each provider, as transfer time. Longer wastes more when a
-    /// provider is lost or another is faster; shorter leaves the stream idle.
+    /// How much data to keep requested from each provider, measured in transfer time. A higher
+    /// value wastes more when a provider is lost or another is faster; a lower one leaves the
+    /// stream idle.
     pub ahead: Duration,
     /// Maximum number of groups in flight from one provider.
     pub max_ahead: u64,
@@ -41,12 +42,12 @@ pub struct Config {
     /// Number of groups to prefetch after a range that a reader wants.
     pub read_ahead: u64,
     /// The group to start at, modulo the group count. Nodes that fetch the same blob concurrently
-    /// from different starting points soon have parts to exchange, so their common source sends
-    /// about one copy in total rather than one each.
+    /// from different starting points can exchange parts, so their common source uploads the blob
+    /// about once instead of once per node.
     pub begin: u64,
     /// Maximum number of reader ranges prioritized at a time.
     pub max_wants: usize,
-    /// Interval between reviews, which may replace a much slower provider.
+    /// Interval between checks for a slow provider to replace.
     pub review: Duration,
     /// Number of usable providers below which the fetch searches for more.
     pub enough_peers: usize,
@@ -95,7 +96,8 @@ pub enum Input {
     Found {
         /// The provider.
         peer: PublicKey,
-        /// Whether to try it first, on a hint from the user or from the source of the id.
+        /// Whether to try this peer first, because the user or the source of the blob id suggested
+        /// it.
         preferred: bool,
     },
     /// A provider advertised its groups with [`Frame::Held`](super::super::frame::Frame::Held).
@@ -107,13 +109,13 @@ pub enum Input {
         /// The advertised groups.
         groups: Ranges,
     },
-    /// A provider reported that it holds nothing.
+    /// A provider reported that it has no part of the blob.
     NotHeld {
         /// The provider.
         peer: PublicKey,
     },
-    /// Requested groups were verified under their provider's claimed size, and written. Durability
-    /// is up to the store: groups lost in a crash are requested again.
+    /// Requested groups were verified against the size that their provider claims, and were
+    /// written. Durability is up to the store: groups lost in a crash are requested again.
     Verified {
         /// The provider that sent them.
         peer: PublicKey,
@@ -187,7 +189,7 @@ pub enum Output {
         /// The provider.
         peer: PublicKey,
     },
-    /// Send this request, and verify the response under `size`.
+    /// Send this request, and verify the response assuming a blob of `size` bytes.
     Ask {
         /// The provider.
         peer: PublicKey,
@@ -205,7 +207,7 @@ pub enum Output {
         /// The request number.
         ask: u32,
     },
-    /// The size is proved: the last group was verified under it.
+    /// The blob's size is confirmed, because the last group was verified against it.
     Proved {
         /// The blob's size in bytes.
         size: u64,
@@ -218,7 +220,7 @@ pub enum Output {
         /// The violation.
         blame: Blame,
     },
-    /// This peer holds nothing. Report that to the [finder](super::super::finder).
+    /// This peer has no part of the blob. Report that to the [finder](super::super::finder).
     Useless {
         /// The provider.
         peer: PublicKey,
@@ -321,6 +323,6 @@ pub struct Stats {
     pub asks: u64,
     /// Provider stalls.
     pub stalls: u64,
-    /// Verified groups of requests that had already ended. They don't count as held.
+    /// Verified groups that arrived after their request had ended. They don't count as stored.
     pub late: u64,
 }

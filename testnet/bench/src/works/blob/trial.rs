@@ -64,7 +64,8 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// Returns the name used in rows, which for `testnet/peers` is the program's name.
+    /// Returns the name used in the report. For a `testnet/peers` program, this is the program's
+    /// name.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Aether => "aether",
@@ -124,8 +125,8 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     })
 }
 
-/// Writes and removes a file of `bytes` bytes, so that the OS need not request memory for the
-/// measured files from a hypervisor. On some machines that costs more than the whole transfer.
+/// Writes and removes a file of `bytes` bytes, to pre-fault memory for the page cache. In some VMs,
+/// getting that memory from the hypervisor takes longer than the whole transfer.
 fn warm(folder: &Path, bytes: u64) -> io::Result<()> {
     let path = folder.join("warm");
     let copied = io::copy(&mut io::repeat(0).take(bytes), &mut File::create_new(&path)?);

@@ -17,7 +17,7 @@ use crate::{process, report::Row};
 
 /// The number of pages in the site, and the cache's capacity in pages.
 const PAGES: (u32, u64) = (40_000, 4_000);
-/// The scans in the second trace: requests between scans, and one-off pages per scan.
+/// For the trace with scans: the number of requests between scans, and of pages per scan.
 const SCANS: (usize, u32) = (40_000, 10_000);
 
 /// The hit ratio of each eviction policy.

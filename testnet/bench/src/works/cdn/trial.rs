@@ -237,8 +237,9 @@ fn start(
             return Ok(None);
         }
         Subject::Nginx => {
-            // nginx enforces `max_size` only every ten seconds, but its number of keys at once. A
-            // zone of 2 MiB has 16,000, which in pages of 16 KiB is the others' 256 MiB.
+            // nginx enforces `max_size` only every ten seconds, but enforces the key limit
+            // immediately. A 2 MiB zone holds 16,000 keys. With 16 KiB pages, that matches the 256
+            // MiB of the other caches.
             let (config, here) = (folder.join("nginx.conf"), folder.display());
             let text = format!(
                 "daemon off; worker_processes 1; user root; pid {here}/pid; error_log {here}/log;

@@ -46,8 +46,8 @@ impl Processes {
         Ok(Self(all))
     }
 
-    /// Finds the highest rate that the group sustains for a full measurement. First probes
-    /// briefly: in strides until a rate is not sustained, then each until two in a row are not.
+    /// Finds the highest rate that the group sustains for a full measurement. Short probes narrow
+    /// it down first: every fifth rate until one fails, then every rate until two in a row fail.
     pub(super) async fn knee(&mut self, seconds: (f64, f64), seed: u64) -> anyhow::Result<Sample> {
         const PROBE: (f64, f64) = (0.5, 1.5);
         const STRIDE: usize = 5;
@@ -134,7 +134,8 @@ impl Processes {
 
     /// Stops all processes and checks that they exit successfully.
     pub(super) async fn stop(self) -> anyhow::Result<()> {
-        // Stop them concurrently: each waits for the others to learn that it is leaving.
+        // Stop the processes concurrently, since each waits until its peers know that it is
+        // leaving.
         futures::future::try_join_all(self.0.into_iter().map(JsonProcess::end)).await?;
         Ok(())
     }

@@ -1,7 +1,7 @@
-//! Four validators in a process each, at full load, of which one, two or all are killed every few
-//! seconds: whether each command that was acknowledged is applied, once and in order.
+//! Crash test: four validator processes run at full load, and every few seconds one, two or all of
+//! them are killed. Checks that each acknowledged command is applied exactly once, in order.
 //!
-//! A kill leaves the system's cache intact. The simulation covers losses of power.
+//! Killing a process leaves the OS page cache intact. Power loss is covered by the simulation.
 
 use std::{path::Path, time::Duration};
 
@@ -21,7 +21,7 @@ use crate::process::JsonProcess;
 
 /// The time limit for a member to start and catch up.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// How many members are killed at once, in turn.
+/// The number of members to kill in each round. The sequence repeats.
 const VICTIMS: [usize; 4] = [VALIDATORS, 1, 2, 1];
 const ALL: [usize; VALIDATORS] = [0, 1, 2, 3];
 
@@ -65,7 +65,7 @@ impl Members<'_> {
         Ok(answers)
     }
 
-    /// Kills some members, and returns what they had acknowledged a moment before.
+    /// Kills the given members, and returns the commands that they had acknowledged just before.
     async fn kill(&mut self, some: &[usize]) -> anyhow::Result<Acknowledged> {
         let told: Vec<Acknowledged> = self.ask(some, &Ask::Acknowledged).await?;
         let victims = some.iter().filter_map(|index| self.processes[*index].take());
@@ -74,7 +74,7 @@ impl Members<'_> {
     }
 }
 
-/// Runs it for this long. Returns whether nothing was lost, repeated or reordered.
+/// Runs the crash test for `length`. Returns `true` if no command was lost, repeated or reordered.
 pub async fn measure(length: Duration) -> anyhow::Result<bool> {
     let folder = tempfile::tempdir_in(".")?;
     let (processes, addresses) = Default::default();
@@ -96,7 +96,7 @@ pub async fn measure(length: Duration) -> anyhow::Result<bool> {
         if is_last {
             expected.clone_from(&all);
         } else if count == 1 {
-            // The others go on, and leave it behind.
+            // Let the killed member fall behind the running ones.
             sleep(Duration::from_millis(draw.random_range(0..8_000))).await;
         }
         let restarted = now();

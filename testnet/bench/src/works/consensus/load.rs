@@ -35,12 +35,13 @@ pub(super) enum Subject {
 const MALACHITE_SETTINGS: [(usize, bool); 4] =
     [(256 << 10, false), (1 << 20, false), (2 << 20, false), (1 << 20, true)];
 
-/// The targets for a single-process group that is neither durable nor encrypted: commands per
-/// second at the knee, a lower rate, and the median latency at that rate in milliseconds.
+/// The targets for a single-process group that is neither durable nor encrypted: the maximum
+/// sustained commands per second, a lower rate, and the median latency at that rate in
+/// milliseconds.
 const TARGETS: (f64, u64, f64) = (60_000.0, 20_000, 15.0);
-/// The target median latency at that lower rate if the group is durable and encrypted.
+/// The target median latency of a durable, encrypted group, at the lower rate in `TARGETS`.
 const DURABLE_LATENCY: f64 = 10.0;
-/// The target CPU seconds per 1,000 commands, durable and encrypted in four processes.
+/// The target CPU seconds per 1,000 commands, for a durable, encrypted group in four processes.
 const CPU_BUDGET: f64 = 0.013;
 
 /// The parameters of one run.
@@ -81,7 +82,7 @@ const FIGURES: [Figure<Sample>; 4] = [
     ("cpu", "s/1000 commands", |sample| sample.cpu),
 ];
 
-/// Measures Aether in every configuration, along with the baselines that support each.
+/// Measures Aether in every configuration, and each baseline in the configurations it supports.
 pub(super) async fn measure(effort: Effort, report: &mut Report) {
     let malachite = best_malachite(effort).await;
     let etcd = find_etcd().await;
@@ -129,7 +130,7 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
 fn rows(aether: &Runs<Trial>, baseline: Option<&Runs<Trial>>, effort: Effort, report: &mut Report) {
     let trial = aether.trial();
     let conditions = trial.conditions(effort);
-    // A fixed-rate trial has no knee.
+    // A fixed-rate trial doesn't measure the maximum rate.
     for figure in FIGURES.into_iter().skip(usize::from(trial.rate.is_some())) {
         let (name, unit, _) = figure;
         let metric = trial.metric(name);
@@ -237,7 +238,7 @@ impl Trial {
 
     /// Returns the commands that run this trial, each hosting some or all of the validators.
     fn commands(&self, folder: &Path) -> anyhow::Result<Vec<Command>> {
-        // etcd's client starts its nodes.
+        // For etcd, a single client process starts all nodes.
         let is_multiprocess = self.is_multiprocess && self.subject != Subject::Etcd;
         let (count, nodes) = if is_multiprocess { (VALIDATORS, 1) } else { (1, VALIDATORS) };
         (0..count).map(|index| self.command(index, nodes, folder)).collect()

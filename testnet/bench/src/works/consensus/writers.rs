@@ -1,5 +1,5 @@
-//! A validator for [`kills`](super::kills), with writers that each number their commands and wait
-//! for one before the next.
+//! A validator for [`kills`](super::kills). Each of its writers submits numbered commands, one at a
+//! time.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use super::member::{Host, open};
 
-/// The writers per validator. Together they have 16 full blocks under way.
+/// The number of writers per validator. In total, their commands in flight fill 16 blocks.
 const WRITERS: u64 = 4096;
 const FAULTS: &[u8] = b"faults";
 
@@ -30,18 +30,18 @@ pub(super) type Acknowledged = BTreeMap<u64, u64>;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Ask {
-    /// Start the writers, under names that no other round has.
+    /// Start the writers, with ids that are unique to this round.
     Write { round: u64 },
     /// The response is [`Acknowledged`].
     Acknowledged,
-    /// Compare the state with these. The response is [`Audit`].
+    /// Check the state against these acknowledged commands. The response is [`Audit`].
     Audit(Acknowledged),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Audit {
     height: u64,
-    /// Commands that were acknowledged, but that the state lacks.
+    /// Commands that were acknowledged but are missing from the state.
     lost: u64,
     /// Commands that were applied twice, or out of their writer's order.
     faults: u64,
@@ -67,11 +67,11 @@ impl fmt::Display for Audit {
     }
 }
 
-/// A state machine that keeps each writer's last number.
+/// A state machine that stores each writer's last sequence number.
 struct Sequences;
 
 impl StateMachine for Sequences {
-    /// The writer, the number, and padding.
+    /// The writer id, the sequence number, and padding.
     type Command = (u64, u64, Value);
     type Reply = ();
 
@@ -88,7 +88,7 @@ impl StateMachine for Sequences {
 /// Runs a validator until it is killed.
 pub async fn run(host: &Host) -> anyhow::Result<()> {
     let mut leader = Leader::default();
-    // Archives would take a gigabyte a minute each.
+    // Archiving blocks would use a gigabyte per minute on each validator.
     let options = Options { archives: false, ..Options::default() };
     let (_nodes, groups) = open(host, &mut leader, || Sequences, options).await?;
     let (group, acknowledged) = (&groups[0], Arc::<Mutex<Acknowledged>>::default());
@@ -136,7 +136,7 @@ async fn write(
                 acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(name, number);
                 number += 1;
             }
-            // It may yet be applied, so the writer goes on under another name.
+            // The command may still be applied, so continue with a new writer id.
             Err(SubmitError::Expired | SubmitError::ReplyLost) => {
                 (name, number) = (name + WRITERS, 1);
             }

@@ -162,7 +162,7 @@ fn text_of(document: &Automerge) -> anyhow::Result<String> {
     Ok(document.text(&text)?)
 }
 
-/// Returns a body for `actor`, initialized with the text template.
+/// Returns a document body for `actor`, initialized with the text template.
 fn body(actor: ActorId) -> anyhow::Result<Body> {
     let (mut body, template) = (Body::new(settings(actor)), Template::text());
     let (_, chunk) = template.change().context("a text is made by a change")?;

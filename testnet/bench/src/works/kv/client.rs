@@ -57,7 +57,7 @@ impl Client {
         self.call("Range", &RangeRequest { key, ..RangeRequest::default() }).await
     }
 
-    /// Reads a missing key from the member's own state: the least that a call can cost.
+    /// Reads a missing key from the member's local state, which is the cheapest possible call.
     pub(super) async fn peek(self) -> anyhow::Result<()> {
         self.call("Range", &RangeRequest { serializable: true, ..RangeRequest::key("none") }).await
     }

@@ -28,11 +28,12 @@ pub(super) enum Ask {
     Join(String),
     /// Serve the first store over the etcd-compatible API. The response is its port.
     Door,
-    /// Put through the library. The response is the rate.
+    /// Put keys through the library API. The response is puts per second.
     Put { clients: usize, seconds: u64, seed: u64 },
-    /// Watch and put for some seconds. The response is the 99th percentile, in milliseconds.
+    /// Watch and put keys for this many seconds. The response is the 99th percentile of the event
+    /// latency, in milliseconds.
     Watch(u64),
-    /// Do nothing for some seconds. The response is the share of a core, in percent.
+    /// Stay idle for this many seconds. The response is the CPU usage, in percent of one core.
     Idle(u64),
 }
 

@@ -44,22 +44,22 @@ pub enum Subject {
     Etcd,
 }
 
-/// The measurements of one run. The last three are 0 for etcd.
+/// The measurements of one run. The last three fields are 0 for etcd.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
     /// Puts per second by gRPC.
     pub puts: f64,
     /// Linearizable gets per second by gRPC.
     pub gets: f64,
-    /// Calls per second by gRPC that neither write nor ask another member.
+    /// gRPC calls per second for local reads, which don't contact another member.
     pub peeks: f64,
-    /// The median time of a lone put.
+    /// The median put latency with a single client.
     pub median_ms: f64,
     /// Puts per second through the library.
     pub embedded: f64,
-    /// The 99th percentile of the time to a watch's event.
+    /// The 99th percentile latency of watch events.
     pub watch_ms: f64,
-    /// The share of a core that idle stores cost their leader.
+    /// The leader's CPU usage for idle stores, in percent of one core.
     pub idle_percent: f64,
 }
 

@@ -45,7 +45,7 @@ pub struct Trial {
 pub struct Sample {
     /// Finalized payments per second.
     pub rate: f64,
-    /// Payments per second of a loop that does only the unavoidable work.
+    /// Payments per second of a loop that only verifies, applies and stores them.
     pub unavoidable: f64,
     /// Payments per second of signature verification alone.
     pub signatures: f64,

@@ -1,4 +1,4 @@
-//! As much of AMQP 0-9-1 as it takes to fill and empty a quorum queue.
+//! A minimal AMQP 0-9-1 client that publishes to and consumes from a quorum queue.
 
 use std::{cell::Cell, time::Duration};
 
@@ -12,7 +12,7 @@ use tokio::{
 
 use super::{SIZE, TASKS_AT_A_TIME, trial::Payloads};
 
-/// The class and the number of a method.
+/// An AMQP class id and method id.
 type Method = [u8; 4];
 
 const PUBLISH: Method = [0, 60, 0, 40];
@@ -33,7 +33,7 @@ impl Client {
         self.out.push(0xce);
     }
 
-    /// Returns the next method with its arguments. Before it waits, it sends what there is.
+    /// Returns the next method frame's payload. Flushes pending output before waiting for input.
     async fn next(&mut self) -> anyhow::Result<Vec<u8>> {
         loop {
             if self.stream.buffer().is_empty() {
@@ -82,7 +82,7 @@ impl Client {
     }
 }
 
-/// Returns the rate of deliveries, each of which is acknowledged and followed by a publish.
+/// Returns deliveries per second. Each delivery is acknowledged and triggers a new publish.
 pub(super) async fn tasks(ports: &[u16], (time, seed): (Duration, u64)) -> anyhow::Result<f64> {
     let (mut clients, count) = (Vec::new(), &Cell::new(0));
     for port in ports {

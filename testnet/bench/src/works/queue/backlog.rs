@@ -1,5 +1,5 @@
-//! Ten million messages in a work queue and ten million tasks, a million of each delayed, in a
-//! broker of one member: what taking one costs, its memory, and its start after `SIGKILL`.
+//! Fills a single-member broker with ten million work queue messages and ten million tasks, a tenth
+//! of them delayed. Measures dequeue latency, memory usage, and restart time after `SIGKILL`.
 
 use std::time::Duration;
 
@@ -22,12 +22,13 @@ use crate::process::memory;
 const NAME: &str = "backlog";
 const SIZE: usize = 64;
 const DELAY: Duration = Duration::from_secs(24 * 3600);
-/// The messages and the tasks that are taken for a median.
+/// The number of messages, and of tasks, to dequeue when measuring the median latency.
 const PROBES: u32 = 500;
-/// The most that a start may take, that taking one may slow down, and that memory may reach.
+/// The limits on startup time, on the slowdown factor of a dequeue, and on memory usage.
 const LIMITS: (Duration, f64, u64) = (Duration::from_secs(10), 1.5, 1 << 30);
 
-/// The median times of taking a message and a task, in milliseconds, and the peak of memory.
+/// The median latencies of dequeuing a message and a task, in milliseconds, and the peak memory
+/// usage.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Probe(f64, f64, u64);
 
@@ -67,7 +68,8 @@ pub(super) async fn probe(broker: &Broker, count: u32) -> anyhow::Result<Probe> 
     Ok(Probe(fetches.millis(0.5), leases.millis(0.5), memory()?.peak))
 }
 
-/// Runs it, with a hundredth if it is to be quick. Returns whether it kept within its limits.
+/// Runs the benchmark, with 1 % of the backlog if `is_quick`. Returns whether the broker stayed
+/// within the limits.
 pub async fn measure(is_quick: bool) -> anyhow::Result<bool> {
     let (folder, count) = (tempfile::tempdir_in(".")?, if is_quick { 100_000 } else { 10_000_000 });
     let show = |when: &str, Probe(fetch, lease, peak): &Probe| {

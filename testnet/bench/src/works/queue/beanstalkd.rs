@@ -14,7 +14,7 @@ use super::{SIZE, trial::Payloads};
 
 const CONNECTIONS: usize = 256;
 
-/// Sends a command, and returns its answer's line.
+/// Sends a command and returns the response line.
 async fn call(
     stream: &mut BufReader<TcpStream>,
     command: &[u8],

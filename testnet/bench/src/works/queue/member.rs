@@ -25,13 +25,13 @@ pub(super) enum Ask {
     Create(u8),
     /// Join a broker. The response is its ticket.
     Join(String),
-    /// Start the listeners. The response is the port for NATS, and that for beanstalkd.
+    /// Start the listeners. The response is the NATS port and the beanstalkd port.
     Doors,
-    /// Push tasks and work on them. The response is the rate of the results.
+    /// Push and process tasks. The response is completed tasks per second.
     Tasks { at_a_time: usize, time: Duration, seed: u64 },
     /// Add this many messages and tasks, a tenth of them delayed.
     Fill(u64),
-    /// Take some of those. The response is [`backlog::Probe`].
+    /// Dequeue this many messages and tasks. The response is [`backlog::Probe`].
     Probe(u32),
 }
 
@@ -81,7 +81,7 @@ async fn work(
     (time, seed): (Duration, u64),
 ) -> anyhow::Result<f64> {
     let (mut worker, mut producers, start) = (JoinSet::new(), JoinSet::new(), now());
-    // It outlasts this member's producers, since the others' may still wait for it.
+    // The worker outlives the local producers, since producers on other members may still need it.
     let stop = tokio::time::sleep(time + Duration::from_secs(1));
     let handle = |task: aether_queue::tasks::Task| async move { Ok(task.payload()[..8].to_vec()) };
     worker.spawn(Worker::new(&tasks, ["bench"]).concurrency(at_a_time).run(handle, stop));

@@ -1,4 +1,4 @@
-//! A client of NATS that does as little as it can.
+//! A minimal NATS client.
 
 use std::{io::Write as _, time::Duration};
 
@@ -17,7 +17,7 @@ use super::{
     trial::{MEMBERS, Payloads},
 };
 
-/// The core messages that are written at once, and the most that may be on their way.
+/// The number of Core NATS messages per write, and the maximum number in flight.
 const CORE: (u64, u64) = (256, 8192);
 
 struct Client {
@@ -70,7 +70,7 @@ fn is_success(answer: &[u8]) -> bool {
     !answer.windows(7).any(|word| word == br#""error""#)
 }
 
-/// Creates the stream, and waits until every server takes publishes for it.
+/// Creates the stream, and waits until every server accepts publishes to it.
 pub(super) async fn create_stream(ports: &[u16]) -> anyhow::Result<()> {
     let config = format!(r#"{{"name":"bench","storage":"file","num_replicas":{MEMBERS}}}"#);
     let create = [(ports[0], "$JS.API.STREAM.CREATE.bench")].into_iter();
@@ -100,7 +100,7 @@ pub(super) async fn publishes(
 ) -> anyhow::Result<f64> {
     let inbox = format!("inbox.{port}.{depth}");
     let (mut client, target) = (Client::connect(port, &inbox).await?, format!("bench {inbox}"));
-    // The other servers have to learn of the subscription.
+    // Wait for the subscription to propagate to the other servers.
     sleep(Duration::from_millis(100)).await;
     let (mut out, mut sent, mut acknowledged, start) = (Vec::new(), 0, 0, now());
     while acknowledged < sent || start.elapsed() < time {
@@ -117,7 +117,7 @@ pub(super) async fn publishes(
     Ok(acknowledged as f64 / start.elapsed().as_secs_f64())
 }
 
-/// Returns the rate at which one client gets another's messages.
+/// Returns the throughput of Core NATS messages from one client to another.
 pub(super) async fn core(port: u16, time: Duration, mut payloads: Payloads) -> anyhow::Result<f64> {
     let mut subscriber = Client::connect(port, "core").await?;
     let (mut publisher, mut out) = (Client::connect(port, "unused").await?, Vec::new());

@@ -1,4 +1,4 @@
-//! Starting the other systems, on loopback.
+//! Starts the third-party servers on the loopback interface.
 
 use std::{fs, net::TcpListener, path::Path, process::Stdio};
 
@@ -14,7 +14,7 @@ use crate::subjects::until;
 /// Servers, which are killed on drop.
 #[derive(Default)]
 pub(super) struct Servers {
-    /// Their ports for clients.
+    /// The ports on which the servers accept clients.
     pub(super) ports: Vec<u16>,
     children: Vec<Child>,
 }
@@ -90,7 +90,7 @@ pub(super) async fn rabbitmq(folder: &Path) -> anyhow::Result<Servers> {
         command.env("RABBITMQ_CONFIG_FILE", file).env("ERL_EPMD_PORT", epmd.to_string());
         command.env("RABBITMQ_ENABLED_PLUGINS_FILE", folder.join("plugins"));
         command.envs(["HOME", "RABBITMQ_MNESIA_BASE", "RABBITMQ_LOG_BASE"].map(|it| (it, folder)));
-        // The script then becomes the server, and doesn't leave it behind.
+        // This makes the startup script `exec` the server, so killing the child leaves no orphan.
         servers.start(command.env("RUNNING_UNDER_SYSTEMD", "true"), port).await?;
     }
     Ok(servers)

@@ -36,18 +36,18 @@ pub enum Subject {
     RabbitMq,
 }
 
-/// The rates of one run, a second. Those that a system doesn't have are 0.
+/// The rates measured in one run, per second. A rate is 0 if the system doesn't support that load.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
     /// Acknowledged publishes, one at a time.
     pub by_1: f64,
-    /// The same with 64 in flight.
+    /// Acknowledged publishes, with 64 in flight.
     pub by_64: f64,
     /// Core messages.
     pub core: f64,
     /// Tasks.
     pub tasks: f64,
-    /// Jobs by beanstalkd's protocol.
+    /// Jobs processed over the beanstalkd protocol.
     pub jobs: f64,
 }
 

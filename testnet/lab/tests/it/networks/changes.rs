@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::{Node, Reader, full, missing, public, publish, sh, until, world};
 
-/// Returns the longest wait for a line while a network path existed. `paths` has the times at which
-/// a new path became available.
+/// Returns the longest gap between received lines, counting only time with a working network path.
+/// `paths` holds the times at which a new path became available.
 fn silence(begun: Instant, read: &[Instant], paths: &[Instant]) -> Duration {
     let mut last = begun;
     let mut longest = Duration::ZERO;
@@ -183,7 +183,7 @@ fn hole_punching_is_tried_again_after_a_passing_fault() {
     let folder = tempfile::tempdir().unwrap();
     let (_public, seed) = public(&mut world, folder.path());
     let hosts = [0; 2].map(|_| world.home(Nat::PortKeeping).unwrap());
-    // The first home can't reach the second one's router.
+    // Block traffic from the first home network to the second one's router.
     sh(
         &hosts[0],
         "nft 'add table ip fault; add chain ip fault out { type filter hook output priority 0; }
@@ -202,7 +202,7 @@ fn hole_punching_is_tried_again_after_a_passing_fault() {
 
 #[test]
 fn two_nodes_of_one_machine_meet_again_after_both_were_restarted() {
-    // On a host of their own, no other test can take their ports in between.
+    // Use a separate host, so that no other test takes the nodes' ports during the restart.
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
     let (host, _) = world.public().unwrap();

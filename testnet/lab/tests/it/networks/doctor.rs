@@ -15,7 +15,7 @@ impl Node {
         });
     }
 
-    /// Waits until a peer is reached by `path`, with `why` among the reasons.
+    /// Waits until the node reports `path` as its route to a peer, with `why` among the reasons.
     fn until_path(&self, peer: &str, path: &str, why: &str) -> Value {
         until(&format!("{path} {why}"), || {
             let known = self.peers().into_iter().find(|known| known["peer"] == peer)?;

@@ -1,4 +1,4 @@
-//! A site with an edge in each of three distant regions, and a real resolver before them.
+//! A site with an edge node in each of three distant regions, behind a real DNS resolver.
 
 use std::{
     fs,
@@ -11,7 +11,8 @@ use aether_lab::hosts::Host;
 
 use super::{Node, full, sh, until, world};
 
-/// The delay between a region and the rest, so a quarter of a round trip between two regions.
+/// The one-way delay into or out of a region. A round trip between two regions takes four times
+/// this.
 const DELAY: Duration = Duration::from_millis(25);
 
 fn output(host: &Host, program: &str, args: &[&str]) -> String {
@@ -19,7 +20,7 @@ fn output(host: &Host, program: &str, args: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-/// Starts an origin, and a resolver to which the site's name is delegated to the edges.
+/// Starts an origin, and a DNS resolver that delegates the site's name to the edge nodes.
 fn serve(host: &Host, address: &str, folder: &Path, edges: &[&str]) {
     let servers: String = edges.iter().map(|edge| format!("stub-addr: {edge}\n")).collect();
     let settings = format!(
@@ -107,7 +108,7 @@ fn each_visitor_gets_a_near_edge_that_is_alive() {
     println!("a killed edge was out of the answers after {:?}", begun.elapsed());
 }
 
-/// Prints how long misses take. A third of them are of URLs that this edge owns.
+/// Prints the latency of cache misses. This edge owns a third of the requested URLs.
 fn time_misses(visitor: &Host, edge: &str) {
     let urls = format!("http://{edge}/page?[1-{}]", full(60, 15));
     let args = ["-s", "--noproxy", "*", "-o", "/dev/null", "-w", "%{time_starttransfer}\\n", &urls];

@@ -87,7 +87,7 @@ fn homes_that_nobody_gets_through_to_do_all_by_a_relay() {
     assert_eq!(nodes[0].is_relayed(&bob_id), Some(true));
 }
 
-/// Starts a node behind a forwarded port, which it names in `network.external`.
+/// Starts a node behind a forwarded port, and sets that address as `network.external`.
 fn forwarded(world: &mut World, host: &Host, port: u16, folder: &Path, seed: &str) -> Node {
     let ip = world.forward(host, port).unwrap();
     let file = folder.join(format!("{port}.toml"));

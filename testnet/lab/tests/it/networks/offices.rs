@@ -6,7 +6,7 @@ use aether_lab::hosts::{Host, Nat, World};
 
 use super::{Node, Reader, full, missing, public, publish, until, world};
 
-/// Checks that all nodes receive the messages that `writers` of them publish concurrently.
+/// Publishes concurrently from `writers` nodes, and checks that all nodes receive every message.
 fn all_read(nodes: &[Node], writers: usize, count: usize, pause: Duration) {
     let names: Vec<String> = (0..writers).map(|n| format!("node {n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
