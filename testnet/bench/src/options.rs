@@ -229,7 +229,7 @@ fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(soak::trial::run(&trial))?)
         }
-        Name::Shards | Name::Backlog | Name::Kills => anyhow::bail!("this work has no trials"),
-        Name::All => anyhow::bail!("a trial is of one work"),
+        Name::Shards | Name::Backlog | Name::Kills => anyhow::bail!("this workload has no trials"),
+        Name::All => anyhow::bail!("a trial needs a single workload"),
     }?)
 }

@@ -90,8 +90,8 @@ impl JsonProcess {
     pub fn start(command: &mut Command) -> anyhow::Result<Self> {
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().context("can't start a fresh process")?;
-        let input = child.stdin.take().context("its standard input is a pipe")?;
-        let output = child.stdout.take().context("its standard output is a pipe")?;
+        let input = child.stdin.take().context("the child has no stdin pipe")?;
+        let output = child.stdout.take().context("the child has no stdout pipe")?;
         Ok(Self { child, input, responses: BufReader::new(output).lines() })
     }
 

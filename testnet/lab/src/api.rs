@@ -224,7 +224,7 @@ impl Api {
             match event.event.as_str() {
                 "progress" => progress(data["done"].as_u64().unwrap_or(0)),
                 "added" => return Ok(data),
-                _ => bail!("{} says {data}", self.url),
+                _ => bail!("unexpected event from {}: {data}", self.url),
             }
         }
         bail!("{} aborted a transfer", self.url)

@@ -50,7 +50,7 @@ impl Node {
         let name = format!("node{index}");
         let data = folder.join(&name);
         let log = folder.join(format!("{name}.log"));
-        fs::create_dir_all(&data).with_context(|| format!("can't make {}", data.display()))?;
+        fs::create_dir_all(&data).with_context(|| format!("can't create {}", data.display()))?;
         let (peer, addresses, settings) = (String::new(), Vec::new(), Vec::new());
         Ok(Self { name, data, log, peer, addresses, settings, api: None, child: None })
     }
@@ -134,7 +134,7 @@ impl Cluster {
             Some(_) => None,
             None => Some(tempfile::Builder::new().prefix("aether-lab-").tempdir()?),
         };
-        let folder = data.or(temporary.as_ref().map(TempDir::path)).context("there is a folder")?;
+        let folder = data.or(temporary.as_ref().map(TempDir::path)).context("no data folder")?;
         let folder = std::path::absolute(folder)?;
         let nodes = (0..count).map(|index| Node::new(&folder, index)).collect::<Result<_>>()?;
         let (http, mesh) = (Api::client()?, mesh.to_owned());
@@ -222,7 +222,7 @@ impl Cluster {
     /// Sends a signal with the `kill` tool, since the standard library only offers SIGKILL.
     fn signal(&self, index: usize, name: &str) -> Result<()> {
         let node = &self.nodes[index];
-        let pid = node.pid().with_context(|| format!("{} doesn't run", node.name))?;
+        let pid = node.pid().with_context(|| format!("{} isn't running", node.name))?;
         let status = Command::new("kill").args(["-s", name, &pid.to_string()]).status()?;
         anyhow::ensure!(status.success(), "failed to signal {}", node.name);
         Ok(())
@@ -290,7 +290,7 @@ impl Cluster {
             }
         };
         let api = Api::new(self.http.clone(), url);
-        let status = api.status().await.with_context(|| format!("{} says nothing", node.name))?;
+        let status = api.status().await.with_context(|| format!("no status from {}", node.name))?;
         (node.peer, node.addresses) = (status.peer, status.addresses);
         node.api = Some(api);
         Ok(())

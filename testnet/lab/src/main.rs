@@ -161,8 +161,8 @@ fn read_lines(input: Option<&Path>) -> Result<Vec<String>> {
 async fn keep_running(lab: &Lab) -> Result<()> {
     let nodes = lab.cluster.nodes();
     let running = |node: &&aether_lab::Node| node.pid().is_some();
-    let first = nodes.iter().find(running).context("no node is left to keep")?;
-    let last = nodes.iter().rfind(running).context("no node is left to keep")?;
+    let first = nodes.iter().find(running).context("no node is running")?;
+    let last = nodes.iter().rfind(running).context("no node is running")?;
     let (one, other) = (first.api()?.url(), last.api()?.url());
     let aether = lab.cluster.aether().display();
     println!("\nThe nodes run until Ctrl-C. In another terminal:\n");

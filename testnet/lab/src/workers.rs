@@ -52,7 +52,7 @@ impl Workers {
         name: &str,
         slow: u64,
     ) -> Result<()> {
-        let seed = cluster.nodes()[node].addresses.first().context("the node listens")?;
+        let seed = cluster.nodes()[node].addresses.first().context("no listen address")?;
         let log = File::create(cluster.folder().join(format!("{name}.log")))?;
         let mut command = leash::command(cluster.leash(), &self.program);
         command.args(["--local", "--mesh", cluster.mesh(), "--seed", seed, "work"]);

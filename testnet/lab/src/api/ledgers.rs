@@ -53,7 +53,7 @@ impl Api {
             StatusCode::OK => Ok(Submitted::Final),
             StatusCode::ACCEPTED => Ok(Submitted::Waiting),
             StatusCode::UNPROCESSABLE_ENTITY => Ok(Submitted::Refused(response.text().await?)),
-            status => bail!("{} answers {status}", self.url),
+            status => bail!("{} returned {status}", self.url),
         }
     }
 

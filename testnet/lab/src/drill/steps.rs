@@ -138,7 +138,7 @@ impl Drill {
     /// Saves and checks a backup at a node, and returns its path.
     async fn back_up(&mut self, node: usize) -> Result<String> {
         let file = self.cluster.folder().join("backup");
-        let file = file.to_str().context("the folder's name is text")?.to_owned();
+        let file = file.to_str().context("the path is not UTF-8")?.to_owned();
         self.run_roughly(node, &self.subject.command("backup", &[&file]), &[]).await?;
         self.run(node, &self.subject.command("verify", &[&file])).await?;
         Ok(file)

@@ -203,7 +203,7 @@ async fn equivocate(lab: &Lab) -> Result<()> {
     let api = nodes[0].api()?;
     let id = api.group_status(GROUP).await?.group.id;
     let validators = api.validators(GROUP).await?;
-    let seed = nodes[0].addresses.first().context("the first node listens")?;
+    let seed = nodes[0].addresses.first().context("node0 has no address")?;
     let (key, mesh) = (nodes[BYZANTINE].data.join("identity.key"), lab.cluster.mesh());
     let mut equivocator = Equivocator::start(&key, mesh, seed, &id, &validators).await?;
     while wait_for(lab, 0, |_| true).await?.liars.is_empty() {

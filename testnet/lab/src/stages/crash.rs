@@ -27,8 +27,8 @@ impl Writer {
         let Some(mut back) = self.restarted.take() else {
             return Err(error.context(format!("node{} did not accept {what}", self.node)));
         };
-        let found = back.wait_for(Option::is_some).await.context("the node stays away")?;
-        self.api = found.clone().context("the node is back")?;
+        let found = back.wait_for(Option::is_some).await.context("the node was not restarted")?;
+        self.api = found.clone().context("no API client after the restart")?;
         Ok(())
     }
 }

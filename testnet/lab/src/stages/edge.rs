@@ -146,7 +146,7 @@ async fn miss_a_purge(lab: &mut Lab, nodes: &[usize], edges: &[String]) -> Resul
 
 /// Creates the site on the first node and has the others join. Returns each edge's URL.
 async fn open(lab: &mut Lab, nodes: &[usize], origin: &str) -> Result<Vec<String>> {
-    let (first, others) = nodes.split_first().context("there are nodes")?;
+    let (first, others) = nodes.split_first().context("no edge nodes")?;
     let listen = ("AETHER_CDN__LISTEN", "127.0.0.1:0".to_owned());
     let from = ("AETHER_CDN__ORIGIN", origin.to_owned());
     restart(lab, *first, &[listen.clone(), from]).await?;

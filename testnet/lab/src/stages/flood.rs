@@ -128,7 +128,7 @@ async fn restart(lab: &mut Lab, settings: &[(&str, String)]) -> Result<()> {
 async fn prepare(lab: &mut Lab, workers: &mut Workers) -> Result<[Victim; 2]> {
     let node = &lab.cluster.nodes()[VICTIM];
     let api = node.api()?.clone();
-    let (addresses, node_pid) = (node.addresses.clone(), node.pid().context("it runs")?);
+    let (addresses, node_pid) = (node.addresses.clone(), node.pid().context("not running")?);
     let file = lab.cluster.folder().join("flood.bin");
     std::fs::write(&file, vec![7; BLOB])?;
     let blob = (api.add_blob(&file).await?.parse()?, BLOB as u64);
@@ -140,12 +140,12 @@ async fn prepare(lab: &mut Lab, workers: &mut Workers) -> Result<[Victim; 2]> {
     workers.start(&lab.cluster, WORKERS[1], 0)?;
     serve::wait_for_instances(lab, 2).await?;
     let both = api.servers(serve::SERVICE).await?;
-    let second = both.iter().find(|peer| !first.contains(peer)).context("there are two")?;
+    let second = both.iter().find(|peer| !first.contains(peer)).context("no second worker")?;
     let worker = addresses_of(&api, second, lab.timeout()).await?;
-    let worker_pid = workers.pid(WORKERS[1]).context("it runs")?;
+    let worker_pid = workers.pid(WORKERS[1]).context("not running")?;
 
     let id = api.status().await?.mesh.id;
-    let mesh = id.get(..16).context("a mesh's id is longer")?.to_owned();
+    let mesh = id.get(..16).context("the mesh id is too short")?.to_owned();
     let victim = |addresses: Vec<String>, pid| {
         let addresses: Result<Vec<Multiaddr>, _> = addresses.iter().map(|a| a.parse()).collect();
         let target = Target { addresses: addresses?, mesh: mesh.clone(), blob };

@@ -105,7 +105,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let all = try_join_all((0..ACCOUNTS).map(|account| pay(&load, account)));
     let both = async { futures::try_join!(all, crash_validator(lab, &load)) };
     let Some(done) = unless_stalled(timeout, || load.paid.get(), both).await else {
-        bail!("no payment has become final for {timeout:?}, after {}", load.paid.get());
+        bail!("no payment finalized for {timeout:?}; {} are final", load.paid.get());
     };
     done?;
     let rate = float(each * ACCOUNTS) / started.elapsed().as_secs_f64().max(0.001);
@@ -200,7 +200,7 @@ async fn submit_invalid(load: &Workload, account: usize) -> Result<usize> {
         forged,
         payment(&other, account, next, 1)?,
     ];
-    let api = load.nodes.borrow()[account % NODES].clone().context("all nodes run")?;
+    let api = load.nodes.borrow()[account % NODES].clone().context("a node is down")?;
     let mut accepted = 0;
     for transaction in tries {
         let submitted = api.submit(LEDGER, transaction.encode()).await?;
@@ -218,14 +218,14 @@ async fn check_balances(lab: &mut Lab, load: &Workload, total: u64) -> Result<()
     }
     let (mut wrong, mut sum) = (0, 0);
     for (account, coins) in expected.into_iter().enumerate() {
-        let api = load.nodes.borrow()[account % NODES].clone().context("all nodes run")?;
+        let api = load.nodes.borrow()[account % NODES].clone().context("a node is down")?;
         let has = api.ledger_account(LEDGER, &address(account).to_string()).await?;
         wrong += usize::from((has.coins, has.nonce) != (coins, each));
         sum += has.coins;
     }
     let (api, mut fees) = (lab.cluster.nodes()[0].api()?, 0);
     for node in &lab.cluster.nodes()[..VALIDATORS] {
-        let key = public_key(&node.peer.parse()?).context("a node's id holds its key")?;
+        let key = public_key(&node.peer.parse()?).context("no key in the peer id")?;
         let proposer = Signers::one(key).address().to_string();
         fees += api.ledger_account(LEDGER, &proposer).await?.coins;
     }

@@ -87,7 +87,7 @@ pub(super) async fn wait_for_instances(lab: &mut Lab, count: usize) -> Result<()
             return Ok(());
         }
         if started.elapsed() > timeout {
-            bail!("not all nodes know {count} workers after {timeout:?}, but {known:?}");
+            bail!("expected {count} workers on each node after {timeout:?}, got {known:?}");
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

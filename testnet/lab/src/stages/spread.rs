@@ -72,7 +72,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
 
 /// Writes a file of `size` bytes from the built executables, for realistic content.
 fn write_file(aether: &Path, file: &Path, size: u64) -> Result<()> {
-    let folder = aether.parent().context("a program is in a folder")?;
+    let folder = aether.parent().context("the program has no folder")?;
     let programs: Vec<PathBuf> =
         ["aether", "aether-lab", "pool"].iter().map(|name| folder.join(name)).collect();
     let mut out = io::BufWriter::new(File::create(file)?);

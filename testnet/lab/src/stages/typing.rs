@@ -159,7 +159,7 @@ async fn step(load: &Workload, node: usize, api: &Api, number: usize) -> Result<
     match place {
         // The edit was applied, although the node died before responding.
         _ if there == Some(next) => return Ok(()),
-        _ if there != before => bail!("node{node} typed {before:?} and finds {there:?}"),
+        _ if there != before => bail!("node{node} typed {before:?} but read {there:?}"),
         // Insert at the start, the one position that concurrent edits can't shift.
         None => api.insert_text(space, DOCUMENT, 0, next).await?,
         Some((start, end)) => {

@@ -110,7 +110,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
         Subject::Stream => {
             stream(&nodes, &source, &folder.path().join("copy"), trial, warm).await?
         }
-        Subject::IrohBlobs | Subject::Tcp => anyhow::bail!("it runs in a program of its own"),
+        Subject::IrohBlobs | Subject::Tcp => anyhow::bail!("this subject needs a separate program"),
     };
     for node in nodes {
         node.shutdown().await;
@@ -179,7 +179,7 @@ async fn blob(
     for provider in &nodes[1..] {
         id = Some(provider.blobs().add_path(source, |_| {}).await?.id());
     }
-    let id = id.context("there is a provider")?;
+    let id = id.context("no provider")?;
     let served = || nodes[1..].iter().map(served).sum::<u64>();
     warm()?;
     let (started, cpu, before) = (now(), cpu_time(), served());
@@ -263,7 +263,7 @@ async fn provide(mut incoming: Incoming, source: PathBuf) -> anyhow::Result<()> 
         while left > 0 {
             let length = usize::try_from(left).map_or(BLOCK, |left| left.min(BLOCK));
             let read = file.read(&mut block[..length]).await?;
-            anyhow::ensure!(read > 0, "the file is shorter than asked");
+            anyhow::ensure!(read > 0, "the range exceeds the file size");
             stream.write_all(&block[..read]).await?;
             left -= read as u64;
         }

@@ -137,7 +137,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     // Wait until the cache listens; the warm-up below then caches the first response.
     while TcpStream::connect(at).await.is_err() {
         tries += 1;
-        ensure!(tries < 100, "{} doesn't listen", trial.subject.name());
+        ensure!(tries < 100, "{} is not listening", trial.subject.name());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let script = folder.path().join("pages.lua");

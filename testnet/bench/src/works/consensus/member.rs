@@ -69,7 +69,7 @@ pub(super) async fn open<S: StateMachine>(
             builder = builder.without_encryption();
         }
         let node = builder.spawn().await?;
-        own.push(node.addresses().await?.pop().context("a node listens")?);
+        own.push(node.addresses().await?.pop().context("no listen address")?);
         nodes.push(node);
     }
     let all = leader.introduce(&own).await?;
@@ -103,5 +103,5 @@ pub(super) async fn open<S: StateMachine>(
 fn validator(address: &Multiaddr) -> anyhow::Result<Validator> {
     let peer = address.to_string();
     let peer: PeerId = peer.rsplit('/').next().unwrap_or_default().parse()?;
-    Ok(Validator { key: public_key(&peer).context("a peer id holds a key")?, stake: 1 })
+    Ok(Validator { key: public_key(&peer).context("no key in the peer id")?, stake: 1 })
 }

@@ -124,7 +124,7 @@ fn random_pair(rng: &mut ChaCha8Rng) -> (Vec<u8>, Vec<u8>) {
 fn written() -> anyhow::Result<f64> {
     let io = std::fs::read_to_string("/proc/self/io").context("/proc/self/io can't be read")?;
     let line = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
-    Ok(line.context("the kernel doesn't count what is written")?.trim().parse()?)
+    Ok(line.context("the kernel doesn't report bytes written")?.trim().parse()?)
 }
 
 /// Measures the median time to write and sync 4 KiB.

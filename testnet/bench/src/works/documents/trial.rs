@@ -127,7 +127,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
             let path = folder.path().to_owned();
             let first = Trial { subject: Subject::Write, folder: Some(path), ..trial.clone() };
             let written: Sample = fresh(super::WORK, &first).await?;
-            ensure!(written.is_right, "what was written isn't the history");
+            ensure!(written.is_right, "the written text doesn't match the history");
             open(&history, trial.subject, folder.path())
         }
         Subject::Many => unreachable!("done above"),
@@ -165,7 +165,7 @@ fn text_of(document: &Automerge) -> anyhow::Result<String> {
 /// Returns a document body for `actor`, initialized with the text template.
 fn body(actor: ActorId) -> anyhow::Result<Body> {
     let (mut body, template) = (Body::new(settings(actor)), Template::text());
-    let (_, chunk) = template.change().context("a text is made by a change")?;
+    let (_, chunk) = template.change().context("the template has no change")?;
     body.take(chunk, &template::ACTOR, |_| true)?;
     body.apply()?;
     Ok(body)
@@ -176,7 +176,7 @@ fn changes(history: &History, actor: ActorId) -> anyhow::Result<Vec<Vec<u8>>> {
     let (mut body, mut all) = (body(actor)?, Vec::with_capacity(history.edits.len()));
     for edit in &history.edits {
         body.edit(|document| splice(document, edit))?;
-        all.push(body.commit(0)?.context("an edit is a change")?.bytes);
+        all.push(body.commit(0)?.context("the edit made no change")?.bytes);
     }
     Ok(all)
 }
@@ -243,7 +243,7 @@ fn apply(history: &History) -> anyhow::Result<Sample> {
     let own = other.replica.own_feed(Time::ZERO);
     let mut document = Document::new(Config::new(settings(actor(&own, &other))));
     let template = Template::text();
-    let (_, chunk) = template.change().context("a text is made by a change")?;
+    let (_, chunk) = template.change().context("the template has no change")?;
     document.receive(Time::ZERO, chunk, &template::ACTOR, |_| true)?;
     document.settle();
 
@@ -260,9 +260,9 @@ fn apply(history: &History) -> anyhow::Result<Sample> {
         for found in book::changes(rows, &letter(), at) {
             let (position, local, tip) = found?;
             at = position;
-            let entry = book::entry(rows, local, tip)?.context("what was taken in is there")?;
+            let entry = book::entry(rows, local, tip)?.context("a stored entry is missing")?;
             for (_, op) in entry.payload().ops() {
-                let (_, chunk) = read_op(op).context("an operation is a change")?;
+                let (_, chunk) = read_op(op).context("operation is not a change")?;
                 document.receive(Time::ZERO, chunk, &writer, |_| true)?;
             }
         }
@@ -277,7 +277,7 @@ fn apply(history: &History) -> anyhow::Result<Sample> {
     }
     let started = cpu_time();
     document.settle();
-    let found = text(&document.view().context("the document broke")?)?;
+    let found = text(&document.view().context("document unreadable")?)?;
     spent += cpu_time().saturating_sub(started);
     let bytes = memory()?.resident as f64;
     Ok(Sample { seconds: spent.as_secs_f64(), bytes, is_right: found == history.end })
@@ -300,7 +300,7 @@ fn apply_automerge(history: &History) -> anyhow::Result<Sample> {
 /// Returns an Automerge document initialized with the same template.
 fn automerge() -> anyhow::Result<Automerge> {
     let (mut document, template) = (Automerge::new(), Template::text());
-    let (_, chunk) = template.change().context("a text is made by a change")?;
+    let (_, chunk) = template.change().context("the template has no change")?;
     document.apply_changes([automerge::Change::try_from(chunk)?])?;
     Ok(document)
 }
@@ -310,7 +310,7 @@ fn type_all(history: &History) -> anyhow::Result<Sample> {
     let (started, time) = (cpu_time(), now());
     let mut document = Document::new(Config::new(settings(ActorId([7; 16]))));
     let template = Template::text();
-    let (_, chunk) = template.change().context("a text is made by a change")?;
+    let (_, chunk) = template.change().context("the template has no change")?;
     document.receive(Time::ZERO, chunk, &template::ACTOR, |_| true)?;
     document.settle();
     let wall = Wall::from_millis(1_800_000_000_000);
@@ -321,12 +321,12 @@ fn type_all(history: &History) -> anyhow::Result<Sample> {
             document.on_timeout(now);
         }
         let done = document.edit(now, wall, |document| splice(document, edit));
-        done.context("the document sleeps")??;
+        done.context("the document is not loaded")??;
         while document.poll_output().is_some() {}
     }
     document.flush();
     while document.poll_output().is_some() {}
-    let found = text(&document.view().context("the document broke")?)?;
+    let found = text(&document.view().context("document unreadable")?)?;
     let spent = cpu_time().saturating_sub(started);
     let bytes = memory()?.resident.saturating_sub(before) as f64;
     Ok(Sample { seconds: spent.as_secs_f64(), bytes, is_right: found == history.end })
@@ -375,7 +375,7 @@ fn open(history: &History, subject: Subject, folder: &Path) -> anyhow::Result<Sa
         if subject == Subject::Ready {
             document.make_ready();
         }
-        text(&document.view().context("the document broke")?)?
+        text(&document.view().context("document unreadable")?)?
     };
     let seconds = started.elapsed().as_secs_f64();
     let bytes = memory()?.peak.saturating_sub(before) as f64;
@@ -404,7 +404,7 @@ async fn many(count: usize) -> anyhow::Result<Sample> {
     let joined = there.join(&ticket.to_string()).await?;
     let digest = space.status().await?.digest;
     while joined.status().await?.digest != digest {
-        ensure!(started.elapsed() < TIMEOUT, "not all documents came in {TIMEOUT:?}");
+        ensure!(started.elapsed() < TIMEOUT, "document sync timed out after {TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let seconds = started.elapsed().as_secs_f64();

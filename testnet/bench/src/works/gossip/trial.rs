@@ -184,7 +184,7 @@ async fn load<C: Cluster>(
 /// Returns the median and the 99th percentile, in milliseconds.
 fn percentiles(latencies: &[Duration]) -> anyhow::Result<(f64, f64)> {
     let mut histogram =
-        Histogram::<u64>::new(3).context("three significant digits are supported")?;
+        Histogram::<u64>::new(3).context("failed to create the latency histogram")?;
     for latency in latencies {
         histogram.record(u64::try_from(latency.as_nanos())?)?;
     }

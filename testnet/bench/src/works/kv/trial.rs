@@ -157,7 +157,7 @@ async fn by_grpc(trial: &Trial, ports: &[u16]) -> anyhow::Result<Sample> {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        connections.push(tokio::time::timeout(TIMEOUT, ready).await.context("it didn't start")?);
+        connections.push(tokio::time::timeout(TIMEOUT, ready).await.context("startup timed out")?);
     }
     let (mut lone, end) = (Latencies::new()?, now() + Duration::from_secs(trial.seconds));
     for client in connections.iter().cycle().take_while(|_| now() < end) {

@@ -313,7 +313,7 @@ fn validate(
                 touched.insert(address, account);
             };
             change(payment.sender(), |it| Account { nonce: it.nonce + 1, coins: it.coins - 1 });
-            ensure!(to.len() == 1, "each pays one");
+            ensure!(to.len() == 1, "expected exactly one recipient");
             change(to[0].0, |it| Account { coins: it.coins + 1, ..it });
         }
         let mut batch = Batch::new();

@@ -51,7 +51,7 @@ impl Client {
     async fn call(&mut self, channel: u8, parts: &[&[u8]], answer: Method) -> anyhow::Result<()> {
         self.frame((1, channel), parts);
         let got = self.next().await?;
-        ensure!(got.starts_with(&answer), "RabbitMQ answers {}", got.escape_ascii());
+        ensure!(got.starts_with(&answer), "unexpected AMQP reply {}", got.escape_ascii());
         Ok(())
     }
 

@@ -23,7 +23,7 @@ async fn call(
     let mut line = String::new();
     stream.write_all(command).await?;
     stream.read_line(&mut line).await?;
-    ensure!(line.starts_with(is), "{line:?} is not {is}");
+    ensure!(line.starts_with(is), "expected {is}, got {line:?}");
     Ok(line)
 }
 

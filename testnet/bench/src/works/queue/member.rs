@@ -53,7 +53,7 @@ pub async fn run(data: PathBuf) -> anyhow::Result<()> {
             }
             Ask::Fill(count) => print(&backlog::fill(&broker, count).await?)?,
             Ask::Probe(count) => print(&backlog::probe(&broker, count).await?)?,
-            Ask::Create(_) | Ask::Join(_) => anyhow::bail!("it has a broker"),
+            Ask::Create(_) | Ask::Join(_) => anyhow::bail!("the broker is already open"),
         }
     }
     Ok(())
@@ -93,8 +93,8 @@ async fn work(
                 let payload = payloads.next();
                 let pushed = tasks.push(TaskSpec::new("bench", payload)).await?;
                 let task = tasks.wait(pushed.id, Duration::from_secs(10)).await?;
-                ensure!(task.state == TaskState::Completed, "a task is {}", task.state);
-                ensure!(task.result.as_deref() == Some(&payload[..8]), "a result is wrong");
+                ensure!(task.state == TaskState::Completed, "task not completed: {}", task.state);
+                ensure!(task.result.as_deref() == Some(&payload[..8]), "wrong task result");
                 count += 1;
             }
             Ok(count)

@@ -86,7 +86,7 @@ pub(super) async fn create_stream(ports: &[u16]) -> anyhow::Result<()> {
                 sleep(Duration::from_millis(100)).await;
             }
         };
-        timeout(Duration::from_secs(60), repeat).await.context("the stream doesn't work")?;
+        timeout(Duration::from_secs(60), repeat).await.context("timed out creating the stream")?;
     }
     Ok(())
 }
@@ -133,7 +133,7 @@ pub(super) async fn core(port: u16, time: Duration, mut payloads: Payloads) -> a
     let start = now();
     while start.elapsed() < time {
         for _ in 0..CORE.0 {
-            ensure!(subscriber.next().await?.len() == SIZE, "a message has changed");
+            ensure!(subscriber.next().await?.len() == SIZE, "wrong message size");
         }
         count.send_modify(|count| *count += CORE.0);
     }

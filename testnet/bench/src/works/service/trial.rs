@@ -157,7 +157,7 @@ struct CallStats {
 
 impl CallStats {
     fn new(begin: Instant) -> anyhow::Result<Self> {
-        let latencies = Histogram::new(3).context("three significant digits are supported")?;
+        let latencies = Histogram::new(3).context("failed to create the latency histogram")?;
         Ok(Self { latencies, failed: 0, last: begin })
     }
 
