@@ -15,9 +15,10 @@
 //!
 //! # Your own types
 //!
-//! Derive [`Hydrate`](trait@Hydrate) and [`Reconcile`](trait@Reconcile), and start the document
-//! with [`Template::of`] a first value. [`typed`](crate::proto::document::typed) describes how such
-//! values merge. The derived code names two crates, so depend on these releases:
+//! Derive [`Hydrate`](trait@Hydrate) and [`Reconcile`](trait@Reconcile), and pass the initial value
+//! to [`Template::of`] to get the document's template. [`typed`](crate::proto::document::typed)
+//! describes how such values merge. The derived code refers to two crates, so depend on these
+//! releases:
 //!
 //! ```toml
 //! [dependencies]

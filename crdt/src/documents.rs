@@ -1,4 +1,4 @@
-//! Documents: Automerge documents whose changes are entries of a space.
+//! Automerge documents, whose changes are replicated as log entries of a space.
 
 #[cfg(feature = "net")]
 mod actor_slots;

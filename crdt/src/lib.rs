@@ -35,17 +35,17 @@
 //!   is merged, and [`Document::copy_to`] copies the content without its history.
 //!   [`Document::replace_text`] merges a text that was edited outside the document.
 //! - [`Presence`]: the peers that are online, and their [cursors](Cursor).
-//! - [`PartitionedMap`], [`Partitioning`], [`Level`]: a map that is split among members, each of
-//!   which holds a part of it.
+//! - [`PartitionedMap`], [`Partitioning`], [`Level`]: a map that is sharded across the members of a
+//!   space.
 //! - [`proto`]: the pure protocol logic, with the wire and signature formats. Its core is the
 //!   **feed**: one author's append-only log, whose entries are numbered, linked by BLAKE3 and
 //!   signed with Ed25519. State is a pure function of a set of feed entries.
 //!
-//! A space's [`Mode`], fixed at creation, determines who may read and write: everyone with its
-//! ticket, or members who are [granted](Space::grant) a [`Role`], which [`Space::remove`] revokes.
-//! All replicas evaluate grants and removals identically, in whatever order they receive them
-//! ([`proto::access`]). Any writer can fill the disks of all other nodes, so give write access, or
-//! the ticket of an open space, only to those you trust with that.
+//! A space's [`Mode`], fixed at creation, determines who may read and write: either everyone with
+//! its ticket, or only members who are [granted](Space::grant) a [`Role`]. [`Space::remove`]
+//! revokes a role. All replicas evaluate grants and removals identically, in whatever order they
+//! receive them ([`proto::access`]). Any writer can fill the disks of all other nodes, so give
+//! write access, or the ticket of an open space, only to those you trust with that.
 //!
 //! Overwritten and removed values are retained until an owner [compacts](Space::compact) the space.
 //!
@@ -67,8 +67,8 @@
 //!
 //! # Source layout
 //!
-//! A module imports only from the rows above its own. A feature's pure logic and formats are in its
-//! `proto`, which builds without the cargo feature `net`.
+//! A module imports only from modules in earlier rows of the table. Each feature's pure logic and
+//! formats are in its `proto` module, which builds without the cargo feature `net`.
 //!
 //! | module | job |
 //! |---|---|

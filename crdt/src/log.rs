@@ -1,6 +1,7 @@
-//! The log: signed entries in feeds, who may write them, and how they are stored.
+//! The log: signed entries in per-author feeds, who may write them, and how they are stored.
 //!
-//! It includes the two kinds of operation that entries carry. An Automerge change decides whether
-//! its entry is valid, and a map operation is indexed in the commit that stores its entry.
+//! This module also defines the two kinds of operation that entries carry, because the log depends
+//! on both: an entry is valid only if its Automerge changes are well-formed, and a map operation is
+//! indexed in the same commit that stores its entry.
 
 pub(crate) mod proto;

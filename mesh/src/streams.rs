@@ -50,7 +50,7 @@ pub(crate) fn protocol(mesh: &MeshId, name: &str) -> Option<StreamProtocol> {
     StreamProtocol::try_from_owned(name).ok()
 }
 
-/// Returns the common protocol, under which a stream of any name can be opened.
+/// Returns the protocol shared by all stream names, under which any stream can be opened.
 pub(crate) fn common_protocol(mesh: &MeshId) -> StreamProtocol {
     let name = format!("/aether/{}/stream", mesh.short());
     StreamProtocol::try_from_owned(name).expect("the protocol name starts with a slash")
@@ -72,7 +72,7 @@ pub struct Stream {
     io: Compat<swarm::Stream>,
     peer: PeerId,
     name: Arc<str>,
-    /// Counts against the opener's stream limit.
+    /// Counts against the stream limit of the peer that opened the stream.
     _permit: Option<OwnedSemaphorePermit>,
     /// Marks the connection as in use.
     _in_use: Arc<()>,

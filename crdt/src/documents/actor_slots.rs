@@ -1,8 +1,9 @@
-//! Allocation of this node's actor slots in a document.
+//! Allocation of actor slots. Each slot is one Automerge actor id that this node can use in a
+//! document.
 //!
-//! Direct edits use one slot and each draft another, because two writers in one slot would assign
-//! the same sequence number to different changes. A draft may reuse a slot if it contains every
-//! change written in that slot.
+//! Direct edits use one slot and each draft uses its own, because two writers in one slot would
+//! assign the same sequence number to different changes. A draft may reuse a slot only if the draft
+//! contains every change written in that slot.
 
 use std::{
     collections::BTreeSet,
@@ -40,7 +41,8 @@ impl ActorSlots {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the slot for direct edits: `slot`, the highest written, unless a draft holds it.
+    /// Returns the actor slot for direct edits. That is `slot`, the highest one written so far, or
+    /// a new slot if a draft is using `slot`.
     pub(super) fn resume(&self, slot: u8) -> u8 {
         let mut state = self.state();
         state.last = state.last.max(slot);
@@ -52,8 +54,9 @@ impl ActorSlots {
         self.state().last
     }
 
-    /// Allocates a new slot for direct edits, or the last one if all are used. Called when the set
-    /// of effective entries changes, which leaves the contents of older slots uncertain.
+    /// Allocates a new actor slot for direct edits, or returns the last slot if none is free.
+    /// Called when log entries are invalidated or restored, after which it is unclear which changes
+    /// the older slots contain.
     pub(super) fn renew(&self) -> u8 {
         let mut state = self.state();
         let fresh = state.fresh().unwrap_or(u8::MAX);
@@ -61,7 +64,8 @@ impl ActorSlots {
         fresh
     }
 
-    /// Leases a slot other than `edits` that satisfies `fits`, or `None` if there is none left.
+    /// Reserves an actor slot for a draft. The slot differs from `edits` and satisfies `fits`.
+    /// Returns `None` if there is none left.
     pub(super) fn lease(&self, edits: u8, fits: impl Fn(u8) -> bool) -> Option<Lease> {
         let mut state = self.state();
         state.last = state.last.max(edits);

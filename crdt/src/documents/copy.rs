@@ -29,9 +29,9 @@ pub enum CopyError {
 }
 
 impl Document {
-    /// Copies the current content, without history, into a new document with the same space and
-    /// [template](crate::proto::document::template). This is how to shrink a document, since
-    /// Automerge retains everything ever written. See the [copy
+    /// Copies the current content, without history, into a new document in the same space and with
+    /// the same [template](crate::proto::document::template). This is how to shrink a document,
+    /// since Automerge retains everything ever written. See the [copy
     /// module](crate::proto::document::copy) for what is preserved. Returns once the copy is
     /// locally durable.
     ///
@@ -39,7 +39,8 @@ impl Document {
     /// concurrent or later writes to the old document don't reach it.
     ///
     /// # Errors
-    /// The target already exists, or as [`view`](Self::view) and [`commit`](Self::commit).
+    /// Fails if the target already exists, and with the errors of [`view`](Self::view) and
+    /// [`commit`](Self::commit).
     pub async fn copy_to(&self, name: &str) -> Result<Self, CopyError> {
         let template = self.template.clone();
         let initial: Vec<ChangeHash> =
@@ -58,7 +59,7 @@ impl Document {
         };
         let name = name.to_owned();
         let write = move |open_doc: &mut OpenDocument| -> Result<(), CopyError> {
-            // The same copy may have been started concurrently.
+            // Another task may have started copying to the same target meanwhile.
             if open_doc.version()? != initial {
                 return Err(CopyError::Exists { name });
             }

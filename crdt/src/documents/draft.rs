@@ -21,18 +21,19 @@ use super::{
 use crate::replication::wall;
 
 /// A branch of a document that stays private until it is [merged](Self::merge), for experiments or
-/// for writing unobserved.
+/// for edits that others shouldn't see yet.
 ///
 /// **Guarantees.** Merging a draft has the same result as if another author had made its edits on
-/// the base version, concurrently with everything written since. Text typed on either side is kept,
-/// of two values under one key one wins and both are retained, and anything deleted on either side
-/// is deleted. A merge is [undone](Document::undo) as one step.
+/// the base version, concurrently with everything written since. Text typed on either side is kept.
+/// If both sides set the same key, one value wins and the other is retained as a conflict. Anything
+/// deleted on either side is deleted. A merge is [undone](Document::undo) as one step.
 ///
 /// A draft exists only in memory: unmerged edits are lost when the last handle is dropped.
 ///
-/// **Cost.** The memory and time of one copy of the document; from an older version, as much time
-/// as opening it. A node can have 255 drafts of a document open at a time, and per incarnation can
-/// merge as many that are based on older versions.
+/// **Cost.** Creating a draft copies the document in memory. Creating one from an older version
+/// takes as long as opening the document. A node can have 255 drafts of a document open at a time.
+/// It can merge at most 255 drafts based on older versions per incarnation of its feed (its
+/// append-only log).
 ///
 /// Cloning is cheap, and all clones share the draft.
 #[derive(Clone)]
@@ -127,12 +128,13 @@ impl Draft {
         self.run(draft::Draft::differences).await?.map_err(|_| DocumentError::Broken)
     }
 
-    /// Merges the draft's edits into the document atomically, as one undo step. Returns whether
-    /// there were any, once they are visible; see [`Document::durable`]. The draft can be edited
-    /// further from its own state and merged again.
+    /// Merges the draft's edits into the document atomically, as one undo step. Returns once they
+    /// are visible, with `true` if there were any; see [`Document::durable`]. The draft keeps its
+    /// own state, and can be edited further and merged again.
     ///
     /// # Errors
-    /// The document can't be opened, or the draft's base version is no longer effective.
+    /// The document can't be opened, or the draft's base version contains changes that have since
+    /// been invalidated.
     pub async fn merge(&self) -> Result<bool, MergeError> {
         let branch = self.branch.clone();
         let merge = move |open_doc: &mut OpenDocument| {

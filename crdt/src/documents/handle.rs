@@ -40,8 +40,9 @@ use crate::{
 /// **Guarantees.** An edit is visible in this process immediately. Edits within 100 ms are
 /// coalesced into one change, which is persisted and sent to peers soon after, at the latest when
 /// [`durable`](Self::durable) returns. Replicas with the same entries have the same content.
-/// Concurrent writes to the same place are merged: texts character by character, lists keep both
-/// items, and of two values under one key one wins and both are retained ([`View::conflicts`]).
+/// Concurrent writes to the same place are merged: texts character by character, and lists by
+/// keeping both items. If two writers set the same key, one value wins and the other is retained as
+/// a conflict ([`View::conflicts`]).
 ///
 /// **Cost.** An open document is held in memory with its full history: about 200 bytes per change
 /// and 60 per character ever typed. It is unloaded when the last handle is dropped, or a minute
@@ -77,7 +78,8 @@ pub enum DocumentError {
     /// The space was closed or deleted on this node.
     #[error("the space was closed on this node: reopen or rejoin it")]
     Left,
-    /// The caller's closure, or Automerge under it, panicked. Its edit was rolled back.
+    /// The caller's closure panicked, or Automerge panicked while running it. The edit was rolled
+    /// back.
     #[error("a read or edit of the document panicked; the document is unchanged")]
     Panicked,
     /// Reading from the store failed.
@@ -92,10 +94,10 @@ pub enum DocumentError {
     /// The document doesn't match the requested type.
     #[error(transparent)]
     Shape(#[from] ShapeError),
-    /// The requested version refers to changes that are missing or not effective.
+    /// The requested version refers to changes that are missing or have been invalidated.
     #[error("document version not found on this node")]
     UnknownVersion,
-    /// No actor slot is left for another draft.
+    /// This node has no Automerge actor id left for another draft.
     #[error(
         "this node has reached the limit of drafts for the document: copy the document and \
          continue with the copy"
@@ -186,7 +188,7 @@ impl Document {
     /// Edits the document and waits until the edit is durable.
     ///
     /// # Errors
-    /// As [`change`](Self::change) and [`durable`](Self::durable).
+    /// The errors of [`change`](Self::change) and [`durable`](Self::durable).
     pub async fn commit<T: Send + 'static>(
         &self,
         edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError> + Send + 'static,
@@ -194,8 +196,8 @@ impl Document {
         Ok(self.run_durably(move |open_doc| open_doc.edit(edit)).await??)
     }
 
-    /// Applies an edit that is too large for one change, in parts. The edit is atomic on peers too,
-    /// which see no part until all have arrived. `part` is called until it returns `true`. Returns
+    /// Applies an edit that is too large for one change, in parts. The edit is atomic on peers too:
+    /// they see no part until all have arrived. `part` is called until it returns `true`. Returns
     /// once all parts are durable.
     ///
     /// Costs the memory and time of one copy of the document.
@@ -220,7 +222,7 @@ impl Document {
         self.run(move |open_doc| open_doc.view(read)).await?
     }
 
-    /// Reads the document at a past version. Each object that is read is traversed.
+    /// Reads the document at a past version. Reading from an object takes time linear in its size.
     ///
     /// # Errors
     /// The document can't be opened, or doesn't have that version.
@@ -255,7 +257,8 @@ impl Document {
     /// [`change`](Self::change).
     ///
     /// # Errors
-    /// The closure fails, the document doesn't match the type, or as [`change`](Self::change).
+    /// Fails if the closure fails or the document doesn't match the type, and with the errors of
+    /// [`change`](Self::change).
     ///
     /// [`typed`]: crate::proto::document::typed
     pub async fn update<T, R>(
@@ -275,8 +278,8 @@ impl Document {
         .await
     }
 
-    /// Returns the document's version: its heads, the changes that no other depends on. Equal
-    /// versions imply equal documents. Pending edits are committed first.
+    /// Returns the document's version: its heads, which are the changes that no other change
+    /// depends on. Equal versions imply equal documents. Pending edits are committed first.
     ///
     /// # Errors
     /// The document can't be opened.
@@ -284,9 +287,9 @@ impl Document {
         self.run(|open_doc| open_doc.version()).await?
     }
 
-    /// Returns the weight of the document and its history: about one per character typed or
-    /// deleted. Edits beyond [`DEFAULT_LIMIT`] are rejected; a [copy](Self::copy_to) starts without
-    /// history.
+    /// Returns the document's weight, a measure of its size including history: about one unit per
+    /// character typed or deleted. Edits beyond [`DEFAULT_LIMIT`] are rejected; a
+    /// [copy](Self::copy_to) starts without history.
     ///
     /// # Errors
     /// The document can't be opened.

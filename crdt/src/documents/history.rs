@@ -31,7 +31,8 @@ pub struct Revision {
     pub operations: usize,
     /// The changes that this one depends on.
     pub deps: Vec<ChangeHash>,
-    /// Whether the change is effective. One on a branch of a forked feed isn't, and is hidden.
+    /// Whether the change is part of the document's state. It isn't if it is on a losing branch of
+    /// a forked feed.
     pub counts: bool,
 }
 

@@ -39,9 +39,10 @@ use crate::{
 
 /// The number of entries read per batch.
 const CHUNK: usize = 256;
-/// Minimum bytes of new entries for a new snapshot. They must also reach the last one's size.
+/// Minimum bytes of new entries before a new snapshot is written. The new entries must also be at
+/// least as large as the previous snapshot.
 const MIN_NEW_BYTES: usize = 64 << 10;
-/// Maximum number of entries that a snapshot may list for rereading.
+/// Maximum number of unapplied entries that a snapshot may list, to be read again after loading it.
 const MAX_MISSING: usize = 4096;
 
 /// The identity of a document and its local writer.
@@ -65,9 +66,10 @@ pub(super) struct OpenDocument {
     /// Entries with a change that is waiting for dependencies, or didn't fit in the buffer.
     missing: BTreeSet<Position>,
     is_full: bool,
-    /// Whether all entries of the local feed after `at` were written by this task.
+    /// Whether this task itself wrote all of this node's entries after position `at`.
     is_caught_up: bool,
-    /// The local feed's changes found while catching up, and its slot before them.
+    /// This node's own changes found while catching up, each with its actor slot. `own_slot` is the
+    /// slot recorded in the snapshot.
     own: Vec<(u8, ChangeHash)>,
     own_slot: u8,
     /// The size of the last snapshot, and of the entries since, in bytes.
@@ -167,8 +169,9 @@ impl OpenDocument {
         }
     }
 
-    /// Returns the slot for local edits: the last one used, or the next if that slot has a local
-    /// change that isn't visible and therefore can't be built on.
+    /// Returns the actor slot for local edits. That is the last slot used, unless one of its
+    /// changes isn't in the document, so that new changes can't depend on it. In that case it is
+    /// the next slot.
     fn next_slot(&mut self) -> Result<u8, DocumentError> {
         let Some(body) = self.state.body() else { return Err(DocumentError::Broken) };
         let slot = |(slot, change): (u8, ChangeHash)| {
@@ -184,7 +187,7 @@ impl OpenDocument {
         (self.now, self.wall) = (now, wall);
     }
 
-    /// Builds the state that edits need but reads don't.
+    /// Builds the validation index, which only edits need.
     pub(super) fn make_ready(&mut self) {
         self.state.make_ready();
     }
@@ -241,7 +244,7 @@ impl OpenDocument {
 
     pub(super) fn merge(&mut self, branch: &mut Branch) -> Result<bool, MergeError> {
         if branch.draft.actor() != actor(&self.context, branch.lease.slot) {
-            // This node has switched to another feed since.
+            // This node has switched to another feed since the draft was created.
             return Err(draft::MergeError::Base.into());
         }
         let merged = self.state.merge(self.now, &mut branch.draft);
@@ -317,14 +320,15 @@ impl OpenDocument {
                     self.is_full = true;
                     self.missing.insert(at);
                 }
-                // Changes that violate rules A are never stored; a broken document is reopened.
+                // Malformed changes are never stored, and a document is reopened after an Automerge
+                // panic, so errors need no handling here.
                 Ok(Received::Taken | Received::Void(_) | Received::Asleep) | Err(_) => {}
             }
         }
         Ok(())
     }
 
-    /// Rebuilds the document after the set of effective entries has changed.
+    /// Rebuilds the document after log entries have been invalidated or restored.
     pub(super) fn recount(&mut self, writer: Writer) -> Result<(), DocumentError> {
         self.context.writer.rebuilt = writer.rebuilt;
         let (store, names) = (self.context.space.storage(), self.context.space.feeds());
@@ -348,7 +352,7 @@ impl OpenDocument {
         self.counting = counting;
         self.snapshot_len = 0;
         self.state.flush();
-        // Local changes that aren't stored yet remain effective.
+        // Keep the local changes that aren't stored yet.
         let own = actor(&self.context, self.slot);
         let fresh = self.context.slots.renew();
         let is_own = |hash: &ChangeHash, of: &ActorId| *of == own && !counted.contains(hash);

@@ -7,8 +7,9 @@
 //! **Invariant:** concurrent deletions and insertions are preserved, even insertions inside a range
 //! that a hunk deletes, and every base character that neither side deleted remains.
 //!
-//! A replacement is inserted after the character preceding the range's end; if that was deleted,
-//! before the following one; and if both were, after the nearest surviving earlier character.
+//! A replacement is inserted after the character just before the end of its range. If that
+//! character was deleted, it is inserted before the next character. If both were deleted, it is
+//! inserted after the nearest surviving earlier character.
 //!
 //! Clients resend an edit whose response was lost. A hunk is therefore skipped if this node has
 //! already inserted its whole replacement in place of the same range.
@@ -42,7 +43,8 @@ const MAX_OPS: usize = 50_000;
 /// Time limit for diffing, after which the remainder becomes a single hunk.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Bound on the number of hunks times the elements scanned per hunk: a few seconds of work.
+/// Limit on the number of hunks multiplied by the elements scanned per hunk. Amounts to a few
+/// seconds of work.
 const MAX_SCANNED: usize = 1 << 28;
 
 impl Document {
@@ -72,8 +74,8 @@ impl Document {
     /// ```
     ///
     /// # Errors
-    /// The document doesn't have the version `base`, has no text at `key`, or would exceed its size
-    /// limit ([`EditError::TooLarge`]); or as [`commit`](Self::commit).
+    /// Fails if the document doesn't have the version `base`, has no text at `key`, or would exceed
+    /// its size limit ([`EditError::TooLarge`]), and with the errors of [`commit`](Self::commit).
     pub async fn replace_text(
         &self,
         key: &str,
@@ -134,7 +136,8 @@ fn object_at(view: &View<'_>, key: &str) -> Result<ObjId, ViewError> {
 struct Hunk {
     old: Range<usize>,
     new: Vec<char>,
-    /// Insertion point of the preceding piece, once the last piece has been inserted.
+    /// Where to insert the next chunk. A large replacement is inserted in chunks from back to
+    /// front, and this is `None` until the first one is written.
     before: Option<Anchor>,
 }
 
@@ -161,7 +164,7 @@ struct Text {
     text: String,
     /// The ids of the characters.
     elements: Vec<OpRef>,
-    /// Whether the text has marks, which make an edit scan it for each hunk.
+    /// Whether the text has marks. If so, applying each hunk scans the whole text.
     has_marks: bool,
 }
 
@@ -187,7 +190,8 @@ impl Merge {
     /// Prepares the edit from `base` to `to`, in a document of the given weight.
     fn new(base: Text, to: &str, weight: u64) -> Self {
         let weight = usize::try_from(weight).unwrap_or(usize::MAX);
-        // Each hunk scans the whole history or, with marks, only the text but more slowly.
+        // Applying a hunk scans the document's whole history. If the text has marks, it scans only
+        // the text, but more slowly.
         let scanned = if base.has_marks { base.elements.len() } else { weight };
         let hunks = hunks(&base.text, to, (MAX_SCANNED / scanned.max(1)).max(1));
         Self { base: base.elements, hunks, has_started: false }
@@ -278,7 +282,8 @@ fn delete(
 #[derive(Debug)]
 struct Positions {
     at: Vec<Option<usize>>,
-    /// For each offset in the base, the gap between the nearest surviving characters on each side.
+    /// For each offset in the base text, the current range between the nearest surviving base
+    /// characters on either side.
     gaps: Vec<Range<usize>>,
 }
 
@@ -370,7 +375,8 @@ fn diff_lines(from: &str, to: &str, deadline: Instant) -> Vec<Hunk> {
             continue;
         }
         let pairs: Vec<(String, String)> = match old.len() == new.len() {
-            // Usually the same lines with different numbers.
+            // With equal line counts, compare line by line: usually only some values in each line
+            // have changed.
             true => old.iter().zip(new).map(|(old, new)| ((*old).into(), new.into())).collect(),
             false => vec![(old.concat(), new.concat())],
         };
@@ -548,7 +554,7 @@ mod tests {
         assert_eq!(of("a line\nb\n", "a fine line\nb\n"), [(2..2, "fine ".into())]);
         let new = "another text now\n";
         assert_eq!(of("x\nfirst words\n", &format!("x\n{new}")).len(), 1);
-        // Only a report's numbers change, even if lines are added.
+        // Only the numbers that changed in a report are rewritten, even if lines are added.
         let report = |count: usize, load: usize| -> String {
             (0..count).map(|host| format!("host {host} load 0.{}\n", load * 100 + host)).collect()
         };

@@ -46,12 +46,13 @@ use crate::{
 
 /// How long an unused document stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Idle time after which a newly opened document is prepared for edits, and the maximum delay under
-/// continuous reads. A forged or corrupt snapshot goes undetected until then.
+/// A newly opened document builds its validation index after being idle for this long, or after
+/// `MAX_READY_DELAY` under continuous reads. A forged or corrupt snapshot goes undetected until
+/// then.
 const READY_DELAY: Duration = Duration::from_millis(100);
 const MAX_READY_DELAY: Duration = Duration::from_secs(1);
-/// Peak memory of a load per snapshot byte when every keystroke is a separate change, the worst
-/// case for human-written documents.
+/// Peak memory needed to load a snapshot, per byte of snapshot. Assumes that every keystroke is a
+/// separate change, the worst case for human-written documents.
 const PEAK_PER_BYTE: usize = 2_048;
 /// Maximum number and total size of the changes in one entry.
 const MAX_OPS: usize = 4096;
@@ -126,7 +127,8 @@ struct DocumentTask {
     clock: Clock,
     /// The time of the last use.
     last_used: Time,
-    /// Local changes not yet written. `appended` and `durable` count all and persisted ones.
+    /// Local changes not yet written. `appended` counts all local changes, and `durable` the
+    /// persisted ones.
     unwritten: VecDeque<Vec<u8>>,
     writing: Option<PendingWrite>,
     appended: u64,
@@ -231,7 +233,7 @@ impl DocumentTask {
                         open_doc.flush();
                     };
                     self.with_document(edit).await;
-                    // The waiter is notified of rollbacks from here on, not of earlier ones.
+                    // The waiter is only notified of later rollbacks.
                     self.waiters.push_back((u64::MAX, waiter));
                     self.drain();
                     if let Some((until, _)) = self.waiters.back_mut() {
@@ -259,7 +261,7 @@ impl DocumentTask {
         if self.open_doc.is_some() {
             return Ok(());
         }
-        // Finish outstanding writes, or only part of them would be read.
+        // Finish outstanding writes first, or the reopened document would have only some of them.
         while self.writing.is_some() || !self.unwritten.is_empty() {
             self.write().await;
             let done = written(&mut self.writing).await;
@@ -330,7 +332,7 @@ impl DocumentTask {
         self.with_document(OpenDocument::make_ready).await;
         drop(permit);
         if self.is_broken() {
-            // Nothing is lost: an earlier edit would have detected the failure.
+            // No edits are lost: any earlier edit would already have detected the failure.
             self.drain();
             self.panics += 1;
             self.discard();

@@ -211,8 +211,9 @@ impl Instance {
         self.is_draining.load(Ordering::Relaxed)
     }
 
-    /// Builds an overload error whose delay estimates when a handler will be free. With `n`
-    /// running, that is `1/n` of the call duration, which accounts for the running calls too.
+    /// Builds an overload error with a retry delay that estimates when a handler will be free. With
+    /// `n` calls running, the delay is `1/n` of the call duration: the smoothed latency or the mean
+    /// age of the running calls, whichever is longer.
     fn overloaded(&self, now: Time, message: &str) -> CallError {
         let (now, running) = (now.as_micros(), u64::from(self.in_flight.load(Ordering::Relaxed)));
         let started = self.start_sum.load(Ordering::Relaxed).checked_div(running).unwrap_or(now);
@@ -229,7 +230,8 @@ impl Instance {
     ) -> Option<CallPermit> {
         let max = self.service.concurrency;
         let more = |calls| (calls < max).then_some(calls + 1);
-        // In this order, a concurrent reader underestimates the calls' age, never the reverse.
+        // Update `start_sum` before `in_flight`, so that a concurrent reader can only underestimate
+        // the age of the calls.
         self.start_sum.fetch_add(now.as_micros(), Ordering::Relaxed);
         if self.in_flight.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_err() {
             self.start_sum.fetch_sub(now.as_micros(), Ordering::Relaxed);

@@ -46,7 +46,7 @@ use crate::{
 
 const PROVIDER: Domain = Domain::new("aether 2026-11 service provider record v1");
 
-/// Interval for sampling loads and renewing searches.
+/// Interval for sampling the load of local services and renewing provider lookups.
 const TICK: Duration = Duration::from_millis(250);
 /// The id of every local instance, since a node has only one per service.
 const INSTANCE_ID: u64 = 0;
@@ -70,7 +70,7 @@ pub struct Announced {
     pub capacity: u32,
 }
 
-/// An event from the network or the roster to the services driver.
+/// An event for the services driver, from the network or from the member list.
 #[derive(Debug)]
 pub(crate) enum ServicesEvent {
     Message { from: PublicKey, message: directory::Message },
@@ -88,7 +88,7 @@ pub(crate) enum Request {
         service: Service,
         reply: oneshot::Sender<Result<super::ServiceHandle, ServeError>>,
     },
-    /// The handle was dropped. Like `Drain`, but without a reply.
+    /// The service's handle was dropped. Like `Drain`, but without a reply.
     End {
         name: String,
     },
@@ -138,7 +138,7 @@ pub(crate) struct ServicesDriver {
     is_stopped: bool,
 }
 
-/// An instance that is removed once idle, and the callers waiting for that.
+/// A draining instance, which is removed once idle, and the senders to notify of its removal.
 type Draining = (Arc<Instance>, Vec<oneshot::Sender<()>>);
 
 /// A service and the peers that have provider records for it.
@@ -245,7 +245,7 @@ impl ServicesDriver {
         match request {
             Request::Serve { mut handle, service, reply } => {
                 let started = self.on_serve(handle.name().to_owned(), service);
-                // If the caller has given up, dropping the handle ends the service again.
+                // If the requester is gone, the send drops the handle, which stops the service.
                 handle.is_disarmed = started.is_err();
                 let _ = reply.send(started.map(|()| handle));
             }

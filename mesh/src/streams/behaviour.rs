@@ -27,7 +27,7 @@ use crate::discovery::is_relayed;
 /// Maximum streams waiting for a connection, across all peers.
 const MAX_WAITING: usize = 1024;
 
-/// Ticks to wait for an address of a peer that has no known address.
+/// Number of ticks to wait for a peer's address to be discovered.
 const MAX_WAIT_TICKS: u32 = 4;
 
 /// An event for the network driver's metrics.
@@ -47,15 +47,15 @@ pub(crate) struct Behaviour {
     max_streams: usize,
     /// Listeners by protocol.
     listeners: BTreeMap<String, Listener>,
-    /// The common protocol, under which any stream can be opened.
+    /// The protocol shared by all stream names, under which any stream can be opened.
     common: StreamProtocol,
     /// The listeners' protocols, shared with the connection handlers.
     protocols: watch::Sender<AcceptUpgrade>,
     peers: BTreeMap<PeerId, Peer>,
     /// Open requests waiting for a connection.
     waiting: BTreeMap<PeerId, Vec<OpenRequest>>,
-    /// Peers without a known address, and the ticks waited. A peer's service announcement may
-    /// arrive shortly before its address.
+    /// Peers without a known address, and how many ticks each has waited. A peer's service
+    /// announcement may arrive shortly before its address.
     unknown: BTreeMap<PeerId, u32>,
     actions: VecDeque<Action>,
     waker: Option<Waker>,
@@ -156,7 +156,7 @@ impl Behaviour {
         self.push_action(ToSwarm::Dial { opts });
     }
 
-    /// Redials the waiting peers for which an address is now known.
+    /// Redials the peers with pending open requests whose address has been discovered.
     pub(crate) fn dial_found<'a>(&mut self, addresses: impl Fn(&PeerId) -> &'a [Multiaddr]) {
         for peer in self.unknown.keys().copied().collect::<Vec<_>>() {
             let found = addresses(&peer);
@@ -186,9 +186,9 @@ impl Behaviour {
         peer.is_some_and(|peer| !peer.connections.values().all(Connection::is_idle))
     }
 
-    /// Returns the redundant connections to a peer that this end should close. A connection stays
-    /// open while it carries streams. Each end closes only those that it dialed: the ends may
-    /// disagree on which is older and would otherwise close both.
+    /// Returns the redundant connections to a peer that this node should close. A connection stays
+    /// open while it carries streams. Each side closes only connections that it dialed, because the
+    /// two sides may disagree on which connection is older and would otherwise close both.
     pub(crate) fn surplus(&self, peer: &PeerId) -> impl Iterator<Item = ConnectionId> {
         let best = self.best_connection(peer);
         let connections = self.peers.get(peer).into_iter().flat_map(|peer| &peer.connections);
@@ -368,7 +368,7 @@ mod tests {
             }
             behaviour.best_connection(&peer).map(|best| dialed[usize::from(best == id(1))])
         };
-        // Each end sees the connection that it dialed first.
+        // Each side sees its own outbound connection established first.
         let [here, there] = [best(one, other, [true, false]), best(other, one, [true, false])];
         assert_eq!(here, Some(one < other));
         assert_eq!(there, Some(other < one));
@@ -378,7 +378,8 @@ mod tests {
     fn two_ends_never_close_all_their_connections() {
         let (one, other) = (PeerId::random(), PeerId::random());
         for (first, second) in [(true, true), (true, false), (false, true), (false, false)] {
-            // Parameters: which end dialed each connection, and the order in which they are seen.
+            // `dialed` says whether the local node dialed each connection. `order` is the order in
+            // which it sees them established.
             let surplus = |local: PeerId, peer, dialed: [bool; 2], order: [usize; 2]| {
                 let mut behaviour = behaviour(local);
                 let mut handlers = Vec::new();

@@ -1,4 +1,4 @@
-//! A message channel over a stream, used by spaces and groups for each of their peers.
+//! A message channel over a stream. Replicated spaces and consensus groups use one per peer.
 
 use std::io;
 

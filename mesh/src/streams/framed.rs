@@ -12,14 +12,14 @@ use std::{
 use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Size of the first read. The buffer must be zeroed, so a large one would cost more than the small
-/// messages that most streams carry.
+/// Size of the first read. The read buffer must be zeroed first, and zeroing a large one would be
+/// wasteful for the small messages that most streams carry.
 const SMALL_READ: usize = 1024;
 
-/// Size of each read once more data is arriving.
+/// Size of the later reads, when more data keeps arriving.
 const LARGE_READ: usize = 16 * 1024;
 
-/// Bytes after which reading pauses to decode frames, even if more are available.
+/// After this many bytes, reading pauses to decode frames, even if more data is available.
 const READ_BUDGET: usize = 64 * 1024;
 
 /// Timeout for writing queued frames when a stream is finished.
@@ -44,7 +44,7 @@ pub(crate) trait Frame: Sized {
     /// Removes the next complete frame from `buffer`. Returns `None` if more bytes are needed.
     fn decode(buffer: &mut BytesMut) -> Result<Option<Self>, Self::Error>;
 
-    /// Returns the cost charged for the frame until it is written.
+    /// Returns how many bytes the frame counts against the send buffer until it is written.
     fn weight(&self) -> usize;
 }
 
@@ -53,7 +53,8 @@ pub(crate) trait Frame: Sized {
 pub(crate) struct Framed {
     pipe: Box<dyn Pipe>,
     received: BytesMut,
-    /// Chunks to write, in order. Small frames collect in `gathered`, which follows them.
+    /// Chunks to write, in order. Small frames are coalesced in `gathered`, which is written after
+    /// these chunks.
     unsent: VecDeque<Bytes>,
     gathered: BytesMut,
     /// Remaining length and weight of each frame that isn't fully written.
@@ -69,7 +70,7 @@ pub(crate) struct Framed {
 pub(crate) enum IoEvent {
     /// Bytes arrived or remain buffered; see [`Framed::next`].
     Received,
-    /// Frames of this total weight were written.
+    /// Frames were written. Holds the sum of their `weight()`.
     Sent(usize),
     /// The stream ended or failed.
     Closed,
@@ -101,7 +102,7 @@ impl Framed {
         self.is_flushed = false;
     }
 
-    /// Queues a frame as head and body, without copying the body.
+    /// Queues a frame as a header and a body, without copying the body.
     pub(crate) fn push_parts(&mut self, head: &[u8], body: Bytes, weight: usize) {
         self.pending.push_back((head.len() + body.len(), weight));
         self.gathered.extend_from_slice(head);
@@ -110,8 +111,8 @@ impl Framed {
         self.is_flushed = false;
     }
 
-    /// Decodes the next received frame. Frames left unread are signalled again, so that replies to
-    /// earlier ones can be sent while the rest are processed.
+    /// Decodes the next received frame. If the caller leaves frames unread, it gets another
+    /// `Received` event for them, so it can send replies to earlier frames in between.
     pub(crate) fn next<F: Frame>(&mut self) -> Result<Option<F>, F::Error> {
         let frame = F::decode(&mut self.received);
         self.has_more = matches!(frame, Ok(Some(_)));
@@ -229,7 +230,8 @@ impl Framed {
             match read {
                 Poll::Ready(Ok(0)) => break,
                 Poll::Ready(Ok(read)) => received += read,
-                // Return the received bytes first; the next read gets the same result.
+                // Return the received bytes first. The next read will hit the same error or
+                // `Pending`.
                 Poll::Ready(Err(_)) | Poll::Pending if received > 0 => break,
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
                 Poll::Pending => {
@@ -244,8 +246,8 @@ impl Framed {
         Poll::Ready(Ok(received))
     }
 
-    /// Reads directly into the receive buffer. It has spare capacity after a large read, and during
-    /// a large frame, for which the decoder reserves it.
+    /// Reads directly into the receive buffer's spare capacity. There is some after a large read,
+    /// and while a large frame is arriving, because the decoder reserves space for the whole frame.
     fn poll_read_in_place(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let len = self.received.len();
         self.received.resize(len + LARGE_READ, 0);

@@ -1,7 +1,8 @@
 //! The connection handler for streams.
 //!
-//! Each stream name has its own protocol, but a node accepts more names than fit in identify. So
-//! any stream can also be opened under one common protocol, which starts by sending the name:
+//! Each stream name has its own protocol, but a node may accept more names than fit in a libp2p
+//! identify message. So any stream can also be opened under one common protocol, which starts by
+//! sending the name:
 //!
 //! | opener | | acceptor |
 //! |---|---|---|
@@ -37,8 +38,8 @@ use tokio_util::sync::PollSemaphore;
 /// ends and all protocols, and closes the connection at the 257th.
 const MAX_OPEN: usize = 100;
 
-/// Maximum bytes of names announced through identify. Its messages are limited to 4,096 bytes, and
-/// after a longer one peers don't recognize this node as a member.
+/// Maximum total bytes of protocol names announced through libp2p identify. An identify message is
+/// limited to 4,096 bytes. If this node sent a longer one, peers wouldn't recognize it as a member.
 const MAX_ANNOUNCED: usize = 1500;
 
 /// A request to open a stream.
@@ -71,7 +72,7 @@ pub(crate) enum OpenFailure {
 #[derive(Clone, Debug)]
 pub(crate) struct AcceptUpgrade {
     accepted: Arc<BTreeSet<String>>,
-    /// The common protocol, and as many accepted ones as fit in identify.
+    /// The common protocol, and as many per-name protocols as fit in an identify message.
     announced: Arc<[StreamProtocol]>,
 }
 
@@ -79,7 +80,7 @@ impl AcceptUpgrade {
     pub(crate) fn new(common: StreamProtocol, accepted: Vec<StreamProtocol>) -> Self {
         let mut capacity = MAX_ANNOUNCED;
         let mut fits = |protocol: &&StreamProtocol| {
-            // Plus the length and the field tag.
+            // Add two bytes for the length prefix and the field tag.
             let len = protocol.as_ref().len() + 2;
             let fits = len <= capacity;
             capacity -= if fits { len } else { 0 };
@@ -192,7 +193,8 @@ pub(crate) struct InboundStream {
 
 #[derive(Debug)]
 pub(crate) struct Handler {
-    /// The currently accepted protocols. A new name applies to every stream opened after it.
+    /// The currently accepted protocols. A newly added protocol applies to every stream opened
+    /// afterwards.
     protocols: watch::Receiver<AcceptUpgrade>,
     in_use: Arc<()>,
     to_open: VecDeque<OpenRequest>,

@@ -18,8 +18,9 @@ pub const MAX_VALUE: usize = 256 << 20;
 pub enum Durability {
     /// After a sync to disk. The commit survives a power loss.
     Synced,
-    /// After a write to the operating system, without a sync. The commit survives a process exit,
-    /// and a power loss only if a later commit was synced. For data that can be recovered.
+    /// After a write to the operating system, without a sync. The commit survives a process exit.
+    /// It survives a power loss only if a later commit was synced. Use this for data that can be
+    /// recovered from elsewhere.
     Buffered,
 }
 
@@ -52,9 +53,9 @@ pub(crate) fn sort_and_dedup(mut changes: Vec<Change>) -> Vec<Change> {
 /// records.
 ///
 /// Keyspace changes are atomic, and the last change to a key wins. Log records are written in order
-/// before the keyspaces, and synced before them if the commit is [`Durability::Synced`]. After a
-/// crash, a log may therefore be ahead of the keyspaces by unacknowledged records, but never
-/// behind.
+/// before the keyspace changes, and are also synced first if the commit is [`Durability::Synced`].
+/// After a crash, a log may therefore hold unacknowledged records whose keyspace changes were lost,
+/// but it never lags behind the keyspaces.
 ///
 /// A batch is plain data in memory. It belongs to the store of the first keyspace or log that it
 /// uses; using one from another store panics. A key or value that is too long fails the commit.
@@ -115,10 +116,11 @@ impl Batch {
         self.log(log, LogWrite::Rewrite(records))
     }
 
-    /// Like [`rewrite`](Self::rewrite), and makes the log's new file a [segment](crate::Segments):
-    /// these records and those appended to them can still be read after the next rewrite. The
-    /// number must be higher than any that exists. On a file system without hard links this is only
-    /// a rewrite; check with [`Segments::contains`](crate::Segments::contains).
+    /// Like [`rewrite`](Self::rewrite), and also keeps the log's new file as a
+    /// [segment](crate::Segments), so that these records and later appends stay readable after the
+    /// next rewrite. `segment` must be higher than all existing segment numbers. On a file system
+    /// without hard links no segment is created; check with
+    /// [`Segments::contains`](crate::Segments::contains).
     pub fn roll(&mut self, log: &Log, records: Vec<Vec<u8>>, segment: u64) -> &mut Self {
         self.log(log, LogWrite::Roll(records, segment))
     }
@@ -132,9 +134,9 @@ impl Batch {
         self
     }
 
-    /// Allows the commit to use half of [`Options::reserve`](crate::Options::reserve). For small
-    /// writes that a nearly full disk must not block, such as those that start a node or delete
-    /// data.
+    /// Allows the commit to use half of the reserved disk space,
+    /// [`Options::reserve`](crate::Options::reserve). For small writes that a nearly full disk must
+    /// not block, such as those that start a node or delete data.
     pub const fn use_reserve(&mut self) -> &mut Self {
         self.uses_reserve = true;
         self

@@ -32,8 +32,8 @@ const MIN_TABLE_SIZE: u64 = 1 << 20;
 /// Maximum keyspaces queued for compaction. Any others are queued again on their next flush.
 const MAX_WAITING: usize = 64;
 
-/// Maximum bytes that a compaction may rewrite in the level below level 0. The strategy targets
-/// half of this, and adds a new level above one that grows larger.
+/// Maximum bytes that a level-0 compaction may rewrite in the next level. The compaction strategy
+/// aims to keep that level at half this size, and inserts a new level above it if it grows larger.
 const MAX_BASE_LEVEL: u64 = 256 << 20;
 
 /// Maximum number of polls for a flush to finish, 10 ms apart: 10 s in total.
@@ -45,7 +45,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The engine's bottom level, which has no older rows below it.
 const LAST_LEVEL: u8 = 6;
 
-/// The keyspaces by name, with the versions that were last found to be in use.
+/// Each keyspace by name, with the LSM-tree versions that readers were using at the last check.
 type Held = BTreeMap<String, (Keyspace, Versions)>;
 
 /// A handle to the compaction thread.
@@ -60,11 +60,12 @@ impl Compactor {
         let (queue, waiting) = sync_channel(MAX_WAITING);
         let (shared, is_stopping) = (Arc::clone(shared), Arc::<AtomicBool>::default());
         let ends = Arc::clone(&is_stopping);
-        // The size of a few flushed tables, so that each compaction rewrites few rows.
+        // Make compacted tables only a few times as large as flushed ones, so that each compaction
+        // rewrites few rows.
         let strategy = Leveled::default()
             .with_l0_threshold(L0_THRESHOLD)
             .with_table_target_size(write_buffer.saturating_mul(2).max(MIN_TABLE_SIZE));
-        // The previous run may have left these with tables to compact.
+        // After a restart, any keyspace may have tables that still need compaction.
         let recovered = shared.all_keyspaces();
         let merge = move || {
             let (strategy, mut held) = (Arc::new(strategy), Held::new());
@@ -98,8 +99,8 @@ impl Compactor {
     }
 }
 
-/// Waits for the next keyspace to compact, or for an interval. Then poisons the store if a flush
-/// has failed, which the engine reports only to the next call that writes.
+/// Waits for the next keyspace to compact, or until the probe interval elapses. Then poisons the
+/// store if a flush has failed, because the engine reports that only on the next write.
 fn next_due(shared: &Shared, queue: &Receiver<Keyspace>) -> Option<Option<Keyspace>> {
     match queue.recv_timeout(PROBE_INTERVAL) {
         Err(RecvTimeoutError::Timeout) => {}
@@ -146,22 +147,23 @@ pub(crate) fn is_due(keyspace: &Keyspace) -> bool {
     keyspace.tree.l0_run_count() >= usize::from(L0_THRESHOLD)
 }
 
-/// Returns an upper bound on the bytes that the next compaction writes: level 0, plus its possible
-/// share of the level below.
+/// Returns an upper bound on the bytes that the next compaction writes: all of level 0, plus the
+/// part of the next level that it may rewrite.
 pub(crate) fn space_needed(keyspace: &Keyspace) -> u64 {
     let version = keyspace.tree.current_version();
     max_output(version.iter_levels().map(|level| level.size()))
 }
 
-/// Returns the most bytes that a level-0 compaction writes, given the level sizes from 0 on.
+/// Returns the maximum bytes that a level-0 compaction writes, given the size of each level,
+/// starting with level 0.
 fn max_output(mut levels: impl Iterator<Item = u64>) -> u64 {
     let new = levels.next().unwrap_or(0);
     new + levels.find(|size| *size > 0).unwrap_or(0).min(MAX_BASE_LEVEL)
 }
 
-/// Flushes the memtables of all keyspaces. Only flushed data is compacted, and the engine retains a
-/// journal until every keyspace has a table at least as new. A keyspace left with only tombstones
-/// would have no table after the compaction.
+/// Flushes the memtables of all keyspaces. Only flushed data is compacted. Also, the engine retains
+/// a journal until every keyspace has a table at least as new as that journal, and a keyspace that
+/// holds only tombstones would have no table after the compaction.
 fn flush_all(shared: &Shared) -> fjall::Result<()> {
     let all = shared.all_keyspaces();
     for keyspace in &all {
@@ -260,8 +262,8 @@ mod tests {
             batch.put(&keyspace, [key], &[key]);
             store.commit(batch, Durability::Buffered).wait().unwrap();
         };
-        // The engine may move the first tables to empty levels. The others span the same keys, so
-        // they stay.
+        // The engine may move the first tables to empty levels without rewriting them. Later tables
+        // overlap them, so those stay in level 0.
         while !is_due(&keyspace.engine) {
             put(0);
             put(255);

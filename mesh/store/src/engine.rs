@@ -22,7 +22,7 @@ use crate::{OpenError, Options, folder::Folder, journal};
 /// Maximum total size of the engine's journals in bytes. All are replayed on open.
 const MAX_JOURNALS: u64 = 128 << 20;
 
-/// The engine's folder with one subfolder per keyspace, named by its number.
+/// The folder in which the engine keeps one subfolder per keyspace, named by keyspace number.
 pub(crate) const KEYSPACES: &str = "keyspaces";
 /// Number of the keyspace that lists the others and their settings.
 const META_KEYSPACE: u64 = 0;
@@ -92,8 +92,9 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
     Ok((db, trimmed))
 }
 
-/// Fails if an existing engine has lost its journals or a keyspace. The engine would mistake either
-/// for an interrupted creation, start without the rows, and delete the keyspace's tables.
+/// Fails if an existing database is missing its journals or a keyspace. The engine would mistake
+/// either loss for an interrupted creation: it would start without the rows, and delete the
+/// keyspace's tables.
 pub(crate) fn check_complete(folder: &Folder) -> Result<(), OpenError> {
     let engine = folder.engine();
     let current = |number| keyspace_path(&engine, number).join(CURRENT);
@@ -114,8 +115,8 @@ pub(crate) fn check_complete(folder: &Folder) -> Result<(), OpenError> {
     attempt(folder, find_missing)?.map_or(Ok(()), |path| Err(OpenError::Missing { path }))
 }
 
-/// Runs a step of opening the engine. Its failure counts as damage, unless the system lacks a
-/// resource: a repair would then discard data that is intact.
+/// Runs one step of opening the engine. A failure is reported as corruption, unless the system is
+/// out of some resource, in which case a repair would discard intact data.
 fn attempt<T>(folder: &Folder, step: impl FnOnce() -> fjall::Result<T>) -> Result<T, OpenError> {
     // The engine panics on some kinds of corruption.
     let result = catch_unwind(AssertUnwindSafe(step)).unwrap_or(Err(fjall::Error::Unrecoverable));
@@ -153,8 +154,8 @@ fn keyspace_path(engine: &Path, number: u64) -> PathBuf {
     engine.join(KEYSPACES).join(number.to_string())
 }
 
-/// Opens the list of keyspaces. Its keys are `n` + number for a keyspace, and `c` + number + name
-/// for each of its settings.
+/// Opens the engine's metadata keyspace. Each keyspace has a row with the key `n` + number, and
+/// each of its settings has a row with the key `c` + number + setting name.
 fn open_meta(engine: &Path, seqno: &SequenceNumberCounter) -> lsm_tree::Result<AnyTree> {
     lsm_tree::Config::new(keyspace_path(engine, META_KEYSPACE), seqno.clone(), seqno.clone()).open()
 }
@@ -165,8 +166,8 @@ fn keyspace_numbers(meta: &AnyTree) -> lsm_tree::Result<Vec<u64>> {
     keys.map(|key| number(&key?).map(u64::from_be_bytes)).collect()
 }
 
-/// Updates older keyspaces to the settings of [`layout`] that leave flushing and compaction to the
-/// store. The engine reads these settings only on open.
+/// Migrates keyspaces from older releases to the settings in [`layout`], under which the store, not
+/// the engine, schedules flushes and compactions. The engine reads these settings only on open.
 fn migrate(engine: &Path) -> fjall::Result<()> {
     if !keyspace_path(engine, META_KEYSPACE).try_exists()? {
         return Ok(());

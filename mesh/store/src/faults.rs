@@ -48,7 +48,8 @@ struct FaultState {
     timeout: Option<Duration>,
     /// Whether a sync has failed.
     has_failed: bool,
-    /// Byte ranges whose sync failed in an earlier incarnation, and that weren't rewritten.
+    /// Byte ranges whose sync failed before the store was reopened, and that haven't been rewritten
+    /// since.
     lost: BTreeMap<PathBuf, Range<u64>>,
     /// The synced length of each log.
     logs: BTreeMap<PathBuf, u64>,
@@ -71,8 +72,9 @@ impl Faults {
 
     /// Makes the next sync of a log or the engine fail with an I/O error, which poisons the store.
     /// The written data is readable after reopening, unless [`crash`](Self::crash) is also called.
-    /// It never reaches the disk, though: no later sync writes it, and if a later store with the
-    /// same handle crashes without having rewritten it, it is replaced by zeros.
+    /// But it is treated as being only in the page cache: no later sync persists it. If the store
+    /// is reopened with this handle and crashes before rewriting the data, the data is replaced by
+    /// zeros.
     pub fn fail_next_sync(&self) {
         self.state().fail_sync = true;
     }
@@ -86,8 +88,9 @@ impl Faults {
     /// Simulates a power loss now. All further commits fail, and when the store's last handle is
     /// dropped, each file loses its unsynced data except for the first `keep` bytes.
     ///
-    /// The engine flushes tables in the background, after syncing its journal. Those flushes aren't
-    /// undone, so keep unsynced data below [`Options::write_buffer`](crate::Options::write_buffer).
+    /// The engine flushes tables in the background, after syncing its journal. A simulated crash
+    /// can't undo those flushes, so keep the amount of unsynced data below
+    /// [`Options::write_buffer`](crate::Options::write_buffer).
     pub fn crash(&self, keep: u64) {
         self.state().crash = Some(keep);
     }
@@ -136,7 +139,8 @@ impl Faults {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Resets the state left by an earlier store, except for the lost ranges and the timeout.
+    /// Resets the state left by an earlier store, except for the commit timeout and the byte ranges
+    /// whose sync failed.
     pub(crate) fn reset(&self) {
         let mut state = self.state();
         let (lost, timeout) = (mem::take(&mut state.lost), state.timeout);
@@ -174,8 +178,8 @@ impl Faults {
         Ok(())
     }
 
-    /// Deducts `bytes` from the simulated free space. If too little is left, fails with that
-    /// amount.
+    /// Deducts `bytes` from the simulated free space. If too little is left, returns the free space
+    /// as the error.
     pub(crate) fn allocate(&self, bytes: u64) -> Result<(), u64> {
         match &mut self.state().capacity {
             Some(capacity) if *capacity < bytes => Err(*capacity),
@@ -206,7 +210,7 @@ impl Faults {
         self.state().logs.insert(path.to_owned(), len);
     }
 
-    /// Records that a file's lost range has been rewritten.
+    /// Records that the bytes of a file whose sync had failed have been rewritten.
     pub(crate) fn on_rewritten(&self, path: &Path) {
         self.state().lost.remove(path);
     }

@@ -132,7 +132,7 @@ pub(crate) struct Folder {
     faults: Option<Faults>,
     /// Whether the store has shut down cleanly.
     is_closed: AtomicBool,
-    /// Whether the previous incarnation ended without a clean shutdown.
+    /// Whether the previous run ended without a clean shutdown.
     was_unclean: bool,
     _lock: File,
     /// See [`files::hold_dir`].
@@ -144,7 +144,7 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
-    /// Locks a folder, creating it if needed. If its state isn't finished, call
+    /// Locks a folder, creating it if needed. If the folder is new or has an older format, call
     /// [`finish`](Self::finish) once the engine is open.
     pub(crate) fn open(
         path: &Path,
@@ -198,9 +198,9 @@ impl Folder {
         Ok((folder, state))
     }
 
-    /// Checks the engine's files against the inventory left by a clean shutdown, and returns
-    /// whether there was one. The inventory is then durably removed, since opening the engine
-    /// changes the files. Differences are ignored if the engine `is_new`.
+    /// Checks the engine's files against the checksum inventory written by a clean shutdown, and
+    /// returns whether an inventory existed. The inventory is then durably removed, since opening
+    /// the engine changes the files. Differences are ignored if `is_new` is set.
     fn check_inventory(&self, is_new: bool) -> Result<bool, OpenError> {
         let (path, engine) = (self.path.join(CLOSED), self.engine());
         let inventory = match fs::read(&path) {
@@ -241,15 +241,15 @@ impl Folder {
         Ok(())
     }
 
-    /// Whether the previous incarnation ended uncleanly: by a kill, a power loss or a failed write.
-    /// Its last writes may be readable yet exist only in the page cache, because the operating
-    /// system marks pages as clean after a failed sync.
+    /// Whether the previous run ended uncleanly: by a kill, a power loss or a failed write. Its
+    /// last writes may be readable yet exist only in the page cache, because the operating system
+    /// marks pages as clean after a failed sync.
     pub(crate) const fn was_unclean(&self) -> bool {
         self.was_unclean
     }
 
-    /// Records that all acknowledged data is on disk, so that the inventory is written once the
-    /// engine has closed.
+    /// Records that all acknowledged data is on disk, so that the checksums of the engine's files
+    /// are written once the engine has closed.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
     }
@@ -347,7 +347,8 @@ pub(crate) fn lock_existing(path: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// Rejects a folder with unrelated files, before any change. Leftovers of a crashed creation pass.
+/// Rejects a folder that contains unrelated files, before changing anything. Files left by a crash
+/// during creation are allowed.
 fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
     let mut ours = true;
     for entry in fs::read_dir(path).or_else(at(path))? {
@@ -362,7 +363,8 @@ fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
 
 fn lock(folder: &Path) -> Result<File, OpenError> {
     let path = folder.join(LOCK);
-    // If the locked file was deleted, locking a new one wouldn't detect the other process.
+    // If another process holds a lock file that was since deleted, locking a new file wouldn't
+    // detect that process.
     if !path.exists() && folder.join(FORMAT).exists() && files::is_held(folder) {
         return Err(OpenError::Locked { path: folder.to_owned() });
     }

@@ -18,7 +18,8 @@ use std::{
 
 use crate::{folder::LOCK, journal};
 
-/// Size limit for listed files. Larger ones are tables, which the engine verifies, or journals.
+/// Size limit for files in the inventory. Larger files are either journals, or tables, which the
+/// engine verifies itself.
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
 /// The length and checksum of each file, by path.

@@ -65,10 +65,10 @@
 //! bytewise, and writes are atomic across keyspaces. A sync costs the same for a thousand batches
 //! as for one, so a single thread groups them: see [`Stats`].
 //!
-//! The store itself schedules flushes and compactions, and throttles commits meanwhile (`throttle`,
-//! `compaction`). Under heavy writes, commits therefore wait for milliseconds, and never
-//! indefinitely. Bulk work can give way to them (`low_priority`). Open snapshots cost disk space
-//! but little memory (`views`). A commit that takes a minute fails (`watchdog`).
+//! The store itself schedules flushes and compactions, and throttles commits while they lag
+//! (`throttle`, `compaction`). Under heavy writes, commits therefore wait for milliseconds, and
+//! never indefinitely. Bulk writes can yield to other commits (`low_priority`). Open snapshots cost
+//! disk space but little memory (`views`). A commit that takes a minute fails (`watchdog`).
 
 mod batch;
 mod close;

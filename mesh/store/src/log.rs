@@ -29,18 +29,18 @@
 //!
 //! An append interrupted by a crash leaves a prefix of its data. If the file system extends the
 //! file first, zeros replace the rest: either the whole append, or from a page boundary on. So the
-//! bytes after the last valid record are a **torn tail** if the file ends inside a record (in its
-//! 24-byte header or, when length and complement agree, in its payload), or if only zeros follow to
-//! the end of the file, from the record's start or from a 4 KiB boundary inside it. A torn tail was
-//! never acknowledged; it is truncated and reported. **Everything else is corruption**, an error
-//! that gives the offset. The complement prevents a corrupt length from looking like a file that
-//! ends early.
+//! bytes after the last valid record are a **torn tail** in two cases. Either the file ends inside
+//! a record: in its 24-byte header or, if the length matches its complement, in its payload. Or the
+//! rest of the file is all zeros, starting at the record's first byte or at a 4 KiB boundary inside
+//! it. A torn tail was never acknowledged; it is truncated and reported. **Everything else is
+//! corruption**, an error that gives the offset. The complement prevents a corrupt length from
+//! looking like a file that ends early.
 //!
 //! As a result, a flipped bit in a complete log is never mistaken for a torn tail, even in the last
-//! record, unless that record itself ends in zeros from such a boundary on. In exchange, a tail
-//! that a crash left with holes before written bytes is also rejected, although nothing
-//! acknowledged is missing: the operator decides, and the program never guesses. No rule can detect
-//! an acknowledged tail that the disk later lost cleanly.
+//! record, unless that record is all zeros from a 4 KiB boundary to its end. The drawback: if a
+//! crash leaves a hole followed by written bytes, the log is also rejected, although nothing
+//! acknowledged is missing. The program never guesses, and leaves that decision to the operator. No
+//! rule can detect that the disk later lost whole acknowledged records from the end of the file.
 
 use std::{
     fs::File,
@@ -158,11 +158,11 @@ pub(crate) enum LogWrite {
     /// One record, in parts.
     Append(Vec<Arc<[u8]>>),
     Rewrite(Vec<Vec<u8>>),
-    /// A rewrite whose file becomes the segment of this number.
+    /// Rewrites the log, and keeps the new file as a segment with the given number.
     Roll(Vec<Vec<u8>>, u64),
 }
 
-/// The last link, to which the next record is chained.
+/// The last hash in the log's hash chain, from which the next record's hash is derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Chain(Hash);
 
@@ -175,7 +175,7 @@ impl Chain {
         *self.0.as_bytes().first_chunk().expect("a hash has at least 16 bytes")
     }
 
-    /// Computes the next link.
+    /// Computes the next hash in the chain.
     fn next(self, len: [u8; 4], payload: &[u8]) -> Self {
         Self(RECORD.hasher().update(self.0.as_ref()).update(&len).update(payload).finish())
     }
@@ -201,8 +201,8 @@ fn put_record(chain: &mut Chain, parts: &[impl AsRef<[u8]>], out: &mut Vec<u8>) 
     head[8..].copy_from_slice(&chain.checksum());
 }
 
-/// A decoded log: the valid records, their end offset, and the last link. Any bytes after the end
-/// are a torn tail.
+/// A decoded log: the valid records, their end offset, and the last hash in the chain. Any bytes
+/// after the end are a torn tail.
 #[derive(Debug, PartialEq, Eq)]
 struct Decoded<'a> {
     records: Vec<&'a [u8]>,
@@ -253,7 +253,7 @@ fn has_missing_pages(bytes: &[u8], start: usize) -> bool {
         (Ok(len), Ok(complement)) if len == complement.map(|byte| !byte) => {
             start + HEADER_LEN + u32::from_be_bytes(len) as usize
         }
-        // An invalid length is expected if the page boundary falls inside it.
+        // The length field may be invalid because the page boundary falls inside it.
         _ => start + 8,
     };
     boundary < end.min(bytes.len())
@@ -275,7 +275,7 @@ enum Next<'a> {
         after: &'a [u8],
         link: Chain,
     },
-    /// The end, or a torn tail.
+    /// The end of the file, or an incomplete last record.
     Torn,
     Corrupt,
 }
@@ -536,7 +536,8 @@ mod tests {
                     Ok(decoded) => {
                         assert_eq!(decoded.records, RECORDS[..decoded.records.len()], "{len}");
                         assert_eq!(decoded.end, offsets[decoded.records.len()], "{len}");
-                        // The record may happen to continue with zeros.
+                        // The truncated part of the record may itself be all zeros, in which case
+                        // the record survives.
                         assert!(decoded.records.len() >= whole, "{len} and {zeros} zeros");
                         assert!(zeros > 0 || decoded.records.len() == whole, "{len}");
                     }

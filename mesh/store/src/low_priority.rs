@@ -19,8 +19,9 @@ impl Store {
     /// Commits one batch of bulk work as [`Durability::Buffered`], without holding up other commits
     /// for long. Keep the batch to about a thousand rows. Blocks.
     ///
-    /// Waits while compaction is behind. While other writers sync, all bulk work together gets a
-    /// quarter of the storage thread's time; otherwise it runs at full speed.
+    /// Waits while compaction is behind. While other writers are making synced commits, all bulk
+    /// writes together get a quarter of the storage thread's time. Otherwise they run at full
+    /// speed.
     ///
     /// # Errors
     /// As for [`commit`](Self::commit).

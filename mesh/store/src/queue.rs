@@ -20,14 +20,15 @@ use std::{
 
 use crate::{Batch, CommitError, Durability, ticket::TicketSender};
 
-/// Limits on a group's batches and bytes. The batch that reaches either one ends the group.
+/// Limits on the number of batches and bytes in one group commit. The batch that reaches either
+/// limit is the group's last.
 const MAX_GROUP: usize = 1024;
 const MAX_GROUP_BYTES: u64 = 8 << 20;
 
 /// Interval between retries while the disk is full.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a closing store waits for an abandoned thread.
+/// How long a closing store waits for a writer thread that the watchdog has found to be hung.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Job {
@@ -55,7 +56,8 @@ impl Group {
         self.waiting.push(job.done);
     }
 
-    /// Whether any batch may use the reserve. If so all may, as commits are never reordered.
+    /// Whether any batch may use the reserved disk space. If so, the whole group may, as commits
+    /// are never reordered.
     pub(crate) fn uses_reserve(&self) -> bool {
         self.batches.iter().any(|batch| batch.uses_reserve)
     }
@@ -123,8 +125,8 @@ impl Worker {
         &self.queue
     }
 
-    /// Closes the queue and waits until it is drained. An abandoned thread may hang forever, so it
-    /// is detached, leaving the data folder locked.
+    /// Closes the queue and waits until it is drained. A thread that the watchdog has given up on
+    /// may hang forever, so it is detached, leaving the data folder locked.
     pub(crate) fn stop(self) {
         self.queue.is_closing.store(true, Relaxed);
         drop(self.jobs);
@@ -190,8 +192,8 @@ impl Queue {
         Some(group)
     }
 
-    /// Counts a watchdog tick against the current write, and returns the total. Ticks are used
-    /// instead of elapsed time, so that a suspended process doesn't time out.
+    /// Increments the number of watchdog ticks that the current write has taken, and returns it.
+    /// Ticks are used instead of elapsed time, so that a suspended process doesn't time out.
     pub(crate) fn tick(&self) -> u32 {
         lock(&self.writing).as_mut().map_or(0, |writing| {
             writing.ticks += 1;

@@ -67,7 +67,7 @@ pub enum ReadError {
         /// The key.
         key: Vec<u8>,
     },
-    /// The owner of this part of the keyspace has closed it to readers.
+    /// The component that owns these keys has closed them for reading.
     #[error("this part of keyspace {keyspace} is closed for reading")]
     Closed {
         /// Name of the keyspace.
@@ -194,8 +194,8 @@ impl fmt::Debug for Keyspace {
 /// A point-in-time view of all keyspaces of a store; see
 /// [`Store::snapshot`](crate::Store::snapshot).
 ///
-/// Taking a snapshot is free. While it exists, the disk retains rows overwritten or removed since,
-/// and memory retains the last few MiB written to each keyspace before it.
+/// Taking a snapshot is free. While it exists, rows that are later overwritten or removed stay on
+/// disk, and the last few MiB written to each keyspace before the snapshot stay in memory.
 #[derive(Clone)]
 pub struct Snapshot {
     view: Arc<View>,
@@ -227,7 +227,8 @@ impl Snapshot {
     pub fn range<K: AsRef<[u8]>>(&self, keyspace: &Keyspace, range: impl RangeBounds<K>) -> Scan {
         self.assert_same_store(keyspace);
         let start = match range.start_bound().map(AsRef::as_ref) {
-            // An overlong key sorts right after its truncation, with no valid key in between.
+            // A key that is too long sorts directly after its first `MAX_KEY` bytes, with no valid
+            // key in between.
             Bound::Included(key) | Bound::Excluded(key) if key.len() > MAX_KEY => {
                 Bound::Excluded(&key[..MAX_KEY])
             }

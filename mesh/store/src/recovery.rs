@@ -20,7 +20,7 @@ const CHUNK: usize = 4 << 20;
 /// Content of the engine's `version` file. It is the same in all stores, so it can be restored.
 const ENGINE_VERSION: &[u8] = b"FJL\x03";
 
-/// Number of steps in which a journal that the engine rejects is truncated.
+/// If the engine rejects a journal, the journal is truncated progressively, in this many steps.
 const TRUNCATION_STEPS: u64 = 16;
 
 /// A data folder that can't be opened or read normally, opened to recover its data.
@@ -28,7 +28,7 @@ const TRUNCATION_STEPS: u64 = 16;
 /// The folder is locked but not modified. The engine runs on a copy in a sibling folder ending in
 /// `.salvage`, which is removed on drop. Tables are hard-linked where the file system allows, and
 /// the few other files are copied. The copy is opened as is, or else with progressively truncated
-/// journals; if that fails too, there is no engine.
+/// journals. If that fails too, the keyspaces can't be read.
 #[derive(Debug)]
 pub struct DamagedStore {
     path: PathBuf,
@@ -51,7 +51,7 @@ pub struct CopyStats {
     /// Number of rows or records copied.
     pub copied: u64,
     /// Number of corrupt values and unreadable key ranges. For a log, 1 if it is deleted or
-    /// corrupt, in which case all later records are lost.
+    /// corrupt. All records after the corruption are lost.
     pub lost: u64,
 }
 

@@ -13,8 +13,8 @@ use crate::{Keyspace, ReadError, Scan, Slice};
 const WIDTH: usize = 64;
 /// Number of bits by which each search step grows.
 const STRIDE: usize = 4;
-/// Number of bisections of the last step. This bounds the fraction of the gap between two readable
-/// keys that is lost in addition to the corrupt rows.
+/// Number of bisections that refine the last search step. This limits how much of the key range
+/// next to the corrupt rows is skipped along with them.
 const BISECTIONS: usize = 16;
 
 /// An ordered iterator over the readable rows in part of a corrupted keyspace; see

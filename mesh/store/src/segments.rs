@@ -37,7 +37,7 @@ impl Position {
         Self { segment, offset: HEADER_LEN as u64, len: 0 }
     }
 
-    /// Returns the position of a record of `len` bytes that is written right after this one.
+    /// Returns the position of a record of `len` bytes that directly follows this record.
     #[must_use]
     pub fn next(self, len: usize) -> Self {
         let offset = self.offset + u64::from(self.len) + HEADER_LEN as u64;
@@ -143,7 +143,7 @@ pub(crate) fn link(log: &Path, segment: u64) -> io::Result<()> {
     }
 }
 
-/// Carries the segments of all logs, damaged or not, from the folder `from` over to the folder
+/// Transfers the segments of all logs, even corrupt ones, from the folder `from` to the folder
 /// `to`.
 pub(crate) fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {

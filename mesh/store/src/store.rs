@@ -30,8 +30,8 @@ pub struct Options {
     /// Size of the block cache, in bytes. 16 MiB by default.
     pub cache: u64,
     /// Bytes that each keyspace buffers in memory before flushing a table. Memory use can quadruple
-    /// while flushes are pending, and again while compaction lags. A smaller buffer saves memory, a
-    /// larger one saves writes. 8 MiB by default.
+    /// while flushes are pending, and quadruple again while compaction lags. A smaller buffer saves
+    /// memory, a larger one saves writes. 8 MiB by default.
     pub write_buffer: u64,
     /// Number of flush threads, in addition to the storage thread and the compaction thread. 1 by
     /// default.
@@ -103,7 +103,8 @@ pub(crate) struct Inner {
     /// Capacity of each writer thread's queue, in batches.
     queue: usize,
     pub(crate) shared: Arc<Shared>,
-    /// Serializes low-priority commits. Holds the sync count as of the end of the last one.
+    /// Serializes low-priority commits. Holds the store's sync count at the end of the last such
+    /// commit.
     pub(crate) low_priority: Mutex<u64>,
     trimmed: u64,
 }
@@ -240,7 +241,7 @@ impl Store {
     /// writes in a busy store. Its commits are ordered among themselves, but not relative to the
     /// store's other commits.
     ///
-    /// A given log must always be opened in the same one of these two ways.
+    /// A given log must be opened either always with `log` or always with `log_apart`.
     pub fn log_apart(&self, name: &str) -> Result<Opened, LogError> {
         if !is_name(name) {
             return Err(LogError::Name { name: name.to_owned() });

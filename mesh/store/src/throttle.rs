@@ -10,8 +10,8 @@
 //! 2. The engine's thread does no long-running work: [another thread](crate::compaction) compacts.
 //! 3. The more tables await compaction, the longer a commit is delayed per byte. So rows arrive no
 //!    faster than they are compacted, and no commit waits for a whole compaction.
-//! 4. The delay is capped, so tables can still pile up. The last ones before the limit are made
-//!    larger, which gives a slow compaction time to finish.
+//! 4. The delay is capped, so level-0 tables can still pile up. Close to the table limit, the write
+//!    buffer grows, so that new tables appear less often and a slow compaction has time to finish.
 
 use std::{sync::Arc, thread, time::Duration};
 
@@ -40,7 +40,7 @@ const MAX_TABLES: usize = 28;
 /// Maximum delay for one group of commits. The remainder carries over to the next group.
 const MAX_DELAY: Duration = Duration::from_millis(400);
 
-/// Maximum total delay that commits can inherit from earlier writes.
+/// Maximum total delay that earlier writes can carry over to later commits.
 const MAX_DEBT: Duration = Duration::from_secs(2);
 
 /// Number of bytes written between checks of the table count.
@@ -52,7 +52,8 @@ pub(crate) struct Throttle {
     write_buffer: u64,
     /// The current delay per MiB.
     delay: Duration,
-    /// Delay that is still owed. Less than a millisecond isn't worth sleeping for.
+    /// Accumulated delay that hasn't been slept yet. Less than a millisecond isn't worth sleeping
+    /// for.
     debt: Duration,
     /// Bytes written since the table count was last checked.
     bytes: u64,
@@ -133,7 +134,8 @@ pub(crate) fn can_accept(shared: &Shared, keyspaces: &[Keyspace]) -> bool {
     keyspaces.iter().all(|keyspace| has_capacity(shared, keyspace))
 }
 
-/// Whether one or two more tables would delay all commits.
+/// Whether compaction is so far behind that one or two more level-0 tables would trigger throttling
+/// of all commits.
 pub(crate) fn is_behind(keyspace: &Keyspace) -> bool {
     keyspace.tree.l0_run_count() + keyspace.tree.sealed_memtable_count() >= SLOWDOWN_TABLES
 }

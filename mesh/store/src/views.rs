@@ -1,9 +1,9 @@
 //! Read views, and the keyspace versions retained for them.
 //!
-//! While a snapshot is open, the engine (lsm-tree) retains every later version of a keyspace, each
-//! with the memtables of its time. A stalled reader would thus pin all subsequent writes in memory.
-//! But a view needs only one version, the last before it. So the store tracks the open views and
-//! prunes the versions in between.
+//! While a snapshot is open, the engine (lsm-tree) retains every later version of a keyspace,
+//! including each version's memtables. A stalled reader would thus pin all subsequent writes in
+//! memory. But a read view needs only the newest version that existed when it was opened. So the
+//! store tracks the open views and prunes the other versions.
 
 use std::{
     any::Any,
@@ -51,7 +51,7 @@ impl Views {
     pub(crate) fn publish(&self, db: &fjall::Database) {
         let mut open = self.open();
         let view = Arc::new(View::new(db));
-        // Most views are dropped as soon as there is a newer one.
+        // Most views are dropped as soon as a newer view exists.
         if open.len() == open.capacity() {
             open.retain(|view| view.strong_count() > 0);
         }
@@ -67,8 +67,8 @@ impl Views {
     /// Removes the versions of a keyspace that no view needs, and returns the others.
     ///
     /// Keep the returned versions until the next call. Dropping the last reference to a compacted
-    /// table deletes its file, which can be slow, and the engine would do so under the lock that
-    /// every read and write takes.
+    /// table deletes its file, which can be slow. If the engine held that reference, it would
+    /// delete the file under the lock that every read and write takes.
     #[must_use]
     pub(crate) fn prune_versions(&self, keyspace: &Keyspace) -> Versions {
         // Hold the lock throughout: a view opened meanwhile might need a pruned version.
@@ -78,12 +78,14 @@ impl Views {
         ends.sort_unstable();
         ends.dedup();
         let mut versions = keyspace.tree.get_version_history_lock();
-        // The engine removes versions and their manifest files from the oldest up to the one that a
-        // view needs. No version may be listed twice: removing the first would delete its file.
+        // The engine removes versions, and their manifest files, from the oldest up to the first
+        // one that a view needs. No version may be listed twice, because removing the first entry
+        // would delete the file that the second still needs.
         let path = &keyspace.tree.tree_config().path;
         let (mut needed, mut left) = (Vec::new(), usize::MAX);
         for end in ends.into_iter().chain([SeqNo::MAX]) {
-            // Failing to delete a file is harmless, so retry with a folder that has no files.
+            // A file that can't be deleted is harmless. In that case, retry with a nonexistent
+            // folder, so that there is nothing to delete.
             let taken = versions.maintenance(path, end);
             let taken = taken.or_else(|_| versions.maintenance(Path::new(NOWHERE), end));
             taken.expect("cleanup cannot fail in a folder without files");
@@ -166,8 +168,8 @@ mod tests {
                 open.push((round, store.snapshot(), keyspace.range::<&[u8]>(..)));
             }
         }
-        // The compaction thread prunes them, at the latest after the next flush. The pauses grow,
-        // so that it catches up with these writes on a slow disk too.
+        // The compaction thread prunes old versions, at the latest after the next flush. The pauses
+        // between writes grow, so that the thread catches up even on a slow disk.
         let in_memory = || keyspace.engine.tree.get_version_history_lock().memtable_size_sum();
         let is_bounded = (1..=100).any(|attempt| {
             write(100);

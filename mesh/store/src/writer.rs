@@ -205,13 +205,14 @@ impl Shared {
         let allocate = || self.allocate(group.bytes, self.reserved.load(Relaxed));
         let capacity = allocate()
             .or_else(|_| {
-                // Compaction may need less space by now.
+                // Recompute the reserved disk space, since compaction may need less by now.
                 self.reserve_for(&changed);
                 allocate()
             })
             .and_then(|()| throttle.acquire(self, group.bytes, &changed));
         self.refused.store(if capacity.is_err() { group.bytes } else { 0 }, Relaxed);
-        // Log the change, since not every writer awaits its ticket.
+        // Log when the disk becomes full or has space again, since not every writer awaits its
+        // ticket.
         match (&capacity, self.is_full.swap(capacity.is_err(), Relaxed)) {
             (Err(error), false) => tracing::warn!(%error, "commits are being delayed or rejected"),
             (Ok(()), true) => tracing::info!("disk space is available again"),
@@ -255,8 +256,8 @@ impl Shared {
 
     /// Writes a group to a dedicated log.
     ///
-    /// Such writes, like votes, are small and urgent, so they may use the reserve when the disk is
-    /// too full for other commits.
+    /// Writes to a dedicated log, such as votes, are small and urgent, so they may use the reserved
+    /// space when the disk is too full for other commits.
     pub(crate) fn commit_log(&self, log: &mut LogFile, group: &Group) -> Result<(), CommitError> {
         self.check_poison()?;
         self.allocate(group.bytes, self.settings.reserve / 2)?;
@@ -296,14 +297,14 @@ impl Shared {
     /// Poisons the store. Only the first failure is reported as the cause.
     pub(crate) fn fail(&self, error: WriteError) -> CommitError {
         let error = Arc::new(error);
-        // Logging may block, so it comes second.
+        // Poison the store before logging, because logging may block.
         let cause = Arc::clone(self.poison.get_or_init(|| Arc::clone(&error)));
         tracing::error!(%error, "write failed: the store rejects all writes until it is reopened");
         CommitError::Poisoned { cause }
     }
 
-    /// Rejects a write that would fill the disk, while that is still harmless: actually running out
-    /// of space, in a write or a flush, poisons the store.
+    /// Rejects a write that would fill the disk. Rejecting it is harmless, whereas actually running
+    /// out of space in a write or a flush poisons the store.
     fn allocate(&self, needed: u64, reserve: u64) -> Result<(), CommitError> {
         self.check_free(needed, reserve)?;
         self.faults()
@@ -365,7 +366,8 @@ impl Shared {
         self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
     }
 
-    /// Checks that there is space for `needed` bytes, and for the group waiting for space.
+    /// Checks that the disk has space for `needed` bytes, and for any commit group that is already
+    /// waiting for space.
     pub(crate) fn check_capacity(&self, needed: u64) -> Result<(), CommitError> {
         self.check_poison()?;
         let needed = needed.max(self.refused.load(Relaxed));

@@ -173,7 +173,7 @@ async fn a_download_goes_on_after_a_restart() {
     shutdown(vec![first, node]).await;
 }
 
-/// Returns a counter's value in the node's current incarnation.
+/// Returns a counter's value since the node last started.
 fn counter(node: &Node, name: &str) -> u64 {
     let text = node.metrics().encode();
     let line = text.lines().find(|line| line.split(' ').next() == Some(name));

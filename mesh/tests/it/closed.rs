@@ -16,7 +16,7 @@ use crate::support::builder;
 
 pub(crate) const HOUR: Duration = Duration::from_secs(3600);
 
-/// An admin, and the mesh that it founds.
+/// An admin key, and the mesh created with it.
 pub(crate) struct Admin {
     pub(crate) issuer: Issuer,
     key: SecretKey,

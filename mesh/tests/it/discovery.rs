@@ -59,7 +59,8 @@ async fn a_mesh_stays_one_under_churn() {
     let mut nodes = nodes("churn", 10).await;
     all_know_all(&nodes).await;
     for round in 0..3 {
-        // Nodes are dropped abruptly and replaced. The first seed goes in the second round.
+        // Nodes are dropped abruptly and replaced. The first seed node is dropped in the second
+        // round.
         let gone: Vec<_> = nodes.drain(round..round + 3).collect();
         drop(gone);
         let seeds = nodes[round].addresses().await.unwrap();

@@ -319,7 +319,7 @@ async fn a_forgery_that_comes_first_does_not_suppress_the_original() {
         }
     })
     .await;
-    // The author's next number, with the attacker's content.
+    // Use the author's next sequence number, but the attacker's content.
     let mut forged = copy;
     forged[48] += 1;
     forged[56] += 1;
@@ -346,7 +346,7 @@ async fn a_flood_of_connections_is_bounded() {
     for _ in 0..8 {
         attackers.push(Attacker::start(&victim, "t").await);
     }
-    // The ninth is refused, so it never receives our subscription.
+    // The ninth peer is refused, so it never receives our subscription.
     let ninth = tokio::time::timeout(Duration::from_secs(2), Attacker::start(&victim, "t")).await;
     assert!(ninth.is_err());
     assert_eq!(victim.status().await.unwrap().connections.len(), 8);

@@ -1,4 +1,4 @@
-//! Messages that don't fit in an envelope: announced by hash and pulled on demand.
+//! Messages too large to gossip inline: they are announced by hash and pulled on demand.
 
 use std::time::Duration;
 
@@ -149,7 +149,7 @@ async fn false_references_cost_their_message_alone() {
         no_reference,
         vec![0x61, b'x'],
     ];
-    // Use a single incarnation of the author.
+    // Give all envelopes the same incarnation number, as if the author never restarted.
     let incarnation = header(1).incarnation;
     for (number, payload) in (1..).zip(&payloads) {
         let header = Header { incarnation, ..header(number) };
@@ -180,7 +180,7 @@ async fn false_references_cost_their_message_alone() {
     assert!(matches!(event, Event::Undecodable { number: 4, .. }), "{event:?}");
     let event = next().await;
     assert!(matches!(&event, Event::Message(message) if message.value == "x"), "{event:?}");
-    // A false reference to a blob doesn't make its owner delete it.
+    // A message with a bogus reference to a stored blob doesn't make the node delete that blob.
     assert!(matches!(target.blobs().status(&held), BlobStatus::Complete { .. }));
     shutdown(vec![target]).await;
 }

@@ -1,6 +1,7 @@
 //! Real swarms on loopback: adapters, discovery, back-pressure, shutdown.
 //!
-//! Tests run in real time, so every wait is for a condition, with a deadline only a bug reaches.
+//! Tests run in real time, so they wait for conditions instead of sleeping, with timeouts long
+//! enough that only a bug triggers them.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![expect(clippy::disallowed_methods, reason = "the attacker's task ends with the test")]

@@ -51,7 +51,7 @@ fn name(text: &str) -> Name {
 async fn dnsaddr_records_lead_to_nodes() {
     let first = builder("txt").spawn().await.unwrap();
     let address = first.addresses().await.unwrap().remove(0);
-    // The name refers to another, which has a malformed record next to the valid one.
+    // The DNS name points to a second name, which has one malformed record and one valid record.
     let (_server, dns) = dns_server(vec![
         ("_dnsaddr", RData::TXT(TXT::new(vec!["dnsaddr=/dnsaddr/deeper.mesh.example".into()]))),
         ("_dnsaddr.deeper", RData::TXT(TXT::new(vec!["dnsaddr=/ip4/300.0.0.1/tcp/1".into()]))),
@@ -93,7 +93,7 @@ async fn srv_records_lead_to_nodes() {
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn all_addresses_of_a_host_name_are_dialed() {
-    // Nodes without a connection target don't dial peers that they only discover.
+    // With `target_peers` at 0, nodes don't dial peers that they merely discover.
     let start = |host: u8, port: u16| {
         let node = builder("hosts").listen([format!("/ip4/127.0.77.{host}/tcp/{port}")]);
         node.configure(|config| config.limits.target_peers = 0)
@@ -132,7 +132,7 @@ fn has_lan() -> bool {
     const MULTICAST: u32 = 0x1000;
     let usable = |flags: u32| flags & (UP | LOOPBACK | MULTICAST) == UP | MULTICAST;
     let up = interfaces.filter_map(flags).any(usable);
-    // It also needs an address, or the kernel has no multicast route and sends nothing.
+    // The interface also needs an address, or the kernel has no multicast route and sends nothing.
     let socket = std::net::UdpSocket::bind("0.0.0.0:0");
     up && socket.is_ok_and(|socket| socket.send_to(b"", "224.0.0.251:9").is_ok())
 }
@@ -168,8 +168,8 @@ async fn nodes_on_one_network_find_their_own_mesh_by_mdns() {
         let builder = Node::builder(Preset::Lan).mesh(mesh);
         builder.configure(|config| config.limits.target_peers = target).spawn()
     };
-    // The stranger has no listeners, so it must dial the two nodes that it is to find. Finding the
-    // first proves that it receives mDNS.
+    // `stranger` belongs to another mesh and has no listeners, so it must dial the two nodes of its
+    // own mesh. Finding the first one proves that it receives mDNS.
     let stranger = Node::builder(Preset::Lan).mesh(&theirs).configure(|config| {
         config.limits.target_peers = 2;
         config.listen.clear();
@@ -179,8 +179,9 @@ async fn nodes_on_one_network_find_their_own_mesh_by_mdns() {
     finds(&stranger, &first).await;
     let nodes = vec![start(&ours, 16).await.unwrap(), start(&ours, 16).await.unwrap()];
     all_know_all(&nodes).await;
-    // Our nodes' announcements reach the stranger's socket too, ahead of the second node's. A dial
-    // to our nodes would have used the free slot and finished before the second was dialed.
+    // `stranger` receives our mesh's mDNS announcements before the one from `second`. If it wrongly
+    // dialed our nodes, that dial would take its free connection slot and finish before it dials
+    // `second`.
     let second = start(&theirs, 0).await.unwrap();
     finds(&stranger, &second).await;
     assert_eq!(connections_ever(&stranger), 2, "a node dials only what carries its mesh id");

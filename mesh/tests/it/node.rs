@@ -208,7 +208,8 @@ async fn a_node_that_was_killed_and_is_back_is_heard_again() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let former = runtime.spawn(run_node()).await.unwrap();
     until("the first incarnation to be heard", || async { heard.neighbours() == 1 }).await;
-    // A restart is only detected if the previous card has arrived.
+    // A peer detects a restart only if it has received the node's member record from before the
+    // restart.
     until("the first incarnation to be known", || async {
         stays.members().await.unwrap().len() == 1
     })

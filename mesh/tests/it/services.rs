@@ -141,7 +141,7 @@ async fn a_stream_that_nobody_begins_fails_as_a_call_does() {
     let mut usual = client.call::<()>("x", &()).items().await.unwrap();
     assert_eq!(within("the end", usual.next()).await, Some(Err(none)));
     assert_eq!(within("nothing more", usual.next()).await, None);
-    // The same holds for a queued call.
+    // A streaming call that is queued behind a busy handler fails in the same way.
     let busy = Service::new().concurrency(1).stream(
         "wait",
         |_: Call<()>, mut items: Items<()>| async move {
@@ -166,7 +166,8 @@ async fn a_stream_ends_though_its_node_only_stands_still() {
     let seeds = caller.addresses().await.unwrap();
     let (freeze, frozen) = std::sync::mpsc::channel::<()>();
     let (signal, serves) = tokio::sync::oneshot::channel();
-    // A suspended machine closes no connections. This thread is its runtime.
+    // Simulate a suspended machine, which closes no connections, by running its node on a thread
+    // that can be blocked.
     let machine = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
@@ -216,7 +217,7 @@ async fn items_come_in_order_and_wait_for_their_reader() {
     let client = nodes[1].client("counter");
     let mut items = client.call::<(u64, Vec<u8>)>("count", &COUNT).items().await.unwrap();
     assert_eq!(items.next().await.unwrap().unwrap().0, 0);
-    // With no reader, the handler can only send a bounded amount ahead.
+    // While the caller doesn't read, the handler can only send a bounded number of items.
     let mut before = 0;
     until("the handler to wait", || {
         let now = sent.load(Ordering::Relaxed);
@@ -555,8 +556,8 @@ async fn large_requests_and_replies_pass_beside_small_ones() {
         async move {
             let len = if n % 4 == 0 { 1_000_000 } else { n };
             let value = ciborium::Value::Bytes(vec![n as u8; len]);
-            // This much data may keep the node from answering probes. It is then briefly unlisted,
-            // and calls wait.
+            // This much data may keep the node from answering liveness probes. It then briefly
+            // drops out of the instance list, and calls wait.
             let call = client.call::<ciborium::Value>("echo", &value);
             let hedged = call.idempotent().hedge(Hedge::After(Duration::from_secs(30)));
             let echoed = hedged.deadline(Duration::from_secs(60)).await;

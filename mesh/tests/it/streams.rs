@@ -198,8 +198,8 @@ async fn a_peer_has_so_many_streams_and_no_more() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_is_known_need_not_be_connected() {
-    // A line topology with no further dialing: the ends know each other from the roster but are
-    // usually not connected yet.
+    // A line topology with no further dialing: the two outer nodes know each other from the member
+    // list but are usually not connected yet.
     let middle = builder("streams dial").spawn().await.unwrap();
     let seeds = middle.addresses().await.unwrap();
     let mut ends = Vec::new();
@@ -251,7 +251,8 @@ async fn many_names_leave_a_node_a_member() {
     let second = builder("streams many").seeds(first.addresses().await.unwrap());
     let second = second.spawn().await.unwrap();
     all_know_all(&[first.clone(), second.clone()]).await;
-    // The first is announced under its own name; the last doesn't fit.
+    // The first stream name is announced as its own protocol. The last one doesn't fit in the
+    // identify message.
     for n in [0, 59] {
         echo(taken.remove(n.min(taken.len() - 1)));
         let stream = within("a stream", second.open_stream(first.id(), &name(n))).await.unwrap();

@@ -4,7 +4,7 @@ use std::{future::Future, time::Duration};
 
 use aether_mesh::{Builder, Multiaddr, Node, Preset};
 
-/// A deadline that only a bug reaches.
+/// A timeout long enough that only a bug triggers it.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Awaits a future, and panics with `what` on timeout.

@@ -65,7 +65,7 @@ async fn bursts_of_large_messages_never_silence_a_pair() {
     let topic = nodes[0].topic::<String>("t").await.unwrap();
     let mut reader = nodes[1].topic::<String>("t").await.unwrap().subscribe().await.unwrap();
     within("a reader", topic.wait_for_neighbours(1)).await;
-    // Just under the message limit, where the read buffer's growth steps once broke streams.
+    // Regression test: messages just under the size limit broke streams when the read buffer grew.
     let large = "x".repeat(60_000);
     let published = async {
         for _ in 0..300 {
@@ -89,7 +89,8 @@ async fn bursts_of_many_messages_never_silence_a_pair() {
     let topic = nodes[0].topic::<u64>("t").await.unwrap().express();
     let mut reader = nodes[1].topic::<u64>("t").await.unwrap().subscribe().await.unwrap();
     within("a reader", topic.wait_for_neighbours(1)).await;
-    // 2,000 envelopes a second for some seconds: gossip about them once outgrew its own limit.
+    // Regression test: at 2,000 envelopes a second for several seconds, the gossip messages
+    // announcing them exceeded the size limit.
     let published = async {
         let mut ticks = tokio::time::interval(Duration::from_millis(5));
         for n in 0..8_000 {
@@ -263,7 +264,7 @@ async fn programs_that_share_a_node_hear_each_other_and_not_themselves() {
         assert_eq!(within("a message", others.next()).await.unwrap().number, number);
     }
     assert_eq!(topic.neighbours(), 0);
-    // A later peer also receives them, without duplicates for local subscribers.
+    // A peer that joins later also receives the messages, and local subscribers get no duplicates.
     let later = builder("shared").seeds(node.addresses().await.unwrap()).spawn().await.unwrap();
     let remote = later.topic::<String>("t").await.unwrap();
     let mut reader = remote.subscribe().await.unwrap().with_echo();
@@ -294,7 +295,7 @@ async fn who_is_read_at_its_own_node_alone_does_not_wait_for_others() {
         within("room", topic.publish(&vec![2; 5_000])).await.unwrap();
         assert_eq!(within("a message", reader.next()).await.unwrap().number, published + n);
     }
-    // The latest messages are retained for later peers.
+    // The latest messages are retained for peers that join later.
     let later = builder("alone").seeds(node.addresses().await.unwrap()).spawn().await.unwrap();
     let mut late = later.topic::<Vec<u8>>("t").await.unwrap().subscribe().await.unwrap();
     let first = within("a message", late.next()).await.unwrap().number;

@@ -199,7 +199,7 @@ impl Subject for Mesh {
 fn world(mut run: Run, limits: &Limits, lying: bool) -> (World<Mesh>, Mesh, NodeId) {
     let scenario = Scenario::draw(&mut run.draw, limits);
     let nodes = scenario.nodes;
-    // Neither the admins nor the first of the members.
+    // The Byzantine node is never one of the two admins, nor the first ordinary member.
     let liar = lying.then(|| NodeId(3 + run.draw.below(nodes - 3)));
     let revoked = NodeId(2);
     let mesh = Mesh::new(nodes, liar);
@@ -208,7 +208,8 @@ fn world(mut run: Run, limits: &Limits, lying: bool) -> (World<Mesh>, Mesh, Node
     world.invariant("only what an admin revoked is cut", move |world| {
         for (node, event) in world.observed() {
             match event {
-                // The revoked node receives no renewals.
+                // The revoked node may disconnect anyone, since it doesn't receive its peers'
+                // renewed memberships.
                 Event::Cut(peer) if *peer != revoked && *node != revoked => {
                     return Err(format!("{node} cuts {peer}, which nobody revoked"));
                 }
@@ -244,7 +245,7 @@ impl Mesh {
         })
     }
 
-    /// Whether every honest node except `but` is a full member, and known as such to all others.
+    /// Whether every honest node except `but` is a full member, and all the others know that.
     fn all_are_renewed(&self, world: &World<Self>, but: NodeId) -> bool {
         let but = self.key(but);
         let nodes = || self.honest(world).filter(|control| control.own().1.peer != but);
@@ -284,7 +285,7 @@ fn revocations_reach_everybody_and_members_are_renewed() {
         let honest: Vec<NodeId> =
             (0..mesh.keys.len()).map(NodeId).filter(|node| mesh.is_honest(*node)).collect();
         world.run_for(at);
-        // Submit it to a running node, or it would be lost.
+        // Submit the revocation to a running node, or it would be lost.
         let target = honest.iter().copied().find(|node| world.node(*node).is_some());
         world.command(target.expect("one is down at a time"), Command::Revoke(revoked));
         world.run_until(heals + Duration::from_secs(10));

@@ -1,6 +1,6 @@
-//! Blob simulation: nodes fetch one blob from each other despite broken connections, crashes,
-//! partial holders, slow links and Byzantine providers. Hashes are modelled: a group's bytes
-//! identify it.
+//! Blob simulation: nodes fetch one blob from each other despite broken connections, crashes, peers
+//! with partial copies, slow links and Byzantine providers. There is no real hashing: the bytes of
+//! each chunk group identify that group.
 
 mod byzantine;
 mod checks;
@@ -28,9 +28,9 @@ type Node = Mixed<Host, Byzantine>;
 enum Role {
     /// Holds the whole blob.
     Seed,
-    /// Holds these groups, including the last, and fetches no more.
+    /// Holds these chunk groups, which include the blob's last one, and fetches no more.
     Partial(Ranges),
-    /// Starts with the groups on its disk and fetches the rest.
+    /// Starts with the chunk groups on its disk and fetches the rest.
     Leech,
     Byzantine(Attack),
 }
@@ -151,7 +151,7 @@ impl Subject for Blobs {
     }
 }
 
-/// Draws a blob and the nodes' roles, with at least one seed and one leech.
+/// Randomly generates a blob and the nodes' roles, with at least one seeder and one downloader.
 fn draw_roles(run: &mut Run, nodes: usize, lies: bool) -> (Blob, Vec<Role>) {
     let blob = Blob::draw(&mut run.draw);
     let mut roles = vec![Role::Seed, Role::Leech];
@@ -196,7 +196,7 @@ fn readers(world: &mut World<Blobs>, subject: &Blobs, until: Time) {
     }
 }
 
-/// After arbitrary faults heal, every leech has the blob, despite any Byzantine nodes.
+/// After arbitrary faults heal, every downloader has the blob, despite any Byzantine nodes.
 #[test]
 fn hostile() {
     let demanded = [
@@ -223,8 +223,8 @@ fn hostile() {
     });
 }
 
-/// Without faults or Byzantine nodes, nothing is requested twice except in the endgame, no peer is
-/// blamed, and several providers share the load.
+/// Without faults or Byzantine nodes, nothing is requested twice except near the end of a download,
+/// no peer is penalized, and several providers share the load.
 #[test]
 fn calm() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "blobs::calm");

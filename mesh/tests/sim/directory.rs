@@ -1,5 +1,5 @@
-//! Directory simulation: nodes, each with a roster, serve, drain, stop, crash and restart, with and
-//! without a Byzantine node among them.
+//! Service directory simulation. Nodes run the membership protocol and serve, drain, stop, crash
+//! and restart, with and without a Byzantine node among them.
 
 mod byzantine;
 mod checks;
@@ -70,7 +70,8 @@ struct Services {
     liar: Option<NodeId>,
     /// Milliseconds between two Byzantine actions.
     pace: u64,
-    /// Whether the world connects nodes; if not, all are connected from the start.
+    /// Whether the simulator establishes connections. If not, all nodes are connected from the
+    /// start.
     connects: bool,
 }
 
@@ -91,7 +92,7 @@ impl Services {
         (0..self.keys.len()).map(NodeId).filter(|node| Some(*node) != self.liar)
     }
 
-    /// Returns the instances that one node lists for another.
+    /// Returns the service instances of one node, as listed in another node's directory.
     fn listed<'a>(
         &self,
         world: &'a World<Self>,
@@ -193,7 +194,7 @@ impl Subject for Services {
     fn output(&self, at: At, output: Output, effects: &mut Effects<Self>) {
         match output {
             Output::Send { to, packet } => {
-                // Records may name nonexistent nodes; the failure needn't be reported.
+                // Announcements may name nonexistent nodes. Packets to those are dropped silently.
                 if let Some(to) = self.ids.get(&to) {
                     effects.send(*to, packet.encode());
                 }
@@ -346,7 +347,8 @@ fn ends_in_time() {
             };
             let from = world.now();
             world.eventually("it is gone", within, |world| subject.all_agree(world));
-            // Without the roster, the last announcement would last longer.
+            // Without the failure detector, the instance would stay listed until its last
+            // announcement expired.
             if what > 1 && world.now().since(from) < config.ttl / 2 {
                 world.sometimes("death noticed by the roster");
             }
@@ -358,7 +360,8 @@ fn ends_in_time() {
     });
 }
 
-/// Uses limits that honest nodes alone nearly reach, and a Byzantine node that invents nodes.
+/// Uses limits so low that the honest nodes nearly reach them, and a Byzantine node that announces
+/// fake nodes.
 #[test]
 fn bounds() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "directory::bounds");

@@ -1,5 +1,5 @@
-//! Finder simulation: many nodes, some of which hold the wanted blob; gossip that reaches all or
-//! nearly all; and one flooding node.
+//! Blob lookup simulation. Some of many nodes hold the wanted blob, gossip reaches all or nearly
+//! all nodes, and one node floods the others with queries.
 
 mod byzantine;
 
@@ -179,7 +179,7 @@ fn few_of_many_answer() {
             _ => "many holders",
         });
         world.command(NodeId(0), (blob(1), enough));
-        // At most five slots with this few nodes, plus a round trip.
+        // With this few nodes, a lookup takes at most five reply time slots plus a round trip.
         world.run_for(subject.config.slot * 5 + Duration::from_millis(300));
         let seen = seen.borrow();
         let wanted = usize::from(enough).min(holders);

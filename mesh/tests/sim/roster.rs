@@ -1,4 +1,5 @@
-//! The roster: nodes that monitor each other, with and without a Byzantine member.
+//! Membership simulation: nodes monitor each other for failures, with and without a Byzantine
+//! member.
 
 mod byzantine;
 
@@ -37,7 +38,8 @@ struct Members {
     keys: Vec<SecretKey>,
     ids: BTreeMap<PublicKey, NodeId>,
     liar: Option<NodeId>,
-    /// Whether the world connects nodes; if not, all are connected from the start.
+    /// Whether the simulator establishes connections. If not, all nodes are connected from the
+    /// start.
     connects: bool,
 }
 
@@ -117,7 +119,8 @@ impl Subject for Members {
                 effects.send(self.ids[&to], Frame::Roster(message).encode());
             }
             Output::Joined(_) => effects.sometimes("member joined"),
-            // Only a suspicion makes a node sign this many cards in one incarnation.
+            // A node only re-signs its member record this often between restarts to refute a
+            // suspicion.
             Output::Updated(card) if card.revision > 2 => effects.sometimes("suspicion refuted"),
             Output::Updated(_) => effects.sometimes("card updated"),
             Output::Left { peer, farewell } => {
@@ -152,8 +155,8 @@ impl Subject for Members {
     }
 }
 
-/// Builds a world of rosters in which only the Byzantine node may forge cards, and no member may be
-/// removed by a forged leave announcement.
+/// Builds a membership simulation with two invariants: only the Byzantine node may forge member
+/// records, and a forged leave announcement never removes a member.
 fn world(mut run: Run, limits: &Limits, lying: bool) -> (World<Members>, Members) {
     let scenario = Scenario::draw(&mut run.draw, limits);
     let liar = lying.then(|| NodeId(run.draw.below(scenario.nodes)));
@@ -196,8 +199,8 @@ impl Members {
         Ok(())
     }
 
-    /// Whether every honest node that is up and staying lists exactly the other such nodes,
-    /// ignoring the Byzantine one.
+    /// Whether the honest nodes that are running and not leaving all list exactly each other as
+    /// members. The Byzantine node is ignored.
     fn all_know_all(&self, world: &World<Self>) -> bool {
         let staying = |node: &NodeId| {
             let roster = world.node(*node).and_then(Node::honest);
@@ -213,7 +216,7 @@ impl Members {
         })
     }
 
-    /// Whether every honest node has the latest card of every other.
+    /// Whether every honest node has the latest member record of every other honest node.
     fn all_cards_are_last(&self, world: &World<Self>) -> bool {
         let rosters = || self.honest().filter_map(|node| world.node(node)?.honest());
         rosters().all(|roster| {
@@ -234,8 +237,9 @@ fn nobody_removed(world: &World<Members>, members: &Members) -> Result<(), Strin
     removed.map_or(Ok(()), |(node, event)| Err(format!("{node} observes {event:?}")))
 }
 
-/// Time allowed for detection: a second for connections to break and one to form, the probes, and
-/// Lifeguard's extended timeouts on a node that considers itself partitioned.
+/// Time allowed for failure detection. It covers a second for connections to break, a second for
+/// them to form, the probes, and the longer timeouts (as in Lifeguard) of a node that suspects that
+/// it is partitioned.
 const DETECTION_TIME: Duration = Duration::from_secs(90);
 
 /// With bounded latency and loss no live node is removed, whatever a Byzantine node sends.
@@ -265,8 +269,8 @@ fn steady() {
     });
 }
 
-/// Arbitrary faults, then healing: the rosters converge and stay converged, and failed or departed
-/// nodes are detected.
+/// Arbitrary faults, then healing: the member lists converge and stay converged, and failed or
+/// departed nodes are detected.
 #[test]
 fn hostile() {
     let demanded = [

@@ -13,7 +13,7 @@ fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Returns a load of idempotent calls to any instance, each with a one-second deadline.
+/// Returns a workload of idempotent calls to any instance, each with a one-second deadline.
 fn load(per_second: u64) -> Load {
     Load {
         gap: Duration::from_micros(1_000_000 / per_second),
@@ -73,13 +73,14 @@ fn a_breaker_opens_and_closes_by_itself() {
         cluster.servers[sick].behavior = behavior;
         let before = cluster.failed;
         share(&mut cluster, Duration::from_secs(5));
-        // The first timeouts can make a silent server too costly to receive the remaining calls
-        // needed to open its breaker.
+        // After its first timeouts, the balancer may avoid an unresponsive server so much that it
+        // never fails enough calls to open its circuit breaker.
         let silent = behavior == Behavior::Silent;
         assert!(silent || breaker(&cluster) != BreakerState::Closed, "{behavior:?}");
         let broken = share(&mut cluster, Duration::from_secs(15));
         assert!(broken < 0.02, "{broken} of the calls went to the broken one");
-        // Failures only cost retries. Only a silent server loses the calls sent to it.
+        // Failed attempts are retried elsewhere. Calls only fail if they time out on an
+        // unresponsive server.
         let failed = cluster.failed - before;
         assert!(failed <= if silent { 60 } else { 10 }, "{failed} failed of {behavior:?}");
         cluster.servers[sick].behavior = Behavior::Serves;

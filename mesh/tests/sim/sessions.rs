@@ -1,7 +1,7 @@
 //! Session simulation: a caller against a server, and each against a Byzantine peer.
 //!
-//! Pipes deliver bytes in random pieces at random times, so every possible race occurs between
-//! cancellations, deadlines, grants and refusals. Every run must satisfy:
+//! The simulated streams deliver bytes in random chunks at random times, so every possible race
+//! occurs between cancellations, deadlines, credit grants and refusals. Every run must satisfy:
 //!
 //! - each call ends exactly once on each side, with no output after that;
 //! - replies are complete and items in order, byte for byte, or the call failed;
@@ -75,7 +75,7 @@ impl Pipe {
         self.unsent.iter().map(Frame::weight).sum()
     }
 
-    /// Writes up to `frames` frames, and returns their weight.
+    /// Writes up to `frames` frames, and returns the sum of their `weight()`.
     fn write(&mut self, frames: usize) -> usize {
         let mut bytes = Vec::new();
         let frames = frames.min(self.unsent.len());

@@ -1,4 +1,5 @@
-//! Topics: outbox, inbox and budget of several nodes, with and without a Byzantine one.
+//! Pub/sub simulation: the outboxes, inboxes and rate limits of several nodes, with and without a
+//! Byzantine node.
 
 mod byzantine;
 mod checks;
@@ -49,11 +50,11 @@ enum Event {
 
 #[derive(Clone, Debug)]
 struct Topics {
-    /// The nodes' setups, which differ in the key.
+    /// The configuration of each node. Only the keys differ.
     setups: Vec<Setup>,
     ids: BTreeMap<PublicKey, NodeId>,
     liar: Option<NodeId>,
-    /// Whether the world connects nodes; if not, neighbours are set at the start.
+    /// Whether the simulator establishes connections. If not, neighbours are set at the start.
     connects: bool,
 }
 
@@ -81,7 +82,8 @@ impl Topics {
         self.setups[node.0].key.public()
     }
 
-    /// The topology is a ring with two-step shortcuts, so one Byzantine node can't partition it.
+    /// Nodes form a ring, and each is also linked to the nodes two steps away, so one Byzantine
+    /// node can't partition the network.
     fn are_neighbours(&self, a: NodeId, b: NodeId) -> bool {
         let (nodes, distance) = (self.setups.len(), a.0.abs_diff(b.0));
         a != b && distance.min(nodes - distance) <= 2
@@ -206,7 +208,8 @@ fn only_liars_banned(world: &World<Topics>, liar: Option<NodeId>) -> Result<(), 
     Ok(())
 }
 
-/// A Byzantine node may skip its own numbers.
+/// Checks that no messages are reported as missed, except from the Byzantine node, which may skip
+/// its own sequence numbers.
 fn nothing_missed(world: &World<Topics>, liar: Option<NodeId>) -> Result<(), String> {
     for (node, event) in world.observed() {
         if let Event::Delivered(summary, 1..) = event
@@ -264,7 +267,8 @@ impl Harness {
         }
     }
 
-    /// Whether all outboxes are empty and every honest node has settled all others' messages.
+    /// Whether all outboxes are empty and every honest node has caught up with the messages of all
+    /// the others.
     fn is_settled(&self, world: &World<Topics>) -> bool {
         let nodes = || world.nodes().filter_map(|(id, node)| Some((id, node.honest()?)));
         let topics = self.subject.setups[0].topics;
@@ -338,7 +342,8 @@ fn bad_network() {
     });
 }
 
-/// A node partitioned for long while others publish misses nothing that they still cache.
+/// A node that is partitioned for a long time later receives every message that the publishers
+/// still have cached.
 #[test]
 fn away() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "topics::away");

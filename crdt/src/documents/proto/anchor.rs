@@ -11,8 +11,8 @@
 //! | 20 | the object, unless it is the root: number, actor |
 //! | 20 | the element, if any: number, actor |
 //!
-//! Integers are big endian. Anchors are shared in presence and links, so they are untrusted input:
-//! malformed bytes fail to decode, and an anchor that refers to nothing has no
+//! Integers are big endian. Anchors are shared in presence updates and links, so they are untrusted
+//! input: malformed bytes fail to decode, and an anchor that refers to nothing has no
 //! [position](super::view::View::position).
 
 use aether_core::wire::{Reader, WireError, Writer};

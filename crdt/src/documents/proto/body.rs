@@ -2,14 +2,15 @@
 //!
 //! There are three invariants.
 //!
-//! First, every change in the document, local or remote, satisfies rules A and B. Second, a saved
-//! document can be loaded, with the same heads and values. Third, a panic inside Automerge
-//! invalidates only this body ([`Broken`]); a new one can be built from the document's changes.
+//! First, every change in the document, local or remote, satisfies the encoding rules (A) and the
+//! causal rules (B). Second, a saved document can be loaded, with the same heads and values. Third,
+//! a panic inside Automerge invalidates only this `Body` ([`Broken`]); a new one can be built from
+//! the document's changes.
 //!
-//! The index may be ahead of the state. A remote change is validated on arrival ([`Body::take`])
-//! but applied in a batch ([`Body::apply`]), since Automerge fully traverses each object that a
-//! batch touches. Validation depends only on a change's closure, so this doesn't affect a local
-//! change made in the meantime on the applied state.
+//! The index may be ahead of the Automerge state. A remote change is validated on arrival
+//! ([`Body::take`]) but applied later in a batch ([`Body::apply`]), since Automerge fully traverses
+//! each object that a batch touches. Validation depends only on a change's transitive dependencies,
+//! so unapplied changes don't affect a local change made in the meantime.
 //!
 //! Local edits are pending operations in an open transaction. They are visible immediately and
 //! become one change when [committed](Body::commit). Until then the calls are recorded: Automerge
@@ -124,7 +125,7 @@ impl Body {
         Self { core, indexed: OnceLock::new(), ..Self::new(settings) }
     }
 
-    /// Returns the settings that the body was opened with.
+    /// Returns the settings that the document was opened with.
     pub const fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -150,8 +151,8 @@ impl Body {
         matches!(self.core, Core::Broken) || matches!(self.indexed.get(), Some(Err(Broken)))
     }
 
-    /// Validates a change against rules A and B and accepts it. It becomes visible after the next
-    /// [`apply`](Self::apply). A duplicate is accepted without effect.
+    /// Validates a change's encoding (rules A) and references (rules B), and accepts it. It becomes
+    /// visible after the next [`apply`](Self::apply). A duplicate is accepted without effect.
     ///
     /// `covers` returns whether a dependency is in the causal past of the entry that carries the
     /// change. See [`Index::judge`](super::Index::judge).
@@ -165,8 +166,8 @@ impl Body {
         if let Some(last_op) = last_op {
             self.accepted_op = self.accepted_op.max(last_op);
             self.touched.add(&change);
-            // The encoding is canonical, so Automerge can decode it. Otherwise the document would
-            // be missing a change that the index has, and is unusable.
+            // The encoding is canonical, so Automerge can decode it. If decoding fails anyway, the
+            // document lacks a change that the index has, and becomes unusable.
             match guarded(|| automerge::Change::try_from(bytes)) {
                 Ok(Ok(change)) => self.accepted.push(change),
                 _ => self.core = Core::Broken,
@@ -208,7 +209,7 @@ impl Body {
         before.diff(self)
     }
 
-    /// Returns the patches from an earlier body of this document to this one.
+    /// Returns the patches that turn `earlier`, an older instance of this document, into this one.
     ///
     /// # Panics
     /// If there are accepted changes that haven't been applied.
@@ -219,7 +220,7 @@ impl Body {
         Baseline::in_view(&before, touched)?.diff(self)
     }
 
-    /// Takes the document out, leaving the body broken until it is put back.
+    /// Moves the Automerge document out of `self`, which counts as broken until it is put back.
     fn take_document(&mut self) -> Result<Box<Automerge>, Broken> {
         match std::mem::replace(&mut self.core, Core::Broken) {
             Core::Idle(document) => Ok(document),
@@ -231,8 +232,8 @@ impl Body {
     /// Commits the pending edits as one change, or returns `None` if there are none. `time` is in
     /// seconds since the Unix epoch.
     ///
-    /// The change is validated against rules A and B like a remote one. The checks in edits should
-    /// rule out a violation. If one occurs, all pending edits are rolled back, which costs as much
+    /// The change is validated like a remote one. The checks made during each edit should prevent a
+    /// failure. If validation fails anyway, all pending edits are rolled back, which costs as much
     /// as reapplying all changes of the document.
     pub fn commit(&mut self, time: u64) -> Result<Option<Committed>, CommitError> {
         match &self.core {
@@ -267,7 +268,7 @@ impl Body {
         }
     }
 
-    /// Takes the open transaction out, leaving the body broken until `core` is restored.
+    /// Moves the open transaction out of `self`, which counts as broken until `core` is restored.
     fn take_transaction(&mut self) -> Result<OwnedTransaction, Broken> {
         match std::mem::replace(&mut self.core, Core::Broken) {
             Core::Open(tx) => Ok(*tx),
@@ -316,7 +317,7 @@ impl Body {
             let (hash, bytes) = (ChangeHash(change.hash().0), change.raw_bytes().to_vec());
             Some((actor, Committed { hash, bytes }))
         };
-        // Accepted changes have 16-byte actors (A1).
+        // Validation ensures that every actor id has 16 bytes (rule A1).
         Ok(changes.into_iter().filter_map(own).collect())
     }
 

@@ -16,7 +16,7 @@ use super::{ActorId, Kind};
 /// The character that represents a block when a text is read as a string.
 pub const PLACEHOLDER: char = '\u{fffc}';
 
-/// An operation id. Ordered as in documents: by number, then by actor.
+/// An operation id. Ordered as in Automerge: by counter, then by actor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OpRef {
     /// The operation's number.
@@ -134,7 +134,7 @@ pub enum Scalar {
     Str(String),
     Bytes(Vec<u8>),
     /// The initial value plus all increments, including concurrent ones. Reading is linear in the
-    /// number of increments, so use a counter of the space for frequent counting.
+    /// number of increments, so use the space's standalone `Counter` type for frequent counting.
     Counter(i64),
     /// Milliseconds since the Unix epoch.
     Timestamp(i64),
@@ -172,7 +172,8 @@ impl Scalar {
         }
     }
 
-    /// Returns a lower bound on the encoded size, which raises the row limit of A3.
+    /// Returns a lower bound on the encoded size. Under rule A3, a change with more bytes may have
+    /// more operations.
     pub(super) const fn bytes(&self) -> usize {
         match self {
             Self::Null | Self::Boolean(_) => 0,
@@ -232,7 +233,7 @@ impl Node {
         }
     }
 
-    /// Converts to content, leaving an object empty.
+    /// Converts to `Content`. An object becomes an empty object of the same kind.
     pub(super) fn to_shallow(&self) -> Content {
         match self {
             Self::Scalar(value) => Content::Scalar(value.clone()),
@@ -263,7 +264,7 @@ impl Kind {
 }
 
 /// A scalar, or an object with its entire content. Conflicts are resolved to the winning value.
-/// Texts have no marks, and a [`PLACEHOLDER`] for each block.
+/// Texts lose their marks, and each block becomes a [`PLACEHOLDER`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Content {
     /// A value.

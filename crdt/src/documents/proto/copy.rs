@@ -20,7 +20,8 @@ use super::{
 /// The root key under which a copy records its source.
 pub const LINK: &str = "copied_from";
 
-/// Limits per edit on non-text operations, value bytes and marks. Together they fit in one change.
+/// Limits per edit on the number of non-text operations, value bytes and marks. An edit within all
+/// these limits fits in one change.
 const MAX_STEPS: usize = 2_000;
 /// Maximum characters written per step. Each is one operation and one to four bytes.
 const MAX_CHARS: usize = 16_384;
@@ -309,7 +310,7 @@ impl Copy {
     }
 }
 
-/// Removes the template content of an object that doesn't belong in the copy.
+/// Removes whatever the template put into an object that the source doesn't have.
 fn clear(edit: &mut Edit<'_>, object: ObjId, subtree: &Subtree) -> Result<(), EditError> {
     match subtree {
         Subtree::Scalar(_) => Ok(()),

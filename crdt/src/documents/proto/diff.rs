@@ -42,7 +42,7 @@ fn myers<T: PartialEq>(old: &[T], new: &[T]) -> Option<Vec<Step>> {
     let mut reached = vec![0_usize; 2 * max + 3];
     let mut rounds = Vec::new();
     for round in 0..=max {
-        // Only the middle has been written so far, so the rest isn't saved.
+        // Save only the diagonals in the middle, since the others haven't been written yet.
         rounds.push(reached[max + 1 - round..=max + 1 + round].to_vec());
         for diagonal in (max + 1 - round..=max + 1 + round).step_by(2) {
             let down = diagonal == max + 1 - round
@@ -66,7 +66,7 @@ fn backtrack(rounds: &[Vec<usize>], old: usize, new: usize) -> Vec<Step> {
     let (mut x, mut y) = (old, new);
     let mut steps: Vec<Step> = Vec::new();
     for (round, reached) in rounds.iter().enumerate().skip(1).rev() {
-        // The diagonal x - y, in a row that starts at -round.
+        // The index of diagonal `x - y` in this round's array, which starts at diagonal `-round`.
         let diagonal = (x + round).wrapping_sub(y);
         let at = |diagonal: usize| reached.get(diagonal).copied().unwrap_or(0);
         let down = diagonal == 0

@@ -1,14 +1,14 @@
 //! Drafts: branches of a document that stay private until they are merged.
 //!
-//! A draft is a separate body, forked from the document at some version. Its edits become changes
-//! that depend on that version, in an actor slot reserved for the draft. Merging publishes exactly
-//! these changes.
+//! A draft is a separate in-memory document, forked from the original at some version. Its edits
+//! become changes that depend on that version, written under an actor id reserved for the draft.
+//! Merging publishes exactly these changes.
 //!
 //! *Invariant*: merging a draft has the same result as if another author had made its edits on the
 //! base version, concurrently with everything written since, and only published them now.
 //!
 //! The usual rules for concurrent writes apply: text merges character by character, one of two
-//! values under a key wins, and so on. Rules B depend only on a change's causal past, so the
+//! values under a key wins, and so on. Validation depends only on a change's causal past, so the
 //! document accepts every change that the draft accepted.
 //!
 //! *Cost*: creating a draft copies the document in memory. From an older version it reapplies that
@@ -43,7 +43,8 @@ pub struct Draft {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MergeError {
-    /// The base version is no longer effective: an author forked or was removed.
+    /// The base version contains changes that were invalidated, because their author forked its
+    /// feed or was removed.
     #[error("the draft's base version is no longer part of the document: create a new draft")]
     Base,
     /// The draft's edits can't be committed.
@@ -52,8 +53,9 @@ pub enum MergeError {
 }
 
 impl Draft {
-    /// Forks a body that has no pending edits or unapplied changes. Returns `None` if the version
-    /// is unknown. The draft has no actor of its own until it is [given one](Self::write_as).
+    /// Forks `body`, which must have no pending edits or unapplied changes. Returns `None` if the
+    /// version is unknown. The draft has no actor of its own until it is [given
+    /// one](Self::write_as).
     pub(super) fn new(body: &Body, at: Option<&[ChangeHash]>) -> Result<Option<Self>, Broken> {
         let Some(body) = body.fork(at)? else { return Ok(None) };
         let (base, wall) = (body.heads()?, Wall::default());

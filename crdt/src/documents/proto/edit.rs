@@ -2,7 +2,7 @@
 //!
 //! An [`Edit`] is atomic: if its closure fails, nothing changes. Its writes are visible
 //! immediately, become part of the next local change, and are reported as patches. Writes that
-//! would violate rules A or B are rejected before they reach Automerge:
+//! other replicas would reject as invalid are refused before they reach Automerge:
 //!
 //! | rejected | reason |
 //! |---|---|
@@ -44,7 +44,7 @@ pub enum EditError {
     /// The object is of another kind, or doesn't support this kind of key or index.
     #[error("wrong object type for this operation")]
     WrongType,
-    /// The value isn't a counter, or conflicts with a value that isn't.
+    /// The value isn't a counter, or one of its concurrent values isn't.
     #[error("the value is not a counter")]
     NotACounter,
     /// An index is past the end or within a character, or a mark's range is empty.
@@ -96,8 +96,8 @@ pub struct Edit<'a> {
 impl Body {
     /// Edits the document atomically. The edit is pending until the next [`commit`](Self::commit).
     ///
-    /// If `edit` fails or panics, it is rolled back and the earlier pending edits are replayed, at
-    /// their original cost. A panic is propagated to the caller.
+    /// If `edit` fails or panics, it is rolled back and the earlier pending edits are replayed,
+    /// which takes as long as they originally did. A panic is propagated to the caller.
     pub fn edit<T, E: From<EditError>>(
         &mut self,
         edit: impl FnOnce(&mut Edit<'_>) -> Result<T, E>,
@@ -316,7 +316,7 @@ impl Edit<'_> {
     }
 }
 
-/// Checks a value against rule A8.
+/// Checks that a counter's initial value is within the allowed range (rule A8).
 fn check(value: &Scalar) -> Result<(), EditError> {
     match value {
         Scalar::Counter(start) if start.unsigned_abs() > MAX_COUNTER.unsigned_abs() => {

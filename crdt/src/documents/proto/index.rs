@@ -1,22 +1,25 @@
-//! An index of a document's effective changes, used to check rules B.
+//! An index of a document's valid changes, used to validate new changes against their causal past
+//! (rules B).
 //!
-//! The verdict on a change must be the same on every replica, whatever else has arrived there. The
-//! index therefore holds only facts that are immutable while their changes are effective, and
-//! checks each against the change's *past*: for every actor, the number of its changes in the
-//! closure of the dependencies. Facts outside the past are treated as absent.
+//! Every replica must reach the same verdict on a change, whatever other changes it has received.
+//! The index therefore holds only facts that can't change while their changes remain valid. It
+//! checks each fact against the change's *past*, the version vector of its transitive dependencies.
+//! Facts outside that past are treated as absent.
 //!
 //! - **Actor logs**: each actor's changes in order, with hash, last operation number and cumulative
 //!   weight. 48 bytes per change, and as much again for lookup by hash.
-//! - **Clocks**: instead of one clock per change, for each pair of actors the points at which one
-//!   observed more of the other, 8 bytes each. Two users typing concurrently add one per change.
+//! - **Clocks**: instead of a vector clock per change, the index stores, for each pair of actors,
+//!   the points at which the first saw new changes by the second. Each point takes 8 bytes. Two
+//!   users typing concurrently add one point per change.
 //! - **Rows** and **objects**: see [`rows`]. Map keys are interned.
 //!
 //! *Invariant*: [`Index::apply`] is the only writer and only takes changes accepted by
-//! [`Index::judge`], so everything in the index satisfies rules A and B. A rejected change leaves
-//! no trace.
+//! [`Index::judge`], so everything in the index has passed validation. A rejected change leaves no
+//! trace.
 //!
-//! *Cost*: computing a past takes O(actors) in the usual case that the dependencies include all
-//! heads, otherwise O(dependencies × actors × log changes). A row costs one binary search per id.
+//! *Cost*: computing a change's causal past takes O(actors) in the usual case that the dependencies
+//! include all heads, otherwise O(dependencies × actors × log changes). Checking an operation costs
+//! one binary search per id in it.
 
 pub(super) mod rows;
 
@@ -49,10 +52,10 @@ struct Entry {
 struct ActorLog {
     actor: ActorId,
     changes: Vec<Entry>,
-    /// The number of changes that count against the fragment quota.
+    /// The number of changes whose hash starts with a zero byte. Each actor has a quota for these.
     fragments: u32,
-    /// For each other actor, pairs `(own, seen)`: from this actor's change number `own` on, `seen`
-    /// changes of the other actor are in its past.
+    /// For each other actor, a list of `(own, seen)` pairs. A pair means that this actor's changes
+    /// from number `own` onwards have the other actor's first `seen` changes in their causal past.
     clock: BTreeMap<u32, Vec<(u32, u32)>>,
     rows: Rows,
 }
@@ -64,10 +67,10 @@ impl ActorLog {
     }
 }
 
-/// The facts about a document's effective changes that rules B need.
+/// The facts about a document's valid changes that are needed to validate new ones.
 ///
 /// See the [rules](super::rules) for its guarantees. Memory: at most about 32 bytes per unit of
-/// weight, plus each distinct map key.
+/// document weight, plus each distinct map key.
 #[derive(Clone, Debug, Default)]
 pub struct Index {
     logs: Vec<ActorLog>,
@@ -79,7 +82,7 @@ pub struct Index {
     has_marks: bool,
 }
 
-/// A version vector: the number of changes per actor in a closure.
+/// A version vector: the number of changes by each actor in a change's causal past.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Past(Vec<u32>);
 
@@ -111,15 +114,16 @@ pub struct Accepted {
     pub(super) deps: Vec<ChangeHash>,
     pub(super) past: Past,
     pub(super) last_op: u32,
-    /// W: the weight of the change and its past.
+    /// The total weight of the change and its causal past (`W` in the weight formula).
     pub(super) total: u64,
-    /// w: the weight of the change alone.
+    /// The weight of the change alone (`w` in the weight formula).
     pub(super) weight: u64,
     pub(super) staged: Staged,
 }
 
 impl Accepted {
-    /// Returns the document's weight at this change: that of the change and its past.
+    /// Returns the document's weight as of this change: the sum over the change and its causal
+    /// past.
     pub const fn total_weight(&self) -> u64 {
         self.total
     }
@@ -229,7 +233,8 @@ impl Index {
         self.heads.insert(hash);
     }
 
-    /// Returns the closure of `deps`, or a missing dependency as the error.
+    /// Returns the version vector of `deps` and their transitive dependencies. If a dependency is
+    /// missing, returns its hash as the error.
     pub(super) fn past(&self, deps: &[ChangeHash]) -> Result<Past, ChangeHash> {
         let mut past = Past(vec![0; self.logs.len()]);
         let mut heads = 0;
@@ -316,14 +321,16 @@ impl Index {
         Some(self.logs.get(log as usize)?.changes.last()?.hash)
     }
 
-    /// Returns the number of changes in a log, and how many count against its quota.
+    /// Returns the number of changes in an actor's log, and how many of them have a hash that
+    /// starts with a zero byte.
     pub(super) fn counts(&self, log: u32) -> (u32, u32) {
         let log = self.logs.get(log as usize);
         log.map_or((0, 0), |log| (log.changes.len() as u32, log.fragments))
     }
 }
 
-/// The state visible to an operation: the change's past and its earlier operations.
+/// The state visible to an operation: its change's causal past, and the earlier operations of that
+/// change.
 #[derive(Debug)]
 pub(super) struct View<'a> {
     pub(super) index: &'a Index,
@@ -343,7 +350,7 @@ impl View<'_> {
         self.index.logs.get(log as usize).map(|log| &log.rows)
     }
 
-    /// Returns the span that contains a row, if the row is in view.
+    /// Returns the span that contains an operation, if that operation is visible in this view.
     pub(super) fn find(&self, id: Id) -> Option<Span> {
         if self.is_own(id) {
             if id.counter - self.start_op < self.staged.extended {
@@ -377,7 +384,8 @@ impl View<'_> {
         new
     }
 
-    /// Stages a row of the change. `link` places a text insert in the ordering tree.
+    /// Stages one operation of the change. For a text insert, `link` is its place in the tree that
+    /// orders the text.
     pub(super) fn stage(&mut self, span: Span, link: Option<Link>) {
         if let Some(last) = self.staged.rows.spans.last_mut() {
             if last.continues(self.log, &span) {

@@ -8,9 +8,9 @@
 //!
 //! The tree is never traversed. Spans of inserts form a smaller tree in which each node is attached
 //! to an element of its parent. Every node stores its depth and a jump pointer to an ancestor,
-//! chosen by depth alone (Myers, *An applicative random-access stack*, IPL 1983). Two jumps of
-//! equal length combine into one, so any ancestor, including the lowest common one, is O(log spans)
-//! steps away.
+//! chosen by depth alone (Myers, *An applicative random-access stack*, IPL 1983). Two consecutive
+//! jumps of equal length combine into one longer jump, so any ancestor, including the lowest common
+//! ancestor, is O(log spans) steps away.
 //!
 //! *Invariant*: nodes of equal depth jump to equal depths. *Cost*: 16 bytes per span; a query takes
 //! O(log² spans) steps, however deep a malicious author makes the tree.
@@ -22,7 +22,7 @@ use super::index::rows::{Id, Place};
 /// A span's depth and jump pointer in the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Link {
-    /// 0 for the head, which is the root.
+    /// The depth in the tree. The root, which stands for the start of the text, has depth 0.
     depth: u32,
     /// The first element of the jump's target span.
     jump: Id,
@@ -32,7 +32,8 @@ impl Link {
     const HEAD: Self = Self { depth: 0, jump: Id::NONE };
 }
 
-/// Access to the spans of a text. The head is not a span and is never queried.
+/// Access to the spans of a text. The root, which stands for the start of the text, is not a span
+/// and is never queried.
 pub(super) trait Tree {
     /// Returns the first element and the location of the span that contains `element`.
     fn span(&self, element: Id) -> Option<(Id, Place)>;
@@ -42,12 +43,13 @@ pub(super) trait Tree {
     fn compare(&self, one: Id, other: Id) -> Ordering;
 }
 
-/// Returns the link of a node: the head, or a span given by its first element.
+/// Returns the depth and jump pointer of a node: either the root, or the span that starts at
+/// `first`.
 fn link(tree: &impl Tree, first: Id) -> Option<Link> {
     if first == Id::NONE { Some(Link::HEAD) } else { tree.link(first) }
 }
 
-/// Returns the node that contains an element. The head is its own node.
+/// Returns the tree node that contains an element. The root is a node of its own.
 fn node(tree: &impl Tree, element: Id) -> Option<Id> {
     if element == Id::NONE { Some(Id::NONE) } else { tree.span(element).map(|(first, _)| first) }
 }
@@ -64,7 +66,8 @@ fn parent(tree: &impl Tree, first: Id) -> Option<Id> {
     node(tree, origin(tree, first)?)
 }
 
-/// Computes the link of a new span after `element`; `None` if that isn't in a text.
+/// Computes the depth and jump pointer of a new span inserted after `element`. Returns `None` if
+/// `element` isn't in a text.
 pub(super) fn attach(tree: &impl Tree, element: Id) -> Option<Link> {
     let above = node(tree, element)?;
     let one = link(tree, above)?;
@@ -90,7 +93,8 @@ fn ancestor(tree: &impl Tree, mut first: Id, depth: u32) -> Option<Id> {
 /// The path to an element from the lowest common ancestor of two elements.
 #[derive(Clone, Copy)]
 struct Path {
-    /// The element at which the path exits that ancestor, or the target if it lies within it.
+    /// The element at which the path leaves the common ancestor's span, or the target element if it
+    /// lies within that span.
     exit: Id,
     /// The child span that the path continues in.
     branch: Option<Id>,
@@ -123,7 +127,8 @@ fn diverge(tree: &impl Tree, one: Id, other: Id) -> Option<(Path, Path)> {
     }
 }
 
-/// Whether an element, or the head, precedes another. `None` if one isn't in a text.
+/// Whether `one` precedes `other` in the text. Either may be the root. Returns `None` if either
+/// isn't in a text.
 ///
 /// Both must be in the same text.
 pub(super) fn is_before(tree: &impl Tree, one: Id, other: Id) -> Option<bool> {
@@ -145,7 +150,8 @@ pub(super) fn is_before(tree: &impl Tree, one: Id, other: Id) -> Option<bool> {
     })
 }
 
-/// Whether a path's target precedes the rest of the span after the path's exit.
+/// Whether the path's target comes before the elements that follow `path.exit` in the common
+/// ancestor's span.
 fn goes_first(tree: &impl Tree, path: Path) -> bool {
     let Id { log, counter } = path.exit;
     let next = Id { log, counter: counter + 1 };

@@ -1,13 +1,14 @@
 //! Rules B: validation of a change against its causal past.
 //!
-//! A change that satisfies rules A can still reference something that doesn't exist or that it may
-//! not modify. Applying it would crash Automerge, or yield a document that can be saved but not
-//! loaded. A change that violates a rule B is **void**, as is every change that depends on it. It
-//! is stored and replicated, since its entry is valid, but never applied.
+//! A change with a valid encoding (rules A) can still reference something that doesn't exist or
+//! that it may not modify. Applying it would crash Automerge, or yield a document that can be saved
+//! but not loaded. A change that violates one of the rules below is **void**, as is every change
+//! that depends on it. A void change is stored and replicated, since its log entry is valid, but
+//! never applied.
 //!
-//! *Invariant*: `judge` is a function of the change and its closure, independent of the rest of the
-//! index and of arrival order. An accepted change can be applied, saved, loaded, and read back byte
-//! for byte.
+//! *Invariant*: `judge` is a function of the change and its transitive dependencies, independent of
+//! the rest of the index and of arrival order. An accepted change can be applied, saved, loaded,
+//! and read back byte for byte.
 //!
 //! | rule | requirement |
 //! |---|---|
@@ -29,9 +30,9 @@
 //! | list | elements | insert and set, insert and make, set, make, delete, increment |
 //! | text | elements | insert a non-empty string, insert a map (a block), delete, mark |
 //!
-//! B6 doesn't require *all* visible rows at a key, since Automerge itself lists only some: in a
-//! conflict, a delete may remove just the losers. Nor does it require a row to still be visible,
-//! which concurrent writers can't know.
+//! Rule B6 doesn't require an operation to list *all* visible values at a key as its predecessors,
+//! since Automerge itself lists only some: in a conflict, a delete may remove just the losing
+//! values. Nor must a predecessor still be visible, which concurrent writers can't know.
 //!
 //! *Cost* of validation: computing the past, O(log) per id in each operation (see [`Index`]), and
 //! O(log²) per mark. Memory: 32 bytes per row that doesn't extend a span, 16 more in texts, and the
@@ -50,12 +51,13 @@ use super::{
 /// Maximum nesting depth of objects (B4). Readers recurse, so this bounds their stack usage.
 pub const MAX_DEPTH: u32 = 64;
 
-/// The reason why a change is void. [`VoidReason::rule`] gives the violated rule. Operations are
-/// indexed from zero.
+/// The reason why a well-formed change can never be applied. [`VoidReason::rule`] gives the
+/// violated rule. Operations are indexed from zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum VoidReason {
-    /// A dependency isn't an effective change of this document, or isn't in the entry's past.
+    /// A dependency isn't a valid change of this document, or isn't in the causal past of the log
+    /// entry that carries this change.
     #[error("dependency {0:?} is not a valid change in this change's causal history")]
     Dep(ChangeHash),
     /// The sequence number isn't the actor's next.
@@ -64,7 +66,7 @@ pub enum VoidReason {
     /// The actor's last change isn't a dependency.
     #[error("the change does not depend on its actor's previous change")]
     Previous,
-    /// The operation numbers don't continue from those of the past.
+    /// The operation numbers don't continue from the highest one in the change's causal past.
     #[error("unexpected first operation number {0}, expected {1}")]
     Start(u32, u32),
     /// An object doesn't exist.
@@ -91,7 +93,7 @@ pub enum VoidReason {
     /// The document would have this weight, which exceeds the limit.
     #[error("document too large: its weight would be {0}, which exceeds the limit")]
     Weight(u64),
-    /// The closure has this many actors, which exceeds the limit.
+    /// The change and its transitive dependencies have this many actors, which exceeds the limit.
     #[error("too many actors in the change's history: {0}, the limit is {MAX_LANES}")]
     Lanes(usize),
     /// Too many of the actor's changes have a hash that starts with a zero byte.
@@ -120,10 +122,10 @@ impl Index {
     /// Validates a change against rules B of the [module](self). `limit` is the space's maximum
     /// document weight.
     ///
-    /// The index must hold all non-void changes that this one depends on. `covers` returns whether
-    /// a change is in the causal past of the entry that carries this one, and is called for each
-    /// dependency in the index. Without it, a change could depend on one that its entry doesn't
-    /// cite, and be void only on replicas where that one arrives later.
+    /// The index must hold all valid changes that this one depends on. `covers` is called for each
+    /// dependency in the index, and returns whether it is in the causal past of the log entry that
+    /// carries this change. Without that check, a change could depend on one that its entry doesn't
+    /// reference, and would be rejected only on replicas where the dependency arrives later.
     pub fn judge(
         &self,
         change: &Change<'_>,
@@ -145,7 +147,7 @@ impl Index {
         let staged = Staged::default();
         let view = View { index: self, past: &past, log, actor, start_op, staged };
         let logs = change.actors.iter().map(|actor| self.log_of(actor));
-        // The author comes first, and may have no log yet.
+        // The first actor is the change's author, which may have no log in the index yet.
         let logs = std::iter::once(Some(log)).chain(logs.skip(1)).collect();
         let mut validator = Validator { change, logs, view, begin: None };
         for (place, row) in change.rows.iter().enumerate() {
@@ -157,7 +159,8 @@ impl Index {
         Ok(Accepted { validated_at, hash, actor, log, deps, past, last_op, total, weight, staged })
     }
 
-    /// Checks B2. Returns the change's sequence number.
+    /// Checks that the change directly follows its actor's previous one (rule B2). Returns the
+    /// change's sequence number.
     fn check_seq(&self, change: &Change<'_>, past: &Past, log: u32) -> Result<u32, VoidReason> {
         let (before, _) = self.counts(log);
         if change.seq != u64::from(before) + 1 {
@@ -175,7 +178,8 @@ impl Index {
         Ok(before + 1)
     }
 
-    /// Checks B9. Returns W and w.
+    /// Checks the resource limits (rule B9). Returns the document's total weight at this change,
+    /// and the change's own weight.
     fn check_weight(
         &self,
         change: &Change<'_>,
@@ -204,7 +208,7 @@ struct Validator<'a> {
     /// The log index of each actor that the change references.
     logs: Vec<Option<u32>>,
     view: View<'a>,
-    /// The begin of the open mark: its id, and the element it was inserted after.
+    /// The start of the mark that hasn't ended yet: its id, and the element it was inserted after.
     begin: Option<(Id, Id)>,
 }
 
@@ -214,7 +218,8 @@ impl Validator<'_> {
         Some(Id { log, counter: id.counter })
     }
 
-    /// Checks B4 to B8 for one operation, and stages its row for the following ones.
+    /// Checks one operation against rules B4 to B8, and stages it so that later operations can
+    /// reference it.
     fn row(&mut self, at: usize, row: &Row<'_>) -> Result<(), VoidReason> {
         let (object, Object { kind, depth }) = self.object(at, row)?;
         if !is_allowed(row, kind) {
@@ -257,7 +262,7 @@ impl Validator<'_> {
         Ok((id, object))
     }
 
-    /// Checks B5 and returns the row's location.
+    /// Checks that the referenced element exists (rule B5), and returns the operation's location.
     fn place(&mut self, at: usize, row: &Row<'_>, object: Id) -> Result<Place, VoidReason> {
         let element = match row.key {
             Key::Map(key) => return Ok(Place::Key(self.view.key(key))),
@@ -272,7 +277,8 @@ impl Validator<'_> {
         Ok(if row.insert { Place::After(element) } else { Place::In(element) })
     }
 
-    /// Checks B6 and B7. The row that inserted an element is that element's first value.
+    /// Checks the operation's predecessors, and that only counters are incremented (rules B6 and
+    /// B7). The operation that inserted an element counts as that element's first value.
     fn preds(&self, at: usize, row: &Row<'_>, object: Id, place: Place) -> Result<(), VoidReason> {
         for pred in self.change.preds(row) {
             let id = self.id(*pred).ok_or(VoidReason::Pred(at))?;
@@ -309,8 +315,9 @@ impl Validator<'_> {
     }
 }
 
-/// Whether an operation is allowed on this kind of object (B4). Rules A already ensure that inserts
-/// and marks are keyed by an element, and that the head isn't overwritten.
+/// Whether an operation is allowed on this kind of object (rule B4). The decoder has already
+/// checked that inserts and marks refer to an element, and that no operation overwrites the head of
+/// a sequence.
 fn is_allowed(row: &Row<'_>, kind: Kind) -> bool {
     let in_map = matches!(row.key, Key::Map(_));
     match (kind, row.action) {

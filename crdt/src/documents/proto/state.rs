@@ -1,5 +1,5 @@
 //! The lifecycle of a document: local edits are coalesced into changes, remote changes are applied
-//! in batches, and applied changes are removed if their entry stops being effective.
+//! in batches, and applied changes are removed if their log entry is invalidated.
 //!
 //! ```text
 //!            wake                    set_aside
@@ -8,22 +8,23 @@
 //!    +------ sleep ------+ +--- Automerge panics --> asleep
 //! ```
 //!
-//! - **Edits** are visible immediately and pending until the *flush*, which commits them as one
-//!   change for the feed. It happens [`Config::coalesce`] after the first edit, when many are
-//!   pending, or before remote changes are applied.
+//! - **Edits** are visible immediately and stay pending until the *flush*, which commits them as
+//!   one change to append to this node's feed. The flush happens [`Config::coalesce`] after the
+//!   first edit, when many edits are pending, or before remote changes are applied.
 //! - **Large edits** that exceed one change are made in a draft and merged when complete. Their
-//!   changes are emitted in reverse order. Each depends on the previous one, so a replica with only
-//!   some of them waits and never exposes a partial edit, even if the rest never arrives.
+//!   changes are emitted in reverse order. Each change depends on the one made before it, so a
+//!   replica that has only some of them can't apply any. It never exposes a partial edit, even if
+//!   the rest never arrives.
 //! - **Remote changes** are validated on arrival, or wait if a dependency is missing. Valid changes
 //!   are applied as a batch, [`Config::gather`] after the first, since Automerge fully traverses
 //!   each object that a batch touches.
-//! - **Void** changes are reported once, with the reason. Neither they nor their dependents are
-//!   ever applied.
-//! - **Set aside**: Automerge can't remove a change. If an applied change's entry is no longer
-//!   effective, the document is rebuilt from the remaining changes.
+//! - **Void** changes, which fail validation, are reported once, with the reason. Neither they nor
+//!   their dependents are ever applied.
+//! - **Invalidated changes**: Automerge can't remove a change. If the log entry of an applied
+//!   change is invalidated, the document is rebuilt from the remaining changes.
 //!
-//! *Invariant*: the applied state is a function of the set of changes received and not set aside,
-//! and of their entries' causal pasts. It doesn't depend on arrival order or batching.
+//! *Invariant*: the applied state is a function of the set of changes that were received and not
+//! invalidated, and of their entries' causal pasts. It doesn't depend on arrival order or batching.
 //!
 //! This module has no clock and does no I/O: the caller passes in the time and takes actions from
 //! [`poll_output`](Document::poll_output).
@@ -73,21 +74,21 @@ pub struct Document {
     has_own_unapplied: bool,
     waiting: BTreeMap<ChangeHash, WaitingChange>,
     waiting_bytes: usize,
-    /// The waiting changes, by missing dependency.
+    /// For each missing dependency, the changes that are waiting for it.
     waiters: BTreeMap<ChangeHash, BTreeSet<ChangeHash>>,
     void: BTreeMap<ChangeHash, VoidReason>,
     outputs: VecDeque<Output>,
 }
 
 impl Document {
-    /// Creates an empty document that is awake.
+    /// Creates an empty document in the loaded state.
     pub fn new(config: Config) -> Self {
         let mut document = Self::asleep(config);
         document.body = Some(Body::new(config.settings));
         document
     }
 
-    /// Creates a document that is asleep.
+    /// Creates a document in the unloaded state.
     pub fn asleep(config: Config) -> Self {
         Self {
             config,
@@ -105,16 +106,17 @@ impl Document {
         }
     }
 
-    /// Wakes the document with empty content, unless it is already awake.
+    /// Loads the document with empty content, unless it is already loaded.
     pub fn begin(&mut self) {
         if self.body.is_none() {
             self.body = Some(Body::new(self.config.settings));
         }
     }
 
-    /// Loads a snapshot returned by [`sleep`](Self::sleep). Changes missing from it must be
-    /// [received](Self::receive) again, local ones before the first edit: otherwise that edit would
-    /// reuse a sequence number and be lost. Costs the same as [`Body::load`].
+    /// Loads a snapshot returned by [`sleep`](Self::sleep). Changes that the snapshot lacks must be
+    /// [received](Self::receive) again. This node's own changes must be received before the first
+    /// edit, or that edit would reuse a sequence number and be lost. Costs the same as
+    /// [`Body::load`].
     pub fn wake(&mut self, file: &[u8]) -> Result<(), LoadError> {
         if self.body.is_none() {
             self.body = Some(Body::load(file, self.config.settings)?);
@@ -122,29 +124,29 @@ impl Document {
         Ok(())
     }
 
-    /// Whether the document is awake.
+    /// Whether the document is loaded.
     pub const fn is_awake(&self) -> bool {
         self.body.is_some()
     }
 
-    /// Returns the body, or `None` while asleep.
+    /// Returns the in-memory document, or `None` while unloaded.
     pub const fn body(&self) -> Option<&Body> {
         self.body.as_ref()
     }
 
-    /// Returns a view of the current state, or `None` while asleep.
+    /// Returns a view of the current state, or `None` while unloaded.
     pub fn view(&self) -> Option<View<'_>> {
         self.body.as_ref()?.view().ok()
     }
 
-    /// Flushes and returns a view at the given heads. Returns `None` while asleep, or if a head
-    /// isn't an applied change.
+    /// Commits pending edits and returns a view at the given heads. Returns `None` while unloaded,
+    /// or if a head isn't an applied change.
     pub fn view_at(&mut self, heads: &[ChangeHash]) -> Option<View<'_>> {
         self.flush();
         self.body.as_ref()?.view_at(heads).ok()?
     }
 
-    /// Returns the void changes with their reasons.
+    /// Returns the changes that failed validation, with the reasons.
     pub fn void(&self) -> impl Iterator<Item = (ChangeHash, VoidReason)> + '_ {
         self.void.iter().map(|(hash, why)| (*hash, *why))
     }
@@ -173,8 +175,8 @@ impl Document {
         }
     }
 
-    /// Edits the document; see [`Body::edit`]. Returns `None` while asleep. The resulting change is
-    /// stamped with the wall-clock time of its last edit.
+    /// Edits the document; see [`Body::edit`]. Returns `None` while unloaded. The resulting change
+    /// is stamped with the wall-clock time of its last edit.
     pub fn edit<T, E: From<EditError>>(
         &mut self,
         now: Time,
@@ -197,7 +199,7 @@ impl Document {
     }
 
     /// Undoes the latest edits that can be undone; see [`History::undo`]. Returns whether there
-    /// were any, or `None` while asleep.
+    /// were any, or `None` while unloaded.
     pub fn undo(&mut self, now: Time, wall: Wall) -> Option<Result<bool, EditError>> {
         self.revert(now, wall, History::undo_by)
     }
@@ -212,7 +214,7 @@ impl Document {
         self.history.barrier();
     }
 
-    /// Applies accepted changes of the local actor, so that edits continue from the last one.
+    /// Applies this node's own accepted changes, so that new edits follow the last of them.
     fn catch_up(&mut self) {
         if self.has_own_unapplied {
             self.settle();
@@ -269,7 +271,8 @@ impl Document {
                 self.release(vec![hash]);
             }
             Err(CommitError::Refused(refused)) => {
-                // The history refers to operations that don't exist and whose numbers get reused.
+                // The undo history refers to the rolled-back operations, whose numbers will be
+                // reused.
                 self.history.forget();
                 self.outputs.push_back(Output::Lost(refused));
             }
@@ -319,7 +322,8 @@ impl Document {
         missing.chain(std::mem::take(&mut self.void).into_keys()).collect()
     }
 
-    /// Flushes, applies accepted changes and unloads. Returns `None` if asleep or broken.
+    /// Commits pending edits, applies accepted changes and unloads the document. Returns `None` if
+    /// it is already unloaded or is broken.
     pub fn sleep(&mut self) -> Option<SavedDocument> {
         self.settle();
         let body = self.body.as_mut()?;
@@ -330,11 +334,11 @@ impl Document {
         Some(SavedDocument { file, heads, missing: self.drop_body() })
     }
 
-    /// Receives a change from an effective entry, written by its author's `actor`. `covers` returns
-    /// whether a change is in that entry's causal past. Fails if the change violates a rule A, in
-    /// which case no replica may accept the entry.
+    /// Receives a change from a valid log entry. `actor` is the actor id of the entry's author.
+    /// `covers` returns whether a change is in that entry's causal past. Fails if the change's
+    /// encoding is invalid, in which case no replica may accept the entry.
     ///
-    /// A change with a void dependency is void. A missing dependency may still arrive.
+    /// A change with an invalid dependency is invalid too. A missing dependency may still arrive.
     pub fn receive(
         &mut self,
         now: Time,
@@ -394,7 +398,8 @@ impl Document {
         }
     }
 
-    /// Call only after releasing all waiting changes, since together they may form one edit.
+    /// Applies the accepted changes if the batch is full or batching is off. Call this only after
+    /// accepting all changes that were unblocked, since together they may form one atomic edit.
     fn apply_if_many(&mut self) {
         let taken = self.body.as_ref().map_or(0, Body::taken);
         if taken >= APPLY_CHANGES || self.config.gather.is_zero() {

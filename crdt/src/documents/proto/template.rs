@@ -1,9 +1,9 @@
 //! Templates: the initial content of documents.
 //!
 //! Two users who both initialize an empty document would each create its lists and texts, and one
-//! object would hide the other under the same key. The initial content is therefore part of a
-//! document's identity: every replica derives the same first change from a template, and no entry
-//! carries that change.
+//! user's object would hide the other's under the same key. The initial content is therefore part
+//! of a document's identity: every replica derives the same first change from a template, so that
+//! change is never sent.
 
 use super::{
     ActorId, ChangeHash, Kind as Object,
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::log::proto::entry::{Collection, Kind};
 
-/// The actor of every template. It belongs to no author, since authors' actors are hashes.
+/// The actor id of every template. It can't collide with an author's actor id, which is a hash.
 pub const ACTOR: ActorId = ActorId([0; 16]);
 
 /// The key of the text in the [text template](Template::text).
@@ -56,7 +56,7 @@ impl Template {
         }
     }
 
-    /// Returns the collection of the document with this name and template.
+    /// Returns the collection id of the document with this name and template.
     pub fn document(&self, name: &str) -> Collection {
         match &self.change {
             None => Collection::new(Kind::Document, name),

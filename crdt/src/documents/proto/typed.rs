@@ -184,7 +184,8 @@ impl Template {
     /// Creates a template from an initial value, which must be the same on every node.
     ///
     /// # Errors
-    /// As [`Edit::reconcile`]; [`EditError::TooLarge`] if the value doesn't fit in one change.
+    /// The errors of [`Edit::reconcile`], or [`EditError::TooLarge`] if the value doesn't fit in
+    /// one change.
     pub fn of(value: &impl Reconcile) -> Result<Self, EditError> {
         Self::new(|edit| edit.reconcile(value))
     }
@@ -199,7 +200,7 @@ impl<D> Doc<D> {
 impl<'a> Doc<&'a View<'a>> {
     fn read<T>(self, read: impl FnOnce(&Self) -> Result<T, HydrateError>) -> Result<T, TypedError> {
         let result = read(&self);
-        // The type's own code may have ignored the error.
+        // The application type's trait implementation may have ignored the error.
         match (self.error.take(), result) {
             (Some(EditError::Broken(broken)), _) => Err(ViewError::Broken(broken).into()),
             (_, Ok(value)) => Ok(value),

@@ -1,7 +1,7 @@
 //! Undo and redo of one author's own edits in the presence of concurrent edits.
 //!
-//! An edit records the inverse of each step in terms of element and operation ids, which unlike
-//! positions are stable under concurrent edits. An undo is an ordinary edit, rebased onto the
+//! An edit records the inverse of each step using element and operation ids. Unlike positions,
+//! these ids are stable under concurrent edits. An undo is an ordinary edit, rebased onto the
 //! current state:
 //!
 //! | step | undo |
@@ -38,12 +38,15 @@ use super::{
 
 /// Maximum number of undo groups in a history. The oldest is evicted first.
 pub const MAX_UNITS: usize = 1_000;
-/// Maximum number of steps and deleted elements in a history, about 150 bytes each. The oldest
-/// groups are evicted first, but never the last, which is bounded by one edit or [`MAX_UNIT`].
+/// Maximum number of steps and deleted elements in a history, about 150 bytes each. The oldest undo
+/// groups are evicted first. The newest group is never evicted; it holds either a single edit or at
+/// most [`MAX_UNIT`] steps.
 pub const MAX_STEPS: usize = 1 << 14;
-/// Maximum steps and deleted elements in a group of several edits. More start a new group.
+/// Maximum number of steps and deleted elements in an undo group of several edits. An edit that
+/// would exceed it starts a new group.
 pub const MAX_UNIT: usize = 1 << 10;
-/// Maximum number of aliases. A history that needs more is cleared.
+/// Maximum number of aliases from deleted content to its recreated copy. A history that needs more
+/// is cleared.
 pub const MAX_ALIASES: usize = 1 << 16;
 
 /// A location in an object that is stable under concurrent edits.
@@ -71,8 +74,9 @@ pub(super) struct DeletedMark {
     pub(super) value: Scalar,
 }
 
-/// The elements on either side of a deleted range. They bound the reinsertion point: a neighbour
-/// deleted later and restored earlier may end up on the wrong side of the range's tombstones.
+/// The elements on either side of a deleted range. Undo reinserts the range between them. The
+/// range's tombstones aren't enough, because a neighbour that was itself deleted and restored may
+/// end up on the wrong side of them.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Neighbours {
     pub(super) before: Option<OpRef>,
@@ -132,8 +136,8 @@ impl Inverse {
 
 /// A mapping from operations to the operations that recreated their content.
 ///
-/// An element's value can be overwritten, so one operation may have different aliases as an element
-/// and as a value.
+/// An element's value can be overwritten, so one operation may map to two replacements: one for the
+/// element that it inserted, and one for the value that it set.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Aliases {
     elements: BTreeMap<OpRef, OpRef>,
@@ -320,7 +324,7 @@ impl History {
         }
     }
 
-    /// Reverts the last group that still has an effect, by editing the body. Returns `None` if
+    /// Reverts the last undo group that still has an effect, by editing `body`. Returns `None` if
     /// there is none. On failure nothing changes and the group stays on the stack.
     pub fn undo(&mut self, now: Time, body: &mut Body) -> Result<Option<Edited>, EditError> {
         self.undo_by(now, &mut |steps, aliases| revert_steps(body, steps, aliases))
@@ -375,7 +379,7 @@ impl History {
 pub(super) type RevertFn<'a> =
     &'a mut dyn FnMut(&[Inverse], &mut Aliases) -> Result<Edited, EditError>;
 
-/// Reverts steps in a single edit of the body.
+/// Reverts steps in a single edit of the document.
 pub(super) fn revert_steps(
     body: &mut Body,
     steps: &[Inverse],

@@ -329,7 +329,8 @@ impl<'a> View<'a> {
             return Ok(Some(end));
         };
         let Some((index, is_visible)) = self.locate(object, element)? else { return Ok(None) };
-        // Before the element, or after it if it is still visible.
+        // The position is after the element if the anchor follows it and it is still visible.
+        // Otherwise it is the element's own index.
         let is_after = anchor.bias() == Bias::Before && is_visible;
         Ok(Some(if is_after { index + self.width(object, index)? } else { index }))
     }
@@ -344,8 +345,9 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns the index where an element is or would be, and whether it is visible. Returns `None`
-    /// if the body's index doesn't have it in this object, where Automerge would panic.
+    /// Returns the index where an element is, or would be if it weren't deleted, and whether it is
+    /// visible. Returns `None` if the element doesn't belong to this object, a case in which
+    /// Automerge would panic.
     pub(super) fn locate(
         &self,
         object: ObjId,

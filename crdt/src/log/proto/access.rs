@@ -1,94 +1,102 @@
-//! Access control: who may write in a space, and which entries are retained and count.
+//! Access control: who may write in a space, which entries are stored, and which of those take
+//! effect.
 //!
-//! Access is a function of the genesis and of headers: the access operations retained in their
-//! feeds, and the pinned chains that are held. It doesn't depend on arrival order, clocks, payloads
-//! or senders. [`Access`] holds these facts in memory and answers queries from them.
+//! Access depends only on the space's genesis and on entry headers: the grants and removals stored
+//! in feeds, and the locally held chains of entries that removals preserve (pin). It doesn't depend
+//! on arrival order, clocks, payloads or senders. [`Access`] holds these facts in memory and
+//! answers queries from them.
 //!
 //! # Rules
 //!
 //! 1. **Authority flows down.** The ranks are those of [`Role`]: owner > admin > writer > reader. A
-//!    feed has one fixed rank, given by the [`Authority`] in its first header: an owner's own feed,
-//!    or the role of a grant. Only a higher rank can void something, so there are no cycles of
-//!    mutual revocation to break. If the first headers of a forked feed disagree,
-//!    [`Access::authority_of`] decides.
-//! 2. **Permissions.** An owner's own feed may grant up to admin, remove members, and discard
-//!    payloads. An admin's feed may grant up to writer, and remove members. A writer's feed may do
-//!    none of these. Each branch of a feed is cut before the first operation that its rank doesn't
-//!    allow: [`Access::admit`] refuses that entry, and nothing can follow an entry that isn't
-//!    retained.
-//! 3. **Operations that count.** A0 is the set of all retained operations in owners' own feeds.
-//!    Admin feeds are evaluated against A0. A1 is A0 plus the operations that count in admin feeds,
-//!    and all other feeds are evaluated against A1. An operation has no effect if its feed is void,
-//!    or if it lies above the part of the feed that counts.
-//! 4. **Void.** A feed is retained only if its authority is valid: the author is an owner, or
-//!    everyone may write, or the grant counts, names the author and gives at least the writer role.
-//!    [`Incarnations`] also limits the number of feeds per author and authority.
-//! 5. **Removals.** A removal that counts applies to the member's feeds whose rank is *below that
-//!    of the removal's feed*, except feeds whose grant lists it as overridden. So a removal wins
-//!    over a concurrent grant. A later grant that lists the removal readmits the member with new
-//!    feeds, but restores nothing of the old ones.
-//! 6. **Pins.** A removal lists the tips that it preserves. A feed is void if a removal in force
-//!    lists none of its tips. In any other feed with removals in force, no hash rule applies. The
-//!    *retained* entries are the union of the chains that the removals pin, so that each can be
-//!    shown to later replicas. The *counted* entries are their intersection, the strictest choice.
-//! 7. **Pending.** A removal applies to a feed only once the chains that it pins *in this feed* are
-//!    held. Until then the feed continues, and the removal is [pending](Access::pending) for it. A
-//!    replica that holds the chains retains them, so a removal applied by one honest replica is
-//!    eventually applied by all. A pin of a nonexistent entry never counts anywhere.
+//!    feed has one fixed rank, given by the [`Authority`] in its first header: either owner, or the
+//!    role in the grant that the header cites. Only a higher rank can invalidate something, so
+//!    there are no cycles of mutual revocation to break. If the first headers of a forked feed
+//!    disagree, [`Access::authority_of`] decides.
+//! 2. **Permissions.** An owner's own feed may grant roles up to admin, remove members, and discard
+//!    payloads. An admin's feed may grant roles up to writer, and remove members. A writer's feed
+//!    may do none of these. Each branch of a feed ends before the first operation that its rank
+//!    doesn't allow: [`Access::admit`] refuses that entry, and no entry can follow a refused one.
+//! 3. **Operations that take effect.** A0 is the set of all stored operations in owners' own feeds.
+//!    Admin feeds are evaluated against A0. A1 is A0 plus the effective operations in admin feeds,
+//!    and all other feeds are evaluated against A1. An operation has no effect if its feed is void
+//!    (rule 4), or if it comes after the part of the feed that removals preserve (rule 6).
+//! 4. **Void feeds.** A feed is void, and isn't stored, unless its authority is valid. It is valid
+//!    if the author is an owner, if everyone may write, or if the cited grant is effective, names
+//!    the author and gives at least the writer role. [`Incarnations`] also limits the number of
+//!    feeds per author and authority.
+//! 5. **Removals.** An effective removal applies to those of the member's feeds that rank *below
+//!    the feed that contains the removal*, unless the feed's grant lists the removal as overridden.
+//!    So a removal wins over a concurrent grant. A later grant that lists the removal lets the
+//!    member start new feeds, but restores nothing in the old ones.
+//! 6. **Pins.** A removal lists the last entries (tips) that it preserves in the member's feeds.
+//!    This *pins* the chain of entries up to each tip. A feed is void if a removal applies to it
+//!    but lists none of its tips. In any other feed that removals apply to, the pins select the
+//!    branches, instead of the usual choice by hash. The *retained* entries are the union of the
+//!    chains that the removals pin, so that each chain can be sent to replicas that join later.
+//!    Only the entries in their intersection take effect (*count*), which is the strictest choice.
+//! 7. **Pending.** A removal applies to a feed only once the replica has the chains that the
+//!    removal pins *in this feed*. Until then the feed stays writable, and the removal is
+//!    [pending](Access::pending) for it. A replica that has the chains retains them, so a removal
+//!    applied by one honest replica is eventually applied by all. A pin of a nonexistent entry
+//!    never takes effect on any replica.
 //! 8. **Parts.** A removal with many tips spans consecutive entries, all but the last marked as
-//!    continued. It counts once its last entry is present, under that entry's header hash, with the
-//!    pins of all parts. A truncated removal never counts.
+//!    continued. It takes effect once its last entry is present. That entry's header hash
+//!    identifies the removal, which has the pins of all parts. A truncated removal never takes
+//!    effect.
 //!
-//! Rule 7 works per feed, not per removal. Otherwise a removal that pins a chain in a feed whose
-//! grant became invalid, which no replica has to retain, could never count for a new replica. And
-//! if the removed member issued that grant, whether the removal counts could depend on itself.
+//! Rule 7 works per feed, not per removal. A removal may pin a chain in a feed whose grant later
+//! became invalid, and no replica has to retain that feed. If the whole removal waited for that
+//! chain, it could never take effect on a new replica. And if the removed member issued that grant,
+//! whether the removal takes effect could depend on itself.
 //!
-//! Rule 6 voids a feed in which nothing counts, even if another removal pins part of it, so that
-//! validity under an [`Authority`] depends on operations alone. If it depended on held chains,
-//! which may be a branch under another authority, two branches of a Byzantine author could
-//! alternate forever.
+//! Under rule 6, a feed is void if one removal preserves none of it, even if another removal pins
+//! part of it. This way, a feed's validity under an [`Authority`] depends only on grants and
+//! removals. If it also depended on which chains are stored, and these may belong to a branch under
+//! another authority, a replica could switch between two branches of a Byzantine author forever.
 //!
-//! [`Header::fits`] rejects a discard outside owners' own feeds as invalid, on all replicas and
-//! regardless of grants. Rule 2 cuts the feed there too. The effect is the same: neither the entry
-//! nor its descendants are in any tree.
+//! [`Header::fits`] rejects a discard operation as invalid unless it is in an owner's own feed, on
+//! all replicas and regardless of grants. Rule 2 also ends the feed before such an entry. The
+//! effect is the same: no replica stores the entry or its descendants.
 //!
 //! In one case a removal isn't final. A Byzantine author with several grants forks the *first*
-//! entry of a feed, is removed, and then reveals the branch under the grant that takes precedence.
-//! The pinned chain belongs to the other grant, so the removal is pending again. The author can
-//! write until it is removed once more, which [`Access::removal`] then allows. This happens at most
-//! once per grant.
+//! entry of a feed, with a different grant on each branch. After being removed, it reveals the
+//! branch whose grant takes precedence. The chain that the removal preserves is on the other
+//! branch, so the removal becomes pending again. The author can write until it is removed once
+//! more, which [`Access::removal`] then allows. This happens at most once per grant.
 //!
-//! [Discards](AccessOp::Discard) don't affect access, and only count against its limits. So the
-//! base of every feed is [`Tip::ROOT`].
+//! [Discards](AccessOp::Discard) don't affect who has access, and only count against the limits on
+//! access operations. So access control always evaluates a feed from its start, [`Tip::ROOT`].
 //!
-//! In an open space a removal only bans a key, and its holder can return under another.
+//! In an open space a removal only bans a key, and its holder can return with a new key.
 //!
 //! # Usage
 //!
-//! A single owner of the space's state performs these steps, and nothing else modifies feeds. At
-//! startup it reports the stored operations and pinned chains. Then:
+//! One task owns the space's state and performs these steps, and nothing else modifies feeds. At
+//! startup it passes the stored access operations and pinned chains to `Access`. Then:
 //!
 //! 1. *At admission*, before the signature is verified: [`Access::admit`], with the authority from
 //!    the feed's first header.
-//! 2. *After an entry is placed*: [`Access::insert`] if it has an access operation, and
-//!    [`Access::remove`] for each operation that it evicted.
-//! 3. *For each member that these return*: request the [pending](Access::pending) chains, and
-//!    report stored or staged ones with [`Access::hold`]. Then apply the [`FeedStatus`] of each of
-//!    the member's feeds: `Open` [reopens](super::feed::Feed::open) a pinned feed, `Pinned`
-//!    [pins](super::feed::Feed::pin) the feed to [`Pinned::tips`], and `Void` drops it. Operations
-//!    added or dropped by this are reported as in step 2. This terminates because authority flows
-//!    down: owners' feeds never change, admins' feeds change only through owners', and writers'
-//!    feeds change nothing.
+//! 2. *After an entry is added to its feed*: [`Access::insert`] if it has an access operation, and
+//!    [`Access::remove`] for each operation in the entries that it evicted.
+//! 3. *For each member that these calls return*: request the [pending](Access::pending) chains from
+//!    peers, and report stored or staged ones with [`Access::hold`]. Then apply the [`FeedStatus`]
+//!    of each of the member's feeds: `Open` [reopens](super::feed::Feed::open) a pinned feed,
+//!    `Pinned` [pins](super::feed::Feed::pin) the feed to [`Pinned::tips`], and `Void` drops it. If
+//!    this adds or drops operations, report them as in step 2. The loop terminates because
+//!    authority flows down: the status of an owner's feed never changes, only owners can change the
+//!    status of an admin's feed, and writers can't change any status.
 //! 4. *When an entry of a pinned chain is no longer stored*: [`Access::release`].
 //!
 //! An author creates operations with [`Access::grant`] and [`Access::removal`].
 //!
 //! # Order independence
 //!
-//! For a fixed A, the retained part of a feed is a reduction of a join semilattice
-//! ([`feed`](super::feed), and unions of chains). A0 depends only on the trees of owners' feeds, A1
-//! on A0, and the rest on A1. By induction, replicas with the same trees agree on A0, then on A1,
-//! then on everything. Pending removals only delay this.
+//! For a fixed set of effective operations, the stored part of a feed is derived from a join
+//! semilattice (see [`feed`](super::feed); pinned chains are joined by union), so it doesn't depend
+//! on arrival order. A0 depends only on the entries in owners' feeds, A1 on A0, and the rest on A1.
+//! By induction, replicas with the same entries agree on A0, then on A1, then on everything.
+//! Pending removals only delay this.
 //!
 //! # Example
 //!
@@ -159,24 +167,27 @@ pub use self::{
 
 /// The access control state of a space. See the [module](self).
 ///
-/// Memory: about 300 bytes per operation, 48 per pin of a removal, and the operations on each
-/// pinned chain of an admin's feed. Bounded by [`MAX_OPERATIONS`] and [`MAX_NAMED`].
+/// Memory: about 300 bytes per operation and 48 per entry that a removal lists, plus the operations
+/// in the preserved part of each removed admin's feed. Bounded by [`MAX_OPERATIONS`] and
+/// [`MAX_NAMED`].
 #[derive(Clone, Debug)]
 pub struct Access {
     genesis: Genesis,
     ops: BTreeMap<EntryId, Op>,
-    /// Number of pins, overridden removals and discarded runs in all operations.
+    /// Total number of references in all operations: preserved entries, overridden removals and
+    /// discarded ranges.
     references: usize,
     /// The grants and removals that name each member.
     by_member: BTreeMap<PublicKey, BTreeSet<EntryId>>,
-    /// The pinned chains that are held.
+    /// For each feed, the locally available chains of entries that removals preserve.
     held: BTreeMap<FeedId, HeldChains>,
-    /// The counted part of each feed that has operations. It changes only through held chains and
-    /// owners' operations, which count as long as they are retained.
+    /// Which access operations take effect in each feed that has any. This changes only when a
+    /// preserved chain or an owner's operation is added or dropped. An owner's operation always
+    /// takes effect while it is stored.
     counted: BTreeMap<(FeedId, Authority), Counted>,
 }
 
-/// An access operation that is retained in its feed.
+/// A grant, removal or discard that is stored in its author's feed.
 #[derive(Clone, Debug)]
 struct Op {
     authority: Authority,
@@ -235,16 +246,18 @@ impl Access {
         self.by_member.keys().filter_map(|member| Some((*member, self.role_of(member)?)))
     }
 
-    /// Adds the header of a retained entry whose feed is written under `authority`. Does nothing if
-    /// it has no access operation or is already held. The header must [fit](Header::fits) the
-    /// space. Parents must come before children; feeds may come in any order.
+    /// Adds the header of a stored entry, whose feed is written under `authority`. Does nothing if
+    /// the header has no access operation or was already added. The header must be [valid
+    /// for](Header::fits) the space. Parents must come before children; feeds may come in any
+    /// order.
     ///
     /// Returns the members to re-evaluate: only their roles, feeds and pending removals may have
-    /// changed. An owner's operation takes time linear in the named member's operations.
+    /// changed. Adding an owner's operation takes time linear in the number of operations by the
+    /// member that it names.
     ///
     /// # Errors
-    /// The space has no capacity for the operation, and nothing changed. The entry isn't retained,
-    /// and may be offered again once there is capacity. Until then replicas may differ.
+    /// The space has reached its limit of access operations, and nothing changed. The entry isn't
+    /// stored, and may be offered again once there is capacity. Until then replicas may differ.
     pub fn insert(
         &mut self,
         header: &Checked<Header>,
@@ -304,11 +317,12 @@ impl Access {
         affected
     }
 
-    /// Records that the chain to a pinned entry is held, stored or staged, from number 1, and is in
-    /// its feed's tree: none of it was refused. `ops` are the chain's entries with access
-    /// operations, ascending; a writer's feed has none. Returns the members to re-evaluate.
+    /// Records that this replica has every entry from number 1 up to `pin`, an entry that a removal
+    /// preserves. The entries may be stored or staged, and none may have been refused. `ops` lists
+    /// those with access operations, in ascending order; a writer's feed has none. Returns the
+    /// members to re-evaluate.
     ///
-    /// Linear in the feed's operations, for each removal of its author.
+    /// For each removal of the feed's author, takes time linear in the feed's access operations.
     pub fn hold(
         &mut self,
         pin: &EntryId,
@@ -319,7 +333,8 @@ impl Access {
         self.on_held_changed(pin.feed)
     }
 
-    /// Returns the tips of the held pinned chains in a member's feeds.
+    /// Returns the last entry of each locally available chain that a removal preserves in a
+    /// member's feeds.
     pub fn held(&self, member: &PublicKey) -> impl Iterator<Item = EntryId> {
         let first = FeedId { author: *member, incarnation: 0 };
         let of_member =
@@ -329,7 +344,8 @@ impl Access {
         })
     }
 
-    /// Records that a pinned chain is no longer held. Returns the members to re-evaluate.
+    /// Records that this replica no longer has all entries up to `pin`. Returns the members to
+    /// re-evaluate.
     pub fn release(&mut self, pin: &EntryId) -> BTreeSet<PublicKey> {
         let tip = Tip { number: pin.number, hash: pin.hash };
         let Some(held) = self.held.get_mut(&pin.feed) else { return BTreeSet::new() };
@@ -342,8 +358,8 @@ impl Access {
         self.on_held_changed(pin.feed)
     }
 
-    /// Handles a counted operation on a member being added or removed. An owner's operation may
-    /// change which of the member's own operations count.
+    /// Updates the state after an effective grant or removal of `member` was added or dropped. If
+    /// an owner wrote it, it may also change which of the member's own operations take effect.
     fn on_op_changed(
         &mut self,
         feed: FeedId,
@@ -364,7 +380,8 @@ impl Access {
         affected
     }
 
-    /// Recomputes which operations count in the feeds from `first` on, and who is affected.
+    /// Recomputes which operations take effect in the selected feeds, starting at `first`, and
+    /// collects the affected members.
     fn reevaluate(
         &mut self,
         first: FeedId,
@@ -388,7 +405,8 @@ impl Access {
         }
     }
 
-    /// Whether an operation is allowed for its feed's rank and is in the feed's counted part.
+    /// Whether an operation takes effect: its feed's rank allows it, and no removal has invalidated
+    /// it.
     fn counts(&self, id: EntryId, op: &Op) -> bool {
         let tip = Tip { number: id.number, hash: id.hash };
         let counted = self.counted.get(&(id.feed, op.authority));
@@ -405,7 +423,7 @@ const fn first_of(feed: FeedId) -> EntryId {
     EntryId { feed, number: 0, hash: Hash::from_bytes([0; Hash::LEN]) }
 }
 
-/// Whether a feed of a rank may hold an operation: rule 2 of the [module](self).
+/// Whether a feed with this rank may contain this operation: rule 2 of the [module](self).
 const fn permits(rank: Role, change: &AccessOp) -> bool {
     match (rank, change) {
         (Role::Owner, _) => true,
@@ -419,7 +437,7 @@ const fn permits(rank: Role, change: &AccessOp) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ModeError {
-    /// The space's members are those of a group.
+    /// The space takes its membership from a consensus group.
     #[error("spaces whose membership is managed by a group are not supported yet")]
     Group,
 }

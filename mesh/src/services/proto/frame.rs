@@ -23,12 +23,13 @@
 //! | 7 | [`Payload::Grant`] | both | 4 bytes, not 0: additional credit for this call, in bytes |
 //! | 8 | [`Payload::GoingAway`] | server | skipped |
 //!
-//! A request is the CBOR map 0 service (text, 1 to 64 bytes), 1 endpoint (text, 1 to 64 bytes), 2
-//! milliseconds until the deadline, 3 flags (bit 0: idempotent, bit 1: the reply is a stream of
-//! items), 4 trace (25 bytes: the trace id, the parent id and the flags of W3C Trace Context,
-//! section 3.2.2, version 00; optional), 5 length of the body in bytes. An error is the CBOR map 0
-//! code (see [`Code`]), 1 message (text, at most 512 bytes), 2 milliseconds to wait before a retry
-//! (optional), 3 the application's own code (only with code 9).
+//! A request is a CBOR map with these keys: 0, the service (text, 1 to 64 bytes); 1, the endpoint
+//! (text, 1 to 64 bytes); 2, milliseconds until the deadline; 3, flags (bit 0: idempotent, bit 1:
+//! the reply is a stream of items); 4, the optional trace (25 bytes: the trace id, the parent id
+//! and the flags of W3C Trace Context, section 3.2.2, version 00); 5, the length of the body in
+//! bytes. An error is a CBOR map with these keys: 0, the code (see [`Code`]); 1, the message (text,
+//! at most 512 bytes); 2, optional milliseconds to wait before a retry; 3, the application's own
+//! code (only with code 9).
 //!
 //! Later releases may add kinds, keys and flags; unknown ones are skipped. Nothing is allocated
 //! based on a length that the remote claims. Decoded frames don't share the receive buffer, so a
@@ -74,7 +75,7 @@ pub enum Payload {
     Chunk(Bytes),
     /// Cancels the call.
     Cancel,
-    /// The reply head: the length of a single reply, the start of an item stream, or an error.
+    /// The reply header: the length of a single reply, the start of an item stream, or an error.
     Reply(Result<Shape, CallError>),
     /// The next bytes of a single reply, or of an unfinished item.
     Part(Bytes),
@@ -82,7 +83,7 @@ pub enum Payload {
     Item(Bytes),
     /// Ends the item stream, with an error if it failed.
     End(Option<CallError>),
-    /// Grants credit for this many more bytes of the call.
+    /// Grants flow-control credit for this many more bytes on this call.
     Grant(u32),
     /// The server accepts no new calls. Accepted calls still finish.
     GoingAway,
@@ -113,7 +114,7 @@ pub enum FrameError {
         /// Length found.
         len: usize,
     },
-    /// A piece is empty where it must not be, or too long.
+    /// A chunk of data is too long, or is empty in a frame that requires data.
     #[error("invalid chunk length: {len} bytes")]
     Piece {
         /// Length found.
@@ -131,7 +132,8 @@ impl Frame {
     }
 
     /// Appends the encoded frame, as accepted by [`decode`](Self::decode). Error messages are
-    /// truncated to [`MAX_MESSAGE`]. The caller must have checked names and pieces.
+    /// truncated to [`MAX_MESSAGE`]. The caller must have checked the lengths of names and data
+    /// chunks.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(&[0; LENGTH]);
@@ -178,7 +180,7 @@ impl Frame {
 
     /// Returns the frame's cost in a driver's send buffer: its length in bytes, or slightly more.
     pub fn weight(&self) -> usize {
-        /// Upper bound on the CBOR size of a head, excluding its strings.
+        /// Upper bound on the CBOR size of a header, excluding its strings.
         const HEAD: usize = 64;
         let error = |error: &CallError| HEAD + error.message.len();
         let body = match &self.payload {

@@ -99,7 +99,8 @@ async fn all_that_has_come_is_received_at_once_and_an_idle_stream_holds_no_buffe
     assert_eq!(receiver.run(true).await, IoEvent::Received);
     for frame in frames {
         assert_eq!(receiver.next::<ServiceFrame>(), Ok(Some(frame)));
-        // Frames that may remain are signalled again, unless reading is paused.
+        // While frames may remain in the buffer, `Received` is emitted again, unless reading is
+        // paused.
         assert_eq!(receiver.run(true).await, IoEvent::Received);
         assert!(futures::poll!(std::pin::pin!(receiver.run(false))).is_pending());
     }

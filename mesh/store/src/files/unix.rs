@@ -49,12 +49,12 @@ pub fn hold_dir(path: &Path) -> io::Result<File> {
     Ok(folder)
 }
 
-/// Whether some process might be [holding](hold_dir) a folder.
+/// Whether some process might have marked a folder as [in use](hold_dir).
 pub fn is_held(path: &Path) -> bool {
     !File::open(path).is_ok_and(|folder| folder.try_lock().is_ok())
 }
 
-/// Whether `path` refers to a different folder from the one that is [held](hold_dir).
+/// Whether `path` no longer refers to the folder that `held` marks as [in use](hold_dir).
 pub(crate) fn is_replaced(held: &File, path: &Path) -> bool {
     let (Ok(held), Ok(named)) = (held.metadata(), path.metadata()) else { return false };
     (held.dev(), held.ino()) != (named.dev(), named.ino())
@@ -68,7 +68,7 @@ pub fn free_space(path: &Path) -> io::Result<u64> {
     Ok(if has_files { stat.f_bavail.saturating_mul(stat.f_frsize) } else { 0 })
 }
 
-/// Whether `name` can only refer to a direct entry of its folder.
+/// Whether `name` is a plain file name, which can't refer to anything outside its folder.
 pub fn is_file_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && !name.contains(['/', '\0'])
 }

@@ -116,13 +116,13 @@ pub fn hold_dir(path: &Path) -> io::Result<File> {
     open_dir(path, FILE_SHARE_READ | FILE_SHARE_WRITE)
 }
 
-/// Whether some process might be [holding](hold_dir) a folder.
+/// Whether some process might have marked a folder as [in use](hold_dir).
 pub fn is_held(path: &Path) -> bool {
     open_dir(path, 0).is_err()
 }
 
-/// Whether `path` refers to a different folder from the one that is [held](hold_dir). It never
-/// does, as a held folder can be neither renamed nor deleted.
+/// Whether `path` no longer refers to the folder that is marked as [in use](hold_dir). Always
+/// false, because Windows can't rename or delete such a folder.
 pub(crate) const fn is_replaced(_held: &File, _path: &Path) -> bool {
     false
 }
@@ -136,8 +136,8 @@ pub fn free_space(path: &Path) -> io::Result<u64> {
     fs4::available_space(path)
 }
 
-/// Whether `name` can only refer to a direct entry of its folder, and not to a drive, a device or
-/// another file's stream.
+/// Whether `name` is a plain file name, which can't refer to another folder, a drive, a device or
+/// an alternate data stream.
 pub fn is_file_name(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or(name).trim_end().to_ascii_uppercase();
     let port = stem.strip_prefix("COM").or_else(|| stem.strip_prefix("LPT"));

@@ -167,7 +167,8 @@ fn writers_share_syncs() {
     }
     let stats = store.stats();
     assert_eq!(stats.batches, WRITERS);
-    // One group from before the storage thread stalled, and one for all the rest.
+    // At most two group commits: one started before the storage thread stalled, and one has all the
+    // remaining batches.
     assert!(stats.groups <= 2 && stats.syncs == stats.groups, "{stats:?}");
     assert_eq!(keyspace.prefix(b"").count() as u64, WRITERS);
 }

@@ -1,4 +1,4 @@
-//! Random batches and faults over several incarnations. Each recovered state must result from a
+//! Random batches and faults across several restarts. Each recovered state must result from a
 //! prefix of the batches that includes all acknowledged ones.
 
 use std::{collections::BTreeMap, env, fs, path::Path};
@@ -9,7 +9,8 @@ use rand_chacha::ChaCha8Rng;
 
 type State = BTreeMap<(usize, Vec<u8>), Vec<u8>>;
 
-/// The valid outcomes: the state after each batch, and the minimum batches that must survive.
+/// The valid outcomes: the state after each batch, and the minimum number of batches that must
+/// survive.
 struct Model {
     states: Vec<State>,
     least: usize,
@@ -33,15 +34,15 @@ fn acknowledged_survives_and_nothing_is_found_in_part() {
         let folder = tempfile::tempdir().unwrap();
         live(folder.path(), &mut ChaCha8Rng::seed_from_u64(seed), &mut seen);
     }
-    // Every way of ending an incarnation was exercised.
+    // Every kind of shutdown and crash was exercised.
     assert!(seed.is_some() || seeds < 40 || seen.iter().all(|count| *count > 0), "{seen:?}");
 }
 
 fn live(folder: &Path, rng: &mut ChaCha8Rng, seen: &mut [u32; 4]) {
     let mut model = Model { states: vec![State::new()], least: 0 };
-    // A small buffer, which a keyspace keeps permanently, makes the engine flush tables. They may
-    // hold unacknowledged data, which an injected crash can't undo, so in that case all commits are
-    // synced and none fails.
+    // A small write buffer makes the engine flush tables, and a keyspace keeps that setting
+    // permanently. An injected crash can't remove unacknowledged data from tables. So with a small
+    // buffer, all commits are synced and none is made to fail.
     let small = rng.random_bool(0.3);
     for _ in 0..4 {
         let faults = Faults::new();
@@ -70,7 +71,7 @@ fn live(folder: &Path, rng: &mut ChaCha8Rng, seen: &mut [u32; 4]) {
 }
 
 impl Model {
-    /// Checks the state that an incarnation recovered, and resets the model to it.
+    /// Checks the state recovered after a restart, and resets the model to it.
     fn check_recovered(&mut self, keyspaces: &[Keyspace; 2], records: &[Vec<u8>]) {
         let mut state = State::new();
         for (index, keyspace) in keyspaces.iter().enumerate() {
@@ -102,7 +103,7 @@ impl Incarnation<'_> {
         let number =
             number.map_or(0, |bytes| u64::from_be_bytes(bytes.as_slice().try_into().unwrap()));
         let mut batch = Batch::new();
-        // The log may be ahead by unacknowledged records.
+        // The log may hold unacknowledged records that the keyspaces lack.
         batch.rewrite(&self.log, vec![number.to_be_bytes().to_vec()]);
         self.store.commit(batch, Durability::Buffered).wait().unwrap();
         let count = self.rng.random_range(1..40);
@@ -152,7 +153,7 @@ impl Incarnation<'_> {
         (batch, state)
     }
 
-    /// Sets how the incarnation ends: 0 cleanly, 1 failed sync, 2 torn write, 3 crash.
+    /// Sets how this run of the store ends: 0 cleanly, 1 failed sync, 2 torn write, 3 crash.
     fn inject(&mut self, end: usize) {
         let keep = self.keep();
         match end {

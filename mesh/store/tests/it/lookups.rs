@@ -7,7 +7,7 @@ use aether_store::{Batch, Durability, Options, Store};
 const ROWS: u64 = 300_000;
 const LOOKUPS: u64 = 200;
 
-/// Returns a key in scrambled order.
+/// Derives a key from `number`, such that consecutive numbers give scattered keys.
 fn key(number: u64) -> [u8; 16] {
     let scattered = number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes();
     [scattered, number.to_be_bytes()].concat().try_into().unwrap()

@@ -182,7 +182,7 @@ fn around_each_of_several_bad_blocks_there_is_a_way() {
 #[test]
 fn no_orderly_end_is_taken_for_damage() {
     let folder = tempfile::tempdir().unwrap();
-    // Each incarnation ends while its last writes are being flushed and compacted.
+    // In each round, the store closes while its last writes are being flushed and compacted.
     for round in 0..INCARNATIONS {
         let store = Store::open(folder.path(), options()).unwrap();
         let keyspace = store.keyspace(["a", "b", "c"][round % 3]).unwrap();

@@ -1,4 +1,4 @@
-//! Every public path of the first release. This module fails to compile if one disappears.
+//! Imports every public item of the first release. This module fails to compile if one disappears.
 
 #![allow(deprecated, unused_imports, reason = "the imports are the test")]
 

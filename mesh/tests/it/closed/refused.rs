@@ -79,7 +79,7 @@ async fn members_meet_over_every_transport() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_member_gets_nothing() {
     let (admin, key) = (Admin::found("expired"), fresh());
-    // Still just valid by its own clock, so the node can start.
+    // The membership is still just valid by the node's own clock, so the node can start.
     let from = wall_now() - HOUR - CLOCK_SKEW + Duration::from_secs(2);
     let membership = admin.admit(&key, Role::Writer, from);
     let target = admin.member(Role::Writer).spawn().await.unwrap();
@@ -91,7 +91,7 @@ async fn an_expired_member_gets_nothing() {
     })
     .await;
     assert_eq!(established(&target), 0);
-    // After a restart it keeps searching for an admin node, for up to half a year.
+    // After a restart, the expired member keeps searching for an admin node, for up to half a year.
     let again = admin.enter(&key, membership).spawn().await.unwrap();
     let own = again.access().unwrap();
     assert!(!own.is_in && own.warning.unwrap().contains("aether run --admin"));
@@ -104,7 +104,7 @@ async fn an_expired_member_gets_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_of_another_mesh_gets_nothing() {
-    // A mesh of the same name, founded by another admin.
+    // A mesh of the same name, created by another admin.
     let (admin, other, key) = (Admin::found("same"), Admin::found("same"), fresh());
     let membership = other.admit(&key, Role::Admin, wall_now());
     is_refused(&admin, &key, membership, "not recognize this node as a member").await;
@@ -188,7 +188,7 @@ async fn what_can_not_let_a_node_in_is_refused_at_the_start() {
     let error = refused(builder("aether").genesis(admin.genesis())).await;
     assert!(matches!(&error, EnterError::NoMember { .. }), "{error}");
     assert!(error.to_string().contains("ask an admin for an invite"), "{error}");
-    // Bound to another peer.
+    // A membership issued to a different peer.
     let others = admin.admit(&fresh(), Role::Writer, wall_now());
     let error = refused(admin.enter(&key, others)).await;
     assert!(error.to_string().contains("issued to another peer"), "{error}");
@@ -210,7 +210,8 @@ async fn what_can_not_let_a_node_in_is_refused_at_the_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_borrowed_or_forged_capability_gets_nothing() {
-    // An honest node would refuse to start with these; a malicious one would not.
+    // An honest node would refuse to start with these memberships, but a malicious one could
+    // present them.
     let (admin, key) = (Admin::found("liar"), fresh());
     let others = admin.admit(&fresh(), Role::Writer, wall_now()).capability;
     let mut forged = admin.admit(&key, Role::Writer, wall_now()).capability.encode();
@@ -248,7 +249,7 @@ async fn an_admins_node_renews_whom_it_refuses_and_earlier_releases_hear_the_ref
     shutdown(vec![target, member]).await;
 }
 
-/// A manual implementation of the exchange.
+/// A hand-written client for the admission handshake.
 mod liar {
     use futures::{AsyncReadExt as _, AsyncWriteExt as _, future::poll_fn};
     use libp2p::{

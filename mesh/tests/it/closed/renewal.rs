@@ -143,7 +143,8 @@ async fn a_revocation_survives_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_membership_is_cut() {
     let admin = Admin::found("expire");
-    // The membership has seconds left, including the tolerance, and no admin node to renew it.
+    // The membership expires in seconds, even with the clock skew tolerance, and there is no admin
+    // node to renew it.
     let node = admin.member(Role::Writer).spawn().await.unwrap();
     let key = fresh();
     let from = wall_now() - HOUR - CLOCK_SKEW + Duration::from_secs(5);

@@ -11,9 +11,9 @@ use aether_sim::Draw;
 
 #[derive(Debug)]
 pub(crate) struct Byzantine {
-    /// An honest state machine that maintains its membership.
+    /// An honest state machine that keeps the Byzantine node's membership valid.
     control: AccessControl,
-    /// Signs the originals that are tampered with before sending.
+    /// Signs genuine revocations and capabilities, which are then tampered with and sent.
     admin: Issuer,
     key: SecretKey,
     draw: Draw,
@@ -63,7 +63,7 @@ impl Byzantine {
     fn forged_revocation(&mut self, victim: PublicKey, at: Wall) -> Vec<u8> {
         let revocation = Revocation::sign(&self.admin, victim, at).expect("it is an admin's");
         let mut bytes = revocation.encode();
-        // Key, time or signature.
+        // Flip a bit in the key, the time or the signature.
         let at = 33 + self.draw.below(bytes.len() - 33);
         bytes[at] ^= 1 << self.draw.below(8);
         bytes

@@ -16,7 +16,7 @@ use super::{START, TERM};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const YEARS: u32 = 3;
-/// Days that a node may be offline: up to twice a membership's term.
+/// Days that a node may be offline: up to twice the lifetime of a membership.
 const AWAY: std::ops::RangeInclusive<u64> = 1..=60;
 const TRACE: Domain = Domain::new("aether 2026-12 test of years in a closed mesh");
 
@@ -34,7 +34,7 @@ struct Node {
     id: PublicKey,
     /// Index of the admin key that the node holds.
     root: Option<usize>,
-    /// The clock's offset from one that is `CLOCK_SKEW / 2` behind.
+    /// The node's clock skew plus `CLOCK_SKEW / 2`, so that it is never negative.
     ahead: Duration,
     disk: Disk,
     /// A backup of the disk, and the day it was made.
@@ -231,7 +231,8 @@ impl Mesh {
         }
     }
 
-    /// Presents `from`'s capability to `to` and, if refused, any replacement that is issued.
+    /// Presents `from`'s capability to `to`. If `to` refuses it but issues a replacement, presents
+    /// the replacement.
     fn present(&mut self, from: usize, to: usize) -> Option<Capability> {
         let wall = self.wall(to);
         let own = self.nodes[from].running.as_ref()?.1.own.0.clone();
@@ -320,7 +321,8 @@ impl Mesh {
         let up = self.up();
         let at = *self.draw.pick(&up).expect("somebody runs");
         let is_admin = self.nodes[at].root.is_some();
-        // In an already partitioned mesh, news of an incident reaches too few nodes to survive.
+        // Check that the mesh is well connected. In a partitioned mesh, a revocation would reach so
+        // few nodes that it could be lost.
         let pairs = up.iter().flat_map(|a| up.iter().map(move |b| (*a, *b)));
         let links = pairs.filter(|pair| self.links.contains(pair)).count();
         let is_whole = up.len() > 3 && links >= up.len() * (up.len() - 1) / 4;
@@ -357,7 +359,7 @@ impl Mesh {
         }
     }
 
-    /// A machine is stolen, and an admin submits its revocation to another node.
+    /// Simulates the theft of a machine. An admin submits a revocation of its key to another node.
     fn steal(&mut self, at: usize) {
         self.nodes[at].stolen = true;
         self.revoke(self.nodes[at].id);
@@ -381,13 +383,15 @@ impl Mesh {
         self.bad.insert(lost);
         if self.draw.chance(0.5) {
             self.stop(at);
-            // The machine isn't stolen; it just never comes back.
+            // The machine isn't really stolen. The flag only excludes it from the honest nodes,
+            // since it never comes back.
             self.nodes[at].stolen = true;
             self.nodes[at].back = u32::MAX;
             self.add_admin(2);
             return self.sometimes.hit("admin's disk dead");
         }
-        // The thief admits their own node, which is noticed and revoked along with the key.
+        // The thief uses the stolen admin key to admit their own node. Both that node and the key
+        // are then revoked.
         let thief = self.add_admin(lost);
         self.nodes[thief].stolen = true;
         for _ in 0..3 {
@@ -421,7 +425,8 @@ impl Mesh {
         }
     }
 
-    /// Returns any remaining problem. An illegitimate member is an immediate failure.
+    /// Describes why the mesh hasn't converged yet, if it hasn't. Fails the test immediately if an
+    /// illegitimate member is admitted.
     fn wrong(&self) -> Option<String> {
         let up = self.up();
         for a in &up {

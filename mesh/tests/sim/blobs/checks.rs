@@ -55,7 +55,7 @@ fn is_true_blame(
         return Err(format!("{node} blames {by}, which is honest: {blame}"));
     };
     let is_true = match blame {
-        // A proof of a false size shows up as wrong bytes.
+        // A provider that lies about the blob's size is reported as sending wrong bytes.
         Blame::WrongBytes => matches!(attack, Attack::Bytes | Attack::Size(_) | Attack::Garbage),
         Blame::FalseSize => matches!(attack, Attack::Size(_)),
         Blame::FalseClaim => *attack == Attack::Claim,

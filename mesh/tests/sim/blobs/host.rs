@@ -1,5 +1,5 @@
-//! A simulated host: the fetch and serve protocols, wired as in the driver, with a set of groups as
-//! the store.
+//! A simulated host: the fetch and serve protocols, wired as in the driver. Its store is just a set
+//! of chunk groups.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -27,9 +27,9 @@ pub(crate) enum Input {
     },
     Connected(PublicKey),
     Disconnected(PublicKey),
-    /// A reader wants the groups from this one on.
+    /// A reader requests the blob starting at this chunk group.
     Want(u64),
-    /// The search has found all nodes.
+    /// The provider lookup has found all nodes.
     Found,
     Timeout,
 }

@@ -5,7 +5,8 @@ use aether_mesh::proto::blob::{GROUP, frame::Frame, groups_of, last_group};
 use aether_sim::Draw;
 use bytes::{Bytes, BytesMut};
 
-/// Size of a modelled group. It is far smaller than a real one; bandwidth is scaled to match.
+/// Size of a simulated chunk group. It is far smaller than a real one; bandwidth is scaled to
+/// match.
 const CONTENT: usize = 64;
 
 /// The single blob of a simulation.
@@ -35,8 +36,8 @@ impl Blob {
         groups.flat_map(content).collect::<Vec<u8>>().into()
     }
 
-    /// Whether `bytes` verify as `groups` under a claimed size. As in a real tree, all groups but
-    /// the last also verify under a false size.
+    /// Whether `bytes` verify as the chunk groups `groups`, given the claimed blob size. As in a
+    /// real hash tree, only the last group fails to verify if the size is false.
     pub(crate) fn verifies(self, bytes: &[u8], groups: std::ops::Range<u64>, size: u64) -> bool {
         let is_last = |group: u64| group == last_group(size) || group >= last_group(self.size);
         let mut claimed = groups.clone().filter(|group| is_last(*group));

@@ -15,7 +15,7 @@ use super::{
 
 #[derive(Debug)]
 pub(crate) struct Byzantine {
-    /// The honest protocol that maintains its membership.
+    /// The honest protocol state that keeps the Byzantine node a member.
     member: Member,
     me: PublicKey,
     mesh: MeshId,
@@ -63,7 +63,7 @@ impl Byzantine {
         self.outputs.push_back(Output::Send { to, packet });
     }
 
-    /// Returns the first announcement of an invented node.
+    /// Returns the first announcement of a fake node.
     fn invented(&mut self, wall: u64) -> Bytes {
         let key = SecretKey::from_bytes(self.draw.seed());
         let count = self.draw.number(0..=12);

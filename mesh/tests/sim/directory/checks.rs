@@ -9,7 +9,7 @@ use aether_sim::World;
 
 use super::{Event, Node, SERVICES, Services, member::Member};
 
-/// The announcements of honest nodes: node, incarnation and the instance as text.
+/// The announcements of honest nodes, as tuples of node, incarnation and formatted instance.
 pub(super) type History = BTreeSet<(PublicKey, u64, String)>;
 
 /// Checks that only Byzantine nodes are blamed, and honest nodes are listed as announced.

@@ -1,5 +1,5 @@
-//! A complete member: a roster and a directory, wired as in the driver, over flooding gossip
-//! without repair.
+//! A complete member: the membership protocol and the service directory, wired as in the driver.
+//! Gossip is plain flooding, and lost messages aren't recovered.
 
 use std::collections::{BTreeSet, VecDeque};
 

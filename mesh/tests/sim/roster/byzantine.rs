@@ -1,5 +1,5 @@
-//! A Byzantine member. It answers pings but relays none, suspects every member, forges cards and
-//! leave announcements, and replays old ones.
+//! A Byzantine member. It answers pings but relays none, suspects every member, forges member
+//! records and leave announcements, and replays old ones.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -12,11 +12,11 @@ use aether_sim::Draw;
 
 #[derive(Debug)]
 pub(crate) struct Byzantine {
-    /// An honest roster that maintains its membership.
+    /// An honest instance of the membership protocol, which keeps the Byzantine node a member.
     roster: Roster,
     mesh: MeshId,
     key: SecretKey,
-    /// The first card received of each member.
+    /// The first member record received from each member.
     old: BTreeMap<PublicKey, Card>,
     draw: Draw,
     next: Time,
@@ -55,7 +55,7 @@ impl Byzantine {
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// Forges a later card or a leave announcement for the victim, signed with our key.
+    /// Forges a newer member record or a leave announcement for the victim, signed with our key.
     fn forge(&mut self, victim: &Card) -> Card {
         let leaving = self.draw.chance(0.5);
         let (revision, profile) = (victim.revision + 1, victim.profile.clone());

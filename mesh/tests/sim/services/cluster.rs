@@ -59,7 +59,7 @@ pub(super) struct Load {
     pub(super) idempotent: f64,
     pub(super) hedged: f64,
     pub(super) cancelled: f64,
-    /// The fraction of calls that queue while all servers are overloaded.
+    /// The fraction of calls that wait in a queue if all servers are overloaded.
     pub(super) patient: f64,
     pub(super) targets: Vec<Target>,
 }
@@ -75,7 +75,7 @@ enum Event {
 #[derive(Debug)]
 struct ActiveCall {
     call: Call,
-    /// Whether a finished attempt may have started.
+    /// Whether an earlier attempt of this call may have started its handler.
     maybe_started: bool,
     running: usize,
     asked: Vec<InstanceId>,
@@ -182,7 +182,8 @@ impl Cluster {
             return false;
         };
         self.now = self.now.max(at);
-        // On a tie the timeout goes last, as with a busy driver.
+        // If an event and the timeout are due at the same time, handle the event first, as a busy
+        // driver would.
         if next == Some(at)
             && let Some((_, event)) = self.agenda.pop_first()
         {

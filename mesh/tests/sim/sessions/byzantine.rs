@@ -53,7 +53,7 @@ impl Byzantine {
                 let budget = self.budgets.get_mut(&call)?;
                 let piece = piece(run, budget.left.min(FREE_CREDIT))?;
                 budget.left -= piece.len();
-                // Don't wait for a grant, but stay within the free credit.
+                // Don't wait for a credit grant. Send only what the initial credit allows.
                 budget.left -= budget.left.saturating_sub(FREE_CREDIT - piece.len());
                 Payload::Chunk(piece)
             }

@@ -1,5 +1,5 @@
-//! A Byzantine node. It forges, replays, equivocates, sends false tips, requests everything, and
-//! neither answers nor forwards.
+//! A Byzantine node. It forges, replays and equivocates, lies about the latest sequence numbers,
+//! requests everything, and neither answers nor forwards.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -88,7 +88,7 @@ impl Byzantine {
         }
     }
 
-    /// Replays all received envelopes, by gossip and over the link.
+    /// Replays all received envelopes, both by gossip and directly to the peer.
     fn replay(&mut self, to: PublicKey) {
         for (n, envelope) in self.received.clone() {
             let topic = self.setup.topics[n];
@@ -97,7 +97,8 @@ impl Byzantine {
         }
     }
 
-    /// Sends each neighbour different content under the same number, skipping some numbers.
+    /// Sends each neighbour different content under the same sequence number, and skips some
+    /// sequence numbers.
     fn equivocate(&mut self, neighbours: &[PublicKey]) {
         self.number += self.draw.number(1..=3);
         let number = self.number;

@@ -13,8 +13,8 @@ use super::{Event, Topics};
 
 const SUMMARY: Domain = Domain::new("aether tests sim told");
 
-/// Below this number the start of a stream may be missing unreported: it is the lookback limit of a
-/// late reader.
+/// How many envelopes a late subscriber looks back. Up to this sequence number, an author's
+/// earliest messages may be missing without being reported as missed.
 const LOOKBACK: u64 = 32;
 
 /// A summary of an envelope.
@@ -58,12 +58,12 @@ struct Record {
     delivered_to: BTreeSet<NodeId>,
 }
 
-/// The last delivery from one author on one topic, in one incarnation of a reader.
+/// The last delivery from one author on one topic since the subscriber last restarted.
 #[derive(Debug, Default)]
 struct LastDelivery {
     incarnation: u64,
     number: u64,
-    /// The message number after that delivery, or `None` if there was none.
+    /// The next expected message number, or `None` if nothing has been delivered yet.
     next: Option<u64>,
 }
 
@@ -138,7 +138,8 @@ impl History {
         }
     }
 
-    /// Checks that incarnations and numbers only grow. Returns the incarnation's previous delivery.
+    /// Checks that the author's incarnation and sequence numbers only increase. Returns the
+    /// previous delivery from the same incarnation.
     fn check_order(
         &mut self,
         (reader, reader_run): (NodeId, u32),

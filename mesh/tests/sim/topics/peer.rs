@@ -1,5 +1,5 @@
-//! An honest node: outbox, inbox and budget, wired together as the driver does it. Gossip is a
-//! flood among neighbours that obeys the inbox's verdicts.
+//! An honest node: outbox, inbox and rate limits, wired together as in the driver. Gossip floods a
+//! message to all neighbours if the inbox accepts it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -52,7 +52,7 @@ pub(crate) enum Output {
     Happened(&'static str),
 }
 
-/// A message on the wire: gossip on a topic, or a frame of the link.
+/// A message on the wire: gossip on a topic, or a frame sent directly to a neighbour.
 pub(crate) enum Wire<'a> {
     Gossip { topic: usize, envelope: &'a [u8] },
     Link(&'a [u8]),
@@ -87,7 +87,7 @@ pub(crate) struct Peer {
     neighbours: BTreeSet<PublicKey>,
     seen: BTreeSet<[u8; 20]>,
     seen_order: VecDeque<[u8; 20]>,
-    /// The topic and bytes of gossiped messages that await a verdict.
+    /// The topic and bytes of gossiped messages that await validation.
     awaiting: BTreeMap<[u8; 20], (usize, Vec<u8>)>,
     /// Signature checks running on other cores, by completion time.
     checking: BTreeMap<(Time, u64), (TopicId, Envelope, Origin)>,
@@ -125,7 +125,7 @@ impl Peer {
         peer
     }
 
-    /// Checks that all state that peers can grow is within its bounds.
+    /// Checks the size limits of all state that remote peers can cause to grow.
     pub(crate) fn check_bounds(&self) -> Result<(), String> {
         let Setup { inbox, outbox, budget, .. } = &self.setup;
         let held = (self.inbox.bytes(), 2 * (inbox.max_held + inbox.max_recent));

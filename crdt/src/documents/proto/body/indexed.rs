@@ -1,4 +1,4 @@
-//! A body's index of its changes, built on first use.
+//! The validation index over a document's changes, built on first use.
 
 use automerge::Automerge;
 
@@ -9,11 +9,11 @@ use crate::documents::proto::{ActorId, Change, Index};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Indexed {
     pub(super) index: Index,
-    /// The number of the document's last operation, excluding pending ones.
+    /// The counter of the document's last operation, excluding pending operations.
     last_op: u32,
 }
 
-/// The index returned by a broken body.
+/// The empty index that is returned for a broken document.
 static EMPTY_INDEX: Index = Index::new();
 
 impl Indexed {
@@ -23,8 +23,8 @@ impl Indexed {
         for change in guarded(|| document.get_changes(&[]))? {
             let actor = change.actor_id().to_bytes().try_into().map(ActorId).map_err(|_| Broken)?;
             let change = Change::decode(change.raw_bytes(), &actor).map_err(|_| Broken)?;
-            // Their entries covered them on arrival and their closures are unchanged, so the
-            // verdicts are the same.
+            // These changes passed the causality check on arrival and their dependencies can't
+            // change, so validation gives the same result.
             let last_op = indexed.index.accept(&change, u64::MAX, |_| true).map_err(|_| Broken)?;
             indexed.advance_to(last_op.unwrap_or(0));
         }
@@ -42,7 +42,7 @@ impl Indexed {
 }
 
 impl Body {
-    /// Returns the index of all accepted changes, applied or not. Empty if the body is
+    /// Returns the index of all accepted changes, applied or not. Empty if the document is
     /// [broken](Self::is_broken).
     ///
     /// The first call after a [load](Self::load) validates all changes. That takes one to two times

@@ -1,9 +1,10 @@
 //! Computing the patches for a batch of remote changes.
 //!
-//! Automerge has its own patch log, but a mirror fed from it diverged: where several changes of a
-//! batch touched the same location, after incremented counters, and with text blocks. This module
-//! instead compares the visible state before and after, at the locations that the batch writes to.
-//! That takes O(log document) per map key and O(object) per list or text, like applying the batch.
+//! Automerge has its own patch log, but a copy maintained from those patches diverged in three
+//! cases: several changes in a batch touching the same location, incremented counters, and text
+//! blocks. This module instead compares the visible state before and after the batch, at the
+//! locations that it writes to. That takes O(log document) per map key and O(object) per list or
+//! text, like applying the batch.
 //!
 //! An object that becomes visible, new or not, is reported with its entire content.
 
@@ -155,7 +156,7 @@ impl Baseline {
         Ok(Self { maps, lists, texts })
     }
 
-    /// Returns the patches from this state to the body's current state.
+    /// Returns the patches that turn this baseline into the current state of `body`.
     pub(super) fn diff(&self, body: &Body) -> Result<Vec<Patch>, Broken> {
         let view = body.view()?;
         let mut builder = PatchBuilder { view, patches: Vec::new(), reported: BTreeSet::new() };

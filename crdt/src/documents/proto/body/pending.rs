@@ -60,15 +60,15 @@ impl Call {
     }
 }
 
-/// The pending change's usage of the limits in rules A and B.
+/// How much the pending change counts against each validation limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
     pub(crate) operations: usize,
-    /// Operations other than deletes (A3).
+    /// The number of operations other than deletes, which rule A3 limits.
     pub(crate) rows: usize,
     /// Predecessors (A3).
     pub(crate) preds: usize,
-    /// Bytes of values, which raise the row limit of A3.
+    /// Bytes of values. Under rule A3, a change with more bytes may have more operations.
     pub(crate) values: usize,
     /// Bytes of keys and mark names.
     pub(crate) names: usize,
@@ -77,7 +77,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// Returns the sum of two usages. Can't overflow: all fields measure data in memory.
+    /// Adds two sets of counts. Can't overflow: all fields measure data in memory.
     pub(crate) const fn with(self, more: &Self) -> Self {
         Self {
             operations: self.operations + more.operations,
@@ -95,12 +95,14 @@ impl Usage {
         self.values + self.names
     }
 
-    /// Returns the change's weight (B9), excluding the term for actors.
+    /// Returns what the change adds to the document's weight (rule B9), excluding the term that
+    /// depends on the number of actors.
     pub(crate) const fn weight(&self) -> u64 {
         2 + self.operations as u64 + 64 * self.marks as u64 + 4 * self.objects as u64
     }
 
-    /// Whether rules A2, A3 and A7 hold, and A1's size limit by a wide margin.
+    /// Whether the change is within the limits of rules A2, A3 and A7, and well below the size
+    /// limit of rule A1.
     pub(crate) const fn fits(&self) -> bool {
         use crate::documents::proto::{MAX_CHUNK, MAX_MARKS, MAX_OPERATIONS};
         self.operations <= MAX_OPERATIONS
@@ -167,7 +169,8 @@ impl Pending {
         &self.calls
     }
 
-    /// Returns the next operation number. A change has at most 100,000, all below 2^31 (A9).
+    /// Returns the next operation number. Can't overflow: a change has at most 100,000 operations,
+    /// all numbered below 2^31 (rule A9).
     pub(crate) const fn next(&self) -> u32 {
         self.first + self.operations as u32
     }
@@ -233,7 +236,7 @@ impl Pending {
         self.usage = to.usage;
         self.runs.truncate(to.runs);
         if let Some(last) = self.runs.last_mut() {
-            // The last run may have grown.
+            // The last range of operations may have been extended since the savepoint.
             last.len = last.len.min(to.next - last.start);
         }
         self.objects.truncate(to.objects);

@@ -36,7 +36,8 @@ fn a_change_that_others_would_refuse_is_taken_back_and_edits_go_on() {
     let first = body.commit(0).unwrap().unwrap();
     let (before, heads) = (content(&body), body.heads().unwrap());
     put(&mut body, "second");
-    // The checks in edits normally make this impossible.
+    // Force an invalid change by lowering the limit afterwards. The checks made during edits
+    // normally prevent one.
     body.settings.limit = 1;
     let refused = body.commit(0).unwrap_err();
     let CommitError::Refused(why) = refused else { panic!("{refused:?}") };
@@ -136,7 +137,7 @@ fn what_was_loaded_is_judged_when_it_is_edited_and_no_sooner() {
     put(&mut two, "second");
     let second = two.commit(0).unwrap().unwrap();
     assert_eq!((two.index().len(), one.index().len()), (2, 1));
-    // The same holds for remote changes.
+    // A remote change also builds the index on first use.
     three.take(&second.bytes, &ActorId([2; 16]), |_| true).unwrap();
     three.apply().unwrap();
     assert_eq!((three.index().len(), three.index().weight()), (2, two.index().weight()));
@@ -149,7 +150,7 @@ fn what_was_loaded_is_judged_when_it_is_edited_and_no_sooner() {
 #[test]
 fn a_file_with_what_no_body_writes_is_found_when_it_is_judged() {
     use automerge::transaction::Transactable as _;
-    // An actor of three bytes.
+    // An invalid actor id of only three bytes.
     let mut strange = Automerge::new().with_actor([1, 2, 3].into());
     let mut tx = strange.transaction();
     tx.put(automerge::ROOT, "key", "value").unwrap();

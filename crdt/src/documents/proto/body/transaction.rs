@@ -75,7 +75,7 @@ impl Body {
         if same { Ok(()) } else { Err(self.poison()) }
     }
 
-    /// Marks the body as broken.
+    /// Marks the document as broken.
     pub(in super::super) fn poison(&mut self) -> Broken {
         self.core = Core::Broken;
         Broken

@@ -1,4 +1,4 @@
-//! Settings, outputs and errors of a body.
+//! Settings, outputs and errors of an in-memory document.
 
 use crate::documents::proto::{
     ActorId, ChangeHash, DecodeError, Rule, VoidReason, content::TextUnit,
@@ -6,7 +6,8 @@ use crate::documents::proto::{
 
 /// Automerge panicked, so its state can no longer be trusted.
 ///
-/// The body returns this error from now on. The document's changes remain valid.
+/// Every later call on this in-memory document returns this error. The document's changes remain
+/// valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the in-memory document is corrupt")]
 pub struct Broken;
@@ -14,13 +15,13 @@ pub struct Broken;
 /// The reason why a change was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The encoding violates a rule A, so no replica accepts its entry.
+    /// The change's encoding is invalid, so no replica accepts the entry that carries it.
     #[error("the change is malformed")]
     Malformed(#[source] DecodeError),
-    /// The change is void.
+    /// The change is well-formed but invalid given its dependencies, so it is never applied.
     #[error("the change is invalid for this document")]
     Void(#[source] VoidReason),
-    /// The change can't be validated because the body is broken.
+    /// The change can't be validated because the in-memory document is broken.
     #[error(transparent)]
     Broken(#[from] Broken),
 }
@@ -62,13 +63,13 @@ pub struct Committed {
     pub bytes: Vec<u8>,
 }
 
-/// The settings of a body.
+/// The settings of an in-memory document.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// The actor for local edits. See [`ActorId::of`].
     pub actor: ActorId,
     /// The unit of text positions.
     pub unit: TextUnit,
-    /// The maximum weight of the document (B9).
+    /// The maximum weight of the document, a measure of its size including history (rule B9).
     pub limit: u64,
 }

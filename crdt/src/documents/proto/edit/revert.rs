@@ -47,8 +47,8 @@ impl Edit<'_> {
 
     /// Locates an element: returns its current object and index, and whether it is visible.
     ///
-    /// A recreated object only has the elements that were visible at the time. An element deleted
-    /// earlier is located through its neighbours in the old object.
+    /// An object that undo has recreated only has the elements that were visible at that time. An
+    /// element deleted earlier is located through its neighbours in the old object.
     pub(super) fn find(
         &self,
         object: ObjId,
@@ -59,7 +59,8 @@ impl Edit<'_> {
         if let Some((index, there)) = self.view()?.locate(now, element)? {
             return Ok(Some((now, index, there)));
         }
-        // Find the latest old object that contains the element.
+        // The object may have been recreated several times. Find the newest copy that contains the
+        // element.
         let (mut known, mut stage) = (None, Some(object));
         while let Some(old) = stage {
             known = self.view()?.locate(old, element)?.map(|(index, _)| (old, index)).or(known);
@@ -161,7 +162,8 @@ impl Edit<'_> {
     ) -> Result<(), EditError> {
         let (low, high) = self.bounds_between(object, between, aliases)?;
         let mut units = 0;
-        // Object, index, the items to insert there, and their offset in the deleted range.
+        // Each tuple holds an object, an index, the items to insert there, and their offset in the
+        // deleted range.
         let mut groups: Vec<(ObjId, usize, Vec<&DeletedItem>, usize)> = Vec::new();
         for item in gone {
             let width = self.width_of(object, item)?;
@@ -234,7 +236,8 @@ impl Edit<'_> {
         let mut rest = items.iter().peekable();
         while let Some(item) = rest.next() {
             let made = self.body.next_op();
-            // Resolve the object's latest copy before aliasing it to the new one.
+            // Look up the object's latest copy first, because the aliases below redirect it to the
+            // new copy.
             let source = match item.node {
                 Node::Object(_, object) => aliases.object(object),
                 Node::Scalar(_) => ObjId::Root,

@@ -12,7 +12,7 @@ use crate::documents::proto::{
 impl Edit<'_> {
     /// Replaces `delete` units at an index with `insert`.
     ///
-    /// The inserted text gets the marks that expand to it.
+    /// The inserted text inherits adjacent marks that are set to expand in its direction.
     pub fn splice_text(
         &mut self,
         text: ObjId,
@@ -196,7 +196,8 @@ impl Edit<'_> {
         Ok(marks.collect())
     }
 
-    /// Splits a range by the values of a mark. Each part is given by its first and last element.
+    /// Splits a range wherever the value of a mark changes. Each part is given by its first and
+    /// last element.
     fn mark_parts(
         &self,
         text: ObjId,

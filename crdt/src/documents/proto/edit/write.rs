@@ -44,7 +44,8 @@ impl Edit<'_> {
         }
     }
 
-    /// Returns the usage of one operation at a location with `existing` values.
+    /// Returns how much one operation counts against the change's limits, at a location that has
+    /// `existing` values.
     pub(super) fn op_usage(&self, prop: &Prop, existing: usize) -> Usage {
         let names = match prop {
             Prop::Key(key) => key.len(),
@@ -53,7 +54,7 @@ impl Edit<'_> {
         Usage { operations: 1, rows: 1, preds: existing, names, ..Usage::default() }
     }
 
-    /// Performs a call if its usage stays within the limits.
+    /// Performs an Automerge call, unless it would push the pending change over a limit.
     pub(super) fn write(&mut self, more: Usage, call: Call) -> Result<(), EditError> {
         let usage = self.body.pending_ref().usage().with(&more);
         let limit = self.body.settings().limit;

@@ -1,9 +1,10 @@
-//! The rows created by past operations, which later operations may reference.
+//! Records of past operations, which later operations may reference.
 //!
-//! A **row** is the record that a set, a make, or a mark's begin or end leaves in the document.
-//! Deletes and increments leave none, so their numbers are gaps. An actor's rows are sorted by
-//! number. Any number of consecutive inserts of one kind into one object form a single [`Span`],
-//! even across changes, so a text typed from front to back takes 32 bytes.
+//! A **row** is the record that an operation leaves in the document when it sets a value, creates
+//! an object, or begins or ends a mark. Deletes and increments leave no row, so their operation
+//! numbers are skipped. An actor's rows are sorted by operation number. Any number of consecutive
+//! inserts of one kind into one object form a single [`Span`], even across changes, so a text typed
+//! from front to back takes 32 bytes.
 //!
 //! A row's object, key and kind are immutable. Its visibility can change and isn't stored here.
 
@@ -34,13 +35,13 @@ pub(in super::super) enum Place {
     After(Id),
 }
 
-/// The kind of a row, which is all that validation needs of its content.
+/// The kind of value that an operation wrote. Validation doesn't need the value itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) enum RowKind {
     Value,
     Counter,
     Object,
-    /// A mark's begin or end. It can only be referenced to insert after it.
+    /// The start or end of a mark. Other operations may only reference it to insert after it.
     Mark,
 }
 
@@ -97,7 +98,8 @@ pub(in super::super) struct Object {
     pub(in super::super) depth: u32,
 }
 
-/// A change's additions: visible to its later operations, and indexed only if all are valid.
+/// What a change adds to the index. The additions are visible to the change's later operations, and
+/// are indexed only if all its operations are valid.
 #[derive(Clone, Debug, Default)]
 pub(in super::super) struct Staged {
     /// The number of rows by which the change extends its actor's last span.

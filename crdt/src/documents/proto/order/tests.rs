@@ -4,7 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A text that stores each span with its link. Log indices sort like their actors.
+/// A test text that stores each span with its jump pointer. Actor indices sort in the same order as
+/// actor ids.
 #[derive(Debug, Default)]
 struct Text {
     /// First element, length, the element it was inserted after, link.
@@ -58,14 +59,16 @@ impl Text {
     }
 }
 
-/// Builds a text of concurrent spans by four authors, each after the head or any element.
+/// Builds a text of concurrent spans by four authors, each inserted at the start or after any
+/// element.
 fn text(spans: &[(u32, u32, usize)]) -> Text {
     let mut text = Text::default();
     let mut elements = vec![Id::NONE];
     let mut next = [1; 4];
     for (log, len, behind) in spans {
         let behind = elements[behind % elements.len()];
-        // A number exceeds that of its origin, but not necessarily those of other authors.
+        // An insert's counter exceeds that of the element it follows, but not necessarily the
+        // counters of other authors.
         let own = &mut next[*log as usize];
         let counter = (behind.counter + 1).max(*own);
         *own = counter + len;

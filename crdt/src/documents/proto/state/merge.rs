@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Document {
-    /// Creates a draft from the current state or the given heads. Returns `None` while asleep, or
+    /// Creates a draft from the current state or the given heads. Returns `None` while unloaded, or
     /// if the version is unknown. The draft must be [given an actor](Draft::write_as) before
     /// editing.
     pub fn draft(&mut self, at: Option<&[ChangeHash]>) -> Option<Draft> {
@@ -24,11 +24,11 @@ impl Document {
     }
 
     /// Merges a draft. Its changes are emitted and applied as local edits, in one undo group.
-    /// Returns whether it had any, or `None` while asleep. The draft can be edited further and
+    /// Returns whether it had any, or `None` while unloaded. The draft can be edited further and
     /// merged again.
     ///
     /// # Errors
-    /// The draft's base version is no longer effective.
+    /// The draft's base version contains changes that have since been invalidated.
     pub fn merge(&mut self, now: Time, draft: &mut Draft) -> Option<Result<bool, MergeError>> {
         self.settle();
         self.body.as_ref()?;
@@ -44,7 +44,7 @@ impl Document {
 
     /// Atomically applies an edit that is too large for one change. `part` is called until it
     /// returns `true`, and each call has the limits of one edit. All parts form one undo group.
-    /// Returns `None` while asleep.
+    /// Returns `None` while unloaded.
     ///
     /// # Errors
     /// A part fails, in which case nothing changes.
@@ -76,7 +76,7 @@ impl Document {
         let mut in_parts = |steps: &[_], aliases: &mut _| draft.revert(wall, steps, aliases);
         Some(match undo_fn(&mut self.history, now, &mut in_parts) {
             Ok(Some(_)) => self.apply_draft(&mut draft, Origin::Undo).map_err(|error| {
-                // The history has recorded steps that didn't take effect.
+                // The undo history has recorded steps that didn't take effect.
                 self.history.forget();
                 to_edit_error(error)
             }),
@@ -98,7 +98,8 @@ impl Document {
             return Err(MergeError::Base);
         }
         let actor = draft.actor();
-        // Atomic: once the first is accepted, each later one has the same closure as in the draft.
+        // This is atomic. If the first change is accepted, so are the others, because they have the
+        // same dependencies as in the draft.
         for change in &draft.changes {
             let taken = body.take(&change.bytes, &actor, |_| true);
             taken.map_err(CommitError::Refused)?;
@@ -110,7 +111,8 @@ impl Document {
                 return Err(CommitError::Broken(broken).into());
             }
         }
-        // In reverse order, so that peers wait for the first change and apply all together.
+        // Emit the changes in reverse order, so that peers can't apply any until the first one
+        // arrives, and then apply them all together.
         for change in draft.changes.drain(..).rev() {
             self.outputs.push_back(Output::Append(actor, change));
         }

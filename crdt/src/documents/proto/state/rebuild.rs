@@ -9,13 +9,14 @@ use crate::documents::proto::{
 };
 
 impl Document {
-    /// Removes changes whose entries are no longer effective. Their dependents are removed too, and
-    /// wait for them. A change that becomes effective again must be [received](Self::receive)
-    /// again.
+    /// Removes changes whose log entries were invalidated. Changes that depend on them are removed
+    /// too, and are buffered until those dependencies return. A change that becomes valid again
+    /// must be [received](Self::receive) again.
     ///
-    /// If a local change is removed, edits continue as `fresh`, an unused actor, because the old
+    /// If a local change is removed, later edits use `fresh`, an unused actor id, because the old
     /// actor's next change would have to depend on the removed one. Returns whether the actor
-    /// changed. If any of the changes was applied, costs as much as reapplying all that remain.
+    /// changed. If any removed change had been applied, this costs as much as reapplying all
+    /// remaining changes.
     pub fn set_aside(&mut self, gone: &BTreeSet<ChangeHash>, fresh: ActorId) -> bool {
         for hash in gone {
             self.remove_waiting(hash);
@@ -36,9 +37,9 @@ impl Document {
         }
     }
 
-    /// Updates the set of effective changes: the others are [set aside](Self::set_aside), and void
-    /// and waiting changes are dropped. All effective changes must be [received](Self::receive)
-    /// again.
+    /// Replaces the set of valid changes. Applied changes outside the set are
+    /// [removed](Self::set_aside), and rejected and waiting changes are forgotten. All valid
+    /// changes must then be [received](Self::receive) again.
     pub fn recount(
         &mut self,
         counts: impl Fn(&ChangeHash, &ActorId) -> bool,
@@ -92,7 +93,8 @@ impl Document {
         }
         let mut new = Body::new(self.config.settings);
         for (actor, bytes) in kept {
-            // The closure is unchanged, so the verdict is too.
+            // The change's dependencies are the same as before, so validation gives the same
+            // result.
             if new.take(&bytes, &actor, |_| true).is_err() {
                 return Some(Err(Broken));
             }

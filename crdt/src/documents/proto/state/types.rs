@@ -11,7 +11,7 @@ use crate::documents::proto::{
 /// The configuration of a document.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
-    /// The settings of the body.
+    /// The settings of the in-memory document.
     pub settings: Settings,
     /// How long edits are coalesced into one change. Automerge uses 150 to 270 bytes of memory per
     /// change. Zero makes every edit a separate change.
@@ -47,23 +47,23 @@ pub enum Origin {
     Undo,
     /// Remote changes.
     Remote,
-    /// Changes were set aside.
+    /// The document was rebuilt without changes that were invalidated.
     Rebuilt,
 }
 
 /// An action for the driver.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// Append this local change to the feed, in this actor's slot.
+    /// Append this local change, written by this actor, to this node's feed.
     Append(ActorId, Committed),
     /// Send these patches to subscribers.
     Patches(Origin, Vec<Patch>),
-    /// A change is void: flag it in the history and retain its entry.
+    /// A change failed validation: flag it in the history, and retain its log entry.
     Void(ChangeHash, VoidReason),
     /// Pending edits were rolled back because every replica would reject them: notify the user.
     Lost(Refused),
-    /// Automerge panicked and the document is asleep: [wake](super::Document::wake) it from its
-    /// last snapshot and its entries. If the same changes cause another panic, leave it closed.
+    /// Automerge panicked and the document was unloaded: [reload](super::Document::wake) it from
+    /// its last snapshot and its entries. If the same changes cause another panic, leave it closed.
     /// Pending edits are lost.
     Broken,
 }
@@ -73,23 +73,24 @@ pub enum Output {
 pub enum Received {
     /// The change is applied, or will be with the next batch.
     Taken,
-    /// The change is waiting for its dependencies, or for an entry that covers them.
+    /// The change is waiting for its dependencies, or for a log entry that carries it and has those
+    /// dependencies in its causal past.
     Waiting,
-    /// The change is void.
+    /// The change failed validation and will never be applied.
     Void(VoidReason),
     /// The buffer of waiting changes is full. Retry after other changes have arrived.
     Full,
-    /// The document is asleep. Retry once it is awake.
+    /// The document is unloaded. Retry once it is loaded.
     Asleep,
 }
 
-/// The saved state of a document that was put to sleep.
+/// The saved state of an unloaded document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedDocument {
     /// The snapshot for [`Document::wake`](super::Document::wake).
     pub file: Vec<u8>,
     /// The changes that no other depends on.
     pub heads: Vec<ChangeHash>,
-    /// Received changes that aren't in the snapshot and must be received again after waking.
+    /// Received changes that aren't in the snapshot and must be received again after loading it.
     pub missing: Vec<ChangeHash>,
 }

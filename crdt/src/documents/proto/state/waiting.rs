@@ -1,4 +1,4 @@
-//! Changes that can't be applied, because they are waiting for dependencies or are void.
+//! Changes that can't be applied, because they are waiting for dependencies or failed validation.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub(super) struct WaitingChange {
     pub(super) actor: ActorId,
     pub(super) bytes: Vec<u8>,
     pub(super) deps: Vec<ChangeHash>,
-    /// Dependencies that aren't in the past of any entry that carries the change.
+    /// Dependencies that aren't in the causal past of any log entry that carries the change.
     pub(super) uncovered: BTreeSet<ChangeHash>,
 }
 
@@ -86,7 +86,8 @@ impl Document {
                 self.make_void(hash, why);
                 Received::Void(why)
             }
-            // The change was decoded before it was buffered; `release` checks for a broken body.
+            // Neither needs handling here: the change was decoded before it was buffered, and
+            // `release` checks for a broken document.
             Err(Refused::Malformed(_) | Refused::Broken(_)) => Received::Waiting,
         }
     }
@@ -100,19 +101,20 @@ impl Document {
                 if self.is_ready(&waiting) {
                     any |= self.accept_waiting(waiter, &waiting, &mut arrived) == Received::Taken;
                 } else {
-                    // A dependency that was present on arrival may have been set aside since.
+                    // A dependency that was present on arrival may have been invalidated since.
                     self.insert_waiting(waiter, waiting);
                 }
             }
         }
         self.check_broken();
         if any {
-            // Apply them with the batch already scheduled, or else as soon as possible.
+            // Apply the unblocked changes with the batch that is already scheduled, or else as soon
+            // as possible.
             self.apply_at = self.apply_at.or(Some(Time::ZERO));
         }
     }
 
-    /// Marks a change, and all changes waiting for it, as void.
+    /// Marks a change, and all changes waiting for it, as invalid.
     pub(super) fn make_void(&mut self, hash: ChangeHash, why: VoidReason) {
         let mut open = vec![(hash, why)];
         while let Some((hash, why)) = open.pop() {

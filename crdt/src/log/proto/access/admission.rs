@@ -6,15 +6,16 @@ use crate::log::proto::{
     space::Role,
 };
 
-/// The reason an entry isn't admitted. This is never the sender's fault: it may hold headers that
-/// are missing here, and the entry may be admitted once they arrive.
+/// The reason an entry isn't admitted. This is never the sender's fault: the sender may have
+/// headers that this replica lacks, and the entry may be admitted once they arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The entry's feed is void.
+    /// The entry's author isn't authorized to write this feed.
     #[error("the feed is not authorized")]
     Void(#[from] Void),
-    /// The entry's access operation exceeds its feed's rank. The feed is cut before it.
+    /// The entry's access operation needs a higher role than its feed has. The feed ends before
+    /// this entry.
     #[error("a feed with the role {rank} is not allowed to make this access change")]
     Beyond {
         /// The feed's rank.
@@ -26,10 +27,11 @@ pub enum Refusal {
 }
 
 impl Access {
-    /// Checks whether access control admits an entry of a feed written under `authority`.
-    /// [`Feed::judge`](crate::proto::feed::Feed::judge) checks its place in the feed, and
-    /// [`Header::fits`] whether it fits the space. An entry judged `Pinned` may still be staged if
-    /// it leads to a [pending](Self::pending) pin. The signature need not be verified yet.
+    /// Checks whether access control admits an entry of a feed written under `authority`. Two other
+    /// checks are separate: [`Feed::judge`](crate::proto::feed::Feed::judge) checks the entry's
+    /// position in the feed, and [`Header::fits`] whether it is valid for the space. An entry for
+    /// which `judge` returns `Pinned` may still be staged if it is an ancestor of an entry that a
+    /// [pending](Self::pending) removal preserves. The signature need not be verified yet.
     ///
     /// Costs the same as [`standing`](Self::standing).
     pub fn admit(&self, header: &Header, authority: Authority) -> Result<(), Refusal> {

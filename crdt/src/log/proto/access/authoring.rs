@@ -13,13 +13,13 @@ use crate::log::proto::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// The author's feed is void.
+    /// The author isn't authorized to write this feed.
     #[error("the author's feed is not authorized")]
     Void(#[from] Void),
-    /// The author was removed, so new entries in the feed don't count.
+    /// The author was removed, so new entries in the feed have no effect.
     #[error("the author was removed from the space")]
     Removed,
-    /// The author is neither owner nor admin in the feed.
+    /// The author writes this feed with neither the owner nor the admin role.
     #[error("a {rank} is not allowed to change access")]
     Rank {
         /// The feed's rank.
@@ -33,7 +33,7 @@ pub enum ChangeError {
         /// The requested role, or the member's current role.
         role: Role,
     },
-    /// The member is an owner, or would become one. Owners are fixed when the space is founded.
+    /// The member is an owner, or would become one. Owners are fixed when the space is created.
     #[error("the owners of a space cannot be changed")]
     Owner,
     /// The member has the role, or a higher one: to lower it, remove the member first.
@@ -54,7 +54,7 @@ pub enum ChangeError {
          key"
     )]
     TooManyRemovals,
-    /// The tips to preserve aren't valid pins.
+    /// The list of entries that the removal should preserve is invalid.
     #[error("invalid list of entries for the removal to preserve")]
     Pins(#[from] AccessError),
     /// The space has no capacity for more access operations.
@@ -63,8 +63,8 @@ pub enum ChangeError {
 }
 
 impl Access {
-    /// Creates the operation by which the author of an existing or new feed grants a member a role.
-    /// It overrides every removal currently in force against that role.
+    /// Creates an operation that grants a member a role, to be written to an existing or new feed.
+    /// The grant overrides every removal that currently denies the member that role.
     ///
     /// # Errors
     /// The operation would have no effect, so none is created.
@@ -96,17 +96,18 @@ impl Access {
         Ok(change)
     }
 
-    /// Creates the operations by which the author of an existing or new feed removes a member.
-    /// `tips` are the member's tips to preserve: those that the author holds, several for a forked
-    /// feed. The operations go into consecutive entries, in order. Entries that don't lead to one
-    /// of the tips are permanently void, including those that the author doesn't hold.
+    /// Creates the operations that remove a member, to be written in order as consecutive entries
+    /// of an existing or new feed. `tips` are the last entries to preserve in the member's feeds:
+    /// the latest that the author has, and several for a forked feed. Any other entry that isn't an
+    /// ancestor of a tip is permanently invalid, even if the author hasn't seen it.
     ///
-    /// The removal counts for the author immediately if it holds the chains to the tips and
-    /// [reports them](Self::hold).
+    /// The removal takes effect on the author's replica immediately if that replica has all entries
+    /// up to the tips and [reports them](Self::hold).
     ///
     /// # Errors
-    /// The operation would have no effect, so none is created. While a removal is pending, the
-    /// member can be removed again, with tips that exist.
+    /// The operation would have no effect, so none is created. While an earlier removal is still
+    /// waiting for the entries that it preserves, the member can be removed again, with tips that
+    /// exist.
     pub fn removal(
         &self,
         feed: FeedId,
@@ -153,7 +154,7 @@ impl Access {
         Ok(changes)
     }
 
-    /// Returns the rank with which an author may change access in a feed.
+    /// Returns the role with which the feed's author may grant and revoke access.
     fn authoring_rank(&self, feed: FeedId, authority: Authority) -> Result<Role, ChangeError> {
         match self.standing(feed, authority) {
             FeedStatus::Void(void) => return Err(void.into()),

@@ -9,14 +9,16 @@ use crate::log::proto::{
 /// Maximum number of access operations in a space.
 pub const MAX_OPERATIONS: usize = 65_536;
 
-/// Maximum total of pins, overridden removals and discarded runs in a space's operations.
+/// Maximum total number of references in a space's access operations: preserved entries, overridden
+/// removals and discarded ranges.
 pub const MAX_NAMED: usize = 4 * MAX_OPERATIONS;
 
 /// The fraction (1/n) of either limit that is reserved for owners, so that an admin who fills the
 /// space can still be removed.
 pub(super) const RESERVE: usize = 16;
 
-/// Returns the number of pins, overridden removals or runs in an operation.
+/// Returns the number of references in an operation: preserved entries, overridden removals or
+/// discarded ranges.
 pub(super) const fn reference_count(change: &AccessOp) -> usize {
     match change {
         AccessOp::Grant { over, .. } => over.len(),
@@ -40,7 +42,7 @@ impl Access {
     /// removals.
     ///
     /// # Errors
-    /// They would leave less.
+    /// The operations would leave less than half of the capacity.
     pub fn may_discard(&self, feed: FeedId, operations: &[AccessOp]) -> Result<(), Full> {
         let names: usize = operations.iter().map(reference_count).sum();
         let (ops, half) = (operations.len() + MAX_OPERATIONS / 2, MAX_NAMED / 2);
@@ -66,8 +68,8 @@ impl Access {
 }
 
 /// An error for a space that has reached its limit of 65,536 access operations or 262,144 entries
-/// named by them. A sixteenth of each is reserved for owners. An owner frees capacity by removing
-/// the admin who used it up, and pinning little of that admin's feed.
+/// referenced by them. A sixteenth of each limit is reserved for owners. To free capacity, an owner
+/// removes the admin who used it up, and preserves only a short prefix of that admin's feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the space has reached its limit of access changes")]
 pub struct Full;

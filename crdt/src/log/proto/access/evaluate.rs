@@ -1,5 +1,5 @@
-//! Evaluation of feeds and members against the operations that count. See rules 3 to 8 of the
-//! [module](super).
+//! Evaluation of feeds and members against the effective grants and removals. See rules 3 to 8 of
+//! the [module](super).
 
 use std::collections::BTreeSet;
 
@@ -18,21 +18,24 @@ use crate::log::proto::{
 pub enum FeedStatus {
     /// The feed is dropped, and none of its entries are accepted.
     Void(Void),
-    /// The trunk and two branches are retained, and all of them count.
+    /// No removal applies. The feed's common prefix and up to two forked branches are stored, and
+    /// access control invalidates none of their entries.
     Open,
-    /// The chains that the author's removals pin are retained, at least one per removal. Not all of
-    /// their entries need count.
+    /// The author was removed. Only the chains of entries that the removals preserve are stored, at
+    /// least one per removal. Some of these entries may have no effect.
     Pinned(Pinned),
 }
 
-/// The reason a feed is void. Each may cease to apply when other headers arrive.
+/// The reason why a whole feed is rejected. Each reason may cease to apply when other headers
+/// arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Void {
     /// The feed has no grant, its author isn't an owner, and the space isn't open.
     #[error("the author is not a member of the space")]
     Stranger,
-    /// The feed's grant isn't held, isn't a grant to its author, or doesn't count.
+    /// The grant that the feed cites is unknown, names someone other than its author, or isn't
+    /// effective.
     #[error("the feed's grant is missing or invalid")]
     Grant,
     /// The grant makes its author a reader.
@@ -46,8 +49,8 @@ pub enum Void {
     },
 }
 
-/// A chain that a removal pins and that isn't held. The removal doesn't count for the chain's feed
-/// yet.
+/// A chain of entries that a removal preserves, but that this replica doesn't have yet. Until it
+/// arrives, the removal doesn't apply to that feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pending {
     /// The tip of the chain.
@@ -56,7 +59,7 @@ pub struct Pending {
     pub removal: EntryId,
 }
 
-/// The operations of a feed that count.
+/// Which of a feed's access operations take effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Counted {
     /// None.
@@ -68,7 +71,7 @@ pub(super) enum Counted {
 }
 
 impl Counted {
-    /// Whether the operation at `tip` counts.
+    /// Whether the operation in the entry `tip` takes effect.
     pub(super) fn has(&self, change: &AccessOp, tip: Tip) -> bool {
         match self {
             Self::Nothing => false,
@@ -81,7 +84,7 @@ impl Counted {
 impl Access {
     /// Returns the status of a feed whose first header states `authority`. The feed need not exist.
     ///
-    /// Costs a few lookups per removal of the author, and one per pin.
+    /// Costs a few lookups per removal of the author, and one per entry that those removals list.
     pub fn standing(&self, feed: FeedId, authority: Authority) -> FeedStatus {
         let (rank, over) = match self.resolve(feed, authority) {
             Ok(given) => given,
@@ -107,9 +110,10 @@ impl Access {
         }
     }
 
-    /// Whether a removal applies to a feed written under `authority`, once the chains that it pins
-    /// there are held: it is in force, outranks the feed, and isn't overridden by the grant. Rule 5
-    /// of the [module](super).
+    /// Whether a removal applies to a feed written under `authority`, assuming that the entries it
+    /// preserves there are available. It applies if it is effective, was written with a higher rank
+    /// than the feed's, and isn't overridden by the feed's grant. See rule 5 of the
+    /// [module](super).
     pub fn is_about(&self, removal: EntryId, feed: FeedId, authority: Authority) -> bool {
         let Ok((rank, over)) = self.resolve(feed, authority) else { return false };
         !overrides(over, &removal) && self.removals(feed.author, rank).any(|id| id == removal)
@@ -120,12 +124,14 @@ impl Access {
         self.resolve(feed, authority).map(|(rank, _)| rank)
     }
 
-    /// Selects a feed's authority among those `stated` by its first headers, of which an honest
-    /// author signs only one. Returns `None` if none is valid.
+    /// Selects a feed's authority from `stated`, the authorities in the first header of each of its
+    /// branches. An honest author signs only one first header. Returns `None` if no authority is
+    /// valid.
     ///
-    /// The highest rank that isn't void wins, and ties go to the smallest authority. Branches under
-    /// another authority aren't part of the feed's tree, whatever their hashes. So a feed has the
-    /// same single rank everywhere, and an admin's rank depends only on owners' operations.
+    /// The valid authority with the highest rank wins, and ties go to the authority that sorts
+    /// first. Branches under any other authority aren't part of the feed, whatever their hashes. So
+    /// a feed has the same single rank on every replica, and an admin's rank depends only on
+    /// owners' operations.
     pub fn authority_of(
         &self,
         feed: FeedId,
@@ -140,8 +146,8 @@ impl Access {
         ranked.min_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(&b.1))).map(|(_, authority)| authority)
     }
 
-    /// Returns the authority for a feed that starts now: the valid one of the highest rank, with
-    /// ties going to the smallest. Returns `None` if the author may not write.
+    /// Returns the authority for a new feed: the valid one with the highest rank, with ties going
+    /// to the one that sorts first. Returns `None` if the author may not write.
     pub fn authority_for(&self, feed: FeedId) -> Option<Authority> {
         let grant = |(id, change): (EntryId, &AccessOp)| {
             matches!(change, AccessOp::Grant { .. }).then_some(Authority::Grant(id))
@@ -152,11 +158,11 @@ impl Access {
         self.authority_of(feed, open)
     }
 
-    /// Returns a member's role: the highest under which a new feed would be valid, or reader if it
-    /// may only read. Returns `None` for a non-member of a space with restricted reading.
+    /// Returns a member's role: the highest role with which it could start a new feed, or reader if
+    /// it may only read. Returns `None` for a non-member of a space with restricted reading.
     ///
-    /// A removal shows here once it is complete, even if it is pending for older feeds. Linear in
-    /// the operations that name the member.
+    /// The result reflects a removal once all its parts have arrived, even if it doesn't apply to
+    /// the member's existing feeds yet. Linear in the operations that name the member.
     pub fn role_of(&self, member: &PublicKey) -> Option<Role> {
         if self.genesis.is_owner(member) {
             return Some(Role::Owner);
@@ -178,7 +184,8 @@ impl Access {
         let granted = self.ops_about(*member).filter_map(|(_, change)| {
             let AccessOp::Grant { role, over, .. } = change else { return None };
             let removals = if *role == Role::Admin { &below_owner } else { &below_admin };
-            // A shorter list can't override them all, and lists are short.
+            // Compare lengths first: a grant that lists fewer removals can't override them all.
+            // This bounds the cost, since a grant's list is short.
             let stands = removals.len() <= over.len()
                 && removals.iter().all(|removal| overrides(over, removal));
             stands.then_some(*role)
@@ -186,11 +193,12 @@ impl Access {
         granted.max()
     }
 
-    /// Returns the chains that a member's removals in force pin and that aren't held, ascending.
-    /// The caller should request and stage them, unless their feed is known to be void, and then
-    /// call [`hold`](Self::hold).
+    /// Returns the chains of entries that a member's effective removals preserve but that this
+    /// replica lacks, in ascending order. The caller should request and stage them, unless their
+    /// feed is known to be invalid, and then call [`hold`](Self::hold).
     ///
-    /// A removal that pins nonexistent entries stays pending forever; a status should show it.
+    /// A removal that lists nonexistent entries stays pending forever, so status reports should
+    /// show pending removals.
     pub fn pending(&self, member: &PublicKey) -> Vec<Pending> {
         let mut pending = Vec::new();
         for removal in self.removals(*member, Role::Reader) {
@@ -206,8 +214,8 @@ impl Access {
         pending
     }
 
-    /// Returns the rank that an authority gives a feed, and the removals that it overrides: rule 4
-    /// of the [module](super).
+    /// Returns the rank that an authority gives a feed, and the removals that its grant overrides:
+    /// rule 4 of the [module](super).
     fn resolve(&self, feed: FeedId, authority: Authority) -> Result<(Role, &[Hash]), Void> {
         let Authority::Grant(grant) = authority else {
             return match self.genesis.mode() {
@@ -225,7 +233,7 @@ impl Access {
         }
     }
 
-    /// Returns the counted operations that name a member, ascending.
+    /// Returns the effective grants and removals of a member, in ascending order.
     pub(super) fn ops_about(
         &self,
         member: PublicKey,
@@ -235,8 +243,8 @@ impl Access {
         ops.filter(|(_, op)| op.counts).map(|(id, op)| (id, &op.change))
     }
 
-    /// Returns the last entries of a member's complete removals that count against feeds of `rank`,
-    /// ascending.
+    /// Returns the complete, effective removals of a member that apply to feeds of `rank`. Each is
+    /// identified by its last entry, in ascending order.
     pub(super) fn removals(&self, member: PublicKey, rank: Role) -> impl Iterator<Item = EntryId> {
         self.ops_about(member)
             .filter(|(_, change)| matches!(change, AccessOp::Remove { more: false, .. }))
@@ -244,7 +252,8 @@ impl Access {
             .filter(move |id| self.rank_of_op(id) > rank)
     }
 
-    /// Returns the rank of a counted operation's feed. Only owners' and admins' operations count.
+    /// Returns the rank of the feed that contains an effective operation. That is always owner or
+    /// admin.
     fn rank_of_op(&self, id: &EntryId) -> Role {
         match self.ops.get(id) {
             Some(op) if self.is_owner_feed(id.feed, op.authority) => Role::Owner,
@@ -252,7 +261,7 @@ impl Access {
         }
     }
 
-    /// Returns the pins of all parts of a removal, given its last entry.
+    /// Returns the entries that a multi-part removal preserves, given the removal's last entry.
     fn pins(&self, last: EntryId) -> impl Iterator<Item = &FeedPin> {
         let part = |id: &EntryId| match self.ops.get(id).map(|op| (op.parent, &op.change)) {
             Some((parent, AccessOp::Remove { member, pins, more })) => {
@@ -267,7 +276,7 @@ impl Access {
         parts.flat_map(|(_, _, pins, _)| pins)
     }
 
-    /// Computes which operations of a feed count: rule 3 of the [module](super).
+    /// Computes which access operations of a feed take effect: rule 3 of the [module](super).
     pub(super) fn counted_ops(&self, feed: FeedId, authority: Authority) -> Counted {
         let Ok((rank, _)) = self.resolve(feed, authority) else { return Counted::Nothing };
         let pinned = match self.standing(feed, authority) {

@@ -1,22 +1,23 @@
-//! The held pinned chains of a feed, reduced to their access operations.
+//! Tracks the access operations in those parts of a feed that removals preserve.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::log::proto::feed::Tip;
 
-/// The held chains of one feed. It contains only entries with access operations, and grows with the
-/// union of the chains, not their sum.
+/// The locally available chains of entries that removals preserve in one feed. Only entries with
+/// access operations are recorded, and an entry shared by several chains is recorded once.
 #[derive(Clone, Debug, Default)]
 pub(super) struct HeldChains {
-    /// For each pin, the highest operation on the chain to it.
+    /// For the last entry of each chain, the latest access operation at or before it.
     chains: BTreeMap<Tip, Option<Tip>>,
-    /// The preceding operation of each operation. Chains are hash-linked, so it is the same on all
-    /// chains.
+    /// Maps each access operation to the previous one in the feed. Entries are hash-linked, so all
+    /// chains agree on it.
     below: BTreeMap<Tip, Option<Tip>>,
 }
 
 impl HeldChains {
-    /// Adds the chain to `pin`. `ops` are its operations, ascending.
+    /// Adds the chain of entries that ends at `pin`. `ops` are its access operations, in ascending
+    /// order.
     pub(super) fn insert(&mut self, pin: Tip, ops: impl IntoIterator<Item = Tip>) {
         let mut last = None;
         for op in ops {
@@ -26,7 +27,7 @@ impl HeldChains {
         self.chains.insert(pin, last);
     }
 
-    /// Removes the chain to `pin`, and returns whether it was held.
+    /// Removes the chain of entries that ends at `pin`, and returns whether it was present.
     pub(super) fn remove(&mut self, pin: Tip) -> bool {
         let was = self.chains.remove(&pin).is_some();
         let on = self.ops_to(self.chains.keys().copied());
@@ -34,7 +35,7 @@ impl HeldChains {
         was
     }
 
-    /// The pins whose chains are held.
+    /// Returns the last entry of each chain.
     pub(super) fn pins(&self) -> impl Iterator<Item = Tip> {
         self.chains.keys().copied()
     }
@@ -47,12 +48,14 @@ impl HeldChains {
         self.chains.contains_key(&pin)
     }
 
-    /// Returns the operations on the chains to these pins. Linear in pins and operations.
+    /// Returns the access operations in the given entries and their ancestors. Linear in the number
+    /// of `pins` and operations.
     pub(super) fn ops_to(&self, pins: impl IntoIterator<Item = Tip>) -> BTreeSet<Tip> {
         let mut on = BTreeSet::new();
         for pin in pins {
             let mut at = self.chains.get(&pin).copied().flatten();
-            // Everything below a visited operation was visited too.
+            // Stop at an operation that was already visited, since all earlier ones were visited
+            // too.
             while let Some(op) = at.filter(|op| on.insert(*op)) {
                 at = self.below.get(&op).copied().flatten();
             }

@@ -9,24 +9,24 @@ use crate::log::proto::{entry::Authority, id::FeedId};
 /// Maximum number of feeds retained per author and authority.
 pub const MAX_INCARNATIONS: usize = 1_024;
 
-/// The retained feeds: for each author and authority, the 1,024 with the smallest incarnations.
-/// Taking a minimum is independent of arrival order.
+/// The feeds to store: for each author and authority, the 1,024 feeds with the smallest incarnation
+/// numbers. That choice is independent of arrival order.
 ///
-/// An honest author starts one feed at its first write, and one after each restored backup. In an
-/// open space this limits a key, not a person.
+/// An honest author starts one feed at its first write, and another each time it restores a backup.
+/// In an open space the limit is per key, and one person can create many keys.
 ///
 /// Memory: 80 bytes per author and authority, 8 per feed, plus tree overhead.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Incarnations(BTreeMap<(PublicKey, Authority), BTreeSet<u64>>);
 
-/// The outcome of applying the incarnation limit to a new feed.
+/// The outcome of checking a new feed against the limit on feeds per author.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FeedAdmission {
     /// The feed is retained.
     Kept,
     /// The feed replaces the given one, which is dropped.
     Instead(FeedId),
-    /// The feed isn't retained: the author has 1,024 with smaller incarnations.
+    /// The feed isn't stored: the author already has 1,024 feeds with smaller incarnation numbers.
     Surplus,
 }
 
@@ -45,7 +45,8 @@ impl Incarnations {
         }
     }
 
-    /// Adds a new feed. It must not be void, and its first header must be authentic.
+    /// Adds a new feed. Its author must be authorized to write it, and its first header must be
+    /// authentic.
     pub fn insert(&mut self, feed: FeedId, authority: Authority) -> FeedAdmission {
         let admission = self.judge(feed, authority);
         if admission == FeedAdmission::Surplus {
@@ -59,7 +60,8 @@ impl Incarnations {
         admission
     }
 
-    /// Removes a feed that became void. Surplus feeds may then be offered again.
+    /// Removes a feed that is no longer authorized. Feeds that were over the limit may then be
+    /// offered again.
     pub fn remove(&mut self, feed: FeedId, authority: Authority) {
         let key = (feed.author, authority);
         let Some(known) = self.0.get_mut(&key) else { return };

@@ -9,16 +9,17 @@ use crate::log::proto::{
     id::EntryId,
 };
 
-/// The part of a feed that is preserved by the removals in force against it.
+/// The part of a removed member's feed that stays valid, according to the removals that apply to
+/// it.
 ///
-/// An entry is retained if it leads to a tip of *any* removal. It counts if it leads to a tip of
-/// *each* removal.
+/// Each removal lists the last entries (tips) that it preserves. An entry is stored if *any*
+/// removal lists it or one of its descendants. It takes effect only if *every* removal does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pinned {
     removals: Vec<RemovalPins>,
 }
 
-/// The tips that one removal pins in a feed.
+/// The last entries that one removal preserves in a feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemovalPins {
     /// The removal, identified by its last entry.
@@ -32,29 +33,31 @@ impl Pinned {
         Self { removals }
     }
 
-    /// Returns the pins of each removal, ordered by removal id.
+    /// Returns the entries that each removal preserves, ordered by removal id.
     pub fn removals(&self) -> &[RemovalPins] {
         &self.removals
     }
 
-    /// Returns the retained tips, ascending, for [`Feed::pin`](crate::proto::feed::Feed::pin).
+    /// Returns the last entry of every preserved chain, in ascending order, for
+    /// [`Feed::pin`](crate::proto::feed::Feed::pin).
     pub fn tips(&self) -> Vec<Tip> {
         let tips: BTreeSet<Tip> =
             self.removals.iter().flat_map(|left| &left.tips).copied().collect();
         tips.into_iter().collect()
     }
 
-    /// Returns the tips of the counted entries, ascending, none an ancestor of another. An entry
-    /// counts if it leads to one of them, so nothing counts if there are none. `kept` holds the
-    /// retained entries.
+    /// Returns the latest entries that every removal preserves, in ascending order. None is an
+    /// ancestor of another. Exactly these entries and their ancestors take effect, so the result is
+    /// empty if none does. `kept` holds the feed's stored entries.
     ///
-    /// Costs one lookup per number and chain, from the highest tip down to where all remaining
-    /// entries count, or to number 1 if some chain never counts.
+    /// Costs one lookup per sequence number and chain. The walk starts at the highest preserved
+    /// entry and stops once all remaining entries take effect, or at number 1 if some chain has no
+    /// such entry.
     ///
     /// # Errors
-    /// The highest entry of a pinned chain that is missing from `kept`.
+    /// If a preserved chain has entries missing from `kept`, returns the highest of them.
     pub fn counted(&self, kept: &impl Kept) -> Result<Vec<Tip>, Tip> {
-        // The pinned tips and their removals, by number.
+        // The entries that the removals list, each with its removal's index, by sequence number.
         let mut starts: BTreeMap<u64, Vec<(Hash, usize)>> = BTreeMap::new();
         for (index, left) in self.removals.iter().enumerate() {
             for tip in &left.tips {
@@ -62,7 +65,8 @@ impl Pinned {
             }
         }
         let mut counted = Vec::new();
-        // The entries at the current number that lead to a tip, and for which removals.
+        // The preserved entries at the current sequence number, each with the removals that
+        // preserve it.
         let mut level: BTreeMap<Hash, Reach> = BTreeMap::new();
         let mut number = starts.keys().next_back().copied().unwrap_or(0);
         while number > 0 {
@@ -90,12 +94,13 @@ impl Pinned {
     }
 }
 
-/// The removals whose tips descend from an entry.
+/// The removals that preserve an entry, by listing it or one of its descendants.
 #[derive(Default)]
 struct Reach {
     /// The indices of the removals.
     removals: BTreeSet<usize>,
-    /// Whether the entry or one of its descendants was found to count.
+    /// Whether the entry or one of its descendants is already known to be preserved by every
+    /// removal.
     counts: bool,
 }
 

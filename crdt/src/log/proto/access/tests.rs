@@ -1,4 +1,5 @@
-//! Tests of the rules of the [module](super): against a specification, as laws, and scripted.
+//! Tests of the rules of the [module](super): against a reference implementation, as property
+//! tests, and in scripted scenarios.
 
 mod authoring;
 mod bounds;
@@ -153,7 +154,7 @@ impl Scene {
         Signed { seed, header: entry.header().clone(), authority }
     }
 
-    /// An owner's feed that grants these roles, an entry each.
+    /// Builds an owner's feed that grants these roles, one per entry.
     fn grants(&mut self, roles: &[(u8, Role)]) -> Vec<Signed> {
         let mut entries: Vec<Signed> = Vec::new();
         for (seed, role) in roles {
@@ -166,7 +167,7 @@ impl Scene {
         entries
     }
 
-    /// A feed of plain entries.
+    /// Builds a feed of entries without access operations.
     fn plain(&mut self, seed: u8, incarnation: u64, grant: &Signed, count: usize) -> Vec<Signed> {
         let mut entries = vec![self.begin(seed, incarnation, granted(grant), None)];
         while entries.len() < count {

@@ -1,4 +1,4 @@
-//! Request heads and call errors, and their CBOR encoding.
+//! Request headers and call errors, and their CBOR encoding.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use super::{FrameError, MAX_MESSAGE, MAX_NAME, Shape};
 const IDEMPOTENT: u64 = 1;
 const STREAMING: u64 = 2;
 
-/// The head of a call.
+/// The request header of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// Name of the service, 1 to [`MAX_NAME`] bytes.
@@ -94,7 +94,8 @@ impl Trace {
         bytes
     }
 
-    /// Decodes a context. An all-zero id makes it invalid and ignored (sections 3.2.2.3, 3.2.2.4).
+    /// Decodes a trace context. Returns `None` if an id is all zeros, which is invalid (sections
+    /// 3.2.2.3 and 3.2.2.4).
     fn from_bytes(bytes: &[u8; 25]) -> Option<Self> {
         let (trace, rest) = bytes.split_first_chunk()?;
         let (span, _) = rest.split_first_chunk()?;

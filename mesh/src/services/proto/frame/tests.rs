@@ -101,7 +101,8 @@ fn a_later_release_may_add_kinds_keys_and_flags() {
     let mut bytes = raw(99, b"anything");
     bytes.extend(encoded(&Frame::new(7, Payload::Cancel)));
     assert_eq!(decoded(&bytes), Ok(Some(Frame::new(7, Payload::Cancel))));
-    // A cancellation with a reason, and a stream's head {7: "new"}.
+    // Unknown content is skipped: a reason in a cancellation, and `{7: "new"}` in the reply header
+    // of a stream.
     assert_eq!(decoded(&raw(2, b"why")), Ok(Some(Frame::new(1, Payload::Cancel))));
     let newer = raw(3, &[0xa1, 0x07, 0x63, b'n', b'e', b'w']);
     assert_eq!(decoded(&newer), Ok(Some(Frame::new(1, Payload::Reply(Ok(Shape::Items))))));

@@ -25,7 +25,7 @@ pub struct Caller {
     last: u64,
     calls: BTreeMap<u64, ActiveCall>,
     deadlines: BTreeSet<(Time, u64)>,
-    /// The unconsumed credit of streams that ended with unread items.
+    /// The credit still held by unread items, for each streaming call that has ended.
     unread: BTreeMap<u64, usize>,
     outgoing: Outgoing,
     reply_quota: Quota,
@@ -43,7 +43,7 @@ struct ActiveCall {
 
 #[derive(Debug)]
 enum Reply {
-    /// The reply head hasn't arrived.
+    /// The reply header hasn't arrived.
     Pending {
         streaming: bool,
     },
@@ -55,8 +55,9 @@ impl Caller {
     /// Creates a caller for a new stream.
     ///
     /// # Panics
-    /// If the quotas in `config` can't hold one maximum-size reply and one stream, one of these
-    /// sizes is 4 GiB or more, or `max_unsent` is below its minimum.
+    /// If the quotas in `config` can't hold one maximum-size reply and one stream, if
+    /// `max_request`, `max_reply` or `stream_window` is 4 GiB or more, or if `max_unsent` is below
+    /// its minimum.
     pub fn new(config: Config) -> Self {
         let largest = config.max_request.max(config.max_reply).max(config.stream_window);
         assert!(
@@ -103,7 +104,7 @@ impl Caller {
         self.unsendable().is_none()
     }
 
-    /// Returns the bytes received but not yet delivered, or reserved.
+    /// Returns the number of bytes that are buffered for delivery or reserved from the quotas.
     pub fn held_bytes(&self) -> usize {
         let held = |active: &ActiveCall| match &active.reply {
             Reply::Whole(assembly) => assembly.received().min(FREE_CREDIT),
@@ -178,7 +179,7 @@ impl Caller {
         }
     }
 
-    /// Ends a call, at most once. A stream with unread items retains its reservation.
+    /// Ends a call, at most once. A streaming call with unread items keeps its memory reservation.
     fn finish(&mut self, call: u64, outcome: Outcome) {
         let Some(active) = self.calls.remove(&call) else {
             return;

@@ -1,4 +1,5 @@
-//! The send scheduler: round-robin over calls, one piece each, within credit (rules 4 to 6).
+//! The send scheduler. Calls take turns to send one chunk each, as far as their credit allows
+//! (session rules 4 to 6).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +13,7 @@ pub(super) struct Outgoing {
     max_unsent: usize,
     unsent: usize,
     transfers: BTreeMap<u64, Transfer>,
-    /// Calls that may have a piece to send, without duplicates.
+    /// Calls that may have a chunk to send, without duplicates.
     ready: VecDeque<u64>,
 }
 
@@ -34,7 +35,7 @@ struct Transfer {
     is_scheduled: bool,
 }
 
-/// A piece that is ready to be sent.
+/// A frame with a chunk of data that is ready to be sent.
 #[derive(Debug)]
 pub(super) struct ReadyFrame {
     pub(super) frame: Frame,
@@ -47,7 +48,7 @@ impl Transfer {
         if self.kind == Kind::Items { piece + ITEM_OVERHEAD } else { piece }
     }
 
-    /// Returns the next piece if there is credit for all of it, which avoids tiny fragments.
+    /// Returns the next chunk if there is credit for all of it, which avoids tiny fragments.
     fn next(&mut self) -> Option<Payload> {
         let Some(front) = self.queue.front() else {
             return self.end.take().map(Payload::End);
@@ -78,7 +79,7 @@ impl Outgoing {
         Self { max_unsent, unsent: 0, transfers, ready }
     }
 
-    /// Starts sending a non-empty body or single reply. If it fits in one piece and no other call
+    /// Starts sending a non-empty body or single reply. If it fits in one chunk and no other call
     /// is scheduled, returns the frame to send at once.
     pub(super) fn send_whole(&mut self, call: u64, kind: Kind, bytes: Bytes) -> Option<ReadyFrame> {
         const { assert!(MAX_CHUNK <= FREE_CREDIT, "one chunk must fit in the initial credit") };
@@ -115,7 +116,7 @@ impl Outgoing {
         self.transfers.insert(call, transfer);
     }
 
-    /// Queues an item. Does nothing if the call has no transfer.
+    /// Queues an item. Does nothing if the call isn't sending.
     pub(super) fn push(&mut self, call: u64, bytes: Bytes) {
         if let Some(transfer) = self.transfers.get_mut(&call) {
             transfer.queued += transfer.cost(bytes.len());
@@ -134,7 +135,7 @@ impl Outgoing {
 
     /// Adds credit for a call. Ignored if the call has finished sending.
     pub(super) fn grant(&mut self, call: u64, bytes: u32) -> Result<(), Fault> {
-        /// More credit than any receiver has capacity for.
+        /// Upper bound on a call's credit. No receiver has this much capacity.
         const MAX_CREDIT: u64 = 1 << 40;
         if let Some(transfer) = self.transfers.get_mut(&call) {
             transfer.credit += u64::from(bytes);
@@ -155,7 +156,7 @@ impl Outgoing {
         }
     }
 
-    /// Returns the next piece to send.
+    /// Returns the next chunk to send.
     pub(super) fn next(&mut self) -> Option<ReadyFrame> {
         while self.unsent < self.max_unsent {
             let call = self.ready.pop_front()?;
@@ -203,13 +204,13 @@ impl Outgoing {
         self.unsent += frame.weight();
     }
 
-    /// Records that the driver has written frames of this weight.
+    /// Records that the driver has written frames whose sizes add up to `weight`.
     pub(super) const fn on_sent(&mut self, weight: usize) {
         self.unsent = self.unsent.saturating_sub(weight);
     }
 
-    /// Whether so much is unsent that no new work should be accepted. The threshold is twice the
-    /// one that pauses pieces, so pieces alone never reach it.
+    /// Whether so much data is unsent that no new work should be accepted. Data chunks pause at
+    /// half of this threshold, so they can't cause congestion by themselves.
     pub(super) const fn is_congested(&self) -> bool {
         self.unsent >= 2 * self.max_unsent
     }

@@ -120,7 +120,8 @@ impl Assembly {
                 self.pieces = Pieces::Many(pieces);
             }
             Pieces::Many(pieces) => {
-                // Once the rest is granted, this is the final allocation.
+                // Once credit for the rest of the body is granted, this allocates the buffer at its
+                // final size.
                 pieces.reserve(self.length.min(self.allowed) - pieces.len());
                 pieces.extend_from_slice(&piece);
             }

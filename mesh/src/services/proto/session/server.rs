@@ -15,7 +15,8 @@ use crate::services::proto::frame::{CallError, Code, Frame, Payload, Request, Sh
 
 mod types;
 
-/// The cost of a stream's queued items at which its handler must wait. One more item may exceed it.
+/// A stream's handler must wait once its queued items cost this many bytes. The last item queued
+/// may exceed the limit.
 const STREAM_BUFFER: usize = 64 * 1024;
 
 /// Bytes of `send_room` reserved per stream.
@@ -49,7 +50,7 @@ struct ActiveCall {
     deadline: Time,
     streaming: bool,
     stage: Stage,
-    /// Whether the reply head has been sent.
+    /// Whether the reply header has been sent.
     has_head: bool,
     /// Whether the handler is waiting for [`Output::Room`].
     is_full: bool,
@@ -108,8 +109,8 @@ impl Server {
         self.calls.is_empty()
     }
 
-    /// Whether the driver should read from the stream. False while a caller sends requests without
-    /// reading the replies.
+    /// Whether the driver should read from the stream. Returns false to apply backpressure to a
+    /// caller that sends requests without reading the replies.
     pub const fn is_reading(&self) -> bool {
         !self.outgoing.is_congested()
     }
@@ -120,7 +121,8 @@ impl Server {
         self.outgoing.queued(call) < STREAM_BUFFER
     }
 
-    /// Returns the bytes held for unfinished handlers, reserved, or waiting to be sent.
+    /// Returns the number of bytes that unfinished handlers hold, that are reserved from the
+    /// quotas, or that are waiting to be sent.
     pub fn held_bytes(&self) -> usize {
         let held = |active: &ActiveCall| match &active.stage {
             Stage::Admitting(body) | Stage::Receiving(body) => body.received().min(FREE_CREDIT),
@@ -309,7 +311,8 @@ impl Server {
         }
     }
 
-    /// Marks the handler as done and releases the request's quota, while the reply is sent.
+    /// Marks the handler as done and releases the request's quota. The call stays active until its
+    /// reply is sent.
     fn handler_done(&mut self, call: u64, has_head: bool, ending: Ending) {
         if let Some(active) = self.calls.get_mut(&call) {
             (active.stage, active.has_head, active.ending) = (Stage::Sending, has_head, ending);

@@ -15,7 +15,8 @@ fn zeros(len: usize) -> Bytes {
     vec![0; len].into()
 }
 
-/// One side of a session, its outputs, and whether its driver writes at once.
+/// One side of a session under test: its state machine, its outputs, and whether its mock driver
+/// writes frames immediately.
 struct End<P> {
     protocol: P,
     now: Time,
@@ -38,7 +39,7 @@ fn payloads(frames: Vec<Frame>) -> Vec<Payload> {
     frames.into_iter().map(|frame| frame.payload).collect()
 }
 
-/// Returns the call and length of each piece, of any kind.
+/// Returns the call number and data length of each frame that carries data.
 fn pieces(frames: &[Frame]) -> Vec<(u64, usize)> {
     let piece = |frame: &Frame| match &frame.payload {
         Payload::Chunk(piece) | Payload::Part(piece) | Payload::Item(piece) => {

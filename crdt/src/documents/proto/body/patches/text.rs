@@ -44,7 +44,7 @@ impl Text {
         let (mut elements, mut at) = (Vec::new(), 0);
         for char in or_default(view.text(text))?.chars() {
             let block = match char {
-                // A block, or the character itself.
+                // The placeholder is either a block or a literal U+FFFC character.
                 PLACEHOLDER => or_default(view.get(text, at))?.as_ref().and_then(Node::object),
                 _ => None,
             };
@@ -65,7 +65,8 @@ impl Text {
     }
 }
 
-/// Returns the changed marks, at positions in the new text. Removed marks come first, as null.
+/// Returns the changed marks, at positions in the new text. Removed marks come first, with a null
+/// value.
 pub(super) fn marks(before: &Text, after: &Text, steps: &[Step], unit: TextUnit) -> Vec<Mark> {
     let units = |elements: &[Element]| elements.iter().map(|e| e.units(unit)).sum::<usize>();
     let (mut gone, mut set) = (Vec::new(), Vec::new());

@@ -52,7 +52,8 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Restores the old value on one part of a marked range, wherever ours is still visible.
+    /// Restores a mark's previous value on one part of a range, wherever the value being undone is
+    /// still visible.
     pub(super) fn revert_mark(
         &mut self,
         object: ObjId,
@@ -74,7 +75,8 @@ impl Edit<'_> {
                 marked.push((mark.start.max(start)..mark.end.min(end), mark.value));
             }
         }
-        // The ranges that have our value: marked with it, or unmarked if we removed the mark.
+        // The ranges where the edit being undone still shows: those with its mark value or, if it
+        // removed the mark, those without the mark.
         let ours: Vec<Range<usize>> = if *value == Scalar::Null {
             let mut from = start;
             let mut bare = Vec::new();

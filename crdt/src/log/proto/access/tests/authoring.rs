@@ -4,7 +4,7 @@ use super::*;
 
 const OWNERS_FEED: Authority = Authority::Genesis;
 
-/// A space with admin 3, whose feed has started, and writer 6.
+/// Builds a space in which key 3 is an admin that has started its feed, and key 6 is a writer.
 fn start(mode: Mode) -> (Scene, Access, Vec<Signed>) {
     let mut scene = Scene::new(mode);
     let mut access = scene.access();
@@ -47,7 +47,7 @@ fn a_removal_and_a_grant_after_it_do_what_they_say() {
     let grant = write(&mut scene, &mut access, &removal, change);
     assert_eq!(access.role_of(&public(6)), Some(Role::Writer));
     assert_eq!(access.standing(feed(6, 2), granted(&grant)), FeedStatus::Open);
-    // An admin grant only has to override the owner's removal.
+    // A grant of the admin role only has to override the removal that the owner wrote.
     let change = access.grant(owner.feed(), OWNERS_FEED, public(6), Role::Admin).unwrap();
     assert_eq!(change, to(6, Role::Admin, &[&second]));
     write(&mut scene, &mut access, &second, change);
@@ -80,7 +80,8 @@ fn a_removal_of_many_tips_takes_several_entries() {
     let expected = |pin: FeedPin| Pending { pin: pin.entry(public(6)), removal: last.id() };
     assert_eq!(pending, (0..300).map(|at| expected(pin(at))).collect::<Vec<_>>());
 
-    // While that removal is pending, another may pin entries that exist.
+    // While that removal waits for nonexistent entries, a second removal may list entries that
+    // exist.
     let again = access.removal(feed, authority, public(6), []).unwrap();
     assert_eq!(again, [from(6, &[])]);
     for pending in pending {
@@ -122,7 +123,7 @@ fn who_may_not_learns_why() {
     let refused = access.removal(owner.0, owner.1, public(6), [zero]);
     assert!(matches!(refused, Err(ChangeError::Pins(_))));
 
-    // A reader is removed like a writer, once.
+    // A reader is removed like a writer, and can't be removed twice.
     let reader = write(&mut scene, &mut access, &entries[1], to(7, Role::Reader, &[]));
     let change = access.removal(owner.0, owner.1, public(7), []).unwrap().remove(0);
     let removal = write(&mut scene, &mut access, &reader, change);
@@ -134,7 +135,7 @@ fn who_may_not_learns_why() {
     assert_eq!(access.role_of(&public(7)), Some(Role::Reader));
     assert!(access.removal(owner.0, owner.1, public(7), []).is_ok(), "{removal:?} is overridden");
 
-    // A removed admin can change nothing, in its pinned feed or in a new one.
+    // A removed admin can't change anyone's access, in its old feed or in a new one.
     let removal = scene.after(&removal, from(3, &[&entries[2]]));
     access.insert(&removal.header, removal.authority).unwrap();
     access.hold(&entries[2].id(), []);
@@ -173,7 +174,8 @@ fn more_removals_than_a_grant_can_override_keep_a_key_out() {
     }
     let made = access.grant(last.feed(), last.authority, public(6), Role::Writer);
     assert_eq!(made, Err(ChangeError::TooManyRemovals));
-    // None of these removals blocks a role that only an owner can revoke.
+    // These removals don't block a grant of the admin role, because only an owner can revoke that
+    // role.
     let made = access.grant(feed(1, 1), OWNERS_FEED, public(6), Role::Admin);
     assert_eq!(made, Ok(to(6, Role::Admin, &[])));
 }

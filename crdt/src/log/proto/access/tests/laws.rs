@@ -1,8 +1,9 @@
-//! Access control against the specification, and against itself, in random worlds.
+//! Property tests on random histories: access control must match the reference implementation and
+//! be consistent with itself.
 
 use super::*;
 
-/// The cases that occurred, across all worlds.
+/// The cases that occurred across all random histories.
 #[derive(Debug, Default)]
 struct Coverage {
     kept_more_than_counts: usize,
@@ -117,7 +118,7 @@ impl Answers {
     }
 }
 
-/// The operations on the chain to an entry.
+/// Returns the access operations in `tip` and its ancestors.
 fn ops_to(tip: &Signed, world: &World) -> Vec<Tip> {
     let of_feed = world.signed.iter().filter(|signed| signed.feed() == tip.feed());
     let tree: BTreeMap<Tip, Signed> =

@@ -4,8 +4,8 @@ use bytes::{Bytes, BytesMut};
 
 use crate::services::proto::session::{Fault, ITEM_OVERHEAD, MAX_ITEM};
 
-/// Consumed credit is returned in steps of this many bytes. A maximum-size item still fits the
-/// smallest window with this much withheld, so a stream can't stall.
+/// Consumed credit is returned in batches of this many bytes. Even with one batch outstanding, the
+/// smallest window still fits a maximum-size item, so a stream can't stall.
 const GRANT_STEP: usize = 16 * 1024;
 
 #[derive(Debug)]

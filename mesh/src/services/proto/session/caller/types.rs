@@ -25,17 +25,19 @@ pub struct Config {
     pub max_request: usize,
     /// Maximum size of a single reply, in bytes. Larger replies are rejected.
     pub max_reply: usize,
-    /// The byte quota for single replies beyond the first [`FREE_CREDIT`] of each; at least
-    /// `max_reply`. A higher quota allows more large replies at once.
+    /// The total memory quota for single replies, in bytes; at least `max_reply`. The first
+    /// [`FREE_CREDIT`] bytes of each reply don't count. A higher quota allows more large replies at
+    /// once.
     pub reply_room: usize,
-    /// Bytes of one streamed reply in flight or unread; at least [`STREAM_CREDIT`]. With long round
-    /// trips, throughput is proportional to it.
+    /// Maximum bytes of one streamed reply that are in flight or unread; at least
+    /// [`STREAM_CREDIT`]. With long round trips, throughput is proportional to this window.
     pub stream_window: usize,
     /// The byte quota for streamed replies. Each streaming call reserves `stream_window`, and isn't
     /// sent if that much isn't available.
     pub stream_room: usize,
-    /// Unwritten bytes in the driver above which bodies wait; at least 32 KiB. More saves wake-ups;
-    /// less lets a small call overtake a large one sooner.
+    /// Sending of request bodies pauses while the driver has this many unwritten bytes; at least 32
+    /// KiB. A higher limit saves wake-ups. A lower one lets a small call overtake a large one
+    /// sooner.
     pub max_unsent: usize,
 }
 
@@ -101,7 +103,7 @@ pub enum Input {
     Broken(FrameError),
     /// The stream has ended or failed.
     Closed,
-    /// The driver has written frames of this weight.
+    /// The driver has written frames to the stream. `weight` is their total size.
     Sent {
         /// The sum of [`Frame::weight`].
         weight: usize,

@@ -28,8 +28,9 @@ pub struct Config {
     pub max_calls: usize,
     /// Maximum request body size, in bytes. Larger requests are refused.
     pub max_request: usize,
-    /// The byte quota for bodies beyond the first [`FREE_CREDIT`] of each; at least `max_request`.
-    /// A body counts until its handler is done. A higher quota allows more large bodies at once.
+    /// The total memory quota for request bodies, in bytes; at least `max_request`. The first
+    /// [`FREE_CREDIT`] bytes of each body don't count. The rest counts until the body's handler is
+    /// done. A higher quota allows more large bodies at once.
     pub request_room: usize,
     /// The byte quota for unsent replies. A streamed reply reserves 128 KiB from the start. A
     /// single reply reserves its length once it is ready, and is dropped if that isn't available.
@@ -38,8 +39,8 @@ pub struct Config {
     pub max_deadline: Duration,
     /// The retry delay sent when a call is refused for lack of capacity.
     pub retry_after: Duration,
-    /// Unwritten bytes in the driver above which replies wait; at least 32 KiB. More saves
-    /// wake-ups; less lets a small call overtake a large one sooner.
+    /// Sending of replies pauses while the driver has this many unwritten bytes; at least 32 KiB. A
+    /// higher limit saves wake-ups. A lower one lets a small call overtake a large one sooner.
     pub max_unsent: usize,
 }
 
@@ -100,7 +101,7 @@ pub enum Input {
     Drain,
     /// The stream has ended or failed.
     Closed,
-    /// The driver has written frames of this weight.
+    /// The driver has written frames to the stream. `weight` is their total size.
     Sent {
         /// The sum of [`Frame::weight`].
         weight: usize,
@@ -143,7 +144,7 @@ pub enum Output {
         /// The call's outcome.
         ending: Ending,
     },
-    /// All calls have ended since [`Input::Drain`]: close the stream.
+    /// The last call has ended after [`Input::Drain`]: close the stream.
     Drained,
     /// Reset the stream and penalize the caller. This is the last output.
     Close {

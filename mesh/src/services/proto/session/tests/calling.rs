@@ -66,7 +66,7 @@ impl End<Caller> {
         self.handle(Input::Received(Frame::new(call, payload)))
     }
 
-    /// Starts a streaming call and delivers its reply head.
+    /// Starts a streaming call and delivers its reply header.
     fn stream(&mut self, number: u64) {
         self.call(number, call(true, 0));
         self.gets(number, Payload::Reply(Ok(Shape::Items)));
@@ -127,7 +127,7 @@ fn frames_about_finished_calls_are_ignored_and_about_future_ones_are_faults() {
         end.call(3, call(false, 0));
         end.handle(Input::Cancel { call: 3 });
         assert_eq!(end.gets(3, payload.clone()), (vec![], vec![]), "{payload:?}");
-        // Numbers may have gaps, so it makes no difference that this call was never sent.
+        // Call 2 was never sent, but call numbers may have gaps, so its frames are ignored too.
         assert_eq!(end.gets(2, payload.clone()), (vec![], vec![]), "{payload:?}");
         let (_, others) = end.gets(4, payload.clone());
         assert_eq!(others, closed(Fault::NoCall, &[]), "{payload:?}");
@@ -244,7 +244,8 @@ fn large_replies_are_granted_in_full_and_in_turn() {
         end.call(number, call(false, 0));
     }
     let rest = |length: u32| Payload::Grant(length - 32_768);
-    // The quota is 100,000 bytes: the first fits, the second doesn't, the third queues behind.
+    // The quota is 100,000 bytes. The first reply fits, the second must wait, and the third queues
+    // behind the second.
     assert_eq!(end.gets(1, whole(100_000)).0, [Frame::new(1, rest(100_000))]);
     assert_eq!(end.gets(2, whole(90_000)), (vec![], vec![]));
     assert_eq!(end.gets(3, whole(40_000)), (vec![], vec![]));
@@ -255,7 +256,7 @@ fn large_replies_are_granted_in_full_and_in_turn() {
     let (frames, others) = end.gets(1, Payload::Part(zeros(100_000 - 6 * MAX_CHUNK)));
     assert_eq!(others, finished(1, Outcome::Reply(zeros(100_000))));
     assert_eq!(frames, [Frame::new(2, rest(90_000)), Frame::new(3, rest(40_000))]);
-    // A call that ends leaves the queue.
+    // When a call ends, it is removed from the queue of calls that wait for quota.
     end.call(4, call(false, 0));
     end.call(5, call(false, 0));
     assert_eq!(end.gets(4, whole(100_000)), (vec![], vec![]));
@@ -347,7 +348,7 @@ fn what_is_unread_keeps_its_capacity_after_the_end() {
     assert_eq!(end.protocol.held_bytes(), STREAM_CREDIT);
     end.handle(Input::Consumed { call: 1, credit: 1 });
     assert_eq!(end.protocol.held_bytes(), 0);
-    // A reader that goes away cancels instead.
+    // A reader that is dropped cancels the call instead of consuming its items.
     end.stream(2);
     end.gets(2, Payload::Item(zeros(36)));
     end.gets(2, Payload::End(None));
@@ -430,7 +431,7 @@ fn what_no_correct_server_sends_ends_the_session() {
     let head = Payload::Reply(Ok(Shape::Items));
     let error = || Payload::Reply(Err(deadline_exceeded()));
     let part = || Payload::Part(zeros(1));
-    // (whether the call is streaming, the earlier frames, the offending frame)
+    // Each case: whether the call is streaming, the earlier frames, and the offending frame.
     let sequences = [
         (false, vec![], head.clone()),
         (true, vec![], whole(5)),

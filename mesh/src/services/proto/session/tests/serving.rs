@@ -135,7 +135,7 @@ fn numbers_ascend() {
         let (_, others) = end.gets(second, Payload::Request(request(false, 0)));
         assert_eq!(others, closed(Fault::Number, &[5]));
     }
-    // This holds even after the first call has ended.
+    // Reusing a call number is a protocol violation even after the first call has ended.
     let mut end = End::small();
     end.running(5, false);
     end.gets(5, Payload::Cancel);
@@ -201,7 +201,7 @@ fn a_cancelled_call_is_dropped_in_every_stage_and_says_nothing_more() {
 fn a_handler_answers_once() {
     let mut end = End::small();
     end.running(1, false);
-    // The rest of the reply waits for its grant.
+    // The rest of the reply waits until the caller grants credit.
     let (_, others) = end.handle(Input::Reply { call: 1, reply: zeros(90_000) });
     assert_eq!(others, []);
     assert_eq!(end.handle(Input::Reply { call: 1, reply: zeros(1) }), (vec![], vec![]));
@@ -253,7 +253,7 @@ fn a_call_ends_at_its_deadline() {
     end.now = deadline - Duration::from_micros(1);
     assert_eq!(end.handle(Input::Timeout), (vec![], vec![]), "too early");
     end.now = deadline;
-    // The handler's reply is late too, even though no timeout has fired.
+    // The handler's reply also misses the deadline, even though the timer hasn't fired.
     let (frames, others) = end.handle(Input::Reply { call: 1, reply: zeros(1) });
     let error = deadline_exceeded();
     let expected = [
@@ -308,7 +308,7 @@ fn large_bodies_are_granted_in_full_and_in_turn() {
     let granted: Vec<&Frame> =
         frames.iter().filter(|frame| matches!(frame.payload, Payload::Grant(_))).collect();
     assert_eq!(granted, [&Frame::new(2, rest(90_000)), &Frame::new(3, rest(40_000))]);
-    // A call that ends leaves the queue.
+    // When a call ends, it is removed from the queue of calls that wait for quota.
     end.gets(1, Payload::Cancel);
     assert_eq!(end.receiving(4, 100_000), []);
     assert_eq!(end.receiving(5, 40_000), []);
@@ -344,7 +344,7 @@ fn items_wait_for_credit_and_the_handler_for_capacity() {
     assert!(matches!(frames[2].payload, Payload::Part(_)));
     assert!(matches!(frames[3].payload, Payload::Item(_)));
     assert_eq!(pieces(&frames), expected);
-    // 40,192 of 98,304 bytes of credit are used, so a fourth piece doesn't fit.
+    // 40,192 of 98,304 bytes of credit are used, so a fourth chunk doesn't fit.
     assert_eq!(pieces(&end.item(1, MAX_ITEM).0), [(1, MAX_CHUNK); 3]);
     assert!(end.protocol.has_room(1));
     end.item(1, 60_000);
@@ -459,7 +459,7 @@ fn items_without_capacity_end_their_stream() {
         end.item(2, 0);
         items += 1;
     }
-    // 1,536 items are covered by credit, and 1,024 are buffered.
+    // The credit allows 1,536 items to be sent, and 1,024 more are buffered.
     assert_eq!(items, (STREAM_CREDIT + 65_536) / ITEM_OVERHEAD);
     end.item(2, 0);
     let (frames, others) = end.gets(2, Payload::Grant(1_000_000));
