@@ -49,7 +49,7 @@ use crate::{
 /// `make` creates an instance; instances share only what `make` lets them share. The check uses
 /// temporary folders and takes about as long as applying everything three times. It detects a clock
 /// read only if the result differs between instances, so choose commands that cover every path.
-/// Commands that don't fit in their block continue in further ones.
+/// Commands that don't fit in their block spill over into additional blocks.
 ///
 /// # Errors
 /// Returns the first divergence and its location.
@@ -113,7 +113,8 @@ pub enum Violation {
         height: u64,
         /// A description of the instance that diverged from the uninterrupted one.
         which: &'static str,
-        /// The first key that differs now, ASCII-escaped, or "?" if the difference is elsewhere.
+        /// The first key whose rows differ, ASCII-escaped, or "?" if the difference is not in the
+        /// rows.
         row: String,
     },
     /// Two instances with the same rows produce different snapshots.
@@ -136,7 +137,8 @@ fn genesis() -> Genesis {
     }
 }
 
-/// Packs the commands for the block at `height` into batches, and the large ones into parts first.
+/// Packs the commands for the block at `height` into batches, after splitting large commands into
+/// parts.
 fn batches_of<C: serde::Serialize + serde::de::DeserializeOwned>(
     height: u64,
     commands: &[C],
@@ -256,7 +258,8 @@ impl<S: StateMachine> Instance<S> {
     }
 
     fn apply(&mut self, block: &Arc<Block>) {
-        // A group would skip such parts, and the check would pass without their command.
+        // Reject oversized commands: a group would skip their parts, and the check would pass
+        // without running them.
         for item in block.items() {
             let Ok(Item::Lot { commands, .. }) = Item::decode(item) else { continue };
             for part in commands.iter().filter_map(Part::decode) {

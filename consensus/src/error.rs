@@ -19,7 +19,7 @@ pub enum OpenError {
     /// The node has stopped.
     #[error("the node has stopped")]
     Closed,
-    /// The genesis is out of bounds.
+    /// A field of the genesis is out of bounds.
     #[error("invalid genesis")]
     Genesis(#[from] GenesisError),
     /// A keyspace can't be opened.
@@ -43,8 +43,8 @@ pub enum OpenError {
         /// The kind of row.
         row: &'static str,
     },
-    /// A finalized block is missing or damaged in a segment of the vote log. The member goes on,
-    /// but can't serve or prove that block.
+    /// A finalized block is missing or damaged in a segment of the vote log. The member keeps
+    /// running, but can't serve or prove that block.
     #[error(
         "block {height} is missing or corrupt on this member: ask another member, or restore a \
          backup"
@@ -71,8 +71,8 @@ pub enum SubmitError {
         /// The reason.
         reason: String,
     },
-    /// The command is too long for a state machine that takes no [large
-    /// ones](crate::StateMachine::max_command). It was not accepted.
+    /// The command is too long, and the state machine doesn't accept [large
+    /// commands](crate::StateMachine::max_command). The command was not accepted.
     #[error("command too large: {len} bytes, the limit is 65,536")]
     Long {
         /// Length in bytes.
@@ -92,8 +92,9 @@ pub enum SubmitError {
         "timed out waiting for consensus: a quorum of the group's voters must be up and connected"
     )]
     Expired,
-    /// Like [`Expired`](Self::Expired), with a known cause: this member has no block and no link,
-    /// and validators that it is connected to don't have the group open. The outcome is unknown.
+    /// Like [`Expired`](Self::Expired), with a known cause: this member has no blocks and no links
+    /// to other members, and the validator nodes that it is connected to don't have the group open.
+    /// The command's outcome is unknown.
     #[error(
         "group not found on {} of the connected validators: they have not opened it, or their \
          genesis differs from this node's",
@@ -110,8 +111,8 @@ pub enum SubmitError {
          state to learn the outcome"
     )]
     ReplyLost,
-    /// A panic has stopped the member. The command's outcome is unknown. A finalized command that
-    /// panics does so on every member, and again on reopening, until the state machine is fixed.
+    /// A panic has stopped the member. The command's outcome is unknown. If a finalized command
+    /// panics, it panics on every member, and again on reopening, until the state machine is fixed.
     #[error("the group stopped because its state machine panicked: {message}")]
     Panicked {
         /// The panic message.
@@ -132,8 +133,8 @@ pub enum SubmitError {
     /// This node is no longer a member of the Raft group. The command's outcome is unknown.
     #[error("this node was removed from the group: join it again with a ticket")]
     Removed,
-    /// Another Raft group has taken this one's place, and this member has stopped for good. It
-    /// keeps its copy. The command's outcome is unknown.
+    /// Another Raft group has replaced this one, and this member has stopped permanently. It keeps
+    /// its data. The command's outcome is unknown.
     #[error("the group was superseded by a recovered or restored one: get a new ticket from {by}")]
     Superseded {
         /// A node of the new group.

@@ -1,7 +1,7 @@
 //! Founding and joining groups by ticket, and the node's persistent list of its groups.
 //!
-//! The rules are in [`proto`]. Nodes exchange transcripts over a service that a node offers once it
-//! takes part in a founding.
+//! The rules are in [`proto`]. Nodes exchange their transcripts of signed messages over a service,
+//! which a node starts once it takes part in founding a group.
 
 pub mod proto;
 

@@ -1,4 +1,4 @@
-//! A running member: its handle, and the task that drives the features below.
+//! A running member of a group: its handle, and the task that drives it.
 
 pub(crate) mod elections;
 mod exit;

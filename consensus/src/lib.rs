@@ -1,10 +1,9 @@
-//! State machine replication: Byzantine fault-tolerant, or with [`raft`] for members that only
-//! crash.
+//! State machine replication: Byzantine fault-tolerant, or crash fault-tolerant with [`raft`].
 //!
 //! The members of a [`Group`] agree on an order of commands, and each applies them to its own
 //! [`StateMachine`], such as a ledger, a registry or a lock. Agreement is guaranteed as long as
-//! validators that are Byzantine or lose their logs hold less than a third of the stake, and
-//! progress while a quorum's messages arrive in time.
+//! validators that are Byzantine or lose their logs hold less than a third of the stake. Progress
+//! is guaranteed while a quorum's messages arrive in time.
 //!
 //! ```
 //! # #[cfg(feature = "net")]
@@ -50,10 +49,11 @@
 //!
 //! In reading order:
 //!
-//! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application.
-//!   [`ReadRows`] reads a state and a view alike.
+//! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application. [`ReadRows`]
+//!   abstracts over `State` and `View`.
 //! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::commands`].
-//! - [`Group::changes`], [`RowChanges`]: following the rows of a key range from a height on.
+//! - [`Group::changes`], [`RowChanges`]: subscribing to changes of a key range, from a given
+//!   height.
 //! - [`Group::found`], [`Group::join`], [`Charter`] and [`Ticket`]: starting a group.
 //!   [`Memberships`] lists a node's groups, and [`Elective`] lets validators elect others.
 //! - [`conformance`]: a determinism check for your state machine.
@@ -66,7 +66,7 @@
 //!
 //! # Source layout
 //!
-//! A module imports only from the rows above its own.
+//! A module may import only the modules listed above it in the table.
 //!
 //! | module | job |
 //! |---|---|

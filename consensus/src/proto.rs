@@ -3,10 +3,10 @@
 //! [`simplex`] is the protocol of one epoch, and documents its rules and safety argument. It
 //! determines which [`record`]s must be on disk before which [`message`]s are sent, and outputs
 //! [`block`]s in the same order on every member. Blocks contain [`item`]s, which a [`compact`]
-//! proposal refers to by short id, and which [`sessions`] deduplicate. Large commands travel in
-//! [`parts`]. [`checkpoints`] decide when to take a [`snapshot`], [`elections`] track the validator
-//! set, and [`ballots`] let validators vote on changing it. The first validators agree on a genesis
-//! by [`founding`].
+//! proposal refers to by short id, and which [`sessions`] deduplicate. Large commands are split
+//! into [`parts`]. [`checkpoints`] decide when to take a [`snapshot`], [`elections`] track the
+//! validator set, and [`ballots`] let validators vote on changing it. The first validators agree on
+//! a genesis through the [`founding`] protocol.
 
 pub use crate::{
     elections::proto::{ballots, epochs as elections},

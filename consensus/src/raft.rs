@@ -2,8 +2,8 @@
 //!
 //! A [`RaftGroup`] replicates the same [`StateMachine`](crate::StateMachine) as a Simplex
 //! [`Group`](crate::Group). It needs three voters instead of four to survive a failure, signs
-//! nothing, and serves linearizable reads without writing. It offers no proofs, and trusts whoever
-//! holds its [`Ticket`].
+//! nothing, and serves linearizable reads without writing. It offers no proofs, and trusts any node
+//! that has its [`Ticket`].
 //!
 //! ```
 //! # #[cfg(feature = "net")]
@@ -40,12 +40,12 @@
 //! ```
 //!
 //! All Raft groups of a node share one thread (`host`), one link to each peer (`links`), and one
-//! log with one sync (`storage`). A `replica` connects one group's [protocol](proto) to them, to
-//! its `executor`, and to the `proposals` and `reads` of local callers. Queries run on the caller's
-//! thread, on a [`Snapshot`] that the replica has `published`.
+//! log with one sync (`storage`). A `replica` connects one group's [protocol](proto) to these
+//! shared resources, to the group's `executor`, and to the `proposals` and `reads` of local
+//! callers. Queries run on the caller's thread, on a [`Snapshot`] that the replica has `published`.
 //!
-//! Beside the protocol, nodes ask each other for a `report` on their copies (`inquiry`). A `survey`
-//! of all members gives a group's [`Health`].
+//! Outside the Raft protocol, a node can ask another for a status `report` on its replicas
+//! (`inquiry`). A `survey` collects the reports of all members to determine a group's [`Health`].
 
 #[cfg(feature = "net")]
 pub mod backup;

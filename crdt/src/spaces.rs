@@ -28,7 +28,7 @@ use crate::{
 ///
 /// Spaces live in the node's store, and are served to peers as long as this handle, a [`Space`] or
 /// a collection exists. Partitioned maps are served as long as this handle or the map's handle
-/// exists. Nothing is written after the node stops. Cloning is cheap. Open the spaces once per
+/// exists. Nothing is written after the node stops. Cloning is cheap. Open `Spaces` only once per
 /// node.
 #[derive(Clone, Debug)]
 pub struct Spaces {
@@ -60,8 +60,8 @@ impl Spaces {
     }
 
     /// Creates a space that restricts [writing](Mode::Readable), or also [reading](Mode::Granted).
-    /// Only this node has the owner key. It becomes an admin, and [grants](Space::grant) roles to
-    /// others.
+    /// Only this node has the owner key. The node becomes an admin, and can [grant](Space::grant)
+    /// roles to others.
     ///
     /// # Errors
     /// The name is longer than 255 bytes, the mode isn't supported, or the disk fails.
@@ -100,7 +100,7 @@ impl Spaces {
     /// space isn't an error. Closing a control space closes its whole partitioned map on this node.
     ///
     /// # Errors
-    /// The node doesn't have the space, or the disk fails, in which case it stays open.
+    /// The node doesn't have the space, or the disk fails, in which case the space stays open.
     pub async fn close(&self, space: SpaceId) -> Result<(), OpenError> {
         self.maps.stop(&space).await;
         self.request(|reply| Request::Leave { space, deletes: false, reply }).await?
@@ -110,11 +110,11 @@ impl Spaces {
     /// that only this node has is lost. Returns once the deletion is durable; the rows are then
     /// removed incrementally, even across restarts. Joining later fetches the space from peers
     /// again. Deleting a control space deletes this node's share of the partitioned map:
-    /// [leave](crate::PartitionedMap::leave_members) its members first, or its partitions lose one
-    /// owner.
+    /// [leave](crate::PartitionedMap::leave_members) the map's member list first, or each partition
+    /// that this node owns loses a replica.
     ///
     /// # Errors
-    /// The node doesn't have the space, or the disk fails, in which case the space stays.
+    /// The node doesn't have the space, or the disk fails, in which case the space isn't deleted.
     pub async fn delete(&self, space: SpaceId) -> Result<(), OpenError> {
         self.maps.stop(&space).await;
         self.request(|reply| Request::Leave { space, deletes: true, reply }).await?

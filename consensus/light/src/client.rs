@@ -17,10 +17,11 @@ use crate::{
 
 /// A client that tracks the latest block a group is known to have finalized.
 ///
-/// It starts from a [`Genesis`] or a trusted block, and moves with [`advance`](Self::advance): to
-/// any later block of the same epoch in one step, and to the next epoch through an epoch's last
-/// block, which commits to the next validator set. It therefore needs one header and one
-/// certificate per epoch, regardless of the number of blocks.
+/// The client starts from a [`Genesis`] or a trusted block, and moves forward with
+/// [`advance`](Self::advance). It can skip to any later block of the same epoch in one step. To
+/// enter the next epoch it needs the current epoch's last block, which commits to the next
+/// validator set. It therefore needs one header and one certificate per epoch, regardless of the
+/// number of blocks.
 ///
 /// Former validators may sell their keys. A client whose latest block is older than its trust
 /// period therefore refuses to advance, and must be given a newer trusted block.
@@ -36,10 +37,11 @@ pub struct LightClient {
 }
 
 impl LightClient {
-    /// Creates a client that trusts a genesis, and each block it reaches, for the period `trust`.
+    /// Creates a client that starts from a genesis. The genesis and each later block are trusted
+    /// for the period `trust`.
     ///
     /// # Errors
-    /// The genesis is out of bounds.
+    /// A field of the genesis is out of bounds.
     pub fn new(genesis: &Genesis, trust: Duration) -> Result<Self, GenesisError> {
         let group = genesis.id()?;
         Ok(Self {
@@ -183,7 +185,8 @@ pub enum LightError {
         /// The height of the client's latest block.
         newest: u64,
     },
-    /// The block is from another epoch. The last block of each epoch between must come first.
+    /// The block is from another epoch. The client must first be given the last block of each epoch
+    /// in between.
     #[error("unexpected epoch: the block is from epoch {epoch}, expected epoch {expected}")]
     Epoch {
         /// The header's epoch.

@@ -11,8 +11,8 @@ use crate::{
 /// Two conflicting votes by one validator in one view, which an honest validator never signs
 /// ([`Choice::contradicts`](crate::Choice::contradicts)).
 ///
-/// It consists of two [`SignedVote`]s, the lower first. Verifying it needs only the epoch's
-/// validator set.
+/// The evidence consists of two [`SignedVote`]s, in ascending order. Verifying it needs only the
+/// epoch's validator set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Evidence {
     first: SignedVote,
@@ -88,7 +88,7 @@ pub enum EvidenceError {
     /// The votes do not conflict.
     #[error("invalid evidence: the votes do not conflict")]
     Harmless,
-    /// The higher vote comes first.
+    /// The votes are not in ascending order.
     #[error("invalid evidence: the votes are out of order")]
     Order,
     /// The input is truncated or has trailing bytes.

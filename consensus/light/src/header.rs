@@ -46,7 +46,7 @@ pub struct Header {
     pub epoch: u64,
     /// The view in which the block was first proposed.
     pub view: u64,
-    /// The view in which its parent was notarized, or last finalized.
+    /// The view in which the parent block was notarized, or last finalized.
     pub parent_view: u64,
     /// The hash of the parent block.
     pub parent: Hash,

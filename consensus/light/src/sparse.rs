@@ -1,12 +1,12 @@
 //! Sparse Merkle trees: a single hash for a map, with membership and non-membership proofs.
 //!
 //! A key's path among the 2²⁵⁶ leaves is its hash, with the first byte replaced by the key's first
-//! byte. A small, frequently changed kind of row thus stays in a small subtree, whatever else the
-//! tree holds. An empty subtree hashes to zeros, a subtree with one entry to that entry's hash
-//! regardless of height, and any other to the hash of its children. The root is therefore
-//! independent of insertion order, and a proof among `n` entries has about log₂ `n` hashes.
-//! (Dahlberg, Pulls and Peeters, "Efficient Sparse Merkle Trees", 2016, with the single-entry
-//! shortcut of Jellyfish Merkle trees: Gao, Hu and Wu, 2021.)
+//! byte. Keys with the same first byte thus share a subtree, so a small set of frequently changed
+//! rows stays cheap to update, whatever else the tree holds. An empty subtree hashes to zeros, a
+//! subtree with one entry to that entry's hash regardless of height, and any other to the hash of
+//! its children. The root is therefore independent of insertion order, and a proof among `n`
+//! entries has about log₂ `n` hashes. (Dahlberg, Pulls and Peeters, "Efficient Sparse Merkle
+//! Trees", 2016, with the single-entry shortcut of Jellyfish Merkle trees: Gao, Hu and Wu, 2021.)
 
 use aether_core::{
     Domain, Hash,
@@ -117,8 +117,9 @@ pub struct SparseProof {
 }
 
 impl SparseProof {
-    /// Returns the root implied by `key` having `value`, or being absent; `None` if the proof shows
-    /// otherwise. The caller must compare the result with the map's actual root.
+    /// Computes the root of a map in which `key` has `value`, or is absent if `value` is `None`.
+    /// Returns `None` if the proof contradicts that. The caller must compare the result with the
+    /// map's actual root.
     pub fn root(&self, key: &[u8], value: Option<&[u8]>) -> Option<Hash> {
         let place = place(key);
         let is_match = match value {
@@ -173,7 +174,7 @@ impl SparseProof {
                 place: Hash::from_bytes(reader.array()?),
                 value: Hash::from_bytes(reader.array()?),
             }),
-            // An unknown tag has no valid length.
+            // Report an unknown tag as truncated input, since the length of its fields is unknown.
             _ => return Err(WireError::TooShort),
         };
         Ok(Self { siblings, entry })

@@ -30,7 +30,7 @@ impl Choice {
         }
     }
 
-    /// Whether casting both votes in one view is equivocation.
+    /// Whether a validator that casts both votes in one view is equivocating.
     pub fn contradicts(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Notarize(one), Self::Notarize(other))
@@ -94,7 +94,7 @@ impl Vote {
             1 => Choice::Notarize(Hash::from_bytes(reader.array()?)),
             2 => Choice::Nullify,
             3 => Choice::Finalize(Hash::from_bytes(reader.array()?)),
-            // An unknown tag has no valid length.
+            // Report an unknown tag as truncated input, since the length of its fields is unknown.
             _ => return Err(WireError::TooShort),
         };
         Ok(Self { epoch, view, choice })
@@ -141,7 +141,8 @@ pub trait Verify {
     fn verify(&self, key: &PublicKey, digest: &Hash, signature: &Signature) -> bool;
 }
 
-/// Strict Ed25519 without batching, which could judge a crafted signature differently.
+/// Strict Ed25519 verification. It doesn't batch, since batch verification could give a different
+/// result for a crafted signature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Strict;
 

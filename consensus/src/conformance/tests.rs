@@ -77,7 +77,7 @@ fn a_command_that_is_not_read_back_is_found_out() {
     assert_eq!(broken, Err(Violation::Command { height: 2, index: 1 }));
 }
 
-/// Stores the last command, which may be any CBOR of up to this length.
+/// A state machine that stores the last command, which may be any CBOR value of up to this length.
 struct Last(usize);
 
 impl StateMachine for Last {

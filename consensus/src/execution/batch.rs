@@ -24,7 +24,7 @@ pub(super) struct FinalBatch<'a> {
     pub(super) commands: Commands<'a>,
 }
 
-/// Decodes a part of a large command, if the state machine takes one of that length.
+/// Decodes a part of a large command, if the state machine accepts a command of that total length.
 pub(super) fn accepted_part<'a>(
     machine: &impl StateMachine,
     bytes: &'a [u8],
@@ -47,7 +47,8 @@ impl<'a> FinalBatch<'a> {
         let apply = |(place, bytes)| {
             let bytes = match accepted_part(machine, bytes, state.before_block()) {
                 None => Cow::Borrowed(bytes),
-                // The submitter sees this error only if none of its parts completes the command.
+                // The command is still incomplete. The submitter sees this error only if no later
+                // part completes it.
                 Some(part) => Cow::Owned(
                     assembler.insert(&part, context.height, expires).ok_or(SubmitError::Expired)?,
                 ),

@@ -1,4 +1,4 @@
-//! The history of changed rows, and subscriptions to it. Both engines use it.
+//! The history of changed rows, and subscriptions to it. Both Simplex and Raft groups use it.
 //!
 //! A member keeps one bounded history in memory, and a subscription is a position in it. So the
 //! writer's work does not grow with the number of subscribers, and it never waits for one.
@@ -35,7 +35,7 @@ pub struct ChangeSet {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangesError {
-    /// The state machine asks for no [history](crate::StateMachine::change_history).
+    /// The state machine keeps no [history](crate::StateMachine::change_history) of changes.
     #[error("change history is disabled: implement `StateMachine::change_history`")]
     Disabled,
     /// The next changes are no longer retained: the subscriber is too far behind, or the member has
@@ -47,7 +47,7 @@ pub enum ChangesError {
     Compacted {
         /// The height that the subscription has reached.
         after: u64,
-        /// The lowest height from which this member can serve one.
+        /// The lowest height from which this member can serve a subscription.
         retained_after: u64,
     },
     /// The member has stopped.
@@ -91,7 +91,8 @@ fn weight(block: &ChangeSet) -> usize {
     BLOCK_OVERHEAD + rows.map(|bytes| bytes + ROW_OVERHEAD).sum::<usize>()
 }
 
-/// The writer's side of a history. Dropping it ends the subscriptions. The default keeps nothing.
+/// The writer's side of a history. Dropping it ends the subscriptions. The default value records
+/// nothing.
 #[derive(Debug, Default)]
 pub(crate) struct ChangeLog {
     history: Option<watch::Sender<History>>,
@@ -99,7 +100,7 @@ pub(crate) struct ChangeLog {
 }
 
 impl ChangeLog {
-    /// Creates the history of a state at `height`, or none if `max_bytes` is 0.
+    /// Creates an empty history that starts at `height`. If `max_bytes` is 0, nothing is recorded.
     pub(crate) fn new(max_bytes: usize, height: u64) -> Self {
         let history = (max_bytes > 0).then(|| watch::Sender::new(History::starting_after(height)));
         Self { history, max_bytes }
@@ -119,7 +120,8 @@ impl ChangeLog {
         let block = ChangeSet { height, rows: changes.clone().into_iter().collect() };
         history.send_if_modified(|history| {
             history.bytes += weight(&block);
-            // The new block stays whatever its size: otherwise no subscriber could get past it.
+            // Always keep the new block, whatever its size: otherwise no subscriber could get past
+            // it.
             while history.bytes > self.max_bytes
                 && let Some(oldest) = history.blocks.pop_front()
             {
@@ -131,7 +133,7 @@ impl ChangeLog {
         });
     }
 
-    /// Shows subscribers the blocks up to `height`.
+    /// Makes the blocks up to `height` visible to subscribers.
     pub(crate) fn publish(&self, height: u64) {
         let Some(history) = &self.history else { return };
         history.send_if_modified(|history| {
@@ -141,7 +143,7 @@ impl ChangeLog {
         });
     }
 
-    /// Starts over from a snapshot at `height`.
+    /// Clears the history, and restarts it from a snapshot at `height`.
     pub(crate) fn reset(&self, height: u64) {
         if let Some(history) = &self.history {
             history.send_replace(History::starting_after(height));
@@ -170,7 +172,7 @@ impl ChangeReader {
 /// [`RaftGroup::changes`]. It does not keep the member running.
 ///
 /// To mirror a range, read it together with the view's [height](crate::View::height), and subscribe
-/// from there. On [`Compacted`](ChangesError::Compacted), do both again.
+/// from that height. On [`Compacted`](ChangesError::Compacted), read and subscribe again.
 ///
 /// [`Group::changes`]: crate::Group::changes
 /// [`RaftGroup::changes`]: crate::raft::RaftGroup::changes
@@ -181,16 +183,18 @@ pub struct RowChanges {
 }
 
 impl RowChanges {
-    /// Returns the height up to which all changes were returned. It also passes blocks that changed
-    /// nothing in the range. A subscription from it, at any member, continues this one.
+    /// Returns the height up to which all changes were returned. It also advances over blocks that
+    /// changed nothing in the range. Subscribing from this height, on any member, resumes this
+    /// subscription.
     pub const fn after(&self) -> u64 {
         self.after
     }
 
     /// Waits for the next block that changed a row in the range. Cancel safe.
     ///
-    /// **Consistency.** Every such block once, whole and in the agreed order, after this member has
-    /// applied it. Silent while the member is cut off.
+    /// **Consistency.** Yields each such block exactly once, complete and in the agreed order,
+    /// after this member has applied it. Yields nothing while the member is partitioned from the
+    /// group.
     ///
     /// # Errors
     /// The next changes are no longer retained, or the member has stopped and all its changes were
@@ -236,7 +240,7 @@ mod tests {
 
     use super::*;
 
-    /// The weight of a block that removes one row with a key of one byte.
+    /// The bytes charged for a block that removes one row with a one-byte key.
     const BLOCK: usize = BLOCK_OVERHEAD + ROW_OVERHEAD + 1;
 
     fn removal(keys: &[u8]) -> Changes {
@@ -248,7 +252,7 @@ mod tests {
         log.publish(height);
     }
 
-    /// Returns the height and keys of the next changes, or `None` if they would be waited for.
+    /// Returns the height and keys of the next changes, or `None` if none are ready.
     fn poll(changes: &mut RowChanges) -> Option<Result<(u64, Vec<u8>), ChangesError>> {
         let keys = |it: ChangeSet| (it.height, it.rows.iter().map(|(key, _)| key[0]).collect());
         changes.next().now_or_never().map(|next| next.map(keys))

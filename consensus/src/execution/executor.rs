@@ -61,14 +61,14 @@ pub(crate) struct Execution<S: StateMachine> {
     rows: Rows,
     tree: StateTree,
     assembler: Assembler,
-    /// The rows of `assembler`.
+    /// The stored rows of `assembler`, which hold the parts of incomplete commands.
     parts: Rows,
     /// The height and root of the latest state.
     height: u64,
     root: StateRoot,
     roots: BTreeMap<u64, StateRoot>,
     checkpoints: Checkpoints,
-    /// The time since which the pending snapshot has been due on this member.
+    /// The time at which the pending snapshot became due on this member.
     snapshot_due: Instant,
     /// The earliest time at which this member may propose the pending snapshot.
     grace_ends: Option<Instant>,
@@ -186,8 +186,8 @@ impl<S: StateMachine> Execution<S> {
         (self.height, self.root)
     }
 
-    /// Returns the height of the latest non-empty finalized block, or 0 if its state was agreed
-    /// before this member started.
+    /// Returns the height of the latest non-empty finalized block. Returns 0 if a finalized header
+    /// had already committed to the resulting state when this member started.
     pub(crate) const fn last_nonempty(&self) -> u64 {
         self.last_nonempty
     }
@@ -197,8 +197,8 @@ impl<S: StateMachine> Execution<S> {
         self.machine.is_proved(key)
     }
 
-    /// Returns a row's proof and value at `height`, which must not be below the state that the
-    /// latest finalized block commits to.
+    /// Returns a row's proof and value at `height`. `height` must be at least that of the state
+    /// which the latest finalized block commits to.
     pub(crate) fn prove(
         &self,
         height: u64,
@@ -221,7 +221,7 @@ impl<S: StateMachine> Execution<S> {
         self.offenders.iter().copied().collect()
     }
 
-    /// Checks that a batch would be applied at `time`.
+    /// Checks that a block with this `time` would apply the batch rather than skip it.
     pub(crate) fn check_id(
         &self,
         id: &CommandBatchId,
@@ -246,7 +246,7 @@ impl<S: StateMachine> Execution<S> {
             || self.check(bytes).is_ok()
     }
 
-    /// Checks that the state machine takes a command of this length in the next block.
+    /// Checks that the state machine accepts a command of this length in the next block.
     pub(crate) fn check_len(&self, len: usize) -> Result<(), SubmitError> {
         let max = self.machine.max_command(&View::new(&self.rows, self.height));
         match max.clamp(MAX_COMMAND, MAX_LARGE_COMMAND) {

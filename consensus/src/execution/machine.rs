@@ -12,7 +12,7 @@ use crate::{
     storage::source::{Changes, RowIter, RowSource, Span},
 };
 
-/// The maximum length of a row's key in a Simplex group, which its snapshot format sets.
+/// The maximum length of a row's key in a Simplex group. The limit comes from the snapshot format.
 const MAX_KEY: usize = 1024;
 
 /// The application that a group replicates.
@@ -59,30 +59,33 @@ pub trait StateMachine: Send + 'static {
         Ok(())
     }
 
-    /// Returns the maximum length of an encoded command in the next block of a Simplex group,
-    /// clamped to between 64 KiB, the default, and 8 MiB. Raft groups always take 8 MiB.
+    /// Returns the maximum length of an encoded command in the next block of a Simplex group. The
+    /// default is 64 KiB, and the result is clamped to between 64 KiB and 8 MiB. Raft groups always
+    /// accept 8 MiB.
     ///
-    /// Like [`apply`](Self::apply), this is a rule of the group: it may depend only on `state`, and
+    /// Like [`apply`](Self::apply), this must be deterministic: it may depend only on `state`, and
     /// members that disagree on it diverge. A new group can return a constant. In a running group,
     /// read the limit from a row, and raise it by a command once all members have been upgraded.
     ///
-    /// A command above 64 KiB travels in [parts](crate::proto::parts), in about two blocks per MiB.
-    /// Only its submitter [checks](Self::check) it, and it is not [prepared](Self::prepare).
+    /// A command above 64 KiB is split into [parts](crate::proto::parts), and takes about two
+    /// blocks per MiB. Only its submitter [checks](Self::check) it, and it is not
+    /// [prepared](Self::prepare).
     fn max_command(&self, state: &View<'_>) -> usize {
         let _ = state;
         MAX_COMMAND
     }
 
     /// Returns a hook for stateless work on commands ahead of execution, such as verifying
-    /// signatures. The hook receives commands from other members, batched as they arrived during
-    /// its previous call, and may run on several threads. The state machine may cache its results,
-    /// but must behave the same without them.
+    /// signatures. Each call receives the commands that arrived from other members during the
+    /// previous call. The hook may run on several threads. The state machine may cache the hook's
+    /// results, but must behave the same without them.
     fn prepare(&self) -> Option<Prepare<Self::Command>> {
         None
     }
 
-    /// Whether the row with this key can be [proved](crate::Group::prove_row) to clients without a
-    /// node. The result must depend only on the key, on all members and for all time.
+    /// Whether the row with this key can be [proved](crate::Group::prove_row) to clients that run
+    /// no node. The result must depend only on the key, be the same on all members, and never
+    /// change.
     ///
     /// With `n` provable rows, each change costs about log₁₆ `n` extra reads and writes of up to 1
     /// KiB, partly shared within a block. Use it for data such as accounts and names, not for rows
@@ -92,9 +95,10 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
-    /// Returns the bytes of changed rows that this member keeps in memory for
-    /// [subscriptions](crate::RowChanges). Called when the group opens; members may differ. With 0,
-    /// the default, there are no subscriptions and writes cost nothing extra.
+    /// Returns how many bytes of changed rows this member keeps in memory for
+    /// [subscriptions](crate::RowChanges). Called when the group opens; the value may differ
+    /// between members. With 0, the default, there are no subscriptions and writes cost nothing
+    /// extra.
     ///
     /// Each written row is copied once, and counts as its key and value plus about 100 bytes. The
     /// latest block that changed rows is kept even if it is larger. The history starts empty when
@@ -103,8 +107,8 @@ pub trait StateMachine: Send + 'static {
         0
     }
 
-    /// Checks that this program can apply the next block. It may refuse a block for which the
-    /// members have agreed on rules that it does not support.
+    /// Checks that this program can apply the next block. Use it to refuse a block if the members
+    /// have agreed on new rules that this program does not support.
     ///
     /// # Errors
     /// The reason for refusal. This member halts before the block, and resumes from it when
@@ -143,8 +147,9 @@ pub trait StateMachine: Send + 'static {
 /// A hook that [prepares](StateMachine::prepare) commands for execution.
 pub type Prepare<C> = Arc<dyn Fn(&[C]) + Send + Sync>;
 
-/// Information about the block being applied. Under Raft, a block is a log entry: its height is the
-/// index, its epoch the term, its time the leader's, and its proposer the member that submitted it.
+/// Information about the block being applied. Under Raft, a block is a log entry: the height is the
+/// entry's index, the epoch is its term, the time comes from the leader's clock, and the proposer
+/// is the member that submitted the entry.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The block height, starting at 1.
@@ -277,7 +282,8 @@ impl<'a> State<'a> {
     /// Make sure that a quorum of the new set is running: otherwise the group halts, and no other
     /// node can continue it. A new validator must have the group open.
     ///
-    /// Has no effect in a [Raft group](crate::raft::RaftGroup), whose members its operator sets.
+    /// Has no effect in a [Raft group](crate::raft::RaftGroup), whose membership is managed by its
+    /// operator.
     pub fn set_validators(&mut self, validators: Validators) {
         self.elected = Some(validators);
     }
@@ -340,7 +346,7 @@ impl<'a> State<'a> {
         self.changes.insert(key.to_vec(), None);
     }
 
-    /// Returns the rows as the previous block left them.
+    /// Returns the rows as they were before this block.
     pub(crate) const fn before_block(&self) -> &View<'a> {
         &self.view
     }

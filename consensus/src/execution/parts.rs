@@ -1,3 +1,3 @@
-//! Commands that are too long for a Simplex block, and travel in parts.
+//! Commands that are too long for a Simplex block, and are split into parts.
 
 pub mod proto;

@@ -37,8 +37,8 @@ const MAX_RESEND: usize = 1 << 20;
 /// The target size of a command frame, in bytes.
 const FRAME_BYTES: usize = 256 << 10;
 
-/// The bytes by which a peer may exceed its share. It frees room as soon as it has applied a block,
-/// which this member may do a few blocks later.
+/// The bytes by which a peer may exceed its share of the pool. The peer frees its share as soon as
+/// it has applied a block, and this member may be a few blocks behind.
 const MAX_SLACK: usize = 4 << 20;
 
 /// The source of a command: this member, another validator, or any follower.
@@ -50,9 +50,9 @@ enum Source {
 }
 
 /// The pool's byte budget, split evenly: one share per validator and one for all followers.
-/// Commands that one member accepts thus fit in the other pools, and no source can use another's
-/// share. If a member accepted more, blocks would have to be sent in full, and throughput would
-/// fall as load rises.
+/// Commands that one member accepts thus fit in the other members' pools, and no source can use
+/// another's share. If a member accepted more, the others would lack some commands, blocks would
+/// have to be sent in full, and throughput would fall as load rises.
 #[derive(Debug)]
 struct Quota {
     max_bytes: usize,
@@ -91,7 +91,7 @@ struct Entry {
     order: u64,
 }
 
-/// Local commands that will be one item.
+/// Local commands that will form one item of a block.
 struct OpenBatch<S: StateMachine> {
     /// The encoding of [`Commands`].
     commands: Vec<u8>,
@@ -197,14 +197,14 @@ impl<S: StateMachine> Pool<S> {
         !self.submitted.is_empty() || !self.unsent.is_empty()
     }
 
-    /// Whether those should wait for company: earlier commands are still under way, and there isn't
-    /// a frame's worth yet.
+    /// Whether unsent commands should wait to be batched: earlier commands are still in flight, and
+    /// the unsent ones don't fill a frame yet.
     pub(crate) fn is_gathering(&self) -> bool {
         let unsent: usize = self.submitted.iter().map(|open| open.commands.len()).sum();
         !self.replies.is_empty() && unsent < FRAME_BYTES
     }
 
-    /// Makes items of the commands submitted since the last call.
+    /// Turns the commands submitted since the last call into block items.
     fn seal_batches(&mut self, expires: u64) {
         for OpenBatch { commands, replies } in std::mem::take(&mut self.submitted) {
             self.quota.release(Source::Local, commands.len());
@@ -284,7 +284,7 @@ impl<S: StateMachine> Pool<S> {
 
     /// Returns frames with the oldest commands that have waited at least `least`, up to a limit.
     pub(crate) fn resend_frames(&mut self, least: Duration) -> Vec<Frame> {
-        // A barrier that has left may be final already, so no later query may share it.
+        // A barrier that has been sent may already be final, so no later query may share it.
         self.barrier = None;
         let (mut bytes, now) = (0, now());
         let oldest = self.order.values().filter_map(|id| self.entries.get(id));
@@ -341,8 +341,8 @@ impl<S: StateMachine> Pool<S> {
         self.queries.remove(id).map(Completion::Queries)
     }
 
-    /// Removes the items that a newly installed snapshot has applied. Returns the queries that
-    /// waited for them.
+    /// Removes the items whose effects are included in a newly installed snapshot. Returns the
+    /// queries that waited for them.
     pub(crate) fn on_snapshot(
         &mut self,
         execution: &Execution<S>,
@@ -420,7 +420,7 @@ pub(crate) fn items(bytes: &[u8]) -> impl Iterator<Item = Result<(&[u8], Item<'_
     })
 }
 
-/// The items that travel together.
+/// The items that are sent in one frame.
 #[derive(Default)]
 pub(crate) struct Frame {
     items: Vec<Arc<[u8]>>,

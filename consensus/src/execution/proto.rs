@@ -4,7 +4,7 @@
 //! order. For each sender, the applied numbers are tracked as a contiguous prefix plus a subset of
 //! the next [`WINDOW`]. A sender that is idle for [`LASTING`] is dropped. A command expires at most
 //! [`LASTING`] after the block that applies it, so a dropped sender's commands cannot be applied
-//! again. All times are block times, which every member shares.
+//! again. All times are block times, which are the same on every member.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The results of execution, on their way to local callers.
+//! The results of execution, to be delivered to local callers.
 
 use tokio::sync::oneshot;
 
@@ -18,8 +18,8 @@ pub(crate) type Reply<S> =
 /// The receiving end of a [`Reply`].
 pub(crate) type Answer<R> = oneshot::Receiver<Result<Applied<R>, SubmitError>>;
 
-/// A completed local request: a command with its result, the queries behind a barrier, a
-/// subscriber's event, or the height up to which changed rows may be shown.
+/// A completed local request: a command with its result, the queries that waited for a barrier, a
+/// subscriber's event, or the height up to which row changes may be published.
 pub(crate) enum Completion<S: StateMachine> {
     Command(Reply<S>, Result<Applied<S::Reply>, SubmitError>),
     Queries(Vec<QueryFn<S>>),

@@ -16,7 +16,7 @@ const OVERHEAD: usize = 256;
 #[non_exhaustive]
 pub struct Lagged;
 
-/// An encoded command, its result and its share of the queue; or a gap.
+/// An encoded command, its result and the permit for its queue space; or a gap.
 pub(crate) type CommandEvent<R> = Result<(Vec<u8>, Applied<R>, OwnedSemaphorePermit), Lagged>;
 
 /// An event with its place in the queue reserved, to be sent once the vote log is synced.
@@ -25,7 +25,8 @@ pub(crate) type Delivery<R> = Box<(mpsc::OwnedPermit<CommandEvent<R>>, CommandEv
 pub(crate) struct Subscriber<R> {
     events: mpsc::Sender<CommandEvent<R>>,
     capacity: Arc<Semaphore>,
-    /// Captured on subscribing, since replies need not be `Clone` otherwise.
+    /// The reply's `clone` function, captured on subscribing, since only subscriptions require
+    /// replies to be `Clone`.
     clone: fn(&Applied<R>) -> Applied<R>,
     /// Whether the latest event was a gap.
     is_lagging: bool,
@@ -36,7 +37,8 @@ impl<R> Subscriber<R> {
     where
         R: Clone,
     {
-        // Gaps are never adjacent, so this always has a slot for the next event.
+        // Two gaps are never adjacent, so at this capacity the channel always has a slot for the
+        // next event.
         let (events, receiver) = mpsc::channel(2 * (max_bytes / OVERHEAD) + 1);
         let capacity = Arc::new(Semaphore::new(max_bytes));
         (Self { events, capacity, clone: Applied::clone, is_lagging: false }, receiver)
@@ -59,7 +61,7 @@ impl<R> Subscriber<R> {
         }
     }
 
-    /// Returns the delivery of a gap, unless the subscriber has yet to read one at this position.
+    /// Returns the delivery of a gap, unless the last queued event is already an unread gap.
     pub(crate) fn on_gap(&mut self) -> Option<Delivery<R>> {
         let is_unread = self.events.capacity() < self.events.max_capacity();
         if self.is_lagging && is_unread { None } else { self.reserve(Err(Lagged)) }

@@ -16,7 +16,8 @@ use super::{
 };
 use crate::env::random_nonce;
 
-/// A handle to the persistent list of a node's groups, at most 32, and their foundings.
+/// A handle to the persistent list of a node's groups, including those still being founded. The
+/// list holds at most 32 groups.
 ///
 /// [`Group::found`](crate::Group::found) and [`Group::join`](crate::Group::join) are built on it.
 /// Use it directly to list or leave groups, to show a founding's progress, or to choose the state
@@ -38,7 +39,8 @@ impl Memberships {
     /// # Errors
     /// The list can't be read, or the node has stopped.
     pub async fn open(node: &Node) -> Result<Self, FoundingError> {
-        // Two tables would overwrite each other's list. The registry has one value per type.
+        // Share one table per node, since two would overwrite each other's list. The metrics
+        // registry serves as per-node storage, with one value per type.
         let slot = node.metrics().shared(|_| Mutex::new(Weak::<Table>::new()));
         let mut slot = slot.lock().await;
         let table = match slot.upgrade() {
@@ -46,7 +48,7 @@ impl Memberships {
             None => {
                 let table = Arc::new(Table::open(node)?);
                 *slot = Arc::downgrade(&table);
-                // The node's shutdown waits for it.
+                // The node's shutdown waits for this task.
                 node.runtime().spawn(table.clone().run());
                 table
             }
@@ -70,7 +72,7 @@ impl Memberships {
     }
 
     /// Joins the group of a ticket. With `wants_vote`, the node becomes a validator if a slot is
-    /// free. Joining is idempotent: the first call's `wants_vote` stays.
+    /// free. Joining is idempotent: later calls don't change `wants_vote`.
     ///
     /// # Errors
     /// The ticket is invalid or for another mesh, or the list is full or can't be written.
@@ -80,7 +82,8 @@ impl Memberships {
         wants_vote: bool,
     ) -> Result<Arc<Membership>, FoundingError> {
         let table = self.table()?;
-        // A ticket may be built by hand, and a record out of bounds would make the list unreadable.
+        // Validate the ticket: it may have been built by hand, and storing an out-of-bounds field
+        // would make the list unreadable.
         let (mesh, is_valid) = match &ticket.target {
             TicketTarget::Draft(draft) => (draft.mesh, draft.is_in_bounds()),
             TicketTarget::Genesis(genesis) => (genesis.mesh, genesis.id().is_ok()),
@@ -105,12 +108,14 @@ impl Memberships {
     /// Its data, most importantly the votes, stays in the store and is reused on rejoining.
     ///
     /// # Errors
-    /// This node has signed in the founding and `force` is not set, or the list can't be written.
+    /// This node has already signed the genesis and `force` is not set, or the list can't be
+    /// written.
     pub async fn leave(&self, membership: &Membership, force: bool) -> Result<(), FoundingError> {
         let (table, key) = (self.table()?, membership.key());
         let log = table.log.lock().await;
         let Some(record) = table.get(&key) else { return Ok(()) };
-        // If the group started since the caller looked, a validator must not leave unawares.
+        // Decide by the caller's `membership`, not the stored record: if the group has started
+        // since the caller read it, a validator must not leave without knowing that.
         let mut founding = record.founding.filter(|_| membership.genesis.is_none());
         if let Some(founding) = &mut founding {
             let left = founding.leave(|hash| table.node.secret_key().sign(hash));
@@ -143,7 +148,7 @@ impl Memberships {
     /// Returns the membership with this group or draft id, or with this name.
     ///
     /// # Errors
-    /// There is none, or the name is not unique.
+    /// No membership matches, or the name is not unique.
     pub fn find(&self, which: &str) -> Result<Arc<Membership>, FoundingError> {
         let records = self.records.borrow();
         if let Ok(id) = which.parse::<Hash>()
@@ -170,7 +175,7 @@ impl Memberships {
     /// Waits until the group with this [key](Membership::key) has started, and returns its genesis.
     ///
     /// # Errors
-    /// The founding was aborted, or the node has left it or stopped.
+    /// The founding was aborted, the node has withdrawn from it, or the node has stopped.
     pub async fn started(&self, key: Hash) -> Result<Genesis, FoundingError> {
         let is_over = |it: &Arc<Membership>| it.genesis.is_some() || it.is_aborted();
         let mut records = self.records.clone();

@@ -18,7 +18,8 @@ use super::{
 const NAME: &str = "group-list";
 const VERSION: u8 = 1;
 
-/// A node's record of one of its groups. It has a founding, a genesis, or both, and is stored as:
+/// A node's record of one of its groups. It holds the state of the founding protocol, a genesis, or
+/// both, and is stored as:
 ///
 /// | bytes | field |
 /// |---|---|
@@ -36,7 +37,8 @@ pub struct Membership {
     pub(super) key: Hash,
     /// Whether this node wants to be a validator.
     pub wants_vote: bool,
-    /// This node's view of the founding, unless its ticket was issued after the start.
+    /// This node's state in the founding protocol. `None` if its ticket was issued after the group
+    /// started.
     pub founding: Option<Founding>,
     /// The genesis, once the group has started.
     pub genesis: Option<Genesis>,
@@ -57,7 +59,7 @@ impl Membership {
         Self { key, wants_vote, founding, genesis, archive: None, last_error: None }
     }
 
-    /// Signs any founding steps that are due. They must be persisted before they are sent.
+    /// Signs any founding messages that are due. They must be persisted before they are sent.
     pub(super) fn advance(&mut self, key: &SecretKey) -> bool {
         let Some(founding) = &mut self.founding else { return false };
         let has_advanced = founding.advance(wall_now().as_secs() * 1000, |hash| key.sign(hash));

@@ -7,10 +7,10 @@
 //! never signs another for the same draft. The founder signs last, which **seals** the genesis: a
 //! node starts the group once it has all signatures.
 //!
-//! Until then the founder can abort, and no node has started. Afterwards every node starts, no
-//! matter when or from whom it learns of it: the [`Transcript`] only grows, and each part of it is
-//! self-authenticating. A malicious founder can propose two lists, but a validator on both signs
-//! only one, so the other never starts.
+//! Until the genesis is sealed, the founder can abort and no node has started. Afterwards every
+//! node starts, no matter when or from whom it learns of the seal: the [`Transcript`] only grows,
+//! and each part of it is self-authenticating. A malicious founder can propose two validator lists,
+//! but a validator that is on both signs only one, so the other group never starts.
 //!
 //! A member must persist what it has signed before sending it.
 
@@ -106,7 +106,7 @@ pub enum Stage {
         /// Their number.
         missing: usize,
     },
-    /// The list is complete, and the `missing` validators have yet to sign it.
+    /// The validator list is complete, and the `missing` validators have yet to sign it.
     Signing {
         /// Their keys.
         missing: Vec<PublicKey>,
@@ -233,8 +233,8 @@ impl Founding {
         let is_listed =
             |key: &PublicKey| list.as_ref().is_some_and(|it| it.validators.index(key).is_some());
         for statement in transcript.statements {
-            // Accept relayed statements only with a list that includes their signer, so that nobody
-            // can flood the draft with keys.
+            // Accept a relayed statement only if its signer is the founder or a proposed validator,
+            // so that nobody can flood the transcript with keys.
             let matters = statement.key == *from
                 || statement.key == self.draft.founder
                 || is_listed(&statement.key);

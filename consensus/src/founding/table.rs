@@ -21,7 +21,8 @@ pub(super) type Records = BTreeMap<Hash, Arc<Membership>>;
 #[derive(Debug)]
 pub(super) struct Table {
     pub(super) node: Node,
-    /// The stored list. Its lock is held from reading a record to publishing its successor.
+    /// The stored list. The lock is held from reading a record until the updated record is
+    /// published.
     pub(super) log: Mutex<Log>,
     pub(super) records: watch::Sender<Records>,
     /// Set once the node offers the founding service.

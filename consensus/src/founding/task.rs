@@ -116,9 +116,9 @@ impl Table {
         }
     }
 
-    /// Syncs one founding. Participants contact the founder, and the founder contacts all of them.
-    /// Without the founder they contact each other, and failing that any node that offers the
-    /// service.
+    /// Syncs the transcript of one founding. Participants contact the founder, and the founder
+    /// contacts all participants. If the founder is unreachable they contact each other, and
+    /// failing that any node that offers the service.
     async fn sync_founding(&self, founding: &Founding, round: usize) {
         let me = self.me();
         let others: Vec<_> = founding.joined().filter(|key| *key != me).collect();

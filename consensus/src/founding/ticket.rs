@@ -55,8 +55,8 @@ impl Ticket {
         Self { target, seeds: seeds.into_iter().take(MAX_SEEDS).collect() }
     }
 
-    /// Creates a ticket with this node's addresses and those of a few other nodes, so that it still
-    /// leads into the mesh when this node is gone.
+    /// Creates a ticket with this node's addresses and those of a few other nodes, so that its
+    /// holder can still reach the mesh when this node is gone.
     pub(crate) async fn issue(node: &Node, target: TicketTarget) -> Result<Self, Closed> {
         Ok(Self::new(target, seeds_of(node).await?))
     }

@@ -1,4 +1,4 @@
-//! A member's part in validator elections, with each ballot as a command.
+//! A member's side of validator elections. Each ballot is submitted as a command.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use crate::{
 
 /// The interval at which a candidate checks for its nomination.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a newcomer may take to show that it has joined the group.
+/// How long a new validator may take to show that it has joined the group.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A state machine whose validators [elect](crate::proto::ballots) their successors.
 ///
 /// Add a command that carries a ballot, and pass it to [`count_ballot`](Self::count_ballot) in
-/// [`apply`](StateMachine::apply). Validators then call [`Group::vote`], and a candidate
+/// [`apply`](StateMachine::apply). Validators then call [`Group::vote`], and a candidate calls
 /// [`Group::become_validator`].
 pub trait Elective: StateMachine {
     /// The key of the row that stores the election. The application must not write it.
@@ -56,9 +56,10 @@ fn decode_election(row: Option<Vec<u8>>) -> Election {
 }
 
 impl<S: StateMachine> Group<S> {
-    /// Checks that a quorum would be running after a change of the validator set that needs no
-    /// consent, such as one by stake. Unlike [`Status::check_motion`](crate::Status::check_motion),
-    /// this contacts a newcomer. `node` is the node that the group was opened on.
+    /// Checks that a quorum would be running after a change of the validator set. Use it for
+    /// changes that the new validator doesn't have to consent to, such as those driven by stake.
+    /// Unlike [`Status::check_motion`](crate::Status::check_motion), this contacts the new
+    /// validator. `node` is the node that the group was opened on.
     ///
     /// # Errors
     /// The group would halt, or the member stopped.
@@ -96,7 +97,8 @@ impl<S: Elective> Group<S> {
         self.cast(status.epoch, motion).await
     }
 
-    /// Consents to this node's nomination. Returns `None` if none awaits its consent.
+    /// Consents to this node's nomination as a validator. Returns `None` if no nomination is
+    /// pending.
     ///
     /// # Errors
     /// Submitting fails.

@@ -1,7 +1,8 @@
 //! The reason a request went unanswered: a panic of the group's task, or an orderly stop.
 //!
-//! Unwinding drops the reply channels before the panic is caught. A handle therefore pings the
-//! supervisor, which runs only between polls of the task, before it looks for a panic message.
+//! Unwinding drops the reply channels before the panic is caught. So before a handle looks for a
+//! panic message, it pings the supervisor. The supervisor runs only between polls of the task, so
+//! by then any panic is recorded.
 
 use std::{
     panic::AssertUnwindSafe,
@@ -45,7 +46,8 @@ impl Exit {
     async fn reason(&self) -> SubmitError {
         let (ping, dropped) = oneshot::channel();
         if self.pings.send(ping).await.is_ok() {
-            // A ping that races with the supervisor's exit may stay in the channel.
+            // Also watch for the channel closing: a ping that races with the supervisor's exit may
+            // never be received.
             tokio::select! {
                 _ = dropped => {}
                 () = self.pings.closed() => {}

@@ -54,7 +54,8 @@ const MAX_REQUESTS: usize = 4096;
 /// snapshot and the blocks since.
 #[derive(Debug)]
 pub struct Group<S: StateMachine> {
-    /// Dropped first: if that stops the node, the group stops as part of its shutdown.
+    /// Declared first so that it is dropped first: if dropping it stops the node, the group stops
+    /// as part of the node's shutdown.
     node: Running,
     id: GroupId,
     genesis: Arc<Genesis>,
@@ -86,7 +87,7 @@ impl<S: StateMachine> Clone for Group<S> {
 #[derive(Debug)]
 pub struct Sent<R> {
     exit: Arc<Exit>,
-    /// The answer to the command, or to each of its parts.
+    /// The reply channel of the command, or one for each part of a large command.
     answers: Vec<Answer<R>>,
 }
 
@@ -170,8 +171,9 @@ impl<S: StateMachine> Group<S> {
             return Ok(Sent { exit: self.exit.clone(), answers });
         }
         let (reply, answer) = oneshot::channel();
-        // A `send` that needn't wait still spends the task's budget, and a task that has thousands
-        // of commands under way would then poll all of them again for each hundred that it sends.
+        // Prefer `try_send`: `send` consumes tokio's cooperative budget even when it needn't wait.
+        // A task with thousands of commands in flight would then yield, and poll them all again,
+        // after every hundred sends.
         if let Err(full) = self.requests.try_send(Request::Submit { bytes, reply }) {
             self.exit.explain(self.requests.send(full.into_inner()).await).await?;
         }
@@ -198,8 +200,8 @@ impl<S: StateMachine> Group<S> {
 
     /// Queries this member's current state.
     ///
-    /// **Consistency.** A prefix of the agreed order: later queries on this member never see less,
-    /// but other members may be ahead. Involves no other node.
+    /// **Consistency.** A prefix of the agreed order: later queries on this member never see an
+    /// older state, but other members may be ahead. Involves no other node.
     ///
     /// # Errors
     /// The member stopped.
@@ -236,8 +238,9 @@ impl<S: StateMachine> Group<S> {
 
     /// Returns a proof that an item is final, or `None` if there is no such item. A command's item
     /// is at [`Applied::height`] and [`Applied::index`]. Verifying the proof needs the validator
-    /// set, but no node. Reads the block. For a command above 64 KiB, that item has only its last
-    /// [part](crate::proto::parts): [prove a row](Self::prove_row) that it wrote instead.
+    /// set, but no node. This call reads the block. For a command above 64 KiB, the item contains
+    /// only the last [part](crate::proto::parts), so [prove a row](Self::prove_row) that the
+    /// command wrote instead.
     ///
     /// # Errors
     /// The block can't be read, or the member stopped.

@@ -50,7 +50,7 @@ impl<S: StateMachine> Group<S> {
     /// An aborted founding of that name is replaced.
     ///
     /// # Errors
-    /// The charter is out of bounds or differs from the stored one, or storage fails.
+    /// The charter is invalid or differs from the stored charter, or storage fails.
     pub async fn found(
         node: &Node,
         charter: Charter,

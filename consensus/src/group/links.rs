@@ -1,9 +1,9 @@
 //! Links between members: one stream per pair of validators, and one from each follower to each
 //! validator.
 //!
-//! Between two validators, the one with the lower index opens the stream. A member that reaches no
-//! validator, because those it knows left long ago, links to any member until it has caught up.
-//! Each frame has a 4-byte big-endian length prefix:
+//! Between two validators, the one with the lower index opens the stream. If a member can reach no
+//! validator, because all the validators that it knows of have since left, it links to any member
+//! until it has caught up. Each frame has a 4-byte big-endian length prefix:
 //!
 //! | first byte | rest |
 //! |---|---|
@@ -210,8 +210,8 @@ struct Dialer {
 }
 
 impl Dialer {
-    /// Reconnects to a validator for as long as this node is the dialing side, then returns the
-    /// peer. An open link survives a change of the validator set.
+    /// Keeps reconnecting to a validator for as long as this node is the dialing side, then returns
+    /// the validator's id. An open link survives a change of the validator set.
     async fn run(self) -> Option<PeerId> {
         let (mut wait, mut number) = (BACKOFF.0, 0);
         let opens = || {

@@ -22,7 +22,8 @@ pub struct Status {
     pub leader: u16,
     /// This member's validator index, if it is a validator.
     pub place: Option<u16>,
-    /// Whether this member is voting: a quorum has acknowledged its start.
+    /// Whether this member is voting. A validator starts to vote once a quorum has acknowledged its
+    /// startup.
     pub is_voting: bool,
     /// The indexes of the linked validators.
     pub linked: Vec<u16>,
@@ -42,7 +43,8 @@ pub struct Status {
 }
 
 impl Status {
-    /// Checks that a quorum of the validators that a motion would elect appears to be running.
+    /// Checks that, if the motion passed, a quorum of the resulting validator set would appear to
+    /// be running.
     ///
     /// # Errors
     /// The group would halt if the motion passed.
@@ -50,7 +52,8 @@ impl Status {
         self.check_quorum(motion, None)
     }
 
-    /// Like [`check_motion`](Self::check_motion), given a newcomer that is known to be absent.
+    /// Like [`check_motion`](Self::check_motion), but can count a new validator as down if it is
+    /// known to be absent.
     pub(super) fn check_quorum(
         &self,
         motion: &Motion,
@@ -72,7 +75,8 @@ impl Status {
         Ok(())
     }
 
-    /// Whether a prospective validator appears to be running. A newcomer shows that by consenting.
+    /// Whether a member of the proposed validator set appears to be running. A new validator is
+    /// assumed to be, since it has to consent.
     pub(super) fn is_up(&self, key: &PublicKey) -> bool {
         let is_linked = |place| self.place == Some(place) || self.linked.contains(&place);
         self.validators.index(key).is_none_or(is_linked)

@@ -20,7 +20,7 @@ const MAX_UNREAD: usize = 64 << 20;
 
 impl<S: StateMachine> Group<S> {
     /// Subscribes to the finalized blocks above a height, in order: first the stored blocks, then
-    /// each new one. A subscriber holds about 2 MiB of them at most, however far it is behind.
+    /// each new one. A subscriber buffers at most about 2 MiB of blocks, however far behind it is.
     ///
     /// A late joiner may have started from a snapshot, and has no blocks below it
     /// ([`Status::begins_after`](crate::Status::begins_after)). The first block is then higher than
@@ -49,12 +49,13 @@ impl<S: StateMachine> Group<S> {
         Ok(AppliedCommands { _group: self.clone(), after, events })
     }
 
-    /// Subscribes to the rows of a key range that change above a height, such as that of a query's
-    /// [view](crate::View::height). The state machine must keep a
+    /// Subscribes to changes of the rows in a key range, starting after a height, such as that of a
+    /// query's [view](crate::View::height). The state machine must keep a
     /// [history](StateMachine::change_history).
     ///
-    /// **Consistency.** Each finalized block's changes once, in order, with none missing; or else
-    /// an error. Heights are the same on all members, and `after` may be ahead of this one.
+    /// **Consistency.** Yields each finalized block's changes exactly once and in order, or else
+    /// fails with an error. Heights are the same on all members, and `after` may be ahead of this
+    /// member.
     ///
     /// # Errors
     /// There is no history, or it starts above `after`.
@@ -115,7 +116,7 @@ impl<S: StateMachine> AppliedCommands<S> {
     /// Waits for the next command. Returns `None` once the member has stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<(S::Command, Applied<S::Reply>), Lagged>> {
         Some(self.events.recv().await?.and_then(|(bytes, applied, _permit)| {
-            // The state machine has decoded the same bytes.
+            // Decoding shouldn't fail, since the state machine has already decoded the same bytes.
             Ok((ciborium::from_reader(&bytes[..]).map_err(|_| Lagged)?, applied))
         }))
     }

@@ -65,7 +65,8 @@ use crate::{
 /// The interval for rechecking overdue commands and blocks that arrived early.
 const TICK: Duration = Duration::from_secs(1);
 /// The age at which a pending command is sent again, in case the peers' pools were full. A busy
-/// group takes a few seconds, and cannot afford to receive everything twice.
+/// group takes a few seconds to finalize a command, and cannot afford to receive every command
+/// twice.
 const RESEND_AFTER: Duration = Duration::from_secs(5);
 /// The capacity of the link event channel.
 const MAX_EVENTS: usize = 1024;
@@ -109,7 +110,7 @@ struct Driver<S: StateMachine> {
     options: Options,
     proposals: Proposals,
     pacing: ProposalPacing,
-    /// The time at which unsent commands stop waiting.
+    /// The deadline for sending commands that are held back for batching.
     gather_until: Option<Instant>,
     /// The time at which to try again to apply the finalized blocks.
     stalled_until: Option<Instant>,
@@ -349,13 +350,14 @@ impl<S: StateMachine> Driver<S> {
                 std::mem::replace(&mut wanted.is_alone, is_alone) != is_alone
             });
             if self.pool.expire(self.time(), &self.probe.poll(&status)) {
-                // The expired number leaves a gap that would soon block the session.
+                // Start a new session: the expired batch leaves a gap in the sequence numbers that
+                // would soon block this session.
                 self.pool.start_session(random_nonce());
             }
             let overdue = self.pool.resend_frames(RESEND_AFTER);
             self.send_commands(To::Validators, overdue);
             self.verify_pending();
-            // Under load blocks come anyway.
+            // Checking once per tick is enough: under load, blocks are produced anyway.
             self.wants_block = self.execution.wants_block();
             self.update_work();
         }

@@ -1,9 +1,9 @@
 //! Paged storage of the [tree](aether_light::sparse) over the provable rows.
 //!
-//! A page holds the sixteen subtrees four levels below it. An update reads and writes the pages on
-//! the key's path, about log₁₆ `n` of them, each 4 to 1,028 bytes; batched updates share the upper
-//! pages. Except for the root, a subtree with at most one entry has no page, and is stored in its
-//! parent page.
+//! A page covers four levels of the tree, and holds the sixteen subtrees at their bottom. An update
+//! reads and writes the pages on the key's path, about log₁₆ `n` of them, each 4 to 1,028 bytes;
+//! batched updates share the upper pages. Except for the root, a subtree with at most one entry has
+//! no page, and is stored in its parent page.
 //!
 //! | bytes | field |
 //! |---|---|

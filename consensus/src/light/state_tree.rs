@@ -1,8 +1,8 @@
 //! The Merkle tree over the provable rows, with an undo history of the latest blocks.
 //!
-//! A proof refers to the state that the latest finalized block commits to, which later blocks have
-//! since changed. The old values are therefore retained in memory until a block commits to a later
-//! state.
+//! A proof refers to the state that the latest finalized block commits to, and later blocks have
+//! changed that state since. The old values are therefore retained in memory until a block commits
+//! to a later state.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +16,8 @@ use crate::storage::{
     source::{Changes, RowSource as _},
 };
 
-/// The values that a block overwrote: rows that existed, and pages whether they existed or not.
+/// The values that a block overwrote: the old value of each row that existed, and the old contents
+/// or absence of each page.
 struct Undo {
     height: u64,
     rows: Changes,

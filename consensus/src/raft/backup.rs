@@ -1,9 +1,9 @@
-//! The envelope of backup files, which the applications of Raft groups share.
+//! The container format of backup files, shared by all applications built on Raft groups.
 //!
-//! A file is a line that names its kind and version, an application-defined header, and parts, each
-//! prefixed with its length (4, big endian). A length of 0 ends them. Zeros then pad the file to a
-//! multiple of 512 bytes, and a SHA-256 of everything so far ends the file: `etcdctl snapshot save`
-//! requires both the padding and the hash.
+//! A file consists of a line with its kind and version, an application-defined header, and a series
+//! of parts. Each part has a 4-byte big-endian length prefix, and a length of 0 ends the series.
+//! Zeros then pad the file to a multiple of 512 bytes, followed by a SHA-256 of all preceding
+//! bytes: `etcdctl snapshot save` requires both the padding and the hash.
 
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 /// The target size of a part.
 pub const FULL_PART: usize = 1 << 20;
-/// The size that no part reaches.
+/// The exclusive upper bound on the size of a part.
 const MAX_PART: usize = 64 << 20;
 const BLOCK: usize = 512;
 /// The prefix of a file's first line. It is followed by the kind, `backup` and the version.
@@ -35,7 +35,7 @@ pub enum ReadError {
         /// The line that was expected.
         expected: &'static str,
     },
-    /// The file is cut off or altered.
+    /// The file is truncated or corrupt.
     #[error("the backup is truncated or corrupt")]
     Damaged,
     /// The file can't be read.
@@ -43,7 +43,7 @@ pub enum ReadError {
     Io(#[from] io::Error),
 }
 
-/// Turns parts into the chunks of a file.
+/// Encodes a backup file as a series of chunks.
 #[derive(Debug)]
 pub struct Encoder {
     hasher: Sha256,
@@ -78,7 +78,7 @@ impl Encoder {
         self.chunk([&len.to_be_bytes(), part].concat())
     }
 
-    /// Returns the last chunk, without which the file is refused.
+    /// Returns the last chunk. A file without it is rejected as damaged.
     pub fn finish(mut self) -> Vec<u8> {
         let mut end = self.chunk(vec![0; (self.len + 4).next_multiple_of(BLOCK) - self.len]);
         end.extend(self.hasher.finalize());
@@ -86,7 +86,7 @@ impl Encoder {
     }
 }
 
-/// Reads the parts of a file whose checksum is right. All calls block.
+/// Reads the parts of a backup file after verifying its checksum. All calls block.
 #[derive(Debug)]
 pub struct Decoder<R> {
     file: BufReader<R>,
@@ -112,7 +112,7 @@ fn check_line(file: &mut impl Read, expected: &'static str) -> Result<(), ReadEr
 }
 
 impl<R: Read + Seek> Decoder<R> {
-    /// Checks a whole file, and returns its header of `N` bytes.
+    /// Verifies the whole file, and returns its header of `N` bytes.
     ///
     /// # Errors
     /// The first line isn't `line`, or the file is damaged or can't be read.

@@ -31,7 +31,7 @@ use crate::{
 const ENTRY: Domain = Domain::new("aether 2026-12 raft entry id v1");
 /// The maximum length of a row's key, below the store's own limit.
 const MAX_KEY: usize = 60_000;
-/// The number of unwritten layers above which new changes are merged into a copy of the newest
+/// The maximum number of unwritten layers. Further changes are merged into a copy of the newest
 /// layer.
 const MAX_LAYERS: usize = 16;
 
@@ -86,9 +86,9 @@ pub(super) struct Executor {
     /// The voters, as the state machine sees them.
     validators: Option<Validators>,
     sessions: Sessions,
-    /// The changes that the store may lack, oldest first.
+    /// The changes that may not be in the store yet, oldest first.
     pub(super) layers: VecDeque<Arc<Layer>>,
-    /// The number of those layers that are in the commit under way.
+    /// The number of `layers` that are in the commit in flight.
     committing: usize,
     /// Whether `head` has changed since it was last added to a commit.
     is_unwritten: bool,
@@ -107,7 +107,7 @@ fn unreadable(error: impl ToString) -> SubmitError {
 }
 
 impl Executor {
-    /// Opens the state that `head` describes, all of which must be in the store.
+    /// Opens the state that `head` describes. That state must be fully written to the store.
     pub(super) fn open(
         storage: &Storage,
         group: GroupId,
@@ -133,7 +133,7 @@ impl Executor {
         })
     }
 
-    /// Switches to a fetched table. The next commit makes that durable.
+    /// Switches to the table of a fetched snapshot. The next commit makes the switch durable.
     pub(super) fn install(&mut self, storage: &Storage, head: Head) -> Result<(), SubmitError> {
         let next =
             Self::open(storage, self.group, self.machine.clone(), head).map_err(unreadable)?;
@@ -146,7 +146,7 @@ impl Executor {
     /// Applies a committed entry.
     ///
     /// # Errors
-    /// The replica must stop. Its rows and head are as before the entry.
+    /// The entry can't be applied, and the replica must stop. Its rows and head are unchanged.
     pub(super) fn apply(
         &mut self,
         storage: &Storage,
@@ -225,7 +225,7 @@ impl Executor {
         ENTRY.hash(&encode(|writer| id.write(writer.array(self.group.as_hash().as_bytes()))))
     }
 
-    /// Adds a layer, or merges it into the newest if no reader holds that layer yet.
+    /// Adds a layer, or merges it into the newest layer if no reader holds that one yet.
     fn push(&mut self, layer: Layer) {
         let unwritten = self.layers.len() - self.committing;
         match self.layers.back_mut().filter(|_| unwritten > 0) {
@@ -243,7 +243,7 @@ impl Executor {
         self.layers.len() - self.committing >= MAX_LAYERS / 2
     }
 
-    /// Adds the changes since the last commit to the next one.
+    /// Adds the changes made since the last commit to the next commit's batch.
     pub(super) fn write(&mut self, storage: &Storage, slot: Slot, batch: &mut Batch) {
         if !mem::take(&mut self.is_unwritten) {
             return;

@@ -32,12 +32,12 @@ const MAX_VOTERS: u8 = 9;
 /// A member's options for a Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The protocol's timing and bounds. Timers have a resolution of 50 ms. By default
+    /// The protocol's timeouts and limits. Timers have a resolution of 50 ms. By default
     /// `max_retain` is at most an eighth of the process's [memory](memory::limit).
     pub raft: Config,
     /// The time after which a call fails with [`SubmitError::Expired`]. Default: 30 seconds.
     pub timeout: Duration,
-    /// The maximum bytes of commands that wait on this member. Default: 64 MiB, and at most a
+    /// The maximum bytes of pending commands on this member. Default: 64 MiB, and at most a
     /// sixteenth of the process's memory.
     pub max_waiting: usize,
 }
@@ -51,21 +51,21 @@ impl Default for Options {
     }
 }
 
-/// A handle to a member of a Raft group. Every member has the whole state and takes every kind of
-/// call. Cloning is cheap; when the last handle is dropped, the member stops until it is reopened.
-/// Handles keep the node running.
+/// A handle to a member of a Raft group. Every member has the whole state and accepts both reads
+/// and writes. Cloning is cheap; when the last handle is dropped, the member stops until it is
+/// reopened. Handles keep the node running.
 ///
 /// **Guarantee.** All members apply the same commands in the same order, each once. An acknowledged
 /// command is synced on a majority of the voters. The group makes progress while a majority of the
-/// voters can communicate, and loses nothing otherwise.
+/// voters can communicate. Without a majority it stalls, but loses no data.
 ///
-/// **Members.** A group starts with its founder as the only voter, and works at once. Nodes join as
-/// learners, and are promoted as they catch up, until there are as many voters as the founder
-/// asked for.
+/// **Members.** A group starts with its founder as the only voter, and is available immediately.
+/// Nodes join as learners, and are promoted as they catch up, until there are as many voters as the
+/// founder asked for.
 ///
-/// **Cost.** A command takes one round trip and one sync at the leader, and one more round trip
-/// from elsewhere. State machines run on the thread that all Raft groups of the node share: one
-/// that takes a second for a command causes elections in all of them.
+/// **Cost.** A command takes one round trip and one sync if it is submitted on the leader, and one
+/// more round trip on any other member. All Raft groups of a node run their state machines on one
+/// thread, so a command that takes a second to apply causes elections in all these groups.
 #[derive(Debug)]
 pub struct RaftGroup<S> {
     node: Node,
@@ -107,8 +107,8 @@ pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
     admin(node, Admin::List).await
 }
 
-/// Deletes a node's copy of a group without telling the group, which counts the node as down until
-/// it is [removed](RaftGroup::remove).
+/// Deletes a node's copy of a group without notifying the other members. They consider the node
+/// down until it is [removed](RaftGroup::remove).
 ///
 /// # Errors
 /// The node is in no such group, or has stopped.
@@ -116,8 +116,9 @@ pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
     admin(node, |reply| Admin::Forget(name.to_owned(), reply)).await?
 }
 
-/// Asks the members named in a ticket whether their group supersedes this node's group of the same
-/// name, and if so stops the local group. [`RaftGroup::join`] does this itself.
+/// Checks whether the ticket's group has replaced this node's group of the same name, by asking the
+/// members listed in the ticket. If so, stops the local group. [`RaftGroup::join`] calls this
+/// automatically.
 ///
 /// # Errors
 /// The node has stopped.
@@ -148,11 +149,11 @@ fn check_founding(name: &str, voters: u8) -> Result<(), OpenError> {
 }
 
 impl<S: StateMachine + Sync> RaftGroup<S> {
-    /// Founds a group with this target number of voters. If the node is in a group of that name,
-    /// reopens that instead, so a program can make the same call at every start.
+    /// Founds a group with this target number of voters. If the node is already in a group of that
+    /// name, reopens that group instead, so a program can make the same call at every start.
     ///
     /// # Errors
-    /// The name or the number is out of bounds, the group is already open, or storage fails.
+    /// The name or the number of voters is invalid, the group is already open, or storage fails.
     pub async fn found(
         node: &Node,
         name: &str,
@@ -167,8 +168,8 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
     /// Joins the group of a ticket, or reopens it. Returns before the group has answered: commands
     /// and linearizable queries wait until this member has caught up.
     ///
-    /// Another group of the same name is deleted from this node if it is
-    /// [superseded](SubmitError::Superseded), or if the node never received any of its data.
+    /// If this node has another group of the same name, that group is deleted, provided that it is
+    /// [superseded](SubmitError::Superseded) or that the node never received any of its data.
     ///
     /// # Errors
     /// The ticket is for another mesh, the name is taken, or storage fails.
@@ -201,13 +202,14 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         Self::open(node, Target::Reopen(name.to_owned()), machine, options).await
     }
 
-    /// Founds a new group from this node's copy of one whose majority is lost for good. Other
-    /// handles of the old group fail, and its other members must join the new.
+    /// Recovers from the permanent loss of a majority, by founding a new group from this node's
+    /// copy of the old one. Other handles to the old group fail, and its other members must join
+    /// the new group.
     ///
-    /// **Acknowledged commands that had not reached this node are lost**, and unacknowledged ones
-    /// in its log take effect. Members of the old group stop with [`SubmitError::Superseded`] as
-    /// soon as they reach a member of the new group; until then, a majority of them can keep the
-    /// old group running.
+    /// **Acknowledged commands that had not reached this node are lost**, and unacknowledged
+    /// commands in this node's log take effect. Members of the old group stop with
+    /// [`SubmitError::Superseded`] as soon as they reach a member of the new group; until then, a
+    /// majority of them can keep the old group running.
     ///
     /// # Errors
     /// The node is in no such group, or storage fails.
@@ -220,12 +222,14 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         Self::open(node, Target::Recover(name.to_owned()), machine, options).await
     }
 
-    /// Founds a group whose state starts with these rows, as from a backup. If the node is in a
-    /// group of that name, the new one takes its place in one step, once all rows are stored: this
-    /// node's copy is deleted, and the other members stop as after [`recover`](Self::recover).
+    /// Founds a group with these rows as its initial state, for example from a backup. If the node
+    /// is already in a group of that name, the new group replaces it atomically once all rows are
+    /// stored. This node's copy of the old group is then deleted, and its other members stop as
+    /// after [`recover`](Self::recover).
     ///
     /// # Errors
-    /// The name or the number is out of bounds, or `rows` or storage fails. Nothing has changed.
+    /// The name or the number of voters is invalid, `rows` yields an error, or storage fails.
+    /// Nothing has changed.
     pub async fn restore(
         node: &Node,
         (name, voters): (&str, u8),
@@ -235,7 +239,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
     ) -> Result<Self, OpenError> {
         check_founding(name, voters)?;
         options.raft.check()?;
-        // A host that started later would delete the table as garbage.
+        // Start the host first: at startup, it would delete the new table as garbage.
         host::of(node).await?;
         let storage = Storage::open(node.store())?;
         let table = random_number();
@@ -270,9 +274,9 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
     /// Submits a command, and waits until it is committed and applied on this member.
     ///
     /// **Consistency.** Linearizable: the command takes effect once, at a single point between the
-    /// call and its return, through any change of leader. Unless an error states that the command
-    /// was not accepted, it may have taken effect or may still do so; likewise if the call is
-    /// cancelled.
+    /// call and its return, even if the leader changes. If the call fails or is cancelled, the
+    /// command may have taken effect or may still do so, unless the error states that it was not
+    /// accepted.
     ///
     /// # Errors
     /// The command was not accepted, or its outcome is unknown.
@@ -313,7 +317,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
 }
 
 impl<S> RaftGroup<S> {
-    /// Returns the group's globally unique id. Unlike its ticket, it may be shown.
+    /// Returns the group's globally unique id. Unlike the ticket, the id is not secret.
     pub fn id(&self) -> GroupId {
         self.opened.group.secret.id()
     }
@@ -339,7 +343,8 @@ impl<S> RaftGroup<S> {
     ///
     /// **Consistency.** Serializable: a prefix of the agreed order that includes this member's
     /// acknowledged commands. It trails the leader by a message delay, or without bound if the
-    /// member is cut off. After a crash it may briefly be older than before.
+    /// member is partitioned from the leader. After a crash it may briefly be older than a snapshot
+    /// taken before the crash.
     ///
     /// # Errors
     /// The member stopped.
@@ -347,13 +352,13 @@ impl<S> RaftGroup<S> {
         Snapshot::new(&self.opened.storage, &self.opened.published.borrow())
     }
 
-    /// Returns a snapshot of this member's copy, also if the member has stopped: a copy that was
-    /// superseded, or whose disk has failed, can still be saved.
+    /// Returns a snapshot of this member's state, even if the member has stopped. The state can
+    /// thus still be backed up after the group was superseded or the disk has failed.
     ///
     /// **Consistency.** As [`local_snapshot`](Self::local_snapshot).
     ///
     /// # Errors
-    /// The node has no copy yet, or the copy was deleted or opened again.
+    /// The node has no copy of the group yet, or the copy has since been deleted or reopened.
     pub fn last_snapshot(&self) -> Result<Snapshot, SubmitError> {
         let published = self.opened.published.borrow();
         if published.status.membership.voters.is_empty() {
@@ -373,8 +378,8 @@ impl<S> RaftGroup<S> {
         published.stopped.clone().map_or_else(|| Ok(published.status.clone()), Err)
     }
 
-    /// Waits, without a timeout, until the status satisfies a condition. To follow changes of the
-    /// state, wait for an index above that of the last snapshot. Cancel safe.
+    /// Waits, without a timeout, until the status satisfies a condition. To watch for state
+    /// changes, wait until the applied index exceeds that of your last snapshot. Cancel safe.
     ///
     /// # Errors
     /// The member stopped.
@@ -400,7 +405,7 @@ impl<S> RaftGroup<S> {
         Ok(Ticket { mesh: node.mesh(), invitation, seeds: seeds_of(node).await? })
     }
 
-    /// Stops this member, for all its handles. On return the group can be reopened.
+    /// Stops this member, which affects all its handles. On return the group can be reopened.
     pub async fn shutdown(self) {
         let _ = self.call(GroupRequest::Close).await;
     }

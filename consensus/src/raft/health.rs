@@ -14,13 +14,14 @@ use super::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Health {
-    /// The voters, then the learners. Empty if no node with a copy has answered.
+    /// The voters, then the learners. Empty if no node with a copy of the group has answered.
     pub members: Vec<Member>,
     /// The target number of voters.
     pub target: u8,
-    /// A node that has a group which supersedes this one, if any was asked.
+    /// One of the queried nodes that belongs to a group which has replaced this group, if any.
     pub successor: Option<PublicKey>,
-    /// The nodes that have answered with a copy, members or not, and where each one's log ends.
+    /// The last log entry of each node that reported a copy of the group, whether or not the node
+    /// is a member.
     pub copies: BTreeMap<PublicKey, LogId>,
 }
 
@@ -28,7 +29,7 @@ pub struct Health {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
-    /// The replica. A node that has lost its data and joined again is two members for a moment.
+    /// The replica's id. A node that has lost its data and rejoined briefly appears as two members.
     pub id: ReplicaId,
     /// Whether it votes.
     pub is_voter: bool,
@@ -36,7 +37,7 @@ pub struct Member {
     pub is_leader: bool,
     /// Its state.
     pub state: MemberState,
-    /// The number of committed entries that it lacks, if the leader has answered.
+    /// The number of committed entries that the member lacks, if the leader has answered.
     pub lag: Option<u64>,
 }
 
@@ -44,27 +45,27 @@ pub struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemberState {
-    /// The member leads or follows the leader, and has every entry that was committed two seconds
-    /// ago.
+    /// The member is the leader or is following it, and has every entry that was committed two
+    /// seconds ago.
     Current,
-    /// It follows the leader, and is catching up.
+    /// The member follows the leader, and is catching up.
     Behind,
-    /// It runs, but is not in touch with a leader.
+    /// The member is running, but has no contact with a leader.
     NoLeader,
-    /// Its disk takes no writes.
+    /// The member's disk accepts no writes.
     DiskFull,
-    /// Its node has the copy, but doesn't run it.
+    /// The node has the replica's data, but isn't running the replica.
     Stopped,
-    /// Its node answers, but has lost this copy.
+    /// The node responds, but has lost this replica's data.
     NoCopy,
-    /// Its node doesn't answer.
+    /// The node doesn't respond.
     Down,
-    /// It, or its leader, runs an older release that doesn't report.
+    /// The member or its leader runs an older release that sends no status reports.
     Unknown,
 }
 
 impl MemberState {
-    /// Whether the member runs, with its copy.
+    /// Whether the member is running and still has its data.
     pub const fn is_up(self) -> bool {
         !matches!(self, Self::Stopped | Self::NoCopy | Self::Down)
     }
@@ -79,11 +80,12 @@ impl Finding {
     }
 }
 
-/// The leader of a group, as far as the findings show one.
+/// The leader of a group, as determined from the nodes' answers.
 #[derive(Clone, Copy)]
 enum Leader<'a> {
     None,
-    /// Others follow it, but it runs an older release.
+    /// A leader that is known only from its followers' reports, because it runs an older release
+    /// that sends no report.
     Silent(ReplicaId),
     Reporting(&'a Report),
 }
@@ -108,7 +110,7 @@ impl<'a> Leader<'a> {
         }
     }
 
-    /// Returns the state of a member that runs, or may.
+    /// Returns the state of a member that is or may be running, according to the leader.
     fn state_of(self, id: &ReplicaId) -> MemberState {
         let report = match self {
             Self::None => return MemberState::NoLeader,
@@ -193,7 +195,7 @@ impl Health {
         self.count_voters(|voter| voter.state.is_up()) >= self.majority()
     }
 
-    /// Whether the group takes writes: it has a leader, which a majority follows.
+    /// Whether the group accepts writes: it has a leader that a majority follows.
     pub fn is_available(&self) -> bool {
         use MemberState::{Behind, Current, Unknown};
         let following =
@@ -220,8 +222,8 @@ impl Health {
         2 * others > voters + usize::from(is_promoted_next)
     }
 
-    /// Whether a node has caught up, and has its final role: its previous incarnation is removed,
-    /// and it is a voter unless the group has enough voters.
+    /// Whether a node has caught up and finished joining: its previous incarnation is removed, and
+    /// it is a voter unless the group has enough voters.
     pub fn has_joined(&self, node: &PublicKey) -> bool {
         let mut selves = self.members.iter().filter(|member| member.id.node == *node);
         let (Some(member), None) = (selves.next(), selves.next()) else { return false };
@@ -238,8 +240,8 @@ impl Health {
         2 * up > voters || (has_successor && 2 * (up + 1) > voters + 1)
     }
 
-    /// Returns a node whose copy has all committed entries that any of the [`copies`](Self::copies)
-    /// has: `preferred`, if its copy is as good as any.
+    /// Returns the node with the most complete log: one that has every committed entry found in any
+    /// of the [`copies`](Self::copies). Ties go to `preferred`.
     pub fn best_copy(&self, preferred: &PublicKey) -> Option<PublicKey> {
         let best = self.copies.iter().max_by_key(|(node, last)| (**last, *node == preferred));
         best.map(|(node, _)| *node)

@@ -1,8 +1,8 @@
 //! The thread that runs all Raft groups of a node.
 //!
-//! It works in rounds: it hands the waiting messages and requests to their replicas, drives those,
-//! sends one frame per peer, and starts a commit unless one is under way. Writes that arrive during
-//! a commit share the next commit, across all groups.
+//! The thread works in rounds. Each round delivers queued messages and requests to their replicas,
+//! drives those replicas, sends one frame per peer, and starts a store commit unless one is in
+//! flight. Writes that arrive during a commit share the next commit, across all groups.
 
 mod commit;
 mod inquiries;
@@ -49,11 +49,11 @@ use crate::{env::wall, error::SubmitError};
 
 /// The resolution of all timers.
 const TICK: Duration = Duration::from_millis(50);
-/// The interval at which voters that have written something send each other their disk marks.
+/// The interval at which a voter with new writes sends its disk's `Mark` to the other voters.
 const MARK_INTERVAL: Duration = Duration::from_secs(1);
-/// The time for which a stopping node waits for others to take over its groups.
+/// How long a stopping node waits for other nodes to take over the groups that it leads.
 const HANDOVER: Duration = Duration::from_millis(500);
-/// The time limit for the last commits.
+/// The time limit for the final commits at shutdown.
 const LAST_COMMIT: Duration = Duration::from_secs(5);
 /// The capacity of the request channel, and the maximum requests in a round.
 const MAX_REQUESTS: usize = 4096;
@@ -67,7 +67,7 @@ const MAX_ANSWERED: usize = 256;
 /// A request from a handle to the host.
 #[derive(Debug)]
 pub(super) enum Request {
-    /// A request to one opening of a group.
+    /// A request to a group, valid only for one run of its replica, from open to close.
     Group(Slot, ReplicaRun, GroupRequest),
     Admin(Box<Admin>),
 }
@@ -83,7 +83,7 @@ pub(super) enum GroupRequest {
 #[derive(Debug)]
 struct Host {
     node: Node,
-    /// The host's own request channel, for its tasks.
+    /// A sender to the host's own request channel, for the tasks that the host spawns.
     requests: mpsc::Sender<Request>,
     clock: Clock,
     io: Io,
@@ -91,7 +91,7 @@ struct Host {
     /// All groups on the disk.
     groups: BTreeMap<Slot, Invitation>,
     successions: BTreeMap<Slot, Succession>,
-    /// The last reports of groups that have failed or were superseded.
+    /// The last status report of each group that has failed or was superseded.
     last_reports: BTreeMap<Slot, Report>,
     /// The open groups.
     replicas: BTreeMap<Slot, Replica>,
@@ -127,8 +127,8 @@ pub(super) async fn of(node: &Node) -> Result<mpsc::Sender<Request>, OpenError> 
     }
     let node = node.beside();
     let accept = async |name| node.accept_streams(name).await.map_err(|_| OpenError::Closed);
-    // Accept inquiries first: a node that accepts only the other streams is taken for an older
-    // release.
+    // Accept inquiries first: peers assume that a node runs an older release if it accepts the
+    // other streams but not inquiries.
     let streams = Streams {
         askers: accept(inquiry::STREAM).await?,
         links: accept(links::STREAM).await?,
@@ -149,7 +149,7 @@ pub(super) async fn of(node: &Node) -> Result<mpsc::Sender<Request>, OpenError> 
         }
     };
     thread::Builder::new().name("aether-raft".to_owned()).spawn(run).map_err(OpenError::Thread)?;
-    // Stored first, in case the caller gives up while waiting.
+    // Store the sender before waiting, in case the caller is cancelled.
     *slot = Some(sender.clone());
     let opened = opened.await.unwrap_or(Err(OpenError::Closed));
     opened.map(|()| sender).inspect_err(|_| *slot = None)
@@ -238,7 +238,8 @@ impl Host {
                 Some(event) = events.recv() => self.on_event(event),
                 Some(request) = requests.recv() => self.on_request(request),
             }
-            // Links run on this thread. After a pause, they must deliver before a timer can fire.
+            // The link tasks run on this thread. After a stall, let them deliver received messages
+            // before any timeout fires.
             if is_tick {
                 tokio::task::yield_now().await;
             }
@@ -267,7 +268,8 @@ impl Host {
         self.dirty.extend(self.replicas.keys());
     }
 
-    /// Returns a replica that is about to get input, unless this run of the replica has ended.
+    /// Returns a replica and marks it as dirty. Returns `None` if this run of the replica has
+    /// ended.
     fn replica(&mut self, slot: Slot, run: ReplicaRun) -> Option<&mut Replica> {
         let replica = self.replicas.get_mut(&slot).filter(|replica| replica.run == run)?;
         self.dirty.insert(slot);
@@ -328,8 +330,9 @@ impl Host {
         }
     }
 
-    /// Checks that the disk still has every write that a peer knows it had. If not, each replica
-    /// gets a new incarnation, and the old incarnations' queued messages are dropped.
+    /// Checks the mark in a peer's greeting, to detect whether the local disk has lost synced
+    /// writes. If it has, each replica gets a new incarnation, and the old incarnations' queued
+    /// messages are dropped.
     fn check_greeting(&mut self, peer: &PublicKey, greeting: &Greeting) -> bool {
         let Some(seen) = greeting.seen.filter(|seen| !self.witness.covers(seen)) else {
             return true;

@@ -1,12 +1,13 @@
-//! Inquiries: asking a node about its copies of some groups, on a dedicated stream.
+//! Inquiries: asking a node for the status of its replicas of some groups, on a dedicated stream.
 //!
-//! Inquiries determine a group's [health](super::health), find members that a ticket doesn't name,
-//! and tell a group that it has been superseded. Any node may be asked, so the secret is never
-//! sent: each side shows a hash of it and of both keys.
+//! Inquiries determine a group's [health](super::health), find members that a ticket doesn't list,
+//! and tell a group that it has been superseded. Any node may be asked, so the group's secret is
+//! never sent. Instead, each side proves that it knows the secret with a hash of the secret and
+//! both nodes' keys.
 //!
-//! The asker sends one frame: a count, and for each group its name (2 + n) and a proof (32). The
-//! answer is one frame with a count and, for each group, a part that is prefixed with its length.
-//! A later release may append to a part.
+//! The request is one frame: a count, and for each group its name (2 + n) and a proof (32). The
+//! response is one frame: a count, and a length-prefixed answer for each group. A later release may
+//! append fields to an answer.
 //!
 //! | first byte | the node has | then |
 //! |---|---|---|
@@ -56,7 +57,7 @@ pub(crate) struct Question {
     proof: Hash,
 }
 
-/// The answer to a [`Question`], as it is sent.
+/// The answer to a [`Question`], in its wire form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer(Held);
 
@@ -67,24 +68,24 @@ enum Held {
     Same { proof: Hash, predecessors: Vec<Tombstone>, report: Option<Report> },
 }
 
-/// What the asker concludes about a node and a group.
+/// The result of asking one node about one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
     /// The node has not answered.
     Down,
-    /// It has Raft groups, but runs a release that takes no inquiries.
+    /// The node has Raft groups, but runs a release that doesn't support inquiries.
     OlderRelease,
-    /// It has no copy, or a superseded group of the same name.
+    /// The node has no copy of the group, or only a superseded group of the same name.
     NoCopy,
-    /// It has an unrelated group of the same name.
+    /// The node has an unrelated group of the same name.
     Namesake,
-    /// It has a group that supersedes this one.
+    /// The node has a group that supersedes this one.
     Successor,
-    /// It has a copy. There is no report if the copy has not been opened.
+    /// The node has a copy of the group. `report` is `None` if the copy has not been opened.
     Copy { predecessors: Vec<Tombstone>, report: Option<Report> },
 }
 
-/// The two nodes of an inquiry.
+/// The asking and the answering node of an inquiry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Parties {
     pub(super) asker: PublicKey,
@@ -100,8 +101,8 @@ impl Parties {
         Question { name: group.name.clone(), proof: self.proof(ASKER, &group.secret) }
     }
 
-    /// Answers a question about the name of a stored group. Only an asker that knows the group's
-    /// secret gets the report.
+    /// Answers a question that names a stored group. Only an asker that knows the group's secret
+    /// gets the report.
     pub(super) fn answer(
         &self,
         question: &Question,
@@ -133,7 +134,7 @@ impl Parties {
 }
 
 impl Answer {
-    /// The answer of a node that has no group of the name.
+    /// The answer of a node that has no group with the requested name.
     pub(super) const NOTHING: Self = Self(Held::Nothing);
 
     fn write(&self, writer: &mut Writer) {
@@ -220,7 +221,8 @@ pub(super) async fn serve(stream: Stream, host: mpsc::Sender<Request>) -> Option
     timeout(TIMEOUT, exchange).await.ok()?
 }
 
-/// Asks another node. An error is the finding for all groups.
+/// Sends an inquiry to another node. On failure, the error is a `Finding` that applies to all
+/// groups.
 async fn ask_peer(
     node: &Node,
     peer: &PublicKey,
@@ -260,7 +262,8 @@ pub(super) async fn ask(
         let asked = timeout(TIMEOUT, Box::pin(ask_peer(node, &answerer, &questions))).await;
         asked.unwrap_or(Err(Finding::Down))
     };
-    // In a closed mesh, a group's secret gives a reader no right to stop the group.
+    // In a closed mesh, a read-only node must not be able to stop a group, even if it knows the
+    // group's secret.
     let may_write = node.may_write(&peer_id(&answerer));
     let conclude =
         |(group, answer): (&Invitation, Answer)| match parties.conclude(&group.secret, answer) {
@@ -311,7 +314,7 @@ mod tests {
         }
     }
 
-    /// Has node 1 ask node 2 about `SECRET`, over the wire's encoding.
+    /// Runs an inquiry about `SECRET` from node 1 to node 2, through the wire encoding.
     fn inquire(stored: Secret, succession: &Succession) -> (Answer, Finding) {
         let parties = Parties { asker: key(1), answerer: key(2) };
         let group = Invitation { secret: SECRET, name: "a".to_owned(), contacts: Vec::new() };
@@ -325,7 +328,8 @@ mod tests {
     fn only_holders_of_the_secret_get_or_give_a_report() {
         let (answer, finding) = inquire(SECRET, &Succession::default());
         assert_eq!(finding, Finding::Copy { predecessors: Vec::new(), report: Some(report()) });
-        // A third node that passes the answer off as its own would be sent the secret next.
+        // An answer replayed by a third node must not be accepted, or the asker would go on to send
+        // that node the secret.
         let replayed = Parties { asker: key(1), answerer: key(3) }.conclude(&SECRET, answer);
         assert_eq!(replayed, Finding::NoCopy);
         let (answer, finding) = inquire(OTHER, &Succession::default());

@@ -1,9 +1,10 @@
 //! Links between nodes, shared by all their Raft groups: one stream in each direction.
 //!
-//! Both ends first send a greeting: their run's nonce (8), and the latest [`Mark`] that they have
-//! seen of the other, if any. Then only the opener sends. Each frame has its [`Mark`] and a series
-//! of envelopes: the group's secret (16), the incarnations of sender and recipient (8 each; 0 is
-//! any recipient), and a [`Message`].
+//! Each end first sends a greeting: the nonce of its current run (8), and the latest [`Mark`] that
+//! it has seen from the other end, if any. After that, only the node that opened the stream sends.
+//! Each frame has the sender's [`Mark`] and a series of envelopes. An envelope has the group's
+//! secret (16), the incarnations of sender and recipient (8 each; 0 is any recipient), and a
+//! [`Message`].
 
 use std::{
     collections::BTreeMap,
@@ -40,16 +41,17 @@ pub(super) const STREAM: &str = "raft/1";
 pub(super) const MAX_FRAME: usize = 16 << 20;
 /// The size at which a frame is full.
 const FULL_FRAME: usize = 256 << 10;
-/// The maximum frames, and bytes, queued for a peer. Further ones are dropped.
+/// The maximum frames, and bytes, queued for a peer. Further frames are dropped.
 const MAX_UNSENT: (usize, usize) = (1024, 2 * MAX_FRAME);
 /// The delay before a link is opened again.
 const RECONNECT: Duration = Duration::from_millis(200);
-/// The time limit for opening a link. A connection to a node that has died may take longer to end.
+/// The time limit for opening a link. The connection to a dead node may take longer than this to
+/// time out.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which an unused link is closed.
 const IDLE: Duration = Duration::from_secs(600);
 
-/// A message with its address.
+/// A message with its group, sender and recipient.
 #[derive(Debug)]
 pub(super) struct Envelope {
     pub(super) group: Secret,
@@ -65,7 +67,7 @@ impl Envelope {
     }
 }
 
-/// The first frame of each end.
+/// The first frame that each end of a link sends.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Greeting {
     pub(super) nonce: u64,
@@ -91,7 +93,8 @@ impl Greeting {
 /// An event from a link to the host.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A peer has answered this node's link, which sends nothing until `proceed` is signalled.
+    /// A peer has sent its greeting on an outgoing link. The link sends nothing until `proceed` is
+    /// signalled.
     Greeted { peer: PublicKey, greeting: Greeting, proceed: oneshot::Sender<()> },
     /// A received frame. Dropping the permit frees its buffer capacity.
     Frame { peer: PublicKey, greeting: Greeting, bytes: Bytes, _permit: OwnedSemaphorePermit },
@@ -103,7 +106,7 @@ struct Outbound {
     frames: mpsc::Sender<Bytes>,
     unsent: Arc<AtomicUsize>,
     task: AbortHandle,
-    /// The run of the peer that answered.
+    /// The nonce from the peer's greeting, which identifies the peer's current run.
     nonce: Option<u64>,
     opened: Time,
     used: Time,
@@ -229,8 +232,8 @@ impl Links {
         }
     }
 
-    /// Records a peer's run. A link to an earlier run is dead, even if its connection still looks
-    /// open.
+    /// Records the nonce of a peer's current run. If the peer has restarted, the old link is dead,
+    /// even if its connection still looks open.
     pub(super) fn on_greeting(&mut self, peer: &PublicKey, nonce: u64, is_outbound: bool) {
         let Some(link) = self.outbound.get_mut(peer) else { return };
         if is_outbound {

@@ -18,7 +18,7 @@ use prometheus_client::{
 use super::published::Status;
 
 type Label = [(&'static str, String); 1];
-/// A gauge's name, its help, and its value in a status.
+/// A gauge's name, its help text, and a function that reads its value from a `Status`.
 type Reading = (&'static str, &'static str, fn(&Status) -> u64);
 
 const GAUGES: [Reading; 5] = [
@@ -66,7 +66,8 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub(super) fn new(all: Arc<Families>, name: &str) -> Self {
-        // The name may come from a ticket, and the encoder escapes nothing.
+        // Sanitize the name: it may come from a ticket, and the metrics encoder doesn't escape
+        // labels.
         let label = [("group", name.replace(['"', '\\', '\n'], "_"))];
         let gauges = all.gauges.each_ref().map(|family| family.get_or_create_owned(&label));
         Self { all, label, gauges }

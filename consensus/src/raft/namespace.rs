@@ -10,15 +10,15 @@ const MAX_NAME: usize = 48;
 
 /// The names of one application's groups, which share a prefix.
 ///
-/// The application's instance `orders` is the group `PREFIX/orders`. It may have further groups
-/// below that, such as `PREFIX/orders/7`, which are not instances of their own.
+/// An application instance named `orders` uses the group `PREFIX/orders`. It may also have
+/// subgroups, such as `PREFIX/orders/7`, which don't count as instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Namespace {
     prefix: &'static str,
 }
 
 impl Namespace {
-    /// Creates the namespace with a prefix, which has no slash.
+    /// Creates a namespace. The prefix must not contain a slash.
     pub const fn new(prefix: &'static str) -> Self {
         Self { prefix }
     }
@@ -26,7 +26,7 @@ impl Namespace {
     /// Returns the name of an instance's group.
     ///
     /// # Errors
-    /// The name is not 1 to 48 of `a-z A-Z 0-9 . _ -`.
+    /// The name is not 1 to 48 characters from `a-z A-Z 0-9 . _ -`.
     pub fn group(self, name: &str) -> Result<String, OpenError> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(is_plain) {
@@ -44,7 +44,7 @@ impl Namespace {
         group.strip_prefix(self.prefix)?.strip_prefix('/')
     }
 
-    /// Returns the instance whose own group this is.
+    /// Returns the name of the instance, if `group` is its main group rather than a subgroup.
     fn instance(self, group: &str) -> Option<&str> {
         self.below(group).filter(|name| !name.contains('/'))
     }
@@ -75,7 +75,7 @@ impl Namespace {
         super::namesakes(node, &self.group(name)?).await
     }
 
-    /// Deletes a node's copy of an instance's own group; see [`forget`](super::forget).
+    /// Deletes a node's copy of an instance's main group; see [`forget`](super::forget).
     ///
     /// # Errors
     /// The node is in no such group, or has stopped.

@@ -1,7 +1,7 @@
 //! Local commands, from their submission until they are applied.
 //!
-//! Commands that wait together travel as one [`CommandBatch`]. It is proposed again after a change
-//! of leader or a timeout, and its sequence number ensures that it is applied once.
+//! Queued commands are proposed together as one [`CommandBatch`]. The batch is proposed again after
+//! a change of leader or a timeout, and its sequence number ensures that it is applied once.
 
 use std::{
     any::Any,
@@ -28,7 +28,8 @@ use crate::{
 const MAX_INFLIGHT: usize = 2;
 /// The size at which a batch is full.
 const FULL_BATCH: usize = 512 << 10;
-/// The time after which an unanswered batch is proposed again. It doubles up to the second value.
+/// The initial and maximum delay before an unanswered batch is proposed again. The delay doubles
+/// each time.
 const RESEND: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(5));
 
 /// A reply of any state machine.
@@ -85,7 +86,8 @@ struct Inflight {
 #[derive(Debug)]
 pub(super) struct Proposals {
     me: PublicKey,
-    /// The id of the last batch, and the log's time when it was made.
+    /// The id of the last batch, and the time of the last applied entry when that batch was
+    /// created.
     last: (CommandBatchId, u64),
     queue: VecDeque<(Vec<u8>, Reply)>,
     queued_bytes: usize,
@@ -132,7 +134,8 @@ impl Proposals {
         if commands.is_empty() {
             return None;
         }
-        // The group forgets an idle session, and would then wait for its first number again.
+        // Start a new session after a long pause: the group drops an idle session, and would then
+        // expect its sequence numbers to restart.
         let is_idle = time.saturating_sub(self.last.1) > LASTING / 2;
         let previous = if is_idle { new_session() } else { self.last.0 };
         let id = CommandBatchId { number: previous.number + 1, ..previous };
@@ -146,7 +149,8 @@ impl Proposals {
         Some(data)
     }
 
-    /// Returns the batches to propose again: all if the leader is new, else those that are overdue.
+    /// Returns the batches to propose again: all of them if the leader has changed, otherwise the
+    /// overdue ones.
     pub(super) fn resend(&mut self, now: Time, is_new_leader: bool) -> Vec<Arc<[u8]>> {
         let due = self.inflight.values_mut().filter(|it| is_new_leader || it.resend_at <= now);
         let resend = |batch: &mut Inflight| {
@@ -162,8 +166,8 @@ impl Proposals {
         self.inflight.remove(id).map(|batch| batch.replies).unwrap_or_default()
     }
 
-    /// Queues the commands of an expired batch again, if this node proposed it. No copy of it can
-    /// be applied any more, as the log's time never decreases.
+    /// Requeues the commands of an expired batch, if this node proposed it. No duplicate of the
+    /// batch can be applied later, since log time never decreases.
     pub(super) fn requeue(&mut self, batch: &CommandBatch<'_>) {
         for (command, reply) in batch.commands.iter().zip(self.finish(&batch.id)).rev() {
             self.queued_bytes += command.len();
@@ -179,13 +183,14 @@ impl Proposals {
         let before = self.inflight.len();
         self.inflight.retain(|_, batch| !batch.replies.iter().all(Reply::is_closed));
         if self.inflight.len() < before {
-            // The abandoned number leaves a gap that would soon block the session.
+            // Start a new session: the abandoned batch leaves a gap in the sequence numbers that
+            // would soon block this session.
             self.last.0 = new_session();
         }
     }
 
-    /// Gives up on the batches in flight, after a snapshot has replaced the entries that may have
-    /// held them.
+    /// Abandons the batches in flight, after a snapshot has replaced the log entries that may have
+    /// contained them.
     pub(super) fn abandon(&mut self) {
         for reply in std::mem::take(&mut self.inflight).into_values().flat_map(|it| it.replies) {
             let _ = reply.send(Err(SubmitError::Expired));

@@ -14,18 +14,18 @@
 //!
 //! # Durability
 //!
-//! A replica outputs [`Write`]s, then [`Output::Sync`], and is later told [`Input::Synced`]. Until
-//! then it withholds the messages that promise those writes (votes, requests for votes and
-//! acknowledgements of entries), and does not count itself towards a quorum for them. All other
-//! messages leave at once, so a slow disk causes no election.
+//! A replica outputs [`Write`]s, then [`Output::Sync`], and later receives [`Input::Synced`]. Until
+//! then it holds back the messages that depend on those writes (votes, vote requests and
+//! acknowledgements of entries), and does not count itself towards a quorum for the unsynced
+//! writes. All other messages are sent immediately, so a slow disk causes no election.
 //!
 //! # Lost logs
 //!
-//! Raft assumes that a replica never forgets. One that has lost its log, or was restored from a
-//! backup, must therefore return as *another* replica: the same node with a new
-//! [incarnation](ReplicaId::incarnation), as in Kafka's KIP-853. It is then no voter, and the
-//! leader replaces its former self through ordinary membership changes. [`Lineage`] detects a
-//! restored backup.
+//! Raft assumes that a replica never loses synced state. A replica that has lost its log, or was
+//! restored from a backup, must therefore rejoin as *another* replica: the same node with a new
+//! [incarnation](ReplicaId::incarnation), as in Kafka's KIP-853. The new incarnation is not a
+//! voter, and the leader replaces the old incarnation through ordinary membership changes.
+//! [`Lineage`] detects a restored backup.
 
 mod config;
 mod lineage;

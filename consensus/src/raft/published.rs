@@ -20,13 +20,14 @@ use crate::{
 pub struct Status {
     /// This member.
     pub me: ReplicaId,
-    /// Its current term, which never decreases.
+    /// The member's current term, which never decreases.
     pub term: u64,
     /// The leader, unless it is unknown or has gone silent.
     pub leader: Option<ReplicaId>,
     /// The index of the last entry applied here.
     pub applied: u64,
-    /// The members as of that entry. Empty until this member has caught up for the first time.
+    /// The membership as of the last applied entry. Empty until this member has caught up for the
+    /// first time.
     pub membership: Arc<Membership>,
 }
 
@@ -36,7 +37,7 @@ impl Status {
         self.leader == Some(self.me)
     }
 
-    /// Whether this member has its final role: any previous incarnation is removed, and it is a
+    /// Whether this member has finished joining: any previous incarnation is removed, and it is a
     /// voter unless the group has enough voters.
     pub fn has_joined(&self) -> bool {
         let Membership { voters, target, .. } = &*self.membership;
@@ -55,8 +56,9 @@ pub(super) struct Layer {
 
 /// A replica's latest state.
 ///
-/// The store never holds more of a table than was published, and lacks only what is in `layers`.
-/// So a snapshot of the store that is taken while this is borrowed fits these layers.
+/// The table in the store is never ahead of the published state, and lacks only the changes in
+/// `layers`. So a store snapshot taken while this value is borrowed is consistent with these
+/// layers.
 #[derive(Debug)]
 pub(super) struct Published {
     pub(super) status: Status,
@@ -107,8 +109,9 @@ impl RowSource for Layered {
     }
 }
 
-/// The state of a Raft group after one entry. Taking it is nearly free, and reading it delays no
-/// writer. Drop it soon: while it exists, the disk retains the rows overwritten since.
+/// The state of a Raft group as of one log entry. Taking a snapshot is nearly free, and reading it
+/// delays no writer. Drop it soon: while it exists, the disk retains the old values of overwritten
+/// rows.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub(super) rows: Layered,
@@ -138,7 +141,8 @@ impl Snapshot {
     ) -> Result<Self, SubmitError> {
         let snapshot = Self::of(storage, published);
         let Some(reason) = &published.stopped else { return Ok(snapshot) };
-        // Checked afterwards: a table changes or is deleted only with or after its head.
+        // Check the head after taking the snapshot: a table is never changed or deleted before its
+        // head is.
         let is_intact = storage.head(slot).is_ok_and(|stored| {
             stored.table == snapshot.head.table && stored.applied.last.index <= snapshot.index()
         });

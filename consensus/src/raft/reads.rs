@@ -1,4 +1,5 @@
-//! Local linearizable reads, which share one request to the leader at a time.
+//! Linearizable reads by local callers. They are batched, with one request to the leader in flight
+//! at a time.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -17,7 +18,7 @@ pub(super) struct Reads {
     id: u64,
     /// The reads that the pending request covers, and when to resend the request.
     asked: Option<(Vec<Waiter>, Time)>,
-    /// The reads that arrived after it.
+    /// The reads that arrived after the pending request was sent.
     queued: Vec<Waiter>,
     /// The reads that wait for an index to be applied.
     indexed: VecDeque<(u64, Vec<Waiter>)>,
@@ -38,11 +39,12 @@ impl Reads {
         self.queued.push(waiter);
     }
 
-    /// Returns the id to ask the leader about, if a new or repeated request is due.
+    /// Returns the id of the read request to send to the leader, if a new request or a retry is
+    /// due.
     pub(super) fn next_request(&mut self, now: Time, is_new_leader: bool) -> Option<u64> {
         match self.asked.take_if(|(_, at)| is_new_leader || *at <= now) {
             Some((waiters, _)) if !waiters.is_empty() => {
-                // The same id again, so that a slow reply to the first request still counts.
+                // Reuse the id, so that a slow reply to the first attempt still counts.
                 self.asked = Some((waiters, now + RESEND));
                 return Some(self.id);
             }
@@ -60,7 +62,7 @@ impl Reads {
         }
     }
 
-    /// Wakes the reads that a state at this index satisfies.
+    /// Wakes the reads that wait for an index up to `applied`.
     pub(super) fn release(&mut self, applied: u64) {
         while self.indexed.front().is_some_and(|(index, _)| *index <= applied)
             && let Some((_, waiters)) = self.indexed.pop_front()

@@ -28,7 +28,7 @@ use crate::{env::random_number, error::SubmitError};
 /// The interval at which a replica that is not yet a member asks to join.
 const JOIN_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The I/O that all groups share, and the work that they leave to the host.
+/// The I/O that all groups share, and the work that they queue for the host.
 #[derive(Debug)]
 pub(super) struct Io {
     pub(super) storage: Storage,
@@ -36,11 +36,11 @@ pub(super) struct Io {
     pub(super) metrics: Arc<Families>,
     /// The next commit.
     pub(super) batch: Batch,
-    /// The syncs that it will complete.
+    /// The sync requests that the next commit will complete.
     pub(super) syncs: Vec<(Slot, ReplicaRun, u64)>,
-    /// The tables to delete after it.
+    /// The tables to delete after the next commit.
     pub(super) garbage: Vec<Table>,
-    /// The groups that want a snapshot, each from a node.
+    /// The groups that need a snapshot, each with the node to fetch it from.
     pub(super) fetches: Vec<(Slot, PublicKey)>,
 }
 
@@ -68,15 +68,16 @@ pub(super) struct Replica {
     max_waiting: usize,
     /// The term and leader to which local requests were last sent.
     addressed: Option<(u64, ReplicaId)>,
-    /// A fetched snapshot that the protocol is deciding on.
+    /// A fetched snapshot that the protocol has yet to install or reject.
     fetched: Option<Head>,
     next_join: Time,
     /// The end of the log at the last tick.
     ticked_log_end: u64,
     recent_commit: RecentCommit,
-    /// Members that an inquiry has found in touch with a leader.
+    /// Members that reported in an inquiry that they have a leader.
     found: BTreeSet<PublicKey>,
-    /// Whether another member has answered an inquiry since the group was opened.
+    /// Whether an inquiry has confirmed the group since it was opened: the leader has answered or,
+    /// if this replica is the leader, another member has.
     is_confirmed: bool,
     logged: Logged,
     /// The tracing span that names the group. All groups share one thread, so each has its own.
@@ -131,7 +132,7 @@ impl Replica {
         self.fetched = Some(head);
     }
 
-    /// Whether a tick would do nothing.
+    /// Whether the replica is idle, so that a tick can be skipped.
     pub(super) fn is_resting(&self, now: Time) -> bool {
         let is_due = self.raft.poll_timeout().is_some_and(|at| at <= now);
         let is_waiting = !self.proposals.is_empty() || !self.reads.is_empty();
@@ -156,8 +157,9 @@ impl Replica {
         }
     }
 
-    /// Asks to become a member, or whether this replica still is one. The protocol does that too,
-    /// but only after an election timeout, and it asks only the members that its log names.
+    /// Asks to join the group, or asks whether this replica is still a member. The protocol does
+    /// that too, but only after an election timeout, and it asks only the members listed in its
+    /// log.
     fn ask_to_join(&self, links: &mut Links) {
         let (me, log) = (self.raft.id(), self.raft.log());
         let is_member = log.membership_at(self.raft.commit()).1.contains(&me);
@@ -173,7 +175,8 @@ impl Replica {
         }
     }
 
-    /// Sends each voter a no-op message, so that its frame delivers this disk's mark.
+    /// Sends each voter a no-op message, so that the enclosing frame delivers the local disk's
+    /// mark.
     pub(super) fn show_mark(&self, links: &mut Links) {
         let (me, voters) = (self.raft.id(), &self.raft.log().membership().voters);
         for to in voters.iter().filter(|id| voters.contains(&me) && id.node != me.node) {
@@ -274,7 +277,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Shows the current state to the handles, and wakes them if the status has changed.
+    /// Publishes the current state to the handles, and wakes them if the status has changed.
     pub(super) fn publish(&self) {
         let head = &self.executor.head;
         let status = status(&self.raft, head);
@@ -287,7 +290,7 @@ impl Replica {
         });
     }
 
-    /// Fails all requests, and leaves the unwritten state to the next commit.
+    /// Fails all requests, and adds the unwritten state to the next commit.
     pub(super) fn stop(mut self, reason: SubmitError, io: &mut Io) {
         self.published.send_modify(|published| published.stopped = Some(reason));
         self.executor.write(&io.storage, self.slot, &mut io.batch);

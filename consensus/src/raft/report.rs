@@ -6,21 +6,21 @@ use aether_core::wire::{Reader, WireError, Writer};
 
 use super::proto::{LogId, Membership, ReplicaId};
 
-/// A replica's account of itself.
+/// A replica's report on its own status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Report {
     pub(super) replica: ReplicaId,
     pub(super) is_running: bool,
-    /// Whether its disk takes writes.
+    /// Whether the replica's disk accepts writes.
     pub(super) is_writable: bool,
     pub(super) term: u64,
     pub(super) leader: Option<ReplicaId>,
-    /// The last entry of its log.
+    /// The last entry of the replica's log.
     pub(super) last: LogId,
     pub(super) commit: u64,
-    /// The latest membership in its log, which is the one that counts for majorities.
+    /// The latest membership in the replica's log. Majorities are computed from this membership.
     pub(super) membership: Arc<Membership>,
-    /// The other members, if it leads.
+    /// The other members, if the replica is the leader.
     pub(super) followers: Vec<Follower>,
 }
 
@@ -28,11 +28,12 @@ pub(super) struct Report {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Follower {
     pub(super) id: ReplicaId,
-    /// The index through which it has the log on disk.
+    /// The index up to which the member has synced the log.
     pub(super) matched: u64,
-    /// Whether it has replied within an election timeout.
+    /// Whether the member has replied within an election timeout.
     pub(super) is_active: bool,
-    /// Whether it has the latest membership, and all that was committed a moment ago.
+    /// Whether the member has the latest membership, and all entries that were committed one to two
+    /// seconds ago.
     pub(super) is_current: bool,
 }
 
@@ -49,12 +50,13 @@ pub(super) fn read_list<'a, T>(
 }
 
 impl Report {
-    /// Whether the replica runs, and believes that it leads.
+    /// Whether the replica is running and believes that it is the leader.
     pub(super) fn leads(&self) -> bool {
         self.is_running && self.leader == Some(self.replica)
     }
 
-    /// Encodes the fields in order. Each flag takes a byte, including the leader's presence flag.
+    /// Encodes the fields in order. Each flag takes one byte, including the flag that says whether
+    /// `leader` is set.
     pub(super) fn write(&self, writer: &mut Writer) {
         self.replica.write(writer);
         writer.u8(self.is_running.into()).u8(self.is_writable.into()).varint(self.term);

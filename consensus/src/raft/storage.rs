@@ -1,7 +1,7 @@
 //! The disk layout of all Raft groups on a node, version 1.
 //!
-//! Logs and state share the store's journal, so one sync serves every group, and a state is never
-//! ahead of its log. The keyspace `raft` holds, by the first byte of the key:
+//! Logs and state share the store's journal, so one sync serves every group, and a group's stored
+//! state is never ahead of its log. The keyspace `raft` holds, by the first byte of the key:
 //!
 //! | key | value |
 //! |---|---|
@@ -16,10 +16,11 @@
 //! | 4, slot, 4 | its [`Succession`], if it has one |
 //! | 5, table | nothing: the table is to be deleted |
 //!
-//! A *slot* is the random number under which this node stores a group; with the salt, it gives the
-//! replica's incarnation. The keyspace `raft-rows` holds *tables*, also under random numbers: a
-//! state machine's rows after a 0, and its sessions after a 1. A snapshot is fetched into a new
-//! table, and installed by naming that in the head. Fixed-size numbers are big endian.
+//! A *slot* is the random number under which this node stores a group. The replica's incarnation is
+//! derived from the slot and the node's salt. The keyspace `raft-rows` holds *tables*, which also
+//! have random numbers. Within a table, the state machine's rows have the prefix 0, and its
+//! sessions the prefix 1. A snapshot is fetched into a new table, and installed by pointing the
+//! group's head record at that table. Fixed-size numbers are big endian.
 
 use std::{collections::BTreeMap, io, ops::Range};
 
@@ -52,14 +53,14 @@ const HEAD: u8 = 2;
 const ENTRIES: u8 = 3;
 const SUCCESSION: u8 = 4;
 
-/// The first byte of the state machine's rows in a table.
+/// The key prefix of the state machine's rows within a table.
 pub(super) const APPLICATION: u8 = 0;
-/// The first byte of the sessions in a table.
+/// The key prefix of the sessions within a table.
 pub(super) const SESSIONS: u8 = 1;
 
 /// The maximum rows in one commit while a table is filled or deleted.
 pub(super) const BULK_ROWS: usize = 1024;
-/// The bytes at which such a commit is full.
+/// The size in bytes at which a commit that fills or deletes a table is full.
 const BULK_BYTES: usize = 1 << 20;
 
 /// The number under which a node stores a group.
@@ -73,7 +74,7 @@ pub(super) struct Head {
     pub(super) table: Table,
     /// The latest time of any applied entry.
     pub(super) time: u64,
-    /// The last applied entry, and the membership there.
+    /// The last applied entry, and the membership at that entry.
     pub(super) applied: Base,
 }
 
@@ -90,15 +91,15 @@ impl Head {
 /// A group's predecessors and successor: groups of the same name, linked by recovery or restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Succession {
-    /// The groups that it supersedes, newest first.
+    /// The groups that this group replaced, newest first.
     pub(super) predecessors: Vec<Tombstone>,
-    /// A node of the group that supersedes it.
+    /// A node of the group that replaced this one.
     pub(super) successor: Option<PublicKey>,
 }
 
 impl Succession {
-    /// Returns the succession of the group that replaces this one. `secret` is the replaced
-    /// group's.
+    /// Returns the `Succession` for a new group that replaces this one. `secret` is the secret of
+    /// the replaced group.
     pub(super) fn next(&self, secret: &Secret) -> Self {
         let all = [secret.tombstone()].into_iter().chain(self.predecessors.iter().copied());
         Self { predecessors: all.take(MAX_PREDECESSORS).collect(), successor: None }
@@ -119,7 +120,8 @@ impl Succession {
 /// What a node stores about itself and its peers.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
-    /// The number that changes all incarnations at once.
+    /// A random number mixed into the incarnation of every local replica. Replacing it gives them
+    /// all new incarnations.
     pub(super) salt: u64,
     pub(super) mark: Option<Mark>,
     pub(super) lineage: Lineage,
@@ -264,7 +266,7 @@ impl Storage {
         Ok(Head::read(&mut Reader::new(&self.get(slot, HEAD)?.ok_or(OpenError::Corrupt)?))?)
     }
 
-    /// Reads a replica, and checks that its log has no gap and contains its state's last entry.
+    /// Loads a replica, and checks that its log has no gap and contains the last applied entry.
     pub(super) fn load(&self, slot: Slot) -> Result<(Stored, Head), OpenError> {
         let mut hard = HardState::default();
         if let Some(bytes) = self.get(slot, HARD_STATE)? {
@@ -313,7 +315,7 @@ impl Storage {
     }
 
     /// Writes a state machine's rows into an empty table, which counts as garbage until a group
-    /// uses it. Blocks.
+    /// uses it. This call blocks.
     pub(super) fn fill(
         &self,
         table: Table,
@@ -337,12 +339,12 @@ impl Storage {
         Ok(())
     }
 
-    /// Deletes some rows of a table after `cursor`. Returns the next cursor, unless the table is
-    /// gone. Blocks.
+    /// Deletes a batch of a table's rows after `cursor`. Returns the next cursor, or `None` once
+    /// the table is fully deleted. This call blocks.
     pub(super) fn purge(&self, table: Table, cursor: &[u8]) -> Result<Option<Vec<u8>>, OpenError> {
         let (mut batch, mut last) = (Batch::new(), None);
         let start = row_key(table, 0, &[]).max(cursor.to_vec());
-        // A corrupt row is skipped, and stays.
+        // A corrupt row is skipped, and so isn't deleted.
         let rows = self.rows.range(start..row_key(table, u8::MAX, &[])).take(BULK_ROWS);
         for (key, _) in rows.flatten() {
             batch.remove(&self.rows, &*key);

@@ -6,12 +6,13 @@ use super::handle::RaftGroup;
 use crate::execution::changes::{ChangesError, RowChanges};
 
 impl<S> RaftGroup<S> {
-    /// Subscribes to the rows of a key range that change above a log index, such as that of a
-    /// [snapshot](super::Snapshot::index). The state machine must keep a
+    /// Subscribes to changes of the rows in a key range, starting after a log index, such as that
+    /// of a [snapshot](super::Snapshot::index). The state machine must keep a
     /// [history](crate::StateMachine::change_history).
     ///
-    /// **Consistency.** Each committed entry's changes once, in order, with none missing; or else
-    /// an error. Indexes are the same on all members, and `after` may be ahead of this one.
+    /// **Consistency.** Yields each committed entry's changes exactly once and in order, or else
+    /// fails with an error. Indexes are the same on all members, and `after` may be ahead of this
+    /// member.
     ///
     /// # Errors
     /// There is no history, or it starts above `after`.

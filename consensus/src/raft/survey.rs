@@ -18,7 +18,8 @@ use crate::env::random_nonce;
 
 /// The maximum number of nodes that are asked at a time.
 const MAX_ASKED: usize = 128;
-/// The maximum rounds of a survey: the given nodes, the leaders that they name, and their members.
+/// The maximum rounds of a survey. It asks the given nodes, then the leaders that they report, then
+/// the members that those leaders report.
 const MAX_ROUNDS: usize = 3;
 
 /// Asks nodes about groups, and returns each node's findings.
@@ -36,7 +37,7 @@ async fn ask_all(
     Ok(stream::iter(asks).buffer_unordered(MAX_ASKED).collect().await)
 }
 
-/// Asks this node, `peers`, and the members that those name. The `skipped` node counts as down.
+/// Asks this node, `peers`, and the members that they report. The `skipped` node counts as down.
 pub(super) async fn health_of(
     node: &Node,
     groups: &[Invitation],
@@ -62,8 +63,8 @@ pub(super) async fn health_of(
     Ok(findings.iter().map(Health::judge).collect())
 }
 
-/// Returns the health of several groups, of which this node needn't be a member. It asks `peers`,
-/// and the members that they name. See [`RaftGroup::health`](super::RaftGroup::health).
+/// Returns the health of several groups. This node needn't be a member: it asks `peers`, and the
+/// members that they report. See [`RaftGroup::health`](super::RaftGroup::health).
 ///
 /// # Errors
 /// The node has stopped.
@@ -87,8 +88,8 @@ pub(super) async fn mesh_nodes(node: &Node) -> Result<BTreeSet<PublicKey>, OpenE
     Ok(members.chain(connected).filter_map(|peer| public_key(&peer)).collect())
 }
 
-/// Returns the other nodes of the mesh that say that they are in a group of this name, which is not
-/// superseded. Nodes that are down or run an older release are missed.
+/// Returns the other nodes of the mesh that report being in a group of this name, excluding
+/// superseded groups. Nodes that are down or run an older release are not found.
 ///
 /// # Errors
 /// The node has stopped.

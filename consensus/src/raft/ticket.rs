@@ -22,8 +22,8 @@ pub(super) const MAX_CONTACTS: usize = 5;
 /// The maximum length of a group's name.
 pub(super) const MAX_NAME: usize = 64;
 
-/// The random bytes that identify a group among its members. Any node that knows them may take
-/// part.
+/// A group's random secret, by which its members identify the group. Any node that knows the secret
+/// may participate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Secret(pub(super) [u8; 16]);
 
@@ -88,12 +88,13 @@ impl Invitation {
     }
 }
 
-/// The right to join a Raft group. **Keep it secret**: its holder can read and change everything in
-/// the group, for as long as the group exists and the mesh admits the holder.
+/// A credential for joining a Raft group. **Keep it secret**: its holder can read and change
+/// everything in the group, for as long as the group exists and the mesh admits the holder.
 ///
-/// As text it is `raft-` and, in the envelope of a [group ticket](crate::Ticket): the mesh's id,
-/// the group's secret and name, the keys of up to five members, and addresses to dial. It works
-/// for as long as the group does: if those members are gone, the node asks the mesh for others.
+/// The text form is `raft-` followed by these fields, encoded as in a [group
+/// ticket](crate::Ticket): the mesh's id, the group's secret and name, the keys of up to five
+/// members, and addresses to dial. The ticket stays valid as long as the group exists: if the
+/// listed members are gone, the joining node asks the mesh for other members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     pub(super) mesh: MeshId,
@@ -112,8 +113,8 @@ impl Ticket {
         self.invitation.secret.id()
     }
 
-    /// Returns a ticket for the same group that names these members instead, and no addresses. It
-    /// serves nodes that are in the mesh already.
+    /// Returns a ticket for the same group that lists these members instead, and has no addresses.
+    /// It is meant for nodes that are already in the mesh.
     #[must_use]
     pub fn through(&self, members: impl IntoIterator<Item = PublicKey>) -> Self {
         let contacts = members.into_iter().take(MAX_CONTACTS).collect();

@@ -65,11 +65,11 @@ impl Space {
         Ok(ticket.of_mesh(&self.driver.node.config().genesis))
     }
 
-    /// Grants a member a role, with an entry that all replicas evaluate identically. A
+    /// Grants a member a role, by writing an entry that all replicas evaluate identically. A
     /// [`Reader`](Role::Reader) may read a restricted space, a [`Writer`](Role::Writer) may write,
     /// and an [`Admin`](Role::Admin) admits and removes writers. The owner's node may grant all
-    /// three, an admin's node the first two. The grant is durable on this node when the call
-    /// returns; other nodes admit the member once they receive it.
+    /// three roles, an admin's node only the first two. The grant is durable on this node when the
+    /// call returns; other nodes admit the member once they receive the grant.
     ///
     /// # Errors
     /// This node may not grant the role, the member already has it, or the disk fails.
@@ -77,12 +77,13 @@ impl Space {
         self.change(member, Change::Grant(role)).await
     }
 
-    /// Removes a member. The member's entries that this node holds stay. All others are permanently
-    /// void, whether signed later or withheld. A removal wins over a concurrent grant; a later
-    /// grant readmits the member. In an open space this only bans a key, and its holder may return
-    /// under another.
+    /// Removes a member. Those of the member's entries that this node already holds stay valid. The
+    /// member's other entries are permanently invalid, whether signed later or withheld. A removal
+    /// wins over a concurrent grant; a later grant readmits the member. In an open space this only
+    /// bans a key, and its holder may rejoin with another key.
     ///
-    /// Other nodes accept the member's writes until they receive the removal, and then drop them.
+    /// Other nodes accept the member's writes until they receive the removal, and then drop those
+    /// writes.
     ///
     /// # Errors
     /// This node may not remove the member, there is no such member, or the disk fails.
@@ -122,7 +123,7 @@ impl Space {
     }
 
     /// Returns descriptions of problems that need attention: wrong clocks that delay entries, and
-    /// another node using this node's key. Each is also logged. Usually empty.
+    /// another node using this node's key. Each problem is also logged. The list is usually empty.
     ///
     /// # Errors
     /// The node has stopped, or the space was closed or deleted.
@@ -226,7 +227,7 @@ impl fmt::Debug for Space {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeAccessError {
-    /// The member's id doesn't contain an Ed25519 key, as every node's id does.
+    /// The member's id doesn't contain an Ed25519 key, so it isn't a node's id.
     #[error(
         "invalid member id: it contains no Ed25519 key; use the id that the member's node reports"
     )]

@@ -37,16 +37,18 @@ pub struct Status {
     pub entries: u64,
     /// Number of feeds: one per author and incarnation of its data folder.
     pub feeds: usize,
-    /// Number of feeds whose authors signed two entries with the same number.
+    /// Number of forked feeds, in which the author signed two entries with the same sequence
+    /// number.
     pub forked: usize,
     /// Number of peers with which the space is being synced.
     pub peers: usize,
-    /// A hash of the stored entries, equal on two nodes exactly if they hold the same.
+    /// A hash of the stored entries. Two nodes have the same digest if and only if they hold the
+    /// same entries.
     pub digest: String,
     /// This node's role: `owner`, `admin`, `writer` or `reader`. `None` if it has no role and
     /// reading requires one.
     pub role: Option<String>,
-    /// Whether this node still has discarded payloads to drop.
+    /// Whether this node is still deleting payloads that a compaction discarded.
     pub is_compacting: bool,
     /// Whether the disk failed, so that nothing is written until a restart.
     pub has_failed: bool,

@@ -22,8 +22,8 @@ use crate::log::proto::{
 #[derive(Clone, Debug)]
 pub(crate) struct Keyspaces {
     rows: Keyspace,
-    /// Append-only rows. They are separate because the engine merges per keyspace, and they make up
-    /// most of the bytes.
+    /// Append-only rows, which make up most of the bytes. They have their own keyspace because the
+    /// storage engine compacts each keyspace separately.
     appended: Keyspace,
     is_merging: Arc<AtomicBool>,
 }
@@ -57,7 +57,7 @@ impl Keyspaces {
         tokio::task::spawn_blocking(move || {
             for keyspace in keyspaces.all() {
                 if let Err(error) = keyspace.merge() {
-                    // The keyspace is unchanged, and will be merged later.
+                    // A failed merge leaves the keyspace unchanged, and it will be merged later.
                     tracing::warn!(
                         keyspace = keyspace.name(),
                         %error,
@@ -69,7 +69,7 @@ impl Keyspaces {
         });
     }
 
-    /// Returns the keyspace of a row, and of all rows that a scan from it may reach.
+    /// Returns the keyspace that holds a row. A scan that starts at the row stays in this keyspace.
     fn for_row(&self, row: &[u8]) -> &Keyspace {
         if store::is_appended(row) { &self.appended } else { &self.rows }
     }
@@ -201,8 +201,8 @@ fn without_number((key, value): (Slice, Slice)) -> (Vec<u8>, Vec<u8>) {
     (key.get(size_of::<u32>()..).unwrap_or_default().to_vec(), value.to_vec())
 }
 
-/// The local numbers of a space's feeds, for readers outside the driver. A feed is added before any
-/// row refers to it.
+/// Maps a space's local feed numbers to feed ids, for readers outside the driver. A feed is added
+/// before any row refers to it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FeedTable(Arc<RwLock<Vec<FeedId>>>);
 

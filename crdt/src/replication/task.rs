@@ -53,16 +53,18 @@ use crate::log::proto::{
 
 /// Maximum bytes batched for the next commit. Above this, no more input is accepted.
 const MAX_PENDING_BYTES: usize = 16 << 20;
-/// Maximum number of edits drafted together.
+/// Maximum number of edits drafted together, that is, converted to the operations of new entries.
 const MAX_EDITS: usize = 16_384;
 /// Maximum number of edits waiting to be drafted. Above this, no more requests are read.
 const MAX_QUEUED_EDITS: usize = 4 * MAX_EDITS;
-/// Minimum number of a space's edits to draft while a commit is in flight: enough to amortize an
-/// entry. Fewer edits wait, and share an entry with later ones.
+/// Minimum number of a space's edits to draft while a commit is in flight: enough to amortize the
+/// overhead of an entry. A smaller backlog waits, and shares an entry with later edits.
 const MIN_EARLY_DRAFT: usize = 512;
-/// How long the next commit may wait for the writers that the last one replied to.
+/// How long the next commit may be delayed, so that writers acknowledged by the last commit can
+/// write again.
 const LINGER: Duration = Duration::from_millis(2);
-/// How often the wall clock is re-read, as it may be set: when idle, and during writes.
+/// How often the wall clock is re-read, since it can be adjusted: one interval for an idle driver,
+/// and one during writes.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(30);
 const WRITE_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long documents may take to flush their edits at shutdown, and how often they are polled.
@@ -98,7 +100,8 @@ struct OpenSpace {
 struct Commit {
     batch: Batch,
     bytes: usize,
-    /// The last generation of each space. Some spaces may have only document files in the batch.
+    /// The latest generation of each space's changes in this commit. The batch may hold only
+    /// document files for some spaces.
     generations: BTreeMap<SpaceId, u64>,
     tips: BTreeMap<(SpaceId, PublicKey), EntryId>,
     removals: Vec<PendingRemoval>,
@@ -108,9 +111,10 @@ pub(crate) struct Driver {
     store: Store,
     keyspaces: Keyspaces,
     list: SpaceList,
-    /// The last local entry of each space, recorded with the folder's marker at a clean shutdown
-    /// and erased before the next write. If the record is missing, differs from the store, or has
-    /// another marker, the node can't know what it signed before and starts a new feed.
+    /// A log of the last local entry of each space. It is written at a clean shutdown, along with
+    /// the data folder's marker, and erased before the next write. If the record is missing,
+    /// differs from the store, or has another marker, the node can't know which entries it has
+    /// already signed, and starts a new feed.
     tips_log: Log,
     has_saved_tips: bool,
     tips: BTreeMap<(SpaceId, PublicKey), EntryId>,
@@ -126,8 +130,9 @@ pub(crate) struct Driver {
     committing: Option<(Commit, Ticket)>,
     /// Start time of the commit in flight.
     commit_started: Time,
-    /// Number of writers that the last commit replied to, and the deadline for as many to write
-    /// again. Without this wait, most of them would miss the next commit.
+    /// Number of writers that the last commit acknowledged. The next commit waits until
+    /// `linger_until` for that many new writes. Without this wait, most of those writers would miss
+    /// it.
     answered: usize,
     linger_until: Time,
     disk: DiskCheck,
@@ -222,7 +227,7 @@ impl Driver {
         self.spaces.values().any(|open| !open.opened.documents.is_finished())
     }
 
-    /// Whether the writers of the last commit may be about to write again.
+    /// Whether the next commit should wait for the last commit's writers to write again.
     fn is_lingering(&self) -> bool {
         let drafted = |open: &OpenSpace| open.waiting.values().map(Vec::len).sum::<usize>();
         let waiting: usize =
@@ -236,7 +241,8 @@ impl Driver {
         self.committing.is_some() || is_gathered || is_asked
     }
 
-    /// Sends the wall clock to all replicas, if it was last read `at_least` ago.
+    /// Sends the wall clock time to all replicas, unless the clock was read less than `at_least`
+    /// ago.
     fn refresh_clock(&mut self, at_least: Duration) {
         let now = self.now();
         if now >= self.clock_read_at + at_least {
@@ -312,7 +318,8 @@ impl Driver {
             self.emit(space, SpaceEvent::Synced(position));
         }
         if let Some(open) = self.spaces.get_mut(&space) {
-            // A space being removed has no timers: only commits advance it.
+            // A space being removed has no timers: its removal progresses only when commits
+            // complete.
             open.wake = open.replica.poll_timeout().filter(|_| !open.is_leaving);
             open.notify_waiters();
         }
@@ -347,8 +354,8 @@ impl Driver {
     }
 
     /// Drafts queued edits and commits the pending batch. If a commit is in flight, only drafts
-    /// large backlogs. Returns when to call again if work was deferred: all writers may be waiting,
-    /// and then nothing else wakes the driver.
+    /// large backlogs. If work was deferred, returns when to call this again: all writers may be
+    /// blocked, in which case nothing else would wake the driver.
     fn commit(&mut self) -> Option<Time> {
         if self.committing.is_some() {
             self.draft_all(MIN_EARLY_DRAFT);
@@ -360,13 +367,14 @@ impl Driver {
         self.draft_all(1);
         self.sweep();
         if self.pending.batch.is_empty() {
-            // More edits may be queued behind edits that changed nothing.
+            // The drafted edits changed nothing, but more edits may be queued behind them.
             return self.is_busy().then(|| self.now());
         }
         let mut changes = std::mem::take(&mut self.pending);
         self.track_tips(&mut changes);
         let mut batch = std::mem::take(&mut changes.batch);
-        // Later changes depend on this batch, and peers may already know of it.
+        // Wait for disk space instead of failing: later changes depend on this batch, and peers may
+        // already know of it.
         batch.wait_for_room();
         let ticket = self.store.commit(batch, Durability::Synced);
         self.committing = Some((changes, ticket));
@@ -422,8 +430,8 @@ impl Driver {
         }
     }
 
-    /// Handles a refused write. Only one of several writers may be at fault, so each is retried
-    /// alone.
+    /// Handles a refused write. It may combine the edits of several writers, of which only one is
+    /// at fault, so each writer's edits are retried separately.
     fn on_refused(&mut self, space: SpaceId, token: u64, why: WriteError) {
         let Some(open) = self.spaces.get_mut(&space) else { return };
         let Some(waiting) = open.waiting.remove(&token) else {
@@ -464,8 +472,8 @@ impl Driver {
         self.finish_removals(left);
     }
 
-    /// Fails all replicas and drops the pending batch. It depends on the failed commit, so it must
-    /// not be written even if a full disk has space again.
+    /// Fails all replicas and drops the pending batch. That batch depends on the failed commit, so
+    /// it must not be written, even if disk space becomes available again.
     fn fail(&mut self) -> Vec<PendingRemoval> {
         let gathered = std::mem::take(&mut self.pending);
         for space in self.spaces.keys().copied().collect::<Vec<_>>() {

@@ -39,7 +39,8 @@ type WeakChannels<C, E> = (mpsc::WeakSender<C>, EventSource<E>);
 
 #[derive(Debug)]
 struct Task {
-    /// The task's [`WeakChannels`], whose message types only its feature knows.
+    /// The task's [`WeakChannels`], type-erased because the message types differ between kinds of
+    /// task.
     channels: Box<dyn Any + Send>,
     join: JoinHandle<()>,
 }
@@ -55,8 +56,8 @@ impl<K> Default for TaskSet<K> {
 }
 
 impl<K: Ord> TaskSet<K> {
-    /// Returns the channels of a key's task, spawning the task if necessary. A new task waits for
-    /// its predecessor, so a task must exit when its command queue closes.
+    /// Returns the channels of a key's task, spawning the task if necessary. A new task first waits
+    /// for the key's previous task to finish, so a task must exit when its command queue closes.
     pub(crate) fn get_or_spawn<C, E, F>(
         &self,
         runtime: &Handle,
@@ -74,7 +75,8 @@ impl<K: Ord> TaskSet<K> {
                 .channels
                 .downcast_ref()
                 .expect("all tasks in a set have the same channel types");
-            // A task may have exited although handles remain, as when its space was closed.
+            // A task may have exited although handles remain, for example because its space was
+            // closed.
             if let Some(commands) = commands.upgrade().filter(|commands| !commands.is_closed()) {
                 return (commands, events.clone());
             }

@@ -35,7 +35,7 @@ const MAX_MESH_NAME: usize = 24;
 /// | 1 + n | length of that mesh's name, truncated to 24 bytes, and the name |
 /// | 4 | the first bytes of BLAKE3, context `aether 2026-11 space ticket v1`, of all before |
 ///
-/// Earlier releases stop after the seeds and ignore the remaining fields.
+/// Earlier releases stop decoding after the seeds, and ignore the remaining fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     genesis: Genesis,
@@ -187,7 +187,7 @@ pub enum TicketError {
     /// The text doesn't start with the ticket prefix.
     #[error("invalid space ticket: expected the prefix \"{PREFIX}\"")]
     Other,
-    /// A part is missing or was changed.
+    /// The ticket is truncated or corrupt.
     #[error("the ticket is truncated or corrupt; copy the whole ticket")]
     Torn,
     /// A newer release made the ticket.
@@ -246,7 +246,8 @@ mod tests {
         assert_eq!(long.mesh.map(|mesh| mesh.name().to_owned()), Some("ä".repeat(12)));
     }
 
-    /// Layout of a release that doesn't name the mesh.
+    /// A ticket that names its mesh starts with the same bytes as a ticket of an earlier release,
+    /// which doesn't.
     #[test]
     fn earlier_releases_read_tickets_that_name_their_mesh() {
         let mesh = access::Genesis::open("home").unwrap();

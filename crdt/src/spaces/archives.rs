@@ -24,7 +24,8 @@ use crate::{
 
 /// Size of the buffer for reading an archive, in bytes.
 const READ_BUFFER: usize = 64 << 10;
-/// Maximum records and bytes per batch sent to the driver. The last record may exceed the bytes.
+/// Maximum records and bytes per batch sent to the driver. The last record may take the batch over
+/// the byte limit.
 const MAX_RECORDS: usize = 64;
 const MAX_BYTES: usize = 256 << 10;
 /// Maximum number of batches in flight. They share disk syncs.
@@ -42,12 +43,13 @@ pub struct ExportProgress {
 /// The outcome of an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Imported {
-    /// Entries and fork evidence that were new to this node.
+    /// Number of entries and fork proofs that were new to this node.
     pub taken: u64,
     /// Records that this node already had.
     pub known: u64,
-    /// Records that were rejected through nobody's fault: another branch of a forked feed has their
-    /// place, or this node's clock is behind their author's. Import the archive again to retry.
+    /// Number of valid records that couldn't be accepted, because another branch of a forked feed
+    /// takes precedence, or because this node's clock is behind their author's. Import the archive
+    /// again to retry.
     pub left: u64,
     /// Bytes that were read.
     pub bytes: u64,
@@ -127,8 +129,8 @@ pub enum ImportError {
 
 impl Space {
     /// Writes an archive of everything synced so far, for [`Spaces::import`], and reports progress.
-    /// [The format](crate::proto::archive) never changes. Writes continue during the export, but
-    /// aren't included.
+    /// [The format](crate::proto::archive) is stable. The space accepts writes during the export,
+    /// but they aren't included.
     ///
     /// Reads each entry once, on a blocking thread, with one entry in memory at a time. The writer
     /// is flushed; the caller must sync it. Once started, the export continues even if the future
@@ -169,7 +171,7 @@ impl Spaces {
     /// Importing is idempotent.
     ///
     /// This node's later writes start a new feed, even if the archive has entries signed with the
-    /// same key, so restoring a backup never forks its author.
+    /// same key, so restoring a backup never forks the author's feed.
     ///
     /// Reads on a blocking thread, uses at most about 20 MiB of memory, and is paced by the disk.
     /// Once started, the import continues even if the future is dropped, until the reader fails or

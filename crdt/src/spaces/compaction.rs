@@ -35,7 +35,7 @@ pub enum CompactError {
     /// The stored space can't be read, or the space was closed or deleted.
     #[error("failed to read the space from the store")]
     Read(#[from] ReadError),
-    /// The discard can't be recorded.
+    /// The entry that discards the payloads can't be written.
     #[error(transparent)]
     Write(#[from] WriteFailed),
     /// The runtime is being shut down.
@@ -44,16 +44,16 @@ pub enum CompactError {
 }
 
 impl Space {
-    /// Discards the payloads of all entries whose values were overwritten or removed: on this node,
-    /// and on all others once they receive the discard. Nodes that join later aren't sent them. The
-    /// readable state is unchanged everywhere, as are documents and their histories; [`compact`]
-    /// has the rules. This can't be undone: removing a member later doesn't restore values that the
-    /// member had overwritten.
+    /// Discards the payloads of all entries whose values were overwritten or removed. This takes
+    /// effect on this node, and on every other node once it learns of the compaction. Nodes that
+    /// join later aren't sent those payloads. The readable state is unchanged everywhere, as are
+    /// documents and their histories; [`compact`] has the rules. This can't be undone: removing a
+    /// member later doesn't restore values that the member had overwritten.
     ///
-    /// The discard is durable on this node when the call returns. Payloads are then dropped
-    /// incrementally and the store's files are merged, which needs disk space for a second copy of
-    /// the remaining data. Other nodes do the same. Call this only occasionally: it reads all
-    /// payloads and costs one lookup per operation, on a blocking thread.
+    /// The compaction is recorded durably on this node when the call returns. Payloads are then
+    /// dropped incrementally and the store's files are merged, which needs disk space for a second
+    /// copy of the remaining data. Other nodes do the same. Call this only occasionally: it reads
+    /// all payloads and costs one lookup per operation, on a blocking thread.
     ///
     /// # Errors
     /// This node isn't an owner, or the disk fails; nothing is discarded then.

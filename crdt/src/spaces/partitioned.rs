@@ -25,7 +25,7 @@ impl Spaces {
     }
 
     /// Joins a map by its [ticket](PartitionedMap::ticket), to read and write it. This node only
-    /// receives partitions once it [joins the members](PartitionedMap::join_members).
+    /// receives partitions once it [becomes a member](PartitionedMap::join_members).
     ///
     /// # Errors
     /// The ticket is invalid, or the disk fails.
@@ -56,12 +56,13 @@ impl Spaces {
         self.maps.open(&self.driver, control).await
     }
 
-    /// Resumes the map of a newly opened space, if it is a control space.
+    /// If a newly opened space is a control space, resumes its partitioned map.
     pub(super) async fn resume_map(&self, space: &Space) {
         if !space.is_partitioned() {
             return;
         }
-        // Not fatal: the spaces work without the map, and its users will get the error.
+        // Not fatal: the spaces work without the map, and callers that open the map will get the
+        // error.
         if let Err(error) = self.maps.open::<(), ()>(&self.driver, space.clone()).await {
             tracing::error!(space = %space.id(), %error, "failed to resume partitioned map");
         }

@@ -100,7 +100,7 @@ async fn a_backup_that_is_brought_back_does_not_fork_its_author() {
     ages.put(&"ada".to_owned(), &36).await.unwrap();
     export(&space, &path).await;
     let at_witness = kept.join(&space.ticket().await.unwrap().to_string()).await.unwrap();
-    // The author writes more, and is then lost.
+    // The author writes more, and then its node is lost.
     ages.put(&"ada".to_owned(), &37).await.unwrap();
     ages.put(&"bob".to_owned(), &20).await.unwrap();
     let same = async |one: &Space, other: &Space| {
@@ -110,7 +110,8 @@ async fn a_backup_that_is_brought_back_does_not_fork_its_author() {
     author.shutdown().await;
     drop((space, ages, author));
 
-    // A new node with the author's key and the backup writes before it connects to any peer.
+    // A new node restores the backup with the author's key, and writes before it connects to any
+    // peer.
     let restored = Node::builder(Preset::Local).mesh("restored").data(&new).key(key);
     let restored = restored.spawn().await.unwrap();
     let spaces = Spaces::open(&restored).await.unwrap();
@@ -135,7 +136,7 @@ async fn a_backup_that_is_brought_back_does_not_fork_its_author() {
     restored.shutdown().await;
     drop((copy, spaces, restored));
 
-    // The old folder can still continue safely if it is found again.
+    // If the old data folder turns up again, a node can still safely write from it.
     let author = node_on_disk("restored", &old).await;
     let space = Spaces::open(&author).await.unwrap().get("guests").await.unwrap();
     space.map::<String, u32>("ages").put(&"eve".to_owned(), &51).await.unwrap();

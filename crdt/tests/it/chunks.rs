@@ -1,4 +1,4 @@
-//! A chunk builder in which every part can be made invalid.
+//! A builder for Automerge chunks, in which any field can be made invalid.
 
 use sha2::{Digest, Sha256};
 
@@ -111,7 +111,7 @@ pub(crate) enum Key {
     Element(Id),
 }
 
-/// An operation, field by field. Ids are (number, index of the actor).
+/// An Automerge operation, as raw fields. Ids are (operation number, actor index).
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub(crate) object: Option<Id>,
@@ -163,7 +163,8 @@ impl Op {
     }
 }
 
-/// A change, part by part. Columns are identified by their number in the format.
+/// An Automerge change, split into its parts. Columns are identified by their number in the binary
+/// format.
 #[derive(Clone, Debug)]
 pub(crate) struct Parts {
     pub(crate) kind: u8,

@@ -137,7 +137,7 @@ async fn what_no_node_has_written_is_found_in_a_file_and_the_document_made_of_en
     let node = node_on_disk("spoilt", &data).await;
     let spaces = Spaces::open(&node).await.unwrap();
     let document = notes(&spaces.get("office").await.unwrap());
-    // A read at the moment of detection fails, and is retried.
+    // The read that detects the corruption fails, so retry.
     let shown = async || document.view(|view| view.text(text_of(view)).unwrap()).await;
     until("the text", async || shown().await.is_ok_and(|text| text == long)).await;
     splice(&document, 0, 1, "x").await;
@@ -165,7 +165,7 @@ async fn two_type_into_one_text_apart_and_together() {
     })
     .await;
     assert_eq!(here.version().await.unwrap(), there.version().await.unwrap());
-    // Then they continue connected.
+    // From here on, the nodes edit while connected.
     let mut patches = there.patches().await.unwrap();
     splice(&here, 0, 0, "> ").await;
     let event = patches.next().await.unwrap().unwrap();
@@ -232,7 +232,7 @@ async fn all_handles_of_a_document_share_it_and_names_tell_documents_apart() {
     assert!(keys(&space.document("other")).await.is_empty());
     let list = Template::new(|edit| edit.put_object(ObjId::Root, "items", Kind::List).map(drop));
     assert_eq!(keys(&space.document_from("shared", &list.unwrap())).await, ["items"]);
-    // A handle opened after the last one was dropped sees that one's writes.
+    // A handle opened after the last handle was dropped sees the earlier writes.
     drop(handles);
     assert_eq!(keys(&space.document("shared")).await.len(), 4);
 }
@@ -308,7 +308,7 @@ async fn a_draft_is_merged_with_what_others_wrote_meanwhile() {
     until("it is there", async || read(&there).await == "the slow brown fox jumps").await;
     assert!(here.undo().await.unwrap());
     until("it is taken back", async || read(&there).await == "the quick brown fox jumps").await;
-    // The next draft and the edits after it use separate actor slots.
+    // The next draft, and the edits made after it, write as separate actors.
     for _ in 0..3 {
         let draft = here.draft(None).await.unwrap();
         splice(&here, 0, 0, ">").await;

@@ -1,5 +1,5 @@
 //! Crafted changes that would crash Automerge or make a document unloadable. Each is rejected by
-//! its rule before it reaches Automerge.
+//! the expected validation rule before it reaches Automerge.
 
 mod bombs;
 mod frame;

@@ -1,8 +1,8 @@
 //! Valid changes mutated in one place, with the checksum fixed up.
 //!
-//! Each is either rejected by rules A, or decoded identically by Automerge and re-encoded byte for
-//! byte. It is then either void by rules B, or applied to a document that is saved, loaded and read
-//! back.
+//! Each mutant is either rejected by the format checks (rules A), or decoded identically by
+//! Automerge and re-encoded byte for byte. In the latter case it is either rejected by the checks
+//! against its causal past (rules B), or applied to a document that is saved, loaded and read back.
 
 use std::collections::BTreeMap;
 
@@ -101,7 +101,7 @@ fn mutate(rng: &mut ChaCha12Rng, bytes: &[u8]) -> Vec<u8> {
 }
 
 impl Tally {
-    /// Checks a mutant of an honest change that follows `past`.
+    /// Checks a mutant of an honest change whose causal past is `past`.
     fn check(&mut self, past: &Past, honest: &automerge::Change, bytes: &[u8]) {
         let rule = match Change::decode(bytes, &actor_of(honest)) {
             Err(error) => error.rule(),

@@ -135,7 +135,7 @@ async fn with_one_of_five_killed_a_quorum_goes_on() {
     for member in &members {
         assert_eq!(scanned(&member.ages).await, expected(0..40));
     }
-    // Level all can't be reached for every key.
+    // For some keys, `Level::All` can't be satisfied.
     let all = members[0].ages.clone().writing(Level::All).deadline(Duration::from_secs(2));
     let mut unconfirmed = 0;
     for n in 0..20 {

@@ -1,6 +1,6 @@
-//! Crafted changes on top of an honest past that reference something nonexistent or off limits,
-//! each void by its rule B. Their valid counterparts are accepted, applied, saved, loaded and read
-//! back byte for byte.
+//! Crafted changes on top of an honest history, which reference something nonexistent or off
+//! limits. Each must be rejected by the expected check against its causal past (rules B). Their
+//! valid counterparts are accepted, applied, saved, loaded and read back byte for byte.
 
 mod limits;
 mod marks;
@@ -77,17 +77,17 @@ fn change(by: u8, seq: u64, start_op: u64, deps: &[[u8; 32]], ops: &[Op]) -> Par
 const MAP: Id = (1, 0);
 const LIST: Id = (2, 0);
 const TEXT: Id = (3, 0);
-/// In the list: null, then a counter.
+/// The ids of the list's elements: a null, then a counter.
 const NULL: Id = (4, 0);
 const COUNTER: Id = (5, 0);
 /// In the text.
 const A: Id = (6, 0);
 const B: Id = (7, 0);
 const C: Id = (8, 0);
-/// At keys `n` and `s` of the root: a counter, and null.
+/// The ids of the values at the root keys `n` and `s`: a counter and a null.
 const N: Id = (9, 0);
 const S: Id = (10, 0);
-/// A mark from after the a to after the b.
+/// The ids of a mark that starts after the letter `a` and ends after the letter `b`.
 const BEGIN: Id = (11, 0);
 const END: Id = (12, 0);
 /// The next operation.
@@ -121,7 +121,7 @@ fn delete(op: Op) -> Op {
     op.does(3)
 }
 
-/// Builds a past of one change by author 1 that contains one of everything.
+/// Builds a history of one change by author 1, with every kind of object and value.
 fn past() -> (Past, [u8; 32]) {
     let mut past = Past::default();
     let first = past.add(&change(
@@ -159,7 +159,8 @@ fn verdict_on_others(ops: &[Op]) -> Result<(), VoidReason> {
     let mut parts = change(2, 1, NEXT.into(), &[first], ops);
     let foreign = |spec: &u64| [0x01, 0x11, 0x71].contains(spec);
     for (_, bytes) in parts.columns.iter_mut().filter(|(spec, _)| foreign(spec)) {
-        // Runs of index 0, and nulls: a zero that is a count is always followed by a byte.
+        // Point the ids at actor index 1. The column has runs of index 0 and nulls; a zero that is
+        // a run's count is always followed by another byte, so a final zero is an index.
         let last = bytes.len() - 1;
         bytes[last] = 1;
     }

@@ -53,7 +53,7 @@ async fn who_is_there_is_seen_changes_and_goes() {
     until("bob is seen", async || sees(&ada, &second).await == Some(here("bob"))).await;
     ada.set(&here("ada l.")).await.unwrap();
     until("ada changes", async || sees(&bob, &first).await == Some(here("ada l."))).await;
-    // Another name has no values.
+    // A presence channel with another name has no values.
     assert_eq!(space.presence::<Here>("other").others().await.unwrap(), []);
     ada.clear().await.unwrap();
     until("ada goes", async || sees(&bob, &first).await.is_none()).await;

@@ -104,7 +104,7 @@ async fn a_copy_of_a_folder_begins_a_new_feed() {
         let node = node_on_disk("backup", data).await;
         let space = Spaces::open(&node).await.unwrap().get("guests").await.unwrap();
         if feeds == 1 {
-            // The recorded tip stays valid as long as nothing is written.
+            // The saved tip of the local feed stays valid as long as nothing is written.
             copy_folder(data, &copy);
         }
         space.register::<u32>("answer").set(&42).await.unwrap();
@@ -177,7 +177,7 @@ async fn two_nodes_that_both_write_end_with_the_same() {
     assert_eq!(ages, [36, 63], "neither had seen the other's");
     assert_eq!(one.state_hash().unwrap(), other.state_hash().unwrap());
 
-    // A write that has seen both values resolves them, and the other side is notified.
+    // A write made after seeing both values resolves the conflict, and the other node is notified.
     let mut watch = one.map::<String, u32>("ages").watch(None);
     other.map::<String, u32>("ages").put(&text("ada"), &64).await.unwrap();
     let changed = tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap();

@@ -135,7 +135,8 @@ struct Node {
     replica: Replica<Memory>,
     feed: FeedId,
     document: Document,
-    /// The position up to which entries were passed to the document, and their changes.
+    /// The log position up to which entries were passed to the document, and the hashes of their
+    /// changes.
     at: Position,
     seen: BTreeSet<ChangeHash>,
 }
@@ -272,7 +273,7 @@ impl World {
     }
 }
 
-/// An agent's progress, and the text as it had observed it when typing.
+/// An agent's progress, and its view of the text when it last typed.
 struct Agent {
     body: Body,
     has: BTreeSet<usize>,
@@ -292,7 +293,8 @@ impl Agent {
         Self { body, has: BTreeSet::new(), left }
     }
 
-    /// Applies exactly a step's dependencies. Returns whether its node has them all.
+    /// Applies a step's dependencies, and nothing else. Returns `false` if the agent's node doesn't
+    /// have them all yet.
     fn catch_up(&mut self, step: usize, steps: &[Step], made: &StepChanges, node: &Node) -> bool {
         let (mut open, mut needed) = (steps[step].parents.clone(), BTreeSet::new());
         while let Some(parent) = open.pop() {
@@ -315,7 +317,8 @@ impl Agent {
         true
     }
 
-    /// Types a step as one change, and returns it as an entry operation.
+    /// Performs a step's edits as one change, and returns the change as an operation for a feed
+    /// entry.
     fn type_step(&mut self, step: usize, steps: &[Step], made: &mut StepChanges) -> Vec<u8> {
         let done = self.body.edit(|edit| {
             let text = edit.view()?.get(ObjId::Root, TEXT)?.and_then(|node| node.object());

@@ -8,8 +8,8 @@ use aether_mesh::{Node, Preset, identity::peer_id};
 
 use crate::spaces::{node, until};
 
-/// Peers see one twin at a time, but sync with both and reveal each to the other, whichever side
-/// opens the streams.
+/// A peer is connected to only one of the two nodes at a time, but syncs with both, so each learns
+/// that the other exists. This holds whichever side opens the streams.
 #[tokio::test]
 async fn two_nodes_with_one_key_are_heard_and_notified() {
     let seed = node("twins", None).await;
@@ -27,7 +27,8 @@ async fn two_nodes_with_one_key_are_heard_and_notified() {
             let joined = Spaces::open(&twin).await.unwrap().join(&ticket).await.unwrap();
             twins.push((twin, joined));
         }
-        // An entry from the millisecond in which a node started may be from its previous run.
+        // Wait, since a node attributes an entry from the millisecond of its own start to its
+        // previous run.
         tokio::time::sleep(Duration::from_millis(5)).await;
         for (number, (_, joined)) in (0..).zip(&twins) {
             joined.set::<u32>("who").insert(&number).await.unwrap();

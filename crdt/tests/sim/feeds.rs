@@ -50,13 +50,14 @@ enum Command {
     Change(PublicKey, Change),
     /// The wall clock is set this far ahead of the true time.
     Clock(Duration),
-    /// The owner discards dead payloads or, given a seed, arbitrary ones.
+    /// The owner discards the payloads of overwritten entries or, given a seed, of arbitrary
+    /// entries.
     Discard(Option<u64>),
 }
 
 #[derive(Debug)]
 enum Event {
-    /// An entry is synced, which adds these keys to the log.
+    /// An entry is synced, and adds these keys to the workload's `log` set.
     Written(EntryId, Vec<Vec<u8>>),
     Forked(FeedId, Evidence),
     Faulted(NodeId, Fault),
@@ -76,11 +77,11 @@ struct SpaceSim {
     keys: Vec<SecretKey>,
     ids: BTreeMap<PublicKey, NodeId>,
     liar: Option<NodeId>,
-    /// Two nodes that have one key.
+    /// Two nodes that share one key.
     twins: Option<Twins>,
-    /// Whether the first node has the owner's key though everyone may write.
+    /// Whether the first node has the owner's key even in an open space.
     is_owned: bool,
-    /// Number of branches that the Byzantine node signs at once, if it only floods.
+    /// Number of branches that the Byzantine node signs at once, if flooding is its only attack.
     branches: usize,
     model: Rc<RefCell<Model>>,
 }
@@ -261,8 +262,8 @@ impl Subject for SpaceSim {
     }
 }
 
-/// Under crashes with lost tails, partitions, broken streams and wrong clocks, all replicas
-/// eventually hold every acknowledged write.
+/// Despite crashes that lose unsynced writes, partitions, broken streams and wrong clocks, all
+/// replicas eventually hold every acknowledged write.
 #[test]
 fn what_was_written_is_held_by_all() {
     let demanded = ["entry refused", "session ended in peace"];
@@ -284,7 +285,8 @@ fn what_was_written_is_held_by_all() {
     });
 }
 
-/// The same with a Byzantine writer that signs a tree and shows each peer a different branch.
+/// Honest replicas agree despite a Byzantine writer that forks its feed and shows each peer a
+/// different branch.
 #[test]
 fn honest_replicas_agree_though_a_writer_forks_and_lies() {
     let demanded = ["fork seen", "both branches of a fork kept", "evidence sent", "liar found out"];

@@ -46,15 +46,17 @@ enum Command {
 /// An event observed by the checkers.
 #[derive(Clone, Debug)]
 enum Event {
-    /// An entry of a partition was acknowledged as held by this many owners.
+    /// An entry of a partition was acknowledged as stored on this many owners.
     Held(u16, EntryId, usize),
-    /// A write was acknowledged to a user, possibly as a hint.
+    /// A write was acknowledged to a user, possibly after being stored only as a hint (hinted
+    /// handoff).
     Put(u32, Level),
     /// A user started a read of a key, with this operation number on the node.
     ReadStarted(u64, u32),
     /// The read returned whether the key exists.
     ReadFinished(u64, u32, bool),
-    /// A copy was dropped: the partition, its owners, and the copy's entries.
+    /// A node dropped its replica of a partition. Holds the partition, its owners, and the
+    /// replica's entries.
     Dropped(u16, Vec<PublicKey>, Vec<EntryId>),
     Violated(String),
 }
@@ -72,7 +74,7 @@ impl MapSim {
     fn new(nodes: usize, partitioning: Partitioning) -> Self {
         let keys = (1u8..).take(nodes).map(|n| SecretKey::from_bytes([n; 32]));
         let keys: Vec<SecretKey> = keys.collect();
-        // An owner's key writes no payloads.
+        // Use a separate owner key, since an owner key can't write payloads.
         let owner = SecretKey::from_bytes([200; 32]).public();
         let genesis = Genesis::new(Mode::Open, [7; 16], "guests", [owner]);
         Self {
@@ -114,7 +116,7 @@ impl Subject for MapSim {
         for (key, value) in boot.disk.iter() {
             let (place, row) = SpaceIndex::split(key);
             let rows = disks.entry(place).or_default();
-            // The marker for an open space has an empty row key.
+            // Skip the empty row key, which only marks the space as open.
             if !row.is_empty() {
                 rows.insert(row.to_vec(), value.to_vec());
             }
@@ -208,8 +210,8 @@ fn scenario(run: &mut aether_sim::Run) -> (Scenario, Partitioning) {
     (scenario, Partitioning::new(4, replicas).expect("within the bounds"))
 }
 
-/// Under membership churn, crashes and network partitions, no acknowledged write is lost, no copy
-/// is dropped before all owners hold its contents, and all owners converge.
+/// Under membership churn, crashes and network partitions, no acknowledged write is lost, no
+/// replica is dropped before all owners hold its contents, and all owners converge.
 #[test]
 fn nothing_is_lost_while_members_come_and_go() {
     let demanded = ["copy dropped", "hint taken", "frost ended", "write held by a quorum"];

@@ -65,7 +65,8 @@ impl Subject for PresenceSim {
     fn output(&self, at: At, output: Output, effects: &mut Effects<Self>) {
         match output {
             Output::Say(message) => {
-                // No two messages of an incarnation are sent at the same instant.
+                // The prefix makes each message unique: no two messages of an incarnation are sent
+                // at the same instant.
                 let mut writer = Writer::with_capacity(16 + message.len());
                 writer.u64(at.life.into()).u64(at.now.as_micros()).slice(&message);
                 let bytes = writer.finish();

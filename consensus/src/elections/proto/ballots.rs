@@ -1,13 +1,13 @@
 //! Voting on the next epoch's validator set, for applications that leave this to the validators.
 //!
 //! A [`Motion`] adds a validator, removes one, or both, so a permanently lost machine is replaced
-//! in one step. Each validator has one [`Ballot`] per epoch, and its latest counts. A motion passes
-//! once validators with a quorum of the stake support it. The epoch ends a few blocks later, and
-//! its ballots become void.
+//! in one step. Each validator has one [`Ballot`] per epoch; a later ballot replaces its earlier
+//! one. A motion passes once validators with a quorum of the stake support it. The epoch ends a few
+//! blocks later, and all its ballots expire.
 //!
 //! The candidate must consent too, so no node becomes a validator against its will, and a group
 //! never waits for an absent node. A non-validator's ballot is retained only while a validator
-//! nominates it, so strangers cannot flood the list.
+//! nominates that node, so unknown nodes cannot flood the list of ballots.
 
 use std::collections::BTreeMap;
 
@@ -169,7 +169,7 @@ impl Ballot {
 /// Integers are big endian.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Election {
-    /// The epoch of the ballots. Advances as soon as a motion passes.
+    /// The epoch that the ballots are for. It is incremented as soon as a motion passes.
     epoch: u64,
     since: BTreeMap<PublicKey, u64>,
     ballots: BTreeMap<PublicKey, Ballot>,
@@ -230,8 +230,9 @@ impl Election {
         Ok(())
     }
 
-    /// Returns the ballots to relay to members that may have missed them: the deciding ballots, or
-    /// else a bounded selection, in an order in which they can be cast.
+    /// Returns the ballots to relay to members that may have missed them: those that decided the
+    /// election, or a bounded selection if it is undecided. They are ordered so that each is valid
+    /// when cast.
     pub fn telling(&self, validators: &Validators) -> Vec<Ballot> {
         let deciding = self.deciding(validators);
         if !deciding.is_empty() {
@@ -251,7 +252,7 @@ impl Election {
         })
     }
 
-    /// Returns the ballots that decide the election, in an order in which they can be cast. Empty
+    /// Returns the ballots that decide the election, ordered so that each is valid when cast. Empty
     /// if no motion has enough support.
     pub fn deciding(&self, validators: &Validators) -> Vec<Ballot> {
         let Some(motion) = self.winner(validators) else { return Vec::new() };

@@ -1,10 +1,10 @@
 //! Tracking of the current and upcoming validator sets.
 //!
-//! The application may request a new validator set in any block. The first block whose proposer had
-//! applied that request is the last of its epoch. Its header commits to the new set, and validators
-//! reject a header with a different set or none. All members thus know an epoch's validators before
-//! it starts, although each applies blocks at its own pace. If another set was requested in the
-//! meantime, the next epoch is short.
+//! The application may request a new validator set in any block. The epoch ends with the first
+//! block whose proposer had applied that request. That block's header commits to the new set, and
+//! validators reject a header with a different set or none. All members thus know an epoch's
+//! validators before it starts, although each applies blocks at its own pace. If another set was
+//! requested in the meantime, the next epoch is short.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +22,10 @@ const MAX_SET: usize = 2 + 40 * Validators::MAX;
 pub struct Elections {
     epoch: u64,
     validators: Validators,
-    /// The previous epoch's validators, against which evidence is still accepted.
+    /// The previous epoch's validators. Evidence against them is still accepted.
     previous: Option<Validators>,
-    /// The last set requested in each block, by height. The lowest entry is the latest request that
-    /// an epoch's last block had applied.
+    /// The last validator set requested in each block, by height. The lowest entry is the most
+    /// recent request that has already taken effect.
     requested: BTreeMap<u64, Validators>,
 }
 
@@ -187,7 +187,8 @@ mod tests {
             (all.of(3), all.of(4), all.of(2), all.of(5)),
             (Some(&set(4)), Some(&set(5)), None, None)
         );
-        // A later block's applied height may equal or exceed that of the epoch's last block.
+        // The next block's applied height may be the same as that of the epoch's last block, or
+        // higher.
         assert_eq!((all.next(2), all.next(3)), (None, Some(set(6).hash())));
         assert_eq!(Elections::decode(&all.encode()), Ok(all.clone()));
         assert!(all.advance(&header(6, 5, all.next(5))));

@@ -1,4 +1,5 @@
-//! Preserving the state that a snapshot needs, since blocks change it during the build.
+//! Preserving the state for a snapshot, since new blocks change the state while the snapshot is
+//! being built.
 
 use std::time::Duration;
 
@@ -20,13 +21,14 @@ use crate::{
     },
 };
 
-/// The shortest and the longest delay between building a snapshot and proposing it. It is as long
-/// as the build took, so that validators half as fast have built theirs too: one that hasn't can
-/// neither vote for the block nor apply it.
+/// The minimum and maximum delay between building a snapshot and proposing it. The delay equals the
+/// build time, so that validators half as fast have also built the snapshot. A validator that
+/// hasn't can neither vote for the block nor apply it.
 const SNAPSHOT_GRACE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 
 impl<S: StateMachine> Execution<S> {
-    /// Returns the application rows, the tree pages or the parts.
+    /// Returns the rows that `space` selects: the application's rows, the Merkle tree's pages, or
+    /// the parts of large commands.
     const fn space(&self, space: u8) -> &Rows {
         match space {
             PAGES => self.tree.pages(),

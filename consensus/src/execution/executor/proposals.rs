@@ -18,8 +18,9 @@ use crate::{
     storage::chain::Chain,
 };
 
-/// The maximum time by which a block may be ahead of the clock, in milliseconds, unless its parent
-/// is as far ahead (clocks may have been set back). A block further ahead waits.
+/// The maximum time by which a block may be ahead of the local clock, in milliseconds, unless its
+/// parent is just as far ahead (clocks may have been set back). Verification of a block that is
+/// further ahead is delayed.
 const MAX_CLOCK_DRIFT: u64 = 5_000;
 
 impl<S: StateMachine> Execution<S> {
@@ -62,7 +63,7 @@ impl<S: StateMachine> Execution<S> {
         let time = ancestors.last().map_or(time, |before| time.max(before.header().time));
         let parent = ancestors.last().map_or(self.height, |it| it.header().height);
         let mut payload = Payload::default();
-        // If too many blocks await agreement on their state, propose an empty one.
+        // If too many ancestors have not been applied yet, propose an empty block.
         if (parent + 1).saturating_sub(self.height) <= MAX_BACKLOG {
             self.fill(&mut payload, ancestors, pool, time);
         }

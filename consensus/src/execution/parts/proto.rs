@@ -1,8 +1,9 @@
 //! Splitting of large commands into parts, and their reassembly from finalized blocks.
 //!
-//! A [`Part`] is an ordinary command to the pool, the blocks and deduplication. It is not CBOR, so
-//! a group whose state machine takes no large commands skips it. A command is applied in the place
-//! of the part that completes it, and the order of its parts does not matter.
+//! The pool, blocks and deduplication treat a [`Part`] as an ordinary command. A part is not valid
+//! CBOR, so a group whose state machine accepts no large commands skips it. A large command is
+//! applied at the position of the part that completes it, and the order of its parts does not
+//! matter.
 //!
 //! | a faulty member could | but |
 //! |---|---|
@@ -23,23 +24,23 @@ use crate::simplex::proto::item::MAX_COMMAND;
 
 const ID: Domain = Domain::new("aether 2026-12 consensus large command id v1");
 
-/// The maximum encoded size of a command that travels in parts, in bytes.
+/// The maximum encoded size of a command that is split into parts, in bytes.
 pub const MAX_LARGE_COMMAND: usize = 8 << 20;
-/// The maximum number of parts held for incomplete commands, which is at most 63 MiB.
+/// The maximum number of parts held for incomplete commands. They total at most 63 MiB.
 pub const MAX_HELD: usize = 1024;
 
 /// The maximum bytes of a command in one part. Eight such parts fit in a block.
 const MAX_DATA: usize = 63 << 10;
-/// The first byte of a part, which is reserved in CBOR (RFC 8949, section 3).
+/// The first byte of a part. This value is reserved in CBOR (RFC 8949, section 3).
 const TAG: u8 = 0xfc;
 
-/// Returns the number of parts of a command, and the bytes in each but the last.
+/// Returns the number of parts of a command, and the size of each part but the last.
 const fn layout(len: usize) -> (usize, usize) {
     let count = len.div_ceil(MAX_DATA);
     (count, len.div_ceil(count))
 }
 
-/// Splits a command into encoded [`Part`]s. The nonce tells equal commands apart.
+/// Splits a command into encoded [`Part`]s. The nonce distinguishes identical commands.
 ///
 /// # Panics
 /// If the command has at most [`MAX_COMMAND`] bytes, or more than [`MAX_LARGE_COMMAND`].
@@ -118,7 +119,7 @@ type Key = (Hash, u16);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Held {
-    /// The last block that had the part.
+    /// The height of the last block that contained the part.
     height: u64,
     expires: u64,
     data: Vec<u8>,
@@ -136,7 +137,7 @@ pub struct Assembler {
 }
 
 impl Assembler {
-    /// Adds a part from the block at `height`. Returns the command, if that completes it.
+    /// Adds a part from the block at `height`. Returns the whole command if this part completes it.
     pub fn insert(&mut self, part: &Part<'_>, height: u64, expires: u64) -> Option<Vec<u8>> {
         let key = (part.command, part.index);
         let expires = self.held.get(&key).map_or(expires, |held| held.expires.max(expires));
@@ -168,7 +169,7 @@ impl Assembler {
         }
     }
 
-    /// Returns the rows to write, or with `None` to remove, since the last call.
+    /// Returns the rows changed since the last call. A value of `None` removes the row.
     pub fn take_changes(&mut self) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
         let encode = |Held { height, expires, data }: &Held| {
             [&height.to_be_bytes()[..], &expires.to_be_bytes(), data].concat()

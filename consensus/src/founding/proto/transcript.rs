@@ -52,7 +52,8 @@ impl Transcript {
         self.statements.iter().find(|statement| statement.key == *key)
     }
 
-    /// Whether a statement supersedes its signer's last one, or is their first and fits.
+    /// Whether a statement supersedes its signer's previous one, or is the signer's first and the
+    /// transcript has room for it.
     pub(super) fn is_new(&self, new: &Statement) -> bool {
         match self.statement(&new.key) {
             Some(known) => known.intent < new.intent,

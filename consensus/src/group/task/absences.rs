@@ -1,8 +1,9 @@
 //! Skipping the views of absent leaders.
 //!
 //! Leaders take turns, so a validator that is down would cost the group a timeout every few blocks.
-//! Its views are nullified at once if there is no link to it. If it has a link, but hangs or is far
-//! behind, the same holds from the first view that it misses until its votes are up to date.
+//! A member therefore votes to nullify a view immediately if it has no link to the leader. It does
+//! the same for a leader that is linked but hangs or is far behind, from the first view that this
+//! leader misses until its votes are up to date again.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +18,9 @@ use crate::{
 /// What this member has seen of each validator in the current epoch.
 #[derive(Debug, Default)]
 pub(super) struct Absences {
-    /// The last view in which it has voted.
+    /// The last view in which each validator has voted.
     voted: BTreeMap<Peer, u64>,
-    /// The last of its views that this member has nullified.
+    /// The last view led by each validator that this member voted to nullify.
     missed: BTreeMap<Peer, u64>,
 }
 
@@ -39,7 +40,8 @@ impl Absences {
 }
 
 impl<S: StateMachine> Driver<S> {
-    /// Notes a peer's vote. It needn't be verified: a peer can only lie about itself.
+    /// Records a peer's vote. The signature needn't be verified: a peer can only misreport its own
+    /// activity.
     pub(super) fn note_vote(&mut self, from: Peer, vote: &Vote) {
         let is_validator =
             usize::try_from(from.0).is_ok_and(|it| it < self.config.validators.len());
@@ -48,7 +50,7 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    /// Notes a record of this member's log.
+    /// Updates the absences from a record of this member's vote log.
     pub(super) fn note_record(&mut self, record: &Record) {
         if let Record::Vote(Vote { epoch, view, choice: Choice::Nullify }) = *record
             && epoch == self.config.epoch

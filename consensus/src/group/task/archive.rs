@@ -1,10 +1,10 @@
-//! An archive's search for the blocks that it has missed.
+//! How an archive node, which retains all blocks, finds the blocks that it has missed.
 //!
-//! A snapshot replaces all blocks. An archive that is offered one therefore asks each of its peers
-//! for the next block, and accepts the snapshot only after no peer has supplied that block for some
-//! time. The protocol alone would ask only the validators that signed the latest block. That time
-//! counts only while a quorum is connected, so that no single peer can make an archive lose its
-//! blocks.
+//! Installing a snapshot discards all stored blocks. An archive node that is offered a snapshot
+//! therefore first asks every peer for its next block, whereas the protocol asks only the
+//! validators that signed the latest block. The node accepts the snapshot only if no peer supplies
+//! the block within a timeout. The timeout runs only while a quorum is connected, so that no single
+//! peer can make an archive node lose its blocks.
 
 use super::Driver;
 use crate::{
@@ -17,25 +17,25 @@ use crate::{
     snapshots::Offer,
 };
 
-/// The ticks without a new block after which an archive takes a snapshot.
+/// The number of ticks without a new block after which an archive node accepts a snapshot.
 const MAX_IDLE_TICKS: u32 = 10;
 
-/// The state of an archive that has been offered a snapshot.
+/// The state of an archive node that has been offered a snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Search {
-    /// The height at the last offer.
+    /// This member's height when it last received an offer.
     height: u64,
-    /// The ticks since it reached that height, in which it could ask a quorum.
+    /// The number of ticks spent at that height while a quorum was connected.
     ticks: u32,
     /// Whether the protocol's own requests have gone unanswered.
     is_asking: bool,
-    /// Whether the validators have changed, so that the known ones may be gone for good. Any link
-    /// then counts as a quorum.
+    /// Whether the validator set has changed, so that the validators known here may be gone
+    /// permanently. Any link then counts as a quorum.
     has_new_validators: bool,
 }
 
 impl Search {
-    /// Notes an offer at this height. Returns whether to decline it.
+    /// Records a snapshot offer received at this height. Returns whether to decline it.
     fn on_offer(&mut self, height: u64) -> bool {
         if self.height != height {
             (self.height, self.ticks) = (height, 0);
@@ -43,7 +43,8 @@ impl Search {
         self.ticks <= MAX_IDLE_TICKS
     }
 
-    /// Returns whether to ask all peers. The protocol's own requests have the first tick.
+    /// Returns whether to ask all peers for the block. During the first tick, only the protocol's
+    /// own requests are sent.
     fn on_tick(&mut self, has_quorum: bool) -> bool {
         self.is_asking |= self.ticks > 0 || !has_quorum;
         self.ticks = self.ticks.saturating_add(has_quorum.into());

@@ -24,10 +24,11 @@ use crate::{
 /// The delay before a failed snapshot build is retried.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
-/// No peer is served while more than this many bytes wait for the log to sync. Peers ask again.
+/// The limit on outgoing bytes that wait for a log sync. Above it, catch-up requests are ignored,
+/// and peers retry them.
 const MAX_UNSENT: usize = 16 << 20;
 
-/// The longest that one tick prunes.
+/// The maximum time spent pruning per tick.
 const MAX_PRUNING: Duration = Duration::from_millis(50);
 
 impl<S: StateMachine> Driver<S> {
@@ -67,8 +68,8 @@ impl<S: StateMachine> Driver<S> {
         Ok(None)
     }
 
-    /// Prunes some blocks that are no longer served, since peers missing them get a snapshot.
-    /// Returns whether there were any.
+    /// Prunes some old blocks that are no longer served, since peers that lack them get a snapshot
+    /// instead. Returns whether any were pruned.
     pub(super) fn prune(&mut self) -> bool {
         let Some(agreed) = self.execution.checkpoints().agreed() else { return false };
         let base = self.chain.base_height();
@@ -81,8 +82,8 @@ impl<S: StateMachine> Driver<S> {
         self.chain.base_height() > base
     }
 
-    /// Prunes the backlog that pruning on new blocks leaves, as on a former archive in a quiet
-    /// group.
+    /// Prunes old blocks on a timer. Pruning after each new block can leave a backlog, for example
+    /// on a former archive node in an idle group.
     pub(super) fn prune_backlog(&mut self) {
         let until = now() + MAX_PRUNING;
         if self.failed.is_none() && !self.is_behind() && self.prune() {
@@ -99,7 +100,8 @@ impl<S: StateMachine> Driver<S> {
             return;
         }
         let Config { group, validators, epoch, .. } = &self.config;
-        // Blocks may have brought this member to a later epoch since it asked.
+        // Skip outdated handovers: this member may have reached a later epoch since it sent its
+        // request.
         offer.handovers.retain(|handover| handover.header.epoch >= *epoch);
         if let Err(error) = offer.verify(group, (*epoch, validators)) {
             self.penalize(from, &error.to_string());
@@ -207,7 +209,7 @@ impl<S: StateMachine> Driver<S> {
         done.extend(self.pool.on_snapshot(&self.execution, self.time()));
         self.complete(done);
         self.resume();
-        // Peers have blocks above the snapshot.
+        // Request the blocks that follow the snapshot.
         if let Some(from) = self.peers.first() {
             let message = Message::Certificate(offer.finality.finalization.clone());
             self.step(Input::Message { from, message });

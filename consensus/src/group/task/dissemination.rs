@@ -1,8 +1,8 @@
-//! When submitted commands are sent to the validators.
+//! Deciding when to send submitted commands to the validators.
 //!
-//! A frame costs both ends far more than a command in it. So a lone command leaves at once, but
-//! those behind it wait, as in Nagle's algorithm, and travel with this member's next vote. That
-//! hardly delays them: the next leader proposes only once the votes have come.
+//! A frame costs both ends far more than each command in it. So a single command is sent
+//! immediately, but later commands wait, as in Nagle's algorithm, and are sent with this member's
+//! next vote. That hardly delays them: the next leader proposes only once the votes have arrived.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{env::now, execution::machine::StateMachine, simplex::proto::replica:
 const MAX_GATHER: Duration = Duration::from_millis(10);
 
 impl<S: StateMachine> Driver<S> {
-    /// Sends the unsent commands, unless they have a reason to wait.
+    /// Sends the unsent commands, unless they are being held back for batching.
     pub(super) fn offer_commands(&mut self) {
         let may_wait = self.pool.is_gathering() && self.simplex.is_voting();
         if self.pool.has_unsent() && may_wait {

@@ -1,7 +1,8 @@
 //! Applying finalized blocks.
 //!
-//! A block that names a snapshot can't be applied before this member has built it. If that fails,
-//! as on a full disk, the member stalls: it ignores its peers, answers local queries, and retries.
+//! A block that refers to a snapshot can't be applied until this member has built that snapshot. If
+//! the build fails, for example on a full disk, the member stalls: it ignores its peers, answers
+//! local queries, and retries.
 
 use std::time::Duration;
 
@@ -40,7 +41,8 @@ impl<S: StateMachine> Driver<S> {
         self.pacing.on_applied(now(), blocks.len(), started.elapsed());
         self.metrics.commands.inc_by(self.execution.applied() - applied);
         let Some(last) = blocks.last() else { return };
-        // A snapshot that is being fetched has to stay pinned too.
+        // Don't unpin older blobs during a fetch: the snapshot being fetched has to stay pinned
+        // too.
         if self.execution.checkpoints().height() > checkpoint && !self.snapshots.is_fetching() {
             self.snapshots.retain_only(self.execution.checkpoints().newest());
         }
@@ -65,7 +67,7 @@ impl<S: StateMachine> Driver<S> {
         self.update_work();
     }
 
-    /// Builds the snapshot that a block names, if any is missing. Stalls the member on failure.
+    /// Builds the snapshot that a block refers to, if it is missing. Stalls the member on failure.
     fn has_snapshot_for(&mut self, stored: &StoredBlock) -> bool {
         let was_stalled = self.stalled_until.take().is_some();
         if self.execution.checkpoints().waits(stored.block.header()) {
@@ -79,7 +81,8 @@ impl<S: StateMachine> Driver<S> {
             }
         }
         if was_stalled && self.stalled_until.is_none() {
-            // On a new link each peer resends the messages that this member ignored.
+            // Force a reconnect: on a new link, each peer resends the messages that this member
+            // ignored.
             self.peers.disconnect_all();
         }
         self.stalled_until.is_none()

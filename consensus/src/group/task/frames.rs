@@ -91,10 +91,12 @@ impl<S: StateMachine> Driver<S> {
     fn on_compact(&mut self, from: Peer, compact: Compact) {
         let vote = compact.vote;
         self.note_vote(from, &vote.vote);
-        // Only proposals from validators are held. Other senders are faulty, or in another epoch.
+        // Only buffer a proposal that its signer, a validator, sent. Other senders are faulty, or
+        // in another epoch.
         let is_own = from == Peer::validator(vote.signer)
             && self.config.validators.get(vote.signer).is_some();
-        // A member that is catching up would hold every new block until it gets there.
+        // Don't buffer proposals that are far ahead: a member that is catching up would have to
+        // keep every new block until it reached them.
         let is_far = self.simplex.is_behind()
             && compact.header.height > self.simplex.tip().height.saturating_add(WINDOW);
         let message = match is_own && !is_far {

@@ -21,7 +21,8 @@ impl<S: StateMachine> Driver<S> {
         self.skip_absent_leader();
         let mut has_sent = false;
         while let Some(output) = self.simplex.poll_output() {
-            // A message doesn't wait for the records after it.
+            // Commit the earlier records first, so that a message doesn't wait for records that
+            // were output after it.
             if matches!(output, Output::Persist(_)) && std::mem::take(&mut has_sent) {
                 self.offer_records();
             }
@@ -95,8 +96,9 @@ impl<S: StateMachine> Driver<S> {
     }
 
     pub(super) fn update_work(&mut self) {
-        // A non-urgent block counts as work only for the leader, so that no other validator times
-        // out. An epoch's last block is urgent: the leader may be the one being replaced.
+        // A non-urgent block counts as pending work only on the leader, so that no other validator
+        // times out waiting for it. An epoch's last block is urgent, since the leader may be the
+        // validator that is being replaced.
         let leads = self.config.me == Some(self.simplex.leader(self.simplex.view()));
         let can_wait = self.wants_block && leads;
         let has_work = !self.pool.is_empty() || self.execution.is_epoch_ending() || can_wait;

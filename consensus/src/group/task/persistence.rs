@@ -5,8 +5,8 @@
 //! the same rows, which are thus written only once.
 //!
 //! When the disk is full, writes wait for space, and so do the messages that depend on them. Votes
-//! are small and may use the store's reserve, so a member keeps voting for a while. It then ignores
-//! incoming frames until there is space.
+//! are small and may use the store's reserved space, so a member keeps voting for a while. It then
+//! ignores incoming frames until there is space.
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
@@ -27,8 +27,8 @@ const MAX_BEHIND: usize = 16;
 /// The interval for checking disk space during shutdown.
 const SPACE_CHECK: Duration = Duration::from_millis(200);
 
-/// The range of the delay before finalized blocks are synced, in milliseconds. Until then, the log
-/// holds enough to finalize them again.
+/// The range of the delay before finalized blocks are synced, in milliseconds. Until then, they can
+/// be recovered from the vote log.
 const SYNC_DELAY: Range<u64> = 1_000..3_000;
 /// The maximum bytes of finalized blocks that may be unsynced.
 const MAX_UNSYNCED: usize = 8 << 20;
@@ -38,15 +38,15 @@ const MAX_UNSYNCED: usize = 8 << 20;
 pub(super) enum OnCommit {
     /// Everything up to this height is written.
     Written { height: u64 },
-    /// Everything up to this view is synced. `ends` is set if that ends the epoch. No row refers
-    /// to a segment of the log below `segment` any more.
+    /// Everything up to this view is synced. `ends` is set if the view is the last of its epoch. No
+    /// stored row refers to a vote log segment below `segment` any more.
     Stored { epoch: u64, view: u64, ends: bool, segment: Option<u64> },
 }
 
 /// Finalized blocks that are not synced yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unsynced {
-    /// The last view covered.
+    /// The view of the last unsynced block.
     pub(super) view: u64,
     /// The deadline for the sync.
     pub(super) at: Instant,
@@ -81,7 +81,7 @@ impl ChainWriter {
 }
 
 impl<S: StateMachine> Driver<S> {
-    /// Syncs everything up to `view`. `ends` is set if that ends the epoch.
+    /// Syncs everything up to `view`. `ends` is set if that view is the last of its epoch.
     pub(super) fn sync(&mut self, view: u64, ends: bool) {
         let (epoch, segment) = (self.config.epoch, self.chain.take_pruned_segment());
         let after = OnCommit::Stored { epoch, view, ends, segment };
@@ -101,8 +101,8 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    /// Commits `batch` after everything applied so far. Does nothing once the group has halted:
-    /// memory may hold a partly applied block, which the log has in full.
+    /// Commits `batch` after everything applied so far. Does nothing once the group has halted,
+    /// since memory may then hold a partly applied block. The vote log still has that whole block.
     pub(super) fn commit(&mut self, mut batch: Batch, durability: Durability, after: OnCommit) {
         if self.failed.is_some() {
             return;
@@ -113,7 +113,7 @@ impl<S: StateMachine> Driver<S> {
         self.writer.commits.push_back((ticket, after));
     }
 
-    /// Whether the disk is too far behind for more blocks.
+    /// Whether so many commits are pending that no more blocks should be accepted.
     pub(super) fn is_behind(&self) -> bool {
         self.writer.commits.len() > MAX_BEHIND || self.stalled_until.is_some()
     }
@@ -164,7 +164,8 @@ impl<S: StateMachine> Driver<S> {
             Ok(OnCommit::Stored { epoch, view, ends, segment }) => {
                 if let Some(segment) = segment {
                     let segments = self.chain.segments();
-                    // Deleting a large file takes longer than a view.
+                    // Delete in the background: deleting a large file takes longer than a view
+                    // lasts.
                     tokio::task::spawn_blocking(move || remove_segments(&segments, segment));
                 }
                 self.step(Input::Stored { epoch, view });

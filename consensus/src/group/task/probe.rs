@@ -1,7 +1,8 @@
 //! Diagnosis of a group that never starts.
 //!
 //! A stream's name contains the group id, so members whose geneses differ in any field refuse each
-//! other's streams. Only one side of each pair dials, so the links can't report this on both.
+//! other's streams. Only one member of each pair dials, so without a probe only that member would
+//! notice.
 
 use aether_light::{GroupId, Validator};
 use aether_mesh::{Node, PeerId, identity::peer_id};
@@ -27,8 +28,9 @@ impl Probe {
         Self { node, group, round: JoinSet::new(), refusing: Vec::new() }
     }
 
-    /// Collects the last round and, while commands wait for a first block without a linked quorum,
-    /// starts the next. Returns the error for commands that expire now.
+    /// Collects the results of the last probe round. Starts another if commands are pending while
+    /// there is no block yet and no linked quorum. Returns the error to report for commands that
+    /// expire now.
     pub(super) fn poll(&mut self, status: &Status) -> SubmitError {
         let finished = self.round.try_join_next();
         let (linked, unlinked): (Vec<&Validator>, _) =

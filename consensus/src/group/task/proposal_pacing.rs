@@ -14,7 +14,7 @@ use crate::simplex::proto::block::Block;
 const MIN_DELAY: Duration = Duration::from_millis(1);
 /// The maximum time to collect commands, well below the peers' proposal timeout.
 const MAX_DELAY: Duration = Duration::from_millis(50);
-/// The time for which a block's apply time is taken as a measure of load.
+/// How long a block's apply time remains valid as a measure of load.
 const SAMPLE_TTL: Duration = Duration::from_secs(1);
 
 /// The protocol's request to build a block.

@@ -13,7 +13,8 @@ use crate::{
     storage::chain::Chain,
 };
 
-/// The number of blocks, and of their bytes, at which a reply to a subscriber is full.
+/// The maximum number of blocks in one reply to a subscriber, and the size in bytes at which a
+/// reply is full.
 const MAX_REPLY: (usize, usize) = (256, 2 << 20);
 
 /// The reply channel of a row proof request.
@@ -68,7 +69,7 @@ impl Readers {
     }
 }
 
-/// Takes as many blocks as make one reply.
+/// Takes as many blocks as fit in one reply.
 fn one_reply<E>(blocks: impl Iterator<Item = Result<Arc<Block>, E>>) -> Result<Vec<Arc<Block>>, E> {
     let (mut reply, mut bytes) = (Vec::new(), 0);
     for block in blocks.take(MAX_REPLY.0) {

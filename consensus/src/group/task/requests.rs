@@ -20,7 +20,7 @@ use crate::{
     simplex::proto::block::Block,
 };
 
-/// The answer to each part of a large command, or the reason that none was accepted.
+/// The reply channel for each part of a large command, or the reason that no part was accepted.
 type Parts<R> = Result<Vec<Answer<R>>, SubmitError>;
 
 /// A request from a handle to the driver.
@@ -55,9 +55,9 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
 }
 
 impl<S: StateMachine> Driver<S> {
-    /// Handles a request and those that are queued behind it. Later ones wait for their turn, so
-    /// that eager callers can't keep the member from voting. Stops at a request to shut down, and
-    /// returns its reply channel.
+    /// Handles a request and those already queued behind it. Requests that arrive meanwhile wait
+    /// for the next call, so that busy callers can't keep the member from voting. Stops at a
+    /// request to shut down, and returns its reply channel.
     pub(super) fn on_requests(
         &mut self,
         first: Request<S>,

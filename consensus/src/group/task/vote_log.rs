@@ -1,10 +1,11 @@
 //! The write-ahead log of votes.
 //!
 //! A validator's vote, and the block that it votes for, are synced to this log before any message
-//! or reply that depends on them is sent. The protocol decides on the [`Record`]s.
+//! or reply that depends on them is sent. The protocol determines which [`Record`]s are written.
 //!
-//! A view takes two votes. With many commands waiting, the next proposal is about to come, so the
-//! finalize vote waits for the vote on that proposal: both share one sync and one packet.
+//! A validator votes twice per view. When many commands are pending, the next proposal is imminent,
+//! so the finalize vote is held back until the vote on that proposal. Both votes then share one
+//! sync and one packet.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -21,16 +22,17 @@ use crate::{
     storage::log_file::LogFile,
 };
 
-/// A finalize vote is delayed once this many bytes of commands are in no notarized block yet.
+/// A finalize vote is delayed if at least this many bytes of commands are not yet in a notarized
+/// block.
 const MIN_BACKLOG: usize = 128 << 10;
-/// The longest that it waits.
+/// The maximum delay of a finalize vote.
 const MAX_HOLD: Duration = Duration::from_millis(10);
 
 /// Outputs deferred until a log commit completes.
 pub(super) struct Deferred<S: StateMachine> {
     /// The messages to send, with their recipients.
     sends: Vec<(To, Bytes)>,
-    /// The requests that are finalized by then.
+    /// The finalized requests to reply to once the commit completes.
     answers: Vec<Completion<S>>,
 }
 
@@ -38,12 +40,12 @@ pub(super) struct VoteLog<S: StateMachine> {
     pub(super) file: LogFile,
     /// Records that have not been committed yet.
     records: Vec<Record>,
-    /// The messages that depend on them.
+    /// The messages that depend on the uncommitted records.
     sends: Vec<(To, Bytes)>,
-    /// The time at which those records stop waiting for the next vote.
+    /// The deadline for committing records that are held back for the next vote.
     pub(super) hold_until: Option<Instant>,
-    /// Pending commits, each with the messages and replies that depend on it. They do not wait for
-    /// chain commits.
+    /// Pending commits of the vote log, each with the messages and replies that depend on it. They
+    /// are independent of the commits that store finalized blocks.
     pub(super) commits: VecDeque<(Ticket, Deferred<S>)>,
 }
 
@@ -89,7 +91,7 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    /// Commits the pending records, unless they have a reason to wait.
+    /// Commits the pending records, unless they are being held back for the next vote.
     pub(super) fn offer_records(&mut self) {
         let may_wait = !self.log.records.is_empty()
             && self.log.records.iter().all(can_wait)

@@ -1,4 +1,4 @@
-//! A handle's calls on the group's members: their health, removing them, and moving the leader.
+//! Member administration: checking health, removing members, and transferring leadership.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// The interval at which an operator's request is repeated.
+/// The retry interval for membership changes and leadership transfers.
 const REPEAT: Duration = Duration::from_millis(100);
 
 impl<S> RaftGroup<S> {
@@ -38,9 +38,9 @@ impl<S> RaftGroup<S> {
         health.ok().and_then(|mut health| health.pop()).ok_or(SubmitError::Closed)
     }
 
-    /// Waits until this member is ready: it has its final role, a majority follows its leader, and
-    /// it has applied all that was committed before. It fails at once if the member knows no leader
-    /// or is still joining.
+    /// Waits until this member is ready: it has finished joining, a majority has confirmed its
+    /// leader, and it has applied all entries committed before the call. Fails immediately if the
+    /// member knows no leader or is still joining.
     ///
     /// # Errors
     /// The member is not ready, or has stopped.
@@ -52,9 +52,9 @@ impl<S> RaftGroup<S> {
         self.call(GroupRequest::Read).await
     }
 
-    /// Removes a node, which may be this one, and waits until that is committed. If it votes, a
-    /// learner takes its place; a healthy voter stays until that learner has caught up. A removed
-    /// node deletes its copy of the group.
+    /// Removes a node, which may be this one, and waits until the removal is committed. If the node
+    /// is a voter, a learner replaces it; a healthy voter is removed only once that learner has
+    /// caught up. A removed node deletes its copy of the group.
     ///
     /// # Errors
     /// The node is the last member, or too few voters are up to keep a majority without it.
@@ -77,7 +77,7 @@ impl<S> RaftGroup<S> {
         }
     }
 
-    /// Hands the leadership to a voter, and waits until this member sees it lead.
+    /// Transfers leadership to a voter, and waits until this member sees that voter as the leader.
     ///
     /// # Errors
     /// The node is not a voter, or did not take over in time.
@@ -90,7 +90,8 @@ impl<S> RaftGroup<S> {
         self.change(|it| (it.leader != Some(voter)).then_some(Change::Transfer(voter))).await
     }
 
-    /// Repeatedly requests the change that `next` derives from the status, until it returns `None`.
+    /// Repeatedly requests the change that `next` derives from the status, until `next` returns
+    /// `None`.
     async fn change(&self, next: impl Fn(&Status) -> Option<Change>) -> Result<(), SubmitError> {
         let repeat = async {
             let mut status = self.status()?;

@@ -11,7 +11,7 @@ fn id(node: u8) -> ReplicaId {
     ReplicaId { node: key(node), incarnation: 1 }
 }
 
-/// The findings of a group that is to have three voters, in which node 0 leads and all is well.
+/// The survey results of a healthy group with a target of three voters, led by node 0.
 struct Group(BTreeMap<PublicKey, Finding>);
 
 impl Group {
@@ -73,7 +73,7 @@ fn any_one_of_three_current_voters_may_stop() {
 #[test]
 fn a_voter_that_is_not_current_is_the_only_one_that_may_stop() {
     let cases = [
-        // The leader still counts these as active.
+        // In these cases, the leader still considers node 2 active.
         (three().found(2, Finding::Down), Down),
         (three().found(2, Finding::NoCopy), NoCopy),
         (three().found(2, Finding::Namesake), NoCopy),

@@ -15,12 +15,12 @@ use crate::{
     },
 };
 
-/// The commit under way.
+/// The commit in flight.
 #[derive(Debug)]
 pub(super) struct Commit {
     pub(super) ticket: Ticket,
     pub(super) started: Time,
-    /// The disk's mark after it.
+    /// The disk's mark once this commit completes.
     mark: Mark,
     syncs: Vec<(Slot, ReplicaRun, u64)>,
     garbage: Vec<Table>,
@@ -30,9 +30,10 @@ pub(super) struct Commit {
 impl Host {
     /// Commits the pending writes.
     ///
-    /// State can be rebuilt from the log, and would make each sync longer, so it waits for a tick
-    /// or until it has piled up. A commit that removes entries or tables always involves a tick,
-    /// deferred work or garbage, so it also writes all state.
+    /// The state machines' rows can be rebuilt from the log and would slow down each sync, so they
+    /// are written only on a tick or once many changes have accumulated. A commit that removes log
+    /// entries or tables always involves a tick, deferred work or garbage, so it also writes all
+    /// rows.
     pub(super) fn start_commit(&mut self, now: Time) {
         let io = &mut self.io;
         let needs_sync = !io.syncs.is_empty() || !self.deferred.is_empty();
@@ -69,7 +70,7 @@ impl Host {
             while let Some(slot) = self.replicas.keys().next().copied() {
                 self.on_stopped(slot, error.clone().into());
             }
-            // Nothing that follows a lost write may reach the disk.
+            // Drop the pending batch: writes made after a failed write must not reach the disk.
             (self.io.batch, self.io.syncs) = (Batch::new(), Vec::new());
             return deferred.into_iter().for_each(|it| it.fail(&error));
         }

@@ -1,5 +1,5 @@
-//! The host's part in [inquiries](crate::raft::inquiry): it answers them, and makes its own for
-//! groups that may have lost touch with their members or been superseded.
+//! The host's side of [inquiries](crate::raft::inquiry). The host answers other nodes' inquiries,
+//! and sends its own for groups that may have lost contact with their members or been superseded.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,12 +22,13 @@ use crate::{
     },
 };
 
-/// The interval at which a group in doubt asks the members that it knows.
+/// The interval between inquiries to the known members of a group whose status is in doubt.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
-/// The first interval at which it asks other nodes of the mesh. It doubles up to the longest.
+/// The initial interval between inquiries to other nodes of the mesh. It doubles up to
+/// `LONGEST_MESH_INTERVAL`.
 const FIRST_MESH_INTERVAL: Duration = Duration::from_millis(250);
 const LONGEST_MESH_INTERVAL: Duration = Duration::from_secs(8);
-/// The number of those nodes that are drawn each time.
+/// The number of mesh nodes sampled for each round of inquiries.
 const MESH_SAMPLE: usize = 32;
 
 /// The schedule of the host's own inquiries.
@@ -41,7 +42,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Starts over, for a group that has just been opened.
+    /// Resets the schedule, because a group has just been opened.
     pub(super) fn restart(&mut self, now: Time) {
         self.next_members = now;
         self.next_mesh = now;
@@ -100,7 +101,8 @@ impl Host {
         self.ask(nodes.into_iter().take(MESH_SAMPLE).collect());
     }
 
-    /// Asks nodes about all groups that are in doubt.
+    /// Asks nodes about all groups that may have lost contact with their members or been
+    /// superseded.
     fn ask(&mut self, mut peers: BTreeSet<PublicKey>) {
         let doubtful = self.replicas.iter().filter(|(_, replica)| replica.is_in_doubt());
         let (runs, groups): (Vec<_>, Vec<_>) =
@@ -138,7 +140,7 @@ impl Host {
         }
     }
 
-    /// Stops a group for good, and keeps its copy.
+    /// Permanently stops a superseded group, and keeps its data.
     pub(super) fn on_superseded(&mut self, slot: Slot, successor: PublicKey) {
         let mut succession = self.succession(slot);
         if succession.successor.replace(successor).is_some() {
@@ -148,8 +150,8 @@ impl Host {
         self.on_stopped(slot, SubmitError::Superseded { by: peer_id(&successor) });
     }
 
-    /// Records the predecessors that another member knows of, so that any member can tell them that
-    /// they are superseded.
+    /// Stores the tombstones of the groups that this group replaced, as reported by another member.
+    /// Any member can then tell a replica of an old group that it is superseded.
     fn learn_predecessors(&mut self, slot: Slot, predecessors: &[Tombstone]) {
         let mut succession = self.succession(slot);
         if succession.predecessors.is_empty() && !predecessors.is_empty() {

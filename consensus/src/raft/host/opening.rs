@@ -1,6 +1,6 @@
 //! The host's list of groups: founding, joining, opening, closing and deleting them.
 //!
-//! A group is read from the store only after a commit has synced all that was written for it.
+//! A group is loaded from the store only after all its pending writes are synced.
 
 use std::sync::Arc;
 
@@ -36,9 +36,9 @@ pub(crate) enum Target {
     Join(Invitation),
     /// The stored group of this name.
     Reopen(String),
-    /// A new group that continues the log of the stored one of this name.
+    /// A new group that continues the log of the stored group of this name.
     Recover(String),
-    /// A new group whose state is this table, in place of any stored one of this name.
+    /// A new group with this table as its state. It replaces any stored group of this name.
     Restore { name: String, voters: u8, table: Table },
 }
 
@@ -49,9 +49,9 @@ pub(crate) enum Admin {
     List(oneshot::Sender<Vec<String>>),
     Find(String, oneshot::Sender<Option<Invitation>>),
     Forget(String, Notify),
-    /// Stops the group with this secret, because the given node has its successor.
+    /// Stops the group with this secret, because the given node is in a group that has replaced it.
     Supersede(Secret, PublicKey, oneshot::Sender<()>),
-    /// Deletes a table that no group has.
+    /// Deletes a table that no group uses.
     Discard(Table, Notify),
     /// Answers a node's inquiry.
     Answer(PublicKey, Vec<Question>, oneshot::Sender<Vec<Answer>>),
@@ -145,7 +145,7 @@ impl Host {
         }
     }
 
-    /// Returns the slot of a target, after adding it to the list if it is new.
+    /// Returns the slot of the group to open, adding the group to the list if it is new.
     fn prepare(&mut self, target: &Target) -> Result<Slot, OpenError> {
         if let Some(error) = &self.refusal {
             return Err(error.clone().into());
@@ -161,7 +161,7 @@ impl Host {
             Target::Join(group) => match self.find(&group.name) {
                 Err(_) => Ok(self.add(group.clone())),
                 Ok(slot) if self.groups[&slot].secret == group.secret => {
-                    // A newer ticket may name members that are still there.
+                    // Store the ticket's contacts: they may be more current than the stored ones.
                     self.put_group(slot, group.clone());
                     self.replicas.entry(slot).and_modify(|it| it.group = group.clone());
                     Ok(slot)
@@ -182,8 +182,8 @@ impl Host {
         self.succession(slot).successor.is_some() || self.replicas.get(&slot).is_some_and(is_empty)
     }
 
-    /// Adds a group with a filled table. Its log starts after a snapshot, so joining nodes fetch
-    /// that snapshot.
+    /// Adds a group whose table is already populated. Its log starts after a snapshot, so joining
+    /// nodes fetch that snapshot.
     fn restore(&mut self, name: &str, voters: u8, table: Table) -> Slot {
         let old = self.find(name).ok();
         let succession = old.map(|old| self.succession(old).next(&self.groups[&old].secret));
@@ -213,7 +213,7 @@ impl Host {
     pub(super) fn put_succession(&mut self, slot: Slot, succession: Succession) {
         self.io.storage.put_succession(&mut self.io.batch, slot, &succession);
         self.successions.insert(slot, succession);
-        // This has the next commit synced.
+        // Deferred work forces the next commit to sync.
         self.deferred.push(Deferred::Notify(oneshot::channel().0));
     }
 
@@ -255,7 +255,7 @@ impl Host {
         }
     }
 
-    /// Returns the entry of a group that is stored but not open.
+    /// Returns the list record of a group that is stored but not open.
     fn closed_group(&self, slot: Slot) -> Result<Invitation, OpenError> {
         if self.replicas.contains_key(&slot) {
             return Err(OpenError::Taken);
@@ -263,7 +263,8 @@ impl Host {
         self.groups.get(&slot).cloned().ok_or(OpenError::Closed)
     }
 
-    /// Gives a group a new secret, which shuts out its other replicas, and this node as sole voter.
+    /// Makes this node the group's only voter, and replaces the group's secret to lock out the
+    /// other replicas.
     fn recover(&mut self, slot: Slot) -> Result<(), OpenError> {
         let (group, (stored, _)) = (self.closed_group(slot)?, self.io.storage.load(slot)?);
         let voters = stored.log.membership().target.max(1);
@@ -318,7 +319,8 @@ impl Host {
         }
     }
 
-    /// Saves a replica's last report, so that inquiries still find its copy after it is closed.
+    /// Saves a replica's last status report, so that inquiries can be answered after the replica is
+    /// closed.
     fn keep_report(&mut self, slot: Slot) {
         if let Some(replica) = self.replicas.get(&slot) {
             self.last_reports.insert(slot, Report { is_running: false, ..replica.report(false) });

@@ -1,4 +1,5 @@
-//! The marks of this disk and of its peers, by which a [`Lineage`] finds lost writes.
+//! Tracks the marks (sync positions) of the local disk and of peers' disks, which a [`Lineage`]
+//! uses to detect lost writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ use crate::{
 pub(super) struct Witness {
     salt: u64,
     lineage: Lineage,
-    /// This disk's position, as far as it is synced.
+    /// The local disk's last synced position.
     mark: Mark,
     /// Whether the mark has changed since it was last sent to all voters.
     is_unshown: bool,
@@ -28,7 +29,7 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    /// Starts a run. The batch must be synced before anything is sent.
+    /// Starts a new run of the node. The batch must be synced before any message is sent.
     pub(super) fn start(inventory: Inventory, storage: &Storage, batch: &mut Batch) -> Self {
         let Inventory { salt, mark: previous, mut lineage, seen, .. } = inventory;
         let mark = lineage.start(previous, random_number());
@@ -64,15 +65,17 @@ impl Witness {
         self.lineage.covers(&self.mark, seen)
     }
 
-    /// Changes all incarnations, and starts a new lineage. If a crash loses the batch, peers that
-    /// have seen the new mark reveal that loss too.
+    /// Recovers from lost writes: gives all replicas new incarnations, and starts a new lineage. If
+    /// the batch is lost in a crash, that loss is in turn detected through peers that have seen the
+    /// new mark.
     pub(super) fn forgive(&mut self, seen: &Mark, storage: &Storage, batch: &mut Batch) {
         self.salt = random_number();
         self.mark = self.lineage.forgive(&self.mark, seen, random_number());
         storage.put_lineage(batch, &self.lineage);
     }
 
-    /// Adds the changed marks to a commit, and returns this disk's mark after it.
+    /// Adds the changed marks to a commit's batch, and returns the local disk's mark after that
+    /// commit.
     pub(super) fn write(&mut self, is_synced: bool, storage: &Storage, batch: &mut Batch) -> Mark {
         for peer in std::mem::take(&mut self.unwritten) {
             storage.put_seen(batch, &peer, &self.seen[&peer]);

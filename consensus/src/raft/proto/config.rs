@@ -7,25 +7,27 @@ const MIN_HEARTBEAT: Duration = Duration::from_millis(1);
 /// The longest election timeout, far below what would overflow a deadline.
 const MAX_ELECTION: Duration = Duration::from_secs(3600);
 
-/// Timing and bounds. The members of a group should have the same timing.
+/// Timeouts and limits. The members of a group should use the same timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
     /// The interval between a leader's heartbeats. Default: 100 ms.
     pub heartbeat: Duration,
-    /// The silence after which a leader is presumed dead. Each replica waits a random time between
-    /// once and twice this. Must exceed a round trip plus two syncs. Default: 1 s.
+    /// The election timeout: how long a leader may be silent before it is presumed dead. Each
+    /// replica waits a random time between one and two times this value. Must exceed a round trip
+    /// plus two syncs. Default: 1 s.
     pub election: Duration,
-    /// The bytes of entries at which an append is full. Default: 512 KiB.
+    /// The size in bytes at which an append message takes no more entries. Default: 512 KiB.
     pub max_append: u64,
     /// The unacknowledged bytes per follower at which the leader pauses. Default: 4 MiB.
     pub max_inflight: u64,
     /// The uncommitted or unsynced bytes at which the leader drops proposals. Default: 32 MiB.
     pub max_uncommitted: u64,
-    /// The bytes of applied entries retained, so that a member that was away needs no snapshot.
-    /// Default: 4 MiB.
+    /// The bytes of applied entries to retain, so that a member that was briefly offline needs no
+    /// snapshot. Default: 4 MiB.
     pub retain: u64,
-    /// The bytes retained at most for a member that is catching up. If the log grows by more while
-    /// it fetches a snapshot, it needs another. Default: 256 MiB.
+    /// The maximum bytes of entries retained for a member that is catching up. If the log grows by
+    /// more than this while the member fetches a snapshot, it needs another snapshot. Default: 256
+    /// MiB.
     pub max_retain: u64,
 }
 
@@ -73,13 +75,14 @@ impl Config {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The leader would do nothing but send heartbeats.
+    /// The heartbeat interval is so short that the leader would do nothing but send heartbeats.
     #[error("`heartbeat` must be at least 1ms, not {heartbeat:?}")]
     Heartbeat {
         /// The interval between heartbeats.
         heartbeat: Duration,
     },
-    /// Followers would depose a healthy leader, or wait for a dead one for too long.
+    /// The election timeout is so short that followers would depose a healthy leader, or so long
+    /// that they would wait too long for a dead one.
     #[error(
         "`election` must be above `heartbeat` ({heartbeat:?}) and at most an hour, not \
          {election:?}: ten times `heartbeat` is typical"
@@ -90,18 +93,18 @@ pub enum ConfigError {
         /// The interval between heartbeats.
         heartbeat: Duration,
     },
-    /// A bound leaves no room for any entry.
+    /// A size limit is zero, which leaves no room for any entry.
     #[error("`{field}` must be at least 1 byte, not 0")]
     Zero {
-        /// The name of the bound.
+        /// The name of the setting.
         field: &'static str,
     },
-    /// The bounds on retained entries contradict each other.
+    /// `retain` exceeds `max_retain`.
     #[error("`max_retain` must be at least `retain` ({retain}), not {max_retain}")]
     Retain {
         /// The bytes to retain.
         retain: u64,
-        /// The bytes to retain at most.
+        /// The maximum bytes to retain.
         max_retain: u64,
     },
 }

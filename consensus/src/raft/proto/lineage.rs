@@ -1,19 +1,21 @@
 //! Detection of a disk that has lost synced writes, with the help of peers.
 //!
 //! A restored backup looks like any intact disk. A node therefore counts its synced commits, and
-//! stamps what it sends with a [`Mark`] of its position. Peers store the latest mark that they saw
-//! and show it back when they connect, before any Raft message is exchanged. A mark that the node's
-//! [`Lineage`] does not cover proves that it has forgotten something.
+//! attaches its current position, a [`Mark`], to the frames that it sends. Each peer stores the
+//! latest mark that it has seen, and sends it back on connecting, before any Raft message is
+//! exchanged. If that mark is not part of the node's own history, its [`Lineage`], then the node
+//! has lost synced writes.
 //!
-//! The loss is found by the first peer that has heard from the node since the backup was made.
-//! Until then the node counts as faulty. No scheme can do better with a majority: if the only
-//! witness is down, the other member cannot know.
+//! The loss is detected once the node connects to a peer that has heard from it since the backup
+//! was made. Until then the node counts as faulty. No majority-based scheme can do better: if the
+//! only peer that saw the lost writes is down, the remaining member cannot know about them.
 
 use std::collections::VecDeque;
 
 use aether_core::wire::{Reader, WireError, Writer};
 
-/// The number of past runs remembered. Marks of older runs are assumed to be covered.
+/// The number of past runs remembered. A mark from an older run is assumed to be part of this
+/// disk's history.
 const MAX_RUNS: usize = 256;
 
 /// A position in the history of one disk.
@@ -21,7 +23,7 @@ const MAX_RUNS: usize = 256;
 pub struct Mark {
     /// The number of the run: how often the node had started.
     pub run: u64,
-    /// A random number, which tells apart the runs that continue the same backup.
+    /// A random number, which distinguishes runs that started from the same backup.
     pub nonce: u64,
     /// The number of commits that the run had synced.
     pub synced: u64,
@@ -44,7 +46,8 @@ impl Mark {
 pub struct Lineage(VecDeque<Mark>);
 
 impl Lineage {
-    /// Records the final mark of the previous run, if any, and returns the first of the next.
+    /// Records the final mark of the previous run, if any, and returns the first mark of the new
+    /// run.
     pub fn start(&mut self, previous: Option<Mark>, nonce: u64) -> Mark {
         self.0.extend(previous);
         if self.0.len() > MAX_RUNS {
@@ -53,14 +56,16 @@ impl Lineage {
         Mark { run: previous.map_or(1, |mark| mark.run.saturating_add(1)), nonce, synced: 0 }
     }
 
-    /// Starts over after a loss was handled, and returns a mark above all that peers may have seen.
+    /// Resets the history after a loss of writes was handled. Returns a mark higher than any that
+    /// peers may have seen.
     pub fn forgive(&mut self, current: &Mark, seen: &Mark, nonce: u64) -> Mark {
         let run = current.run.max(seen.run).saturating_add(1 << 16);
         self.0 = VecDeque::from([Mark { run, nonce, synced: 0 }]);
         self.0[0]
     }
 
-    /// Whether the disk, now at `current`, still has everything that it had at `seen`.
+    /// Whether the disk, whose position is `current`, still has every write that it had at position
+    /// `seen`.
     pub fn covers(&self, current: &Mark, seen: &Mark) -> bool {
         let is_forgotten = self.0.front().is_some_and(|oldest| seen.run < oldest.run);
         let mut runs = self.0.iter().chain([current]);
@@ -94,7 +99,8 @@ mod tests {
         let second = disk.start(Some(later), 22);
         assert!([at_backup, later, second].iter().all(|seen| disk.covers(&second, seen)));
 
-        // However much the restored node writes, and however often it restarts.
+        // The loss is detected no matter how much the restored node writes or how often it
+        // restarts.
         let mut current = backup.start(Some(at_backup), 33);
         for nonce in 34..40 {
             current.synced = 1000;

@@ -54,7 +54,7 @@ pub(crate) fn unknown_tag(tag: u8, max: usize) -> WireError {
 pub struct Entry {
     /// The term of the leader that created it.
     pub term: u64,
-    /// That leader's wall clock, in milliseconds since 1970.
+    /// The wall clock of the leader that created the entry, in milliseconds since 1970.
     pub time: u64,
     /// The content.
     pub payload: Payload,
@@ -102,7 +102,7 @@ impl Entry {
     }
 }
 
-/// The part of a log that a snapshot replaces.
+/// A description of the log prefix that a snapshot replaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Base {
     /// The last entry in the snapshot.
@@ -124,15 +124,15 @@ impl Base {
     }
 }
 
-/// A base and the entries after it.
+/// A log: its compacted prefix, described by a `Base`, and the entries that follow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Log {
     base: Base,
-    /// Each entry, with the running total of weights through it.
+    /// Each entry, with the cumulative size of the entries up to and including it.
     entries: VecDeque<(Entry, u64)>,
-    /// The running total at the base.
+    /// The cumulative size of the entries up to the base.
     compacted: u64,
-    /// The memberships among the entries, by index.
+    /// The membership entries in the log, each with its index.
     memberships: Vec<(u64, Arc<Membership>)>,
 }
 
@@ -182,22 +182,23 @@ impl Log {
         self.id(id.index) == Some(id)
     }
 
-    /// Returns the last id whose index and term are at most those of `bound`: the latest point at
-    /// which a log that contains `bound` can agree with this one. `None` if that is compacted.
+    /// Returns the last id whose index and term are at most those of `bound`. That is the last
+    /// entry at which this log can match a log that contains `bound`. Returns `None` if the entry
+    /// is compacted.
     pub(super) fn last_at_most(&self, bound: LogId) -> Option<LogId> {
         let older = self.entries.partition_point(|(entry, _)| entry.term <= bound.term);
         let id = self.id(bound.index.min(self.base.last.index + older as u64))?;
         (id.term <= bound.term).then_some(id)
     }
 
-    /// Returns the weight in bytes of the entries after an index.
+    /// Returns the size in bytes of the entries after an index, including their overhead.
     pub fn bytes_after(&self, index: u64) -> u64 {
         let total = |index| self.slot(index).map_or(self.compacted, |(_, total)| *total);
         let last = self.last().index;
         total(last) - total(index.min(last))
     }
 
-    /// Returns the first index after which at most `bytes` remain.
+    /// Returns the lowest index such that the entries after it total at most `bytes`.
     pub(super) fn index_leaving(&self, bytes: u64) -> u64 {
         let end = self.entries.back().map_or(self.compacted, |(_, total)| *total);
         if end - self.compacted <= bytes {
@@ -212,7 +213,8 @@ impl Log {
         self.membership_at(u64::MAX).1
     }
 
-    /// Returns the membership in force at an index, and an index from which it is in force.
+    /// Returns the membership in effect at an index, and the index of the entry that set it, or of
+    /// the base.
     pub fn membership_at(&self, index: u64) -> (u64, &Arc<Membership>) {
         let found = self.memberships.iter().rfind(|(since, _)| *since <= index);
         found.map_or((self.base.last.index, &self.base.membership), |(since, it)| (*since, it))
@@ -233,7 +235,7 @@ impl Log {
         self.memberships.retain(|(since, _)| *since < from);
     }
 
-    /// Moves the base up to an entry of this log.
+    /// Discards the entries up to and including `last`, which becomes the new base.
     pub(super) fn compact(&mut self, last: LogId) {
         let membership = Arc::clone(self.membership_at(last.index).1);
         for _ in self.base.last.index..last.index {

@@ -29,14 +29,14 @@ impl ReplicaId {
     }
 }
 
-/// The members of a group. A replica obeys the latest one in its log, committed or not.
+/// The members of a group. A replica uses the latest membership in its log, committed or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
     /// The replicas that elect leaders and commit entries.
     pub voters: BTreeSet<ReplicaId>,
     /// The replicas that only receive the log.
     pub learners: BTreeSet<ReplicaId>,
-    /// The number of voters up to which the leader promotes learners.
+    /// The target number of voters. The leader promotes learners until it is reached.
     pub target: u8,
 }
 

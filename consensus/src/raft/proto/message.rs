@@ -1,7 +1,7 @@
 //! Messages between replicas, and their encoding.
 //!
-//! A message is the sender's term, a tag and the fields in order. Numbers are LEB128. The sender,
-//! the recipient and the group are the transport's business.
+//! A message is encoded as the sender's term, a tag and the fields in order. Numbers are LEB128.
+//! The transport identifies the sender, the recipient and the group.
 
 use std::sync::Arc;
 
@@ -25,19 +25,24 @@ pub struct Message {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Body {
-    /// Asks whether the recipient would vote in the next term for a log that ends with `last`.
+    /// Asks whether the recipient would vote in the next term for a candidate whose log ends with
+    /// `last`.
     PreVote { last: LogId },
     /// Grants a pre-vote. Refusals are not sent.
     PreVoteGranted,
-    /// Requests a vote. After a leadership transfer, it is heard even while the old leader lives.
+    /// Requests a vote. During a leadership transfer, the recipient considers it even if the old
+    /// leader is still alive.
     Vote { last: LogId, is_transfer: bool },
     /// Grants a vote.
     VoteGranted,
-    /// Replicates the entries that follow `prev`. With none, it probes whether the logs agree.
+    /// Replicates the entries that follow `prev`. Without entries, it probes whether the logs
+    /// match.
     Append { prev: LogId, entries: Vec<Entry>, commit: u64 },
-    /// Says that the sender's log agrees with the leader's through `index`, on disk.
+    /// Acknowledges that the sender's log matches the leader's up to `index`, and is synced that
+    /// far.
     Appended { index: u64 },
-    /// Says that the sender lacks the entry at index `prev`, and can agree through `hint` at most.
+    /// Rejects an append: the sender lacks the entry at index `prev`, and its log matches the
+    /// leader's at most up to `hint`.
     Rejected { prev: u64, hint: LogId },
     /// Says that the leader no longer has the entries that the recipient needs.
     Compacted { base: LogId },
@@ -47,7 +52,7 @@ pub enum Body {
     HeartbeatAck { round: u64 },
     /// Tells the recipient to take over as leader.
     TimeoutNow,
-    /// Tells a sender that its term is over.
+    /// Tells the recipient that it sent a message with an outdated term.
     Stale,
     /// Forwards a proposal to the leader.
     Propose { data: Arc<[u8]> },
@@ -57,20 +62,20 @@ pub enum Body {
     ReadReply { id: u64, index: u64 },
     /// Forwards an operator's request to the leader.
     Change(Change),
-    /// Says that `replica` hears no leader. `member_at` is a committed index at which it was a
-    /// member, or 0 if it knows none and asks to become one.
+    /// Reports that `replica` has no contact with a leader. `member_at` is a committed index at
+    /// which the replica was a member, or 0 if it knows of no such index and is asking to join.
     Join { replica: ReplicaId, member_at: u64 },
     /// Says that the recipient's removal is committed.
     Removed,
 }
 
-/// An operator's request. The leader takes at most one step towards it, so it must be repeated
-/// until its effect is seen.
+/// An operator's request. The leader performs at most one step per request, so the request must be
+/// repeated until it takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
-    /// Removes a member. A voter's place goes to a learner that has caught up, if there is one.
+    /// Removes a member. A voter is replaced by a learner that has caught up, if there is one.
     Remove(ReplicaId),
-    /// Hands the leadership to a voter.
+    /// Transfers leadership to a voter.
     Transfer(ReplicaId),
 }
 

@@ -6,8 +6,8 @@ use aether_core::Time;
 
 /// The maximum unacknowledged appends per follower.
 const MAX_APPENDS: usize = 256;
-/// The entries by which a follower catches up per round trip. It applies them at one go, and its
-/// node's other groups wait meanwhile.
+/// The number of entries by which a follower catches up per round trip. The follower applies them
+/// all at once, which blocks the other groups on its node.
 const CATCH_UP: u64 = 256;
 
 /// An unacknowledged append.
@@ -15,19 +15,20 @@ const CATCH_UP: u64 = 256;
 struct Inflight {
     last: u64,
     bytes: u64,
-    /// The last index of the leader's log when it was sent.
+    /// The last index of the leader's log when this append was sent.
     log_last: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Progress {
-    /// The index through which the follower has this leader's log on disk.
+    /// The highest index up to which the follower's log matches the leader's and is synced.
     pub(super) matched: u64,
     /// The value of `matched` at the last heartbeat.
     pub(super) matched_before: u64,
     /// The next index to send.
     pub(super) next: u64,
-    /// Whether the point at which the logs agree is still unknown. No entries are sent meanwhile.
+    /// Whether the leader is still searching for the last entry at which the logs match. No entries
+    /// are sent meanwhile.
     pub(super) is_probing: bool,
     inflight: VecDeque<Inflight>,
     /// The highest commit index sent.
@@ -55,8 +56,8 @@ impl Progress {
         }
     }
 
-    /// Returns the indexes of the entries that may be sent now. The log's growth during a round
-    /// trip comes on top of `CATCH_UP`, so that a distant follower keeps up too.
+    /// Returns the indexes of the entries that may be sent now. The window is `CATCH_UP` plus the
+    /// entries appended during a round trip, so that a follower with high latency keeps up too.
     pub(super) fn window(&self, log_last: u64, max_bytes: u64) -> Range<u64> {
         let bytes: u64 = self.inflight.iter().map(|append| append.bytes).sum();
         let is_open = !self.is_probing && self.inflight.len() < MAX_APPENDS && bytes < max_bytes;

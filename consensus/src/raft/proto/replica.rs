@@ -39,7 +39,8 @@ pub struct Raft {
     disk: Disk,
     now: Time,
     wall: u64,
-    /// The time of the next heartbeat as a leader, and of the next election otherwise.
+    /// The time of the next heartbeat if this replica is the leader, and of the next election
+    /// otherwise.
     deadline: Time,
     /// The seed for election timeouts.
     seed: u64,
@@ -50,7 +51,7 @@ pub struct Raft {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum State {
-    /// The leader is known together with the time of its last message.
+    /// `leader` is the known leader, if any, and the time of its last message.
     Follower {
         leader: Option<(ReplicaId, Time)>,
     },
@@ -66,7 +67,7 @@ enum State {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Leader {
     since: Time,
-    /// The index of this term's blank entry.
+    /// The index of the blank entry that started this term.
     first: u64,
     followers: BTreeMap<ReplicaId, Progress>,
     /// The latest heartbeat round.
@@ -74,9 +75,9 @@ struct Leader {
     /// The commit index at the last heartbeat. A learner that has reached it has caught up.
     commit_before: u64,
     reads: VecDeque<PendingRead>,
-    /// The voter that is to take over, and when to give up on it.
+    /// The target of a leadership transfer, and the deadline for the transfer.
     transfer: Option<(ReplicaId, Time)>,
-    /// The member that the uncommitted membership removes.
+    /// The member that the uncommitted membership change removes.
     departing: Option<ReplicaId>,
 }
 
@@ -105,7 +106,8 @@ impl Raft {
         raft
     }
 
-    /// Continues as a new replica with the same log, after the disk was found to have lost writes.
+    /// Continues with the same log under a new incarnation, after the disk was found to have lost
+    /// writes.
     pub fn reincarnate(&mut self, incarnation: u64) {
         self.me.incarnation = incarnation;
         self.step_down();
@@ -150,7 +152,7 @@ impl Raft {
         }
     }
 
-    /// Returns what this replica knows of each other member, if it is the leader.
+    /// Returns the replication progress of each other member, if this replica is the leader.
     pub fn replication(&self) -> Vec<Replication> {
         let State::Leader(leader) = &self.state else { return Vec::new() };
         let report = |(id, progress): (&ReplicaId, &Progress)| Replication {
@@ -163,7 +165,7 @@ impl Raft {
 
     fn on_message(&mut self, from: ReplicaId, Message { term, body }: Message) {
         match body {
-            // Requests and their answers are valid whatever the term.
+            // Forwarded requests and their replies are handled regardless of their term.
             Body::Propose { data } => self.append_proposal(data),
             Body::ReadIndex { id } => self.on_read_index(from, term, id),
             Body::ReadReply { id, index } => self.outputs.push_back(Output::Read { id, index }),
@@ -203,7 +205,8 @@ impl Raft {
         }
     }
 
-    /// Handles a local request as the leader would, or forwards it. Without a leader it is dropped.
+    /// Handles a request if this replica is the leader, and otherwise forwards it to the leader.
+    /// Drops it if no leader is known.
     fn request(&mut self, body: Body) {
         match self.leader() {
             Some(leader) if leader == self.me => {
@@ -214,7 +217,8 @@ impl Raft {
         }
     }
 
-    /// Appends a proposal, unless the leadership is moving or too much is outstanding.
+    /// Appends a proposal, unless a leadership transfer is in progress or too many bytes are
+    /// uncommitted or unsynced.
     fn append_proposal(&mut self, data: Arc<[u8]>) {
         let State::Leader(leader) = &self.state else { return };
         let outstanding = self.log.bytes_after(self.commit.min(self.disk.durable));

@@ -1,5 +1,5 @@
-//! A replica's part in [inquiries](crate::raft::inquiry): its report, and what it learns from
-//! others'.
+//! A replica's side of [inquiries](crate::raft::inquiry): building its status report, and
+//! processing those of other replicas.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::raft::{
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The commit index of one to two seconds ago. Under load every follower lacks the very latest
-/// entries, but one that lacks these is behind.
+/// entries, so a follower counts as behind only if it hasn't reached this index.
 #[derive(Debug, Default)]
 pub(super) struct RecentCommit {
     index: u64,
@@ -38,7 +38,8 @@ impl RecentCommit {
 impl Replica {
     pub(in crate::raft) fn report(&self, is_writable: bool) -> Report {
         let log = self.raft.log();
-        // Followers that lack the latest membership could not elect a successor for this leader.
+        // A follower counts as current only if it has the latest membership, which it needs to
+        // elect a new leader.
         let (changed_at, membership) = log.membership_at(u64::MAX);
         let needed = self.recent_commit.index.max(changed_at);
         let follower = |Replication { id, matched, is_active }| Follower {
@@ -60,8 +61,8 @@ impl Replica {
         }
     }
 
-    /// Whether the replica has no leader, or leads members that are silent. Its members may then
-    /// have changed without it, or gone on as another group.
+    /// Whether the replica has no leader, or is a leader with unresponsive members. The other
+    /// members may then have changed the membership without it, or moved to a new group.
     pub(in crate::raft) fn is_out_of_touch(&self) -> bool {
         self.raft.leader().is_none()
             || self.raft.replication().iter().any(|follower| !follower.is_active)
@@ -83,7 +84,8 @@ impl Replica {
         let has_leader = finding.report().is_some_and(|r| r.is_running && r.leader.is_some());
         let is_older_member =
             *finding == Finding::OlderRelease && self.known_nodes().contains(&peer);
-        // Only the leader has certainly heard of the group's predecessors.
+        // Only the leader's answer counts, since only the leader is certain to know which groups
+        // this group replaced.
         let is_leader =
             self.raft.leader().is_some_and(|id| id.node == peer || id == self.raft.id());
         self.is_confirmed |= is_leader && (has_leader || is_older_member);

@@ -1,4 +1,4 @@
-//! The log lines that tell an operator of a group's leaders and members.
+//! Logging of a group's leader and membership changes, for operators.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,7 +10,8 @@ use crate::raft::{
     published::Status,
 };
 
-/// The time without a leader that is worth a warning: more than an election takes.
+/// How long a group may be without a leader before a warning is logged. Longer than an election
+/// takes.
 const NO_LEADER_WARNING: Duration = Duration::from_secs(5);
 
 /// The state of a group as it was last logged.
@@ -18,7 +19,7 @@ const NO_LEADER_WARNING: Duration = Duration::from_secs(5);
 pub(super) struct Logged {
     leader: Option<ReplicaId>,
     membership: Arc<Membership>,
-    /// The time at which the lack of a leader is due for a warning.
+    /// The time at which to warn that there is no leader.
     warn_at: Option<Time>,
 }
 

@@ -43,7 +43,8 @@ impl Driver {
         open.last_token += 1;
         let token = open.last_token;
         open.waiting.insert(token, vec![(Vec::new(), reply)]);
-        // A change lists its own dependencies, so a replica that lacks them buffers the change.
+        // No entries need to be cited: a document change lists its own dependencies, and a replica
+        // buffers the change until it has them.
         self.handle(space, Input::Write { token, draft, cites: Vec::new() });
     }
 

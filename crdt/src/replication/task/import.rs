@@ -1,4 +1,4 @@
-//! Importing a user's archive records.
+//! Importing the records of an archive that a user supplies.
 
 use tokio::sync::oneshot;
 

@@ -1,5 +1,5 @@
-//! The persistent list of spaces. It is a log outside the engine, so that damage to one doesn't
-//! destroy the other.
+//! The persistent list of spaces. It is kept in a log outside the storage engine, so that
+//! corruption of the engine doesn't destroy the list, or vice versa.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,8 @@ use crate::log::proto::{id::SpaceId, space::Genesis};
 
 /// The name of the log.
 const NAME: &str = "space-list";
-/// The log is rewritten on open if it has more records than this, and over twice as many as needed.
+/// The log is compacted on open if it has more records than this, and more than twice as many as it
+/// needs.
 const REWRITE_THRESHOLD: usize = 64;
 
 const DELETED: u8 = 8;
@@ -31,7 +32,7 @@ pub(super) enum SpaceState {
     Map,
     /// A closed control space. The map's partitions are closed too.
     ClosedMap,
-    /// A partition of a map, hidden from users. It is open as long as the map is.
+    /// A partition of a map, hidden from users. It is open whenever its map is open.
     Part,
 }
 
@@ -137,7 +138,7 @@ impl ListContents {
         reader.end().ok()
     }
 
-    /// Returns the minimal records with the same contents.
+    /// Returns the shortest list of records that reproduces these contents.
     fn records(&self) -> Vec<Vec<u8>> {
         let rest = self.unswept.iter().map(|number| {
             let mut writer = Writer::default();

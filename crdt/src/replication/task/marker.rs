@@ -1,9 +1,10 @@
-//! Markers, which distinguish the folder in which the last run stopped from a copy of it.
+//! Markers, which detect whether the data folder is the one that the last run used, or a copy of
+//! it.
 //!
-//! A restored copy, such as a backup, would continue feeds that have already advanced. So a clean
-//! shutdown recreates a file and records its inode and change time, which no file copy can choose.
-//! Whole-disk copies, such as virtual machine snapshots, aren't detected here; peers that have more
-//! of the local feed reveal them.
+//! A node started from a copy, such as a backup, would reuse sequence numbers in its feeds. So a
+//! clean shutdown recreates a file and records its inode and change time, which copying can't
+//! preserve. Whole-disk copies, such as virtual machine snapshots, aren't detected here; they are
+//! detected when a peer has newer entries of the local feed.
 
 use std::{
     fs::{self, File},

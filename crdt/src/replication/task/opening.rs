@@ -1,4 +1,4 @@
-//! Opening spaces: the listed ones at startup, and others on request.
+//! Opening spaces: those in the persistent list at startup, and others on request.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -78,7 +78,7 @@ impl Driver {
     ) -> Result<Self, StartError> {
         let keyspaces = Keyspaces::open(&store)?;
         let (list, listed) = SpaceList::open(&store)?;
-        // The list used to be in this keyspace, whose contents would be silently ignored.
+        // Earlier releases stored the list in this keyspace. Fail rather than silently ignore it.
         if store.keyspaces().iter().any(|name| name == "space-list") {
             return Err(StartError::List);
         }
@@ -120,8 +120,8 @@ impl Driver {
         Ok(driver)
     }
 
-    /// Opens a space, possibly a new one, and offers it to all peers. A map's control space remains
-    /// one.
+    /// Opens a space, possibly a new one, and offers it to all peers. A space that is listed as a
+    /// map's control space keeps that role.
     pub(super) fn open_space(
         &mut self,
         genesis: Genesis,
@@ -138,7 +138,8 @@ impl Driver {
             }
             None => (self.removals.number_of(&space), listing),
         };
-        // Don't list a space that can't be opened: the driver would never start again.
+        // Don't add a space to the list if it can't be opened: the driver would then fail at every
+        // start.
         Access::new(genesis.clone()).map_err(|_| OpenError::Mode(genesis.mode()))?;
         let listed = SpaceRecord { listing, number, genesis: genesis.clone() };
         let mut batch = Batch::new();
@@ -201,8 +202,8 @@ impl Driver {
         Ok(opened)
     }
 
-    /// Makes the founder's node an admin of a space with restricted writing, since the owner's key
-    /// only signs access changes.
+    /// Makes the founder's node an admin of a space with restricted writing. The node needs a role
+    /// to write, since the owner's key only signs access changes.
     fn admit_founder(&mut self, space: SpaceId) {
         let member = self.key.public();
         let Some(open) = self.spaces.get_mut(&space) else { return };
@@ -220,8 +221,8 @@ pub(super) fn seed() -> [u8; 32] {
     rand::random()
 }
 
-/// Derives a space's owner key from the node's key. It is a separate key so that it can be given
-/// away.
+/// Derives a space's owner key from the node's key. It is a separate key so that it can be handed
+/// to someone else.
 pub(crate) fn owner_key(node: &SecretKey, salt: &[u8; 16]) -> SecretKey {
     const OWNER: Domain = Domain::new("aether 2026-11 space owner key v1");
     let hash = OWNER.hasher().update(&node.to_bytes()).update(salt).finish();

@@ -23,13 +23,14 @@ use crate::{
 pub(crate) enum PartitionRequest {
     /// Opens a partition's space and adds it to the list.
     Open { genesis: Genesis, reply: oneshot::Sender<Result<SpaceShared, OpenError>> },
-    /// Opens those of the spaces that are stored on this node.
+    /// Opens each of these spaces that is stored on this node.
     OpenStored { spaces: Vec<SpaceId>, reply: oneshot::Sender<Vec<SpaceShared>> },
     /// Returns the highest synced entry number of each feed.
     Context { space: SpaceId, reply: oneshot::Sender<Context> },
     /// Returns the synced rows and their digest.
     Rows { space: SpaceId, reply: oneshot::Sender<(Vec<Row>, Hash)> },
-    /// Returns whether this replica covers the rows, and whether they cover this replica.
+    /// Returns whether this replica has everything that `rows` describe, and whether `rows`
+    /// describe everything that it has.
     Covers { space: SpaceId, rows: Vec<Row>, reply: oneshot::Sender<(bool, bool)> },
     /// Starts anti-entropy with a peer now.
     Compare { space: SpaceId, peer: PublicKey },
@@ -95,8 +96,8 @@ impl OpenSpace {
         }
     }
 
-    /// Whether the rows cover everything stored here. This is unknown for two branches with the
-    /// same number; differing rows get compared, and are equal afterwards.
+    /// Whether `rows` describe everything stored here. For two branches of equal length that is
+    /// unknown, and the result is `false`; anti-entropy then makes the rows equal.
     fn is_covered_by(&self, rows: &[Row]) -> bool {
         // The rows are sorted.
         let place = |row: &Row| rows.binary_search_by_key(&row.feed(), Row::feed).ok();

@@ -24,7 +24,8 @@ pub(super) struct Link {
     number: u64,
     key: PublicKey,
     frames: mpsc::Sender<Frame>,
-    /// The tag expected from the peer for each local space, and the prefixes of active sessions.
+    /// The tag that the peer would send to offer each local space, and the tag prefixes of active
+    /// sessions.
     expected: BTreeMap<Tag, SpaceId>,
     spaces: BTreeMap<TagPrefix, SpaceId>,
     /// The peer's offers for spaces that aren't open here.
@@ -72,7 +73,8 @@ impl Driver {
         }
     }
 
-    /// Offers a space to a peer. The offer is meaningless to a peer without that space.
+    /// Offers a space to a peer. A peer that doesn't have the space learns nothing about it from
+    /// the offer.
     pub(super) fn offer(&mut self, peer: &PeerId, space: SpaceId) {
         let me = self.key.public();
         let is_staying = self.spaces.get(&space).is_some_and(OpenSpace::is_open);
@@ -99,7 +101,7 @@ impl Driver {
                 }
             }
             Frame::End(named) => {
-                // The offer may have arrived before this node had the space.
+                // The peer's offer may have arrived before this node had the space.
                 link.offers.retain(|tag| tag_prefix(tag) != named);
                 if let Some(space) = link.spaces.remove(&named) {
                     self.handle(space, Input::Disconnected { peer: key });
@@ -126,7 +128,8 @@ impl Driver {
         self.handle(space, Input::Connected { peer: key, opens: me < key });
     }
 
-    /// Withdraws a space from all peers. They offer it again, and those offers are remembered.
+    /// Withdraws this node's offer of a space from all peers. Each peer then resends its own offer,
+    /// which this node remembers.
     pub(super) fn withdraw(&mut self, space: SpaceId) {
         let me = self.key.public();
         for peer in self.links.keys().copied().collect::<Vec<_>>() {
@@ -172,7 +175,8 @@ impl Driver {
         let Some(peer) = self.link_of(key) else { return };
         if let Some(fault) = fault {
             tracing::warn!(%space, %peer, ?fault, "peer violated the replication protocol");
-            // Makes the link task delay redialing. If it is busy, a later fault will reach it.
+            // Tell the link task to delay redialing. If its channel is full, a later fault will
+            // notify it.
             let _ = self.faults.try_send(peer);
             return self.drop_link(&peer);
         }

@@ -1,14 +1,15 @@
 //! Removing spaces: closing them, and deleting their data.
 //!
-//! A removal is first written to the list, in one commit with all earlier writes to the space, and
-//! takes effect once that is synced. So acknowledged writes are durable, and the removal is atomic
-//! if the node is killed.
+//! A removal is first written to the list of spaces, in one commit with all earlier writes to the
+//! space, and takes effect once that commit is synced. So acknowledged writes are durable, and the
+//! removal is atomic even if the node is killed.
 //!
 //! Removing the control space of a partitioned map also removes its local partitions.
 //!
-//! The number of a deleted space moves to a separate list, and its rows are removed in batches
-//! added to other commits. A node killed meanwhile resumes at startup. The number isn't reused
-//! while rows may remain, nor during this run, in which handles may still exist.
+//! The number of a deleted space moves to a separate list, and its rows are removed in batches that
+//! are added to other commits (the sweep). If the node is killed, the sweep resumes at startup. The
+//! number isn't reused while rows may remain, nor before the next restart, since handles to the
+//! space may still exist.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -50,7 +51,7 @@ pub(super) struct SpaceRemovals {
     swept: (usize, Vec<u8>, u64),
     /// The number of the next space.
     next: u32,
-    /// Spaces whose list record is about to change, and the requests deferred until then.
+    /// Spaces whose list record is about to change, and the requests that wait for that change.
     in_progress: BTreeSet<SpaceId>,
     deferred: VecDeque<Request>,
     /// Whether the driver is stopping. The next run finishes the sweep.
@@ -61,7 +62,8 @@ pub(super) struct SpaceRemovals {
 #[derive(Debug)]
 pub(super) struct PendingRemoval {
     space: SpaceId,
-    /// The space's new list record, unless it is deleted.
+    /// The list record that marks the space as closed. Not stored in this form if the space is
+    /// being deleted.
     listed: SpaceRecord,
     deletes: bool,
     reply: Option<Reply>,
@@ -309,7 +311,7 @@ impl Driver {
         }
         self.list.mark_swept(number, &mut self.pending.batch);
         self.removals.sweeping.pop_front();
-        // With few writes, the engine is slow to reclaim the disk space.
+        // Force a merge: with few writes, the storage engine is slow to reclaim the disk space.
         if gone > self.keyspaces.disk_bytes() / 4 {
             self.keyspaces.merge();
         }

@@ -1,8 +1,8 @@
 //! Repair: rebuilding a node's spaces from the remains of a damaged store.
 //!
-//! A space consists of entries, each signed and linked. All readable entries are offered to an
-//! empty replica, as in an import, and everything else is derived from them. Lost entries are
-//! fetched from peers when the node runs again, like any other missing entries.
+//! A space consists of signed, hash-linked entries. All readable entries are offered to an empty
+//! replica, as in an import, and all other state is derived from them. Lost entries are fetched
+//! from peers when the node runs again, like any other missing entries.
 
 use std::collections::BTreeMap;
 
@@ -29,8 +29,8 @@ use crate::{
     },
 };
 
-/// The keyspaces that [`repair_spaces`] rebuilds, and that nothing else may copy. The list of
-/// spaces is in a log.
+/// The keyspaces that [`repair_spaces`] rebuilds. Other repair steps must not copy them. The list
+/// of spaces is stored in a log, not in a keyspace.
 pub const REPAIRED: [&str; 2] = Keyspaces::NAMES;
 
 /// Maximum entries and bytes offered per batch.
@@ -46,9 +46,10 @@ pub struct Repaired {
     pub name: String,
     /// Intact entries.
     pub entries: u64,
-    /// Damaged entries, plus ranges of rows that couldn't be read at all.
+    /// Number of damaged entries, plus the number of row ranges that couldn't be read at all.
     pub lost: u64,
-    /// Readable entries that depend on lost ones. Peers send them along with the lost ones.
+    /// Number of readable entries that were left out because they depend on lost entries. Peers
+    /// resend them along with the lost entries.
     pub left: u64,
 }
 
@@ -99,8 +100,8 @@ pub struct RepairProgress<'a> {
 /// copied logs. Without `from`, the spaces start empty and are fetched from peers. Returns once the
 /// result is synced.
 ///
-/// `key` is the node's key. Its next entries start a new feed in each space, since it is unknown
-/// what it had signed.
+/// `key` is the node's key. The node's next writes start a new feed in each space, since it is
+/// unknown which entries it had already signed.
 ///
 /// Uses about 100 bytes of memory per entry of a space.
 ///
@@ -140,7 +141,7 @@ struct SpaceRepair<'a> {
 
 /// An entry found in the damaged store.
 struct SalvagedEntry {
-    /// Whether an owner wrote the entry, which may then discard other entries' payloads.
+    /// Whether an owner wrote the entry. Such an entry may discard the payloads of other entries.
     is_owners: bool,
     position: Position,
     row: Vec<u8>,
@@ -277,7 +278,8 @@ impl<'a> SpaceRepair<'a> {
         Ok(())
     }
 
-    /// Offers the staged entries. Local entries stay set aside if they are rejected.
+    /// Offers the staged entries. If one of this node's own entries is rejected, it is copied to
+    /// the new store and stays staged.
     fn replay_staged(
         &mut self,
         rows: &SpaceStore,

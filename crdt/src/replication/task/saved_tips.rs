@@ -11,7 +11,8 @@ use aether_store::{Batch, Durability, Store};
 use super::{Commit, Driver, OpenSpace, StartError, marker};
 use crate::log::proto::id::{EntryId, SpaceId};
 
-/// Reads the tips saved by the previous run; none, unless it shut down cleanly in this folder.
+/// Reads the tips saved by the previous run. Returns none unless that run shut down cleanly and
+/// used this same folder.
 pub(super) fn read(
     store: &Store,
     records: &[Vec<u8>],
@@ -27,8 +28,8 @@ pub(super) fn read(
 }
 
 impl Driver {
-    /// Erases the tips saved at the last clean shutdown before an entry is written, and tracks the
-    /// new ones. The log is synced before the engine.
+    /// Tracks the new tips of local feeds, and erases the tips saved at the last clean shutdown
+    /// before any entry is written. The log of tips is synced before the storage engine.
     pub(super) fn track_tips(&mut self, changes: &mut Commit) {
         if !changes.tips.is_empty() && self.has_saved_tips {
             changes.batch.rewrite(&self.tips_log, Vec::new());

@@ -30,7 +30,8 @@ fn copied(from: &Author, to: &mut Author) -> usize {
     changes
 }
 
-/// Returns the content without the source link, and the spans of each text by path.
+/// Returns the content, without a copy's link to its source document, and the spans of each text by
+/// path.
 fn shown(author: &Author) -> (Content, Vec<Vec<Span>>) {
     let view = author.body.view().unwrap();
     let texts = objects(&view).into_iter().filter(|(kind, ..)| *kind == Kind::Text);

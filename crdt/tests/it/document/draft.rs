@@ -205,7 +205,8 @@ fn what_differs_from_the_base_is_reported() {
     }
 }
 
-/// The main guarantee: a merged draft equals the same edits by a concurrent author.
+/// The main guarantee: merging a draft has the same result as a concurrent author making the same
+/// edits.
 #[test]
 fn a_merged_draft_is_what_another_author_would_have_written() {
     for seed in 0..60 {

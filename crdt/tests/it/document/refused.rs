@@ -237,7 +237,7 @@ fn an_anchor_stays_with_its_element_whatever_others_do() {
         body.edit(|edit| edit.splice_text(text, 4 + wide, 0, "z")).unwrap();
         assert_eq!((at(&body, &after), at(&body, &before)), (Some(3), Some(3 + wide)));
         assert_eq!((at(&body, &start), at(&body, &end)), (Some(0), Some(5 + wide)));
-        // On a character that is pending, then committed, then deleted.
+        // An anchor on a character that is first uncommitted, then committed, then deleted.
         let new = anchor(&body, 1, Bias::After);
         assert_eq!(at(&body, &new), Some(1));
         body.commit(0).unwrap();

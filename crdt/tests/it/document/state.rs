@@ -1,4 +1,5 @@
-//! The document lifecycle: batching, waiting and void changes, setting aside, and sleep.
+//! The document lifecycle: batching, changes that lack dependencies or are invalid, changes that
+//! stop being effective, and unloading.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -138,7 +139,7 @@ fn waiting_changes_take_no_more_capacity_than_they_may() {
     assert_eq!(two.waiting(), 0);
 }
 
-/// Creates a void change and a change that depends on it.
+/// Creates an invalid (void) change and a change that depends on it.
 fn void_changes(deps: &[ChangeHash]) -> [(ActorId, Committed); 2] {
     let lie = |by: u8, deps: Vec<[u8; 32]>| {
         let op = crate::chunks::Op::put("x");
@@ -251,7 +252,7 @@ fn edits_go_on_behind_own_changes_that_the_file_lacks() {
     edit(&mut document, Time::ZERO, |edit| edit.put(ROOT, "a", 2_u64));
     document.flush();
     let changes = appended(&mut document);
-    // After a crash, the feed is ahead of the snapshot.
+    // After a crash, the feed has changes that the snapshot lacks.
     let mut document = Document::asleep(config(1));
     document.wake(&old.file).unwrap();
     assert_eq!(give(&mut document, &changes[1]), Received::Taken);
@@ -287,14 +288,14 @@ fn edits_go_on_as_another_actor_when_ones_own_are_set_aside() {
     document.flush();
     let own = appended(&mut document);
     assert_eq!((own.len(), own[0].0), (1, fresh));
-    // The change is effective again, and its waiting dependents are applied.
+    // The change becomes effective again, so the changes that were waiting for it are applied.
     assert_eq!(give(&mut document, &theirs[0]), Received::Taken);
     document.settle();
     let keys = document.view().unwrap().keys(ROOT).unwrap();
     assert_eq!(keys, ["again", "own", "theirs"]);
 }
 
-/// Feeds changes to a document in random order, interleaved with rebuilds, sleeps and mirror
+/// Feeds changes to a document in random order, interleaved with rebuilds, unloading and mirror
 /// updates, until all but `gone` are effective.
 fn feed(
     rng: &mut ChaCha12Rng,
@@ -311,7 +312,7 @@ fn feed(
         match rng.random_range(0..12) {
             0 => document.settle(),
             1 => {
-                // Set aside a change that will become effective again.
+                // Temporarily remove a change from the effective set.
                 let hash = changes[rng.random_range(0..changes.len())].1.hash;
                 document.set_aside(&[hash].into(), ActorId([101; 16]));
                 aside.insert(hash);
@@ -417,7 +418,8 @@ fn of_two_branches_the_one_that_counts_is_shown_whichever_came_first() {
         let mut document = Document::new(config(9));
         for branch in [came, 1 - came] {
             for change in &all[branch] {
-                // Until a recount, the second change with a number is void, or waits for one.
+                // Until `recount` is called, the second change with the same sequence number is
+                // void, or waits for a void change.
                 give(&mut document, change);
             }
             document.settle();

@@ -279,7 +279,8 @@ fn edits_refuse_of_a_type_what_they_refuse_of_everyone() {
     });
     assert_eq!(counter, EditError::TooLarge);
     assert_eq!(read(&one), board(), "all or nothing");
-    // Peers accept whatever was committed, since a body applies the same rules to itself.
+    // Peers accept whatever was committed, since local edits are checked by the same rules as
+    // remote changes.
     assert!(one.body.commit(1).unwrap().is_none());
 }
 
@@ -343,7 +344,7 @@ fn a_template_of_a_value_is_the_same_everywhere() {
     assert_eq!(body.view().unwrap().hydrate::<Board>().unwrap(), board());
 }
 
-/// autosurgeon's own, more limited types.
+/// The text and counter types that autosurgeon provides, which are more limited.
 #[test]
 fn texts_and_counters_of_autosurgeon_work() {
     #[derive(Hydrate, Reconcile)]

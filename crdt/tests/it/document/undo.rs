@@ -85,7 +85,8 @@ fn without_others_undoing_all_restores_every_state_and_redoing_returns_to_it() {
             {
                 let before = one.history.len();
                 assert!(one.undo());
-                // Groups without effect, such as a mark over the same mark, are skipped.
+                // Undo groups that have no effect, such as applying the same mark twice, are
+                // skipped.
                 states.drain(one.history.len() + 1..before);
                 assert_eq!(shown(&one.author), states[one.history.len()], "seed {seed}");
             }
@@ -126,7 +127,7 @@ fn text_of(author: &Author) -> ObjId {
 /// The characters of each undo group.
 type Units = Vec<Vec<char>>;
 
-/// Authors that type unique characters into one text, delete any, undo and redo.
+/// Authors that type unique characters into one text, delete anyone's characters, undo and redo.
 struct Typists {
     world: World,
     histories: Vec<History>,
@@ -186,7 +187,8 @@ impl Typists {
         self.typed.get_mut(&char).unwrap().deleted = true;
     }
 
-    /// Undoes or redoes a group and updates the model. Groups with nothing left are skipped.
+    /// Undoes or redoes a group and updates the model. Groups with no remaining characters are
+    /// skipped.
     fn undo_or_redo(&mut self, at: usize, undo: bool) {
         let (author, history) = (&mut self.world.authors[at], &mut self.histories[at]);
         let before = author.body.view().unwrap().text(text_of(author)).unwrap();
@@ -322,7 +324,7 @@ fn what_is_typed_without_a_pause_is_one_step_wherever_it_stands() {
 fn a_unit_and_a_history_have_an_end() {
     let (mut one, text) = typist();
     let now = one.now;
-    // Each pair costs two steps plus the deleted elements.
+    // Each insert and delete pair costs two undo steps, plus one per deleted element.
     let cost = 62;
     for _ in 0..MAX_STEPS * 3 / 2 / cost {
         one.now = now;

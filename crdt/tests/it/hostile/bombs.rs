@@ -87,7 +87,7 @@ fn a_change_of_more_than_a_mebibyte_is_refused() {
 
 #[test]
 fn a_count_that_the_bytes_cannot_hold_is_refused_without_allocating_for_it() {
-    // The largest possible number of actors, then of columns.
+    // Claim the largest possible number of actors, and then of columns.
     let mut body = vec![0, 16];
     body.extend(AUTHOR);
     body.extend([1, 1, 0, 0]);

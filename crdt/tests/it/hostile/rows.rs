@@ -42,7 +42,7 @@ fn a_field_that_does_not_go_with_the_action_is_refused() {
 
 #[test]
 fn predecessors_out_of_the_order_of_actors_bytes_are_refused() {
-    // The other actor's bytes are less than the author's, though its index is greater.
+    // The other actor's id sorts before the author's, though its index is greater.
     let ordered = Op::put("a").over(&[(1, 1), (1, 0)]);
     let mut parts = Parts::of(&[ordered]);
     parts.others = vec![vec![6; 16]];

@@ -1,4 +1,4 @@
-//! B9: weight, number of actors, and hashes that start with zero.
+//! Rule B9: a document's weight, its number of actors, and hashes that start with zero.
 
 use aether_crdt::proto::document::{
     ActorId, Change, Index, VoidReason,
@@ -41,7 +41,7 @@ fn a_change_fits_into_the_limit_to_the_last_unit() {
     let third = change(1, 2, next + 1, &[first, second], &[Op::put("b")]);
     assert_eq!(judge(&past.index, &third, FIRST + 6), Ok(FIRST + 6));
     assert_eq!(judge(&past.index, &third, FIRST + 5), Err(VoidReason::Weight(FIRST + 6)));
-    // A change that doesn't depend on the second doesn't include its weight.
+    // A change that is concurrent with the second change doesn't count that change's weight.
     let beside = change(3, 1, next, &[first], &[Op::put("b")]);
     assert_eq!(judge(&past.index, &beside, FIRST + 3), Ok(FIRST + 3));
     assert_eq!(judge(&past.index, &beside, FIRST + 2), Err(VoidReason::Weight(FIRST + 3)));
@@ -79,7 +79,8 @@ fn a_change_builds_on_so_many_slots_and_no_more() {
     assert_eq!(judge(&index, &own, u64::MAX), Ok(3 * MAX_LANES as u64 + 3 + 16));
 }
 
-/// Grinds the time of the author's next change until its hash does or doesn't start with zero.
+/// Varies the timestamp of the author's next change until its hash starts with zero, or doesn't, as
+/// `zero` requests.
 fn grind(seq: u64, deps: &[[u8; 32]], zero: bool) -> (Parts, [u8; 32]) {
     for time in 0_u16..8_192 {
         let mut parts = change(1, seq, seq, deps, &[Op::put("a")]);

@@ -1,4 +1,4 @@
-//! B8: a mark ends after it starts.
+//! Rule B8: a mark ends after it starts.
 
 use aether_crdt::proto::document::VoidReason;
 
@@ -54,7 +54,7 @@ fn a_mark_that_ends_before_its_begin_is_void() {
 
 #[test]
 fn letters_of_the_same_change_are_in_order_too() {
-    // The x directly follows the a, before the b and before the existing mark.
+    // The new letter `x` directly follows `a`, so it comes before `b` and before the existing mark.
     let with = |from, to| {
         let typed = letter(behind(TEXT, A), "x");
         verdict(&[typed, begin(behind(TEXT, from)), end(behind(TEXT, to))])

@@ -1,4 +1,4 @@
-//! B4 to B7: objects, elements, predecessors and counters.
+//! Rules B4 to B7: objects, elements, predecessors and counters.
 
 use aether_crdt::proto::document::{VoidReason, rules::MAX_DEPTH};
 

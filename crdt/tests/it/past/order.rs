@@ -1,4 +1,4 @@
-//! B1 to B3: a change's dependencies and numbering.
+//! Rules B1 to B3: a change's dependencies and numbering.
 
 use aether_crdt::proto::document::{ActorId, Change, ChangeHash, Index, VoidReason};
 
@@ -52,7 +52,8 @@ fn a_change_depends_on_the_one_before_it() {
     let second = past.add(&change(2, 1, next, &[first], &put()));
     let with =
         |by, seq, start, deps: &[[u8; 32]]| past.verdict(&change(by, seq, start, deps, &put()));
-    // Being in the past isn't enough: Automerge always lists it as a direct dependency.
+    // The author's previous change must be a direct dependency, not just an indirect one: Automerge
+    // always lists it.
     assert_eq!(with(1, 2, next + 1, &[second]), Err(VoidReason::Previous));
     assert_eq!(with(1, 2, next + 1, &[first, second]), Ok(()));
     assert_eq!(with(2, 2, next, &[first]), Err(VoidReason::Previous));

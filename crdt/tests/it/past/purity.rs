@@ -56,7 +56,7 @@ fn every_honest_change_passes_on_every_replica_in_every_order() {
     assert!(changes > 4_000, "only {changes}");
 }
 
-/// Rewrites a change as a new author's first, with the given dependencies.
+/// Rewrites a change as the first change of a new author, with the given dependencies.
 fn stranger(by: u8, like: &Change, deps: Vec<[u8; 32]>) -> Option<Change> {
     let parts = Parts::parse(like.raw_bytes());
     let parts = Parts { actor: vec![by; 16], seq: 1, deps, ..parts };
@@ -76,7 +76,8 @@ fn fifty_orders_make_the_same_changes_void() {
         let mut changes = honest.clone();
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         for by in 1..=12 {
-            // The change may reference operations outside its past, and others depend on it.
+            // The forged change may reference operations outside its causal past, and another
+            // change depends on it.
             let like = &honest[rng.random_range(0..honest.len())];
             let deps = like.deps().iter().map(|dep| dep.0).collect();
             let Some(lie) = stranger(by, like, deps) else { continue };

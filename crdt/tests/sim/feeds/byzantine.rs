@@ -1,7 +1,7 @@
 //! A Byzantine writer. It signs a tree of entries instead of a chain, shows each peer different
-//! branches, withholds payloads, repeats messages, forges others' headers and sends false rows. Its
-//! operations change others' collections, and name dots that it received, that it wrote on other
-//! branches, or that never existed.
+//! branches, withholds payloads, repeats messages, forges other authors' headers and misreports
+//! which entries it has. Its operations change the collections that others write to, and refer to
+//! dots that it received, that it wrote on other branches, or that never existed.
 
 mod tree;
 
@@ -26,7 +26,8 @@ use super::host::{Input, Output, Packet, PacketBody};
 /// Maximum number of entries that the node signs.
 const MAX_ENTRIES: usize = 80;
 
-/// The fraction (1/n) of a flood that may be unacknowledged: 250 of 10,000, where 256 are allowed.
+/// At most 1/n of a flood's entries are unacknowledged at a time. That is 250 of 10,000, just below
+/// the protocol's limit of 256.
 const FLOOD_DIVISOR: usize = 40;
 
 #[derive(Debug)]
@@ -53,16 +54,17 @@ pub(crate) struct ByzantineWriter {
     draw: Draw,
     /// Each entry with the index of its parent.
     tree: Vec<(Entry, Option<usize>)>,
-    /// Entries at number 1 with descending hashes.
+    /// Conflicting entries with sequence number 1, sorted by descending hash.
     flood: Vec<Entry>,
     /// The received messages, and the other authors' entries among them.
     received: Vec<Message>,
     others: Vec<(EntryId, Hybrid)>,
     peers: BTreeMap<PublicKey, Peer>,
-    /// Whether the node misbehaves blatantly. Detection closes the session, so subtlety lasts
-    /// longer.
+    /// Whether the node misbehaves in ways that peers detect. Peers then close the session, so a
+    /// subtle attacker gets to do more.
     is_crude: bool,
-    /// The node's authority; `None` until it receives a grant, unless everyone may write.
+    /// The authority under which the node writes; `None` until it receives a grant, unless everyone
+    /// may write.
     authority: Option<Authority>,
     /// All grants to this node that it has received.
     grants: Vec<Authority>,
@@ -122,7 +124,7 @@ impl ByzantineWriter {
         self.say(to, &message);
     }
 
-    /// Shows a peer one branch, from its first entry or from somewhere in it.
+    /// Sends a peer one branch, starting at its first entry or partway through.
     fn show(&mut self, to: PublicKey) {
         if self.tree.is_empty() {
             return;
@@ -132,7 +134,7 @@ impl ByzantineWriter {
             way.push(parent);
         }
         if self.draw.chance(0.1) {
-            // The remaining entries have no parent.
+            // Omit the first entry, so that the peer lacks the parent of the rest.
             way.pop();
         }
         for at in way.into_iter().rev() {
@@ -201,7 +203,7 @@ impl ByzantineWriter {
         }
     }
 
-    /// Replies with rows that claim more of the peer's own feeds than the peer has.
+    /// Replies with a summary that claims more entries of the peer's own feeds than the peer has.
     fn overclaim(&mut self, to: PublicKey, rows: &[u8]) {
         let Ok(Some(rows)) = read_rows(rows) else { return };
         let own = rows.iter().filter(|row| row.feed().author == to);
@@ -218,7 +220,7 @@ impl ByzantineWriter {
         self.say(to, &Message::Rows { differing: true, last: true, rows });
     }
 
-    /// Replies with empty rows, so that the peer sends everything.
+    /// Replies with an empty summary, so that the peer sends everything.
     fn claim_nothing(&mut self, from: PublicKey, rows: &[u8], last: bool) {
         let Ok(Some(rows)) = read_rows(rows) else { return };
         let rows: Vec<Row> = rows.iter().map(|row| Row::empty(row.feed())).collect();
@@ -226,7 +228,8 @@ impl ByzantineWriter {
         self.say(from, &Message::Rows { differing: true, last, rows });
     }
 
-    /// Handles a grant. The node writes under one, and sometimes restarts under another.
+    /// Handles a grant. The node writes under its first grant, and sometimes starts a new feed
+    /// under a later one.
     fn on_grant(&mut self, header: &Header) {
         let Some(AccessOp::Grant { member, .. }) = header.access() else { return };
         let grant = Authority::Grant(header.id());

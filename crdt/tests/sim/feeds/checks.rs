@@ -25,7 +25,7 @@ use super::{
 #[derive(Debug, Default)]
 pub(super) struct Model {
     pub(super) attempted: BTreeSet<Vec<u8>>,
-    /// The acknowledged entries, each with its writer and the keys that it added to the log.
+    /// The acknowledged entries, each with its writer and the keys that it added to the `log` set.
     pub(super) written: BTreeMap<EntryId, (NodeId, Vec<Vec<u8>>)>,
 }
 
@@ -35,7 +35,8 @@ impl Model {
     }
 }
 
-/// A world that checks that no honest node is blamed or framed, and only synced data is sent.
+/// Creates a simulation which checks that no honest node is ever reported as faulty, and that only
+/// synced data is sent.
 pub(super) fn world(run: Run, scenario: Scenario, sim: &SpaceSim) -> World<SpaceSim> {
     let mut world = World::new(run, scenario, sim.clone());
     let (subject, model) = (sim.clone(), Rc::clone(&sim.model));
@@ -134,7 +135,8 @@ pub(super) fn entries(host: &Host) -> BTreeSet<EntryId> {
 }
 
 pub(super) fn all_agree(world: &World<SpaceSim>, sim: &SpaceSim) -> bool {
-    // Rows cover only synced data, while collections also show unsynced data.
+    // Wait until the replica is idle: feed summaries include only synced data, while collections
+    // also show unsynced data.
     let is_idle = |replica: &Replica<Rows>| {
         let store = replica.book();
         replica.is_synced() && store.stale().is_empty() && !store.is_dropping()
@@ -183,7 +185,8 @@ pub(super) fn check_written(world: &World<SpaceSim>, sim: &SpaceSim) {
             assert!(held.contains(id), "{node} wrote {id:?}, which is lost");
         }
         for known in host.replica.book().catalog().feeds() {
-            // All replicas know of the forks: they are part of the rows, and so of the digest.
+            // All replicas know of the forks, since forks are part of the feed summaries and thus
+            // of the digest.
             if known.feed().tips().len() > 1 {
                 world.sometimes("both branches of a fork kept");
             }

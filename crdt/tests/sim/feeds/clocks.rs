@@ -8,7 +8,7 @@ use super::*;
 const MAX_DELAY: Duration = Duration::from_secs(120);
 
 /// Once a node's clock is corrected, its new writes reach all others promptly, whatever it wrote
-/// before. Its earlier writes arrive when they are due.
+/// before. Its earlier writes arrive once real time reaches their timestamps.
 #[test]
 fn a_clock_that_was_ahead_shuts_nobody_out() {
     let demanded = ["own entries wait", "others' entries wait", "own clock found ahead"];
@@ -28,7 +28,7 @@ fn a_clock_that_was_ahead_shuts_nobody_out() {
         world.command_at(end, node, Command::Clock(Duration::ZERO));
         draw_writes(&mut world, &sim, heals);
         world.run_until(heals);
-        // Even if the node was down when its clock was set.
+        // Reset the clock again, in case the node was down at the scheduled reset.
         world.command(node, Command::Clock(Duration::ZERO));
         let before = sim.model.borrow().written.clone();
         for node in 0..sim.keys.len() {

@@ -1,12 +1,13 @@
-//! A Byzantine node that only signs branches, each smaller than the one before.
+//! A Byzantine node that only forks its feed, giving each branch a smaller hash than the one
+//! before.
 
 use aether_core::Time;
 use aether_crdt::proto::id::Position;
 
 use super::{checks::entries, *};
 
-/// Number of branches for every sixteenth seed, including the first. Other seeds halve it up to
-/// seven times, since signing and verifying dominate the run time.
+/// Number of branches for every sixteenth seed, starting with the first. Other seeds halve this
+/// number up to seven times, since signing and verifying dominate the run time.
 const BRANCHES: usize = 10_000;
 
 fn rows(world: &World<SpaceSim>, node: NodeId) -> usize {
@@ -51,13 +52,14 @@ fn ten_thousand_branches_change_few_branches_and_hold_up_nobody() {
         assert!(offered >= 2 * sim.branches, "it offered {offered} in all");
         let own = sim.model.borrow().written.len();
         for node in honest {
-            // Two branches, plus sixteen changes a minute from each of the two possible senders.
+            // At most two branches, plus sixteen branch switches a minute from each of the two
+            // possible senders.
             let changes = usize::try_from(taken(&world, node).as_number()).expect("few") - own;
             assert!(changes <= 2 + 2 * 16 * (minutes as usize + 1), "{changes} branches taken");
             assert!(changes >= 18, "{changes} branches taken");
         }
         // Four entry rows and two collection rows per local entry, plus the Byzantine node's two
-        // entries and two witnesses.
+        // entries and two headers kept as evidence.
         assert!(most <= own * 6 + 32, "{most} rows after {own} writes");
         world.eventually("all hold the same", Duration::from_secs(300), |world| {
             all_agree(world, &sim)

@@ -1,5 +1,5 @@
-//! A simulated host: a replica over a disk, wired as in the driver. It also checks that messages
-//! cover only synced data.
+//! A simulated host: a replica and its disk, connected as in the real driver. It also checks that
+//! messages refer only to synced data.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -22,9 +22,9 @@ use aether_crdt::proto::{
     time::Wall,
 };
 
-/// The disk key of the log of local tips. No row starts with this byte.
+/// The disk key under which the tip of the local feed is saved. No row starts with this byte.
 pub(crate) const OWN: [u8; 1] = [255];
-/// The same for the owner's key.
+/// The disk key under which the tip of the owner's feed is saved.
 pub(crate) const OWNER: [u8; 1] = [254];
 
 pub(crate) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -43,7 +43,7 @@ pub(crate) enum Input {
     },
     Edit(Vec<Edit>),
     Change(PublicKey, Change),
-    /// Discards dead payloads or, given a seed, arbitrary ones.
+    /// Discards the payloads of overwritten entries or, given a seed, of arbitrary entries.
     Discard(Option<u64>),
     Compare(PublicKey),
     /// Sets the wall clock.
@@ -99,14 +99,14 @@ pub(crate) enum Output {
         changes: Changes,
         own: Vec<EntryId>,
     },
-    /// The written entry, and the keys that it added to the log.
+    /// The written entry, and the keys that it added to the `log` set.
     Written(Option<EntryId>, Vec<Vec<u8>>),
     Refused(WriteError),
     Forked(FeedId, Evidence),
     Outrun,
     Warned(Warning),
     Faulted(PublicKey, Fault),
-    /// The replica sent a false claim.
+    /// The replica sent a message that misstates what it has stored.
     Violated(String),
     Sometimes(&'static str),
 }
@@ -127,7 +127,7 @@ pub(crate) struct Host {
     streams: BTreeMap<PublicKey, Stream>,
     writing: BTreeMap<u64, Changes>,
     tokens: u64,
-    /// The keys that writes add to the log.
+    /// The keys that each pending write adds to the `log` set.
     adding: BTreeMap<u64, Vec<Vec<u8>>>,
     outputs: VecDeque<Output>,
 }
@@ -157,12 +157,13 @@ impl Host {
         }
     }
 
-    /// Opens a stream to a peer, if it is this side's turn.
+    /// Opens a stream to a peer, if this side is the one that dials.
     fn open(&mut self, now: Time, peer: PublicKey) {
         let opens = self.opens(peer);
         let stream = self.streams.entry(peer).or_default();
         if opens {
-            // Stream numbers stay unique even if a copy is dropped and reopened.
+            // Derive stream numbers from the clock, so that they stay unique even if a partition's
+            // replica is dropped and reopened.
             stream.number = now.as_micros().max(stream.number + 1);
             (stream.is_open, stream.offered) = (true, BTreeMap::new());
             let packet = Packet { stream: stream.number, what: PacketBody::Begin };
@@ -260,7 +261,7 @@ impl Host {
         self.outputs.push_back(Output::Violated(what));
     }
 
-    /// Whether synced entries of a feed may be evicted: it is forked or revoked.
+    /// Whether synced entries of a feed may be evicted, because the feed is forked or revoked.
     fn may_evict(&self, feed: &FeedId) -> bool {
         let store = self.replica.book();
         let stands = |known: &FeedRecord| {
@@ -277,7 +278,7 @@ impl Host {
         self.replica.base_mut().contains_key(&row)
     }
 
-    /// Checks that a message covers only synced data. Skips entries that may have been evicted.
+    /// Checks that a message refers only to synced data. Skips entries that may have been evicted.
     fn check(&mut self, to: PublicKey, message: &Message) {
         match message {
             Message::Rows { rows, .. } => {
@@ -397,7 +398,7 @@ impl Protocol for Host {
     }
 }
 
-/// Runs of entries in some feeds, regardless of their content.
+/// Picks arbitrary ranges of entries in some feeds, regardless of their content.
 fn arbitrary_runs(feeds: &[FeedRecord], salt: u64) -> BTreeMap<FeedId, Vec<Run>> {
     let some = feeds.iter().skip(usize::try_from(salt % 3).unwrap_or(0)).step_by(3);
     let runs = some.filter_map(|known| {

@@ -52,7 +52,8 @@ fn draw_discards(world: &mut World<SpaceSim>, until: Time) {
     }
 }
 
-/// Checks each replica's entries against an access state recomputed from its operations.
+/// Checks each replica's entries against an access state recomputed from that replica's access
+/// operations.
 fn check_access(world: &World<SpaceSim>, sim: &SpaceSim) {
     for host in sim.honest(world) {
         let store = host.replica.book();
@@ -134,9 +135,10 @@ fn check_collections(world: &World<SpaceSim>, sim: &SpaceSim) {
 /// The time from healing to the end of the scenario.
 const END: Duration = Duration::from_secs(200);
 
-/// Removes the Byzantine node, which could otherwise remove others forever, and lets all others
-/// read: a removed member receives nothing until then, not even its removal. A Byzantine node with
-/// several grants can make its removal pending again, so the owner checks and removes it once more.
+/// Removes the Byzantine node, which could otherwise keep removing others. Then grants all other
+/// nodes read access, because a removed member receives nothing, not even its own removal. This is
+/// repeated, because a Byzantine node with several grants can put its own removal back into the
+/// pending state.
 fn end(world: &mut World<SpaceSim>, sim: &SpaceSim, heals: Time) {
     let honest = (0..sim.keys.len()).map(NodeId).filter(|node| sim.liar != Some(*node));
     let honest: Vec<NodeId> = honest.collect();
@@ -193,7 +195,8 @@ fn replicas_agree_while_members_come_and_go() {
     members_come_and_go(name, false, &demanded);
 }
 
-/// The same with a Byzantine member, possibly an admin, that forks and also falsifies access.
+/// Replicas agree despite a Byzantine member, possibly an admin, that forks its feed and also
+/// writes false access changes.
 #[test]
 fn replicas_agree_though_a_member_forks_and_lies() {
     let demanded = ["feed void", "feed pinned", "two chains pinned"];

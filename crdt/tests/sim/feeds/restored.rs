@@ -22,8 +22,8 @@ fn forget(world: &World<SpaceSim>, sim: &SpaceSim, node: NodeId) {
     sim.model.borrow_mut().written.retain(|id, _| held(id));
 }
 
-/// The log of local tips is stored elsewhere and isn't restored, so it reveals that the disk is
-/// old. The node then starts a new feed, and no replica ever has evidence against it.
+/// The saved tips of local feeds are stored elsewhere and aren't restored, so they reveal that the
+/// disk is old. The node then starts a new feed, and no replica ever has evidence that it forked.
 #[test]
 fn a_restored_disk_makes_nobody_fork() {
     let demanded = ["old disk begins a new feed", "copy was current"];

@@ -1,4 +1,5 @@
-//! Two nodes with one key. Peers treat them as one, and use whichever connected last.
+//! Twins: two nodes with the same key. Peers treat them as one node, and use whichever connected
+//! last.
 
 use aether_sim::Fault;
 
@@ -16,12 +17,13 @@ impl Twins {
         self.nodes.contains(&node)
     }
 
-    /// Returns the twin that a node reaches when it addresses either.
+    /// Returns the twin that `node` reaches when it addresses either of the two.
     pub(super) fn active_for(&self, node: NodeId, one: NodeId) -> Option<NodeId> {
         self.is_one(one).then(|| self.active.borrow().get(&node).copied())?
     }
 
-    /// Whether a packet belongs to a node's current stream. A twin that opens one becomes active.
+    /// Whether a packet belongs to a node's current stream. A twin that opens a stream becomes the
+    /// active one.
     pub(super) fn accepts(&self, node: NodeId, from: NodeId, packet: &Packet) -> bool {
         if !self.is_one(from) {
             return true;
@@ -44,7 +46,7 @@ impl Twins {
     }
 }
 
-/// The length of a twin's turn, and the number of turns that each gets.
+/// How long each twin is active at a time, and the number of turns that each gets.
 const TURN: Duration = Duration::from_secs(40);
 const TURNS: usize = 4;
 

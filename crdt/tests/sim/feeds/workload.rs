@@ -9,12 +9,12 @@ use aether_sim::{Draw, NodeId, World};
 
 use super::{Command, SpaceSim};
 
-/// A set of keys that are added, each once, and never removed.
+/// A grow-only set, to which each key is added once.
 pub(super) fn log() -> Collection {
     Collection::new(Kind::Set, "log")
 }
 
-/// A counter of those keys.
+/// A counter of the keys added to `log`.
 pub(super) fn tally() -> Collection {
     Collection::new(Kind::Counter, "log")
 }

@@ -93,8 +93,8 @@ fn look(
                     }
                 }
             }
-            // A dropped copy was surplus. Fewer members hold fewer copies, and joining members have
-            // yet to fetch theirs.
+            // Dropping a surplus replica may lower the required count: there may be fewer owners
+            // than before, and joining members have yet to fetch their replicas.
             for (entry, (_, count)) in model.held.iter_mut().filter(|(_, (of, _))| of == partition)
             {
                 if dropped.contains(entry) {
@@ -137,8 +137,8 @@ fn holders(world: &World<MapSim>, partition: u16, entry: &EntryId) -> usize {
     world.ids().filter(|node| held_by(world, *node, partition).contains(entry)).count()
 }
 
-/// Whether all nodes agree on the membership, each has complete copies of exactly the partitions it
-/// owns, and each partition's owners have converged.
+/// Whether all nodes agree on the membership, each has complete replicas of exactly the partitions
+/// it owns, and each partition's owners have converged.
 pub(super) fn is_settled(world: &World<MapSim>, sim: &MapSim) -> bool {
     let placements: Option<Vec<&Placement>> =
         world.nodes().map(|(_, node)| node.rebalancer.placement()).collect();

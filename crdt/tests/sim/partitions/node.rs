@@ -29,10 +29,10 @@ use super::{
 };
 use crate::feeds::host::{self, Host, Rows};
 
-/// How long to wait for a member's response to a comparison.
+/// How long to wait for a member to respond to a request to compare replicas.
 const COMPARE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// A space on a node: the control space, or a partition's.
+/// Identifies a space on a node: the control space, or the space of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SpaceIndex(pub(super) u16);
 
@@ -123,7 +123,7 @@ pub(super) struct Node {
     seed: [u8; 32],
     wall: (Time, Wall),
     pub(super) hosts: BTreeMap<SpaceIndex, Host>,
-    /// The frozen copies, and whether each has been reported as frozen.
+    /// The frozen partition replicas, and whether each has been reported as frozen.
     frozen: BTreeMap<SpaceIndex, bool>,
     peers: BTreeSet<PublicKey>,
     /// The spaces that peers offer.
@@ -370,7 +370,7 @@ impl Node {
         }
     }
 
-    /// Writes to a copy.
+    /// Writes to the local replica of a space.
     pub(super) fn edit(
         &mut self,
         now: Time,
@@ -399,7 +399,7 @@ impl Node {
         }
     }
 
-    /// Reads a key from the synced state of a copy, context first.
+    /// Reads a key from the synced state of a partition. Returns the causal context and the values.
     fn synced(&mut self, partition: u16, key: &[u8]) -> Option<(Context, Vec<Element>)> {
         let host = self.hosts.get_mut(&SpaceIndex::of(partition))?;
         let rows: Rows = host.replica.base_mut().clone();
@@ -542,7 +542,7 @@ impl Node {
         self.outputs.push_back(Output::Drop { place, rows });
     }
 
-    /// Reports the copies that have finished freezing.
+    /// Reports the partition replicas that have finished freezing.
     fn freeze(&mut self, now: Time) {
         for (place, is_reported) in &mut self.frozen {
             let Some(host) = self.hosts.get_mut(place) else { continue };
@@ -674,7 +674,7 @@ pub(super) fn entries(replica: &Replica<Rows>) -> Vec<EntryId> {
     all.collect()
 }
 
-/// Whether `rows` cover everything that a replica holds.
+/// Whether `rows` describe everything that a replica holds.
 fn is_covered(replica: &Replica<Rows>, rows: &[Row]) -> bool {
     let theirs = |row: &Row| rows.iter().find(|theirs| theirs.feed() == row.feed());
     replica

@@ -1,4 +1,4 @@
-//! User operations: puts and reads, gathered the same way as by handles.
+//! User operations: puts and reads, which collect responses in the same way as the real handles.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -52,7 +52,7 @@ pub(super) struct Operation {
 #[derive(Debug)]
 enum OperationKind {
     Put(Gather<()>),
-    /// A hint, for which a copy is being opened.
+    /// A hinted write that waits for the local replica of its partition to open.
     Hint,
     Get(Gather<Answer>),
 }
@@ -236,7 +236,7 @@ impl Node {
         }
     }
 
-    /// Writes the hints that were waiting for a copy to open.
+    /// Writes the hints that were waiting for the partition's local replica to open.
     pub(super) fn take_hints(&mut self, now: Time, partition: u16) {
         let waits = |operation: &Operation| {
             operation.partition == partition && matches!(operation.what, OperationKind::Hint)
@@ -244,7 +244,7 @@ impl Node {
         let ids = self.operations.iter().filter(|(_, operation)| waits(operation));
         for id in ids.map(|(id, _)| *id).collect::<Vec<_>>() {
             let Some(operation) = self.operations.remove(&id) else { continue };
-            // A frozen copy accepts nothing, so the user's write fails.
+            // A frozen replica accepts no writes, so the user's write fails.
             if self.is_frozen(SpaceIndex::of(partition)) {
                 continue;
             }

@@ -118,7 +118,7 @@ fn what_a_validator_says_last_counts_and_can_not_be_said_for_it_again() {
     assert_eq!(all.vote(1, expel(3)), Ok(None));
     assert_eq!(all.cast(first), Err(BallotError::Older));
     assert_eq!(all.election.motions(), [expel(3)]);
-    // The ballot counts neither in a later epoch, nor before that epoch has started.
+    // A ballot cast after the decision is rejected, both before and after the next epoch starts.
     assert_eq!(all.vote(2, expel(3)), Ok(None));
     let late = all.ballot(3, expel(1));
     assert_eq!(all.vote(4, expel(3)), Ok(Some(set([1, 2, 4]))));
@@ -153,7 +153,7 @@ fn what_makes_no_sense_or_was_not_signed_is_refused() {
     assert_eq!(ballot.verify(&other), Err(BallotError::Signature), "it is of another group");
     let forged = Ballot { motion: elect(3), ..ballot };
     assert_eq!(alone.cast(forged), Err(BallotError::Signature));
-    // A validator's stake changes without its vote.
+    // Changing an existing validator's stake needs no separate consent.
     let heavy = Motion { leaves: None, comes: Some(Validator { stake: 5, ..validator(1) }) };
     assert_eq!(alone.vote(1, heavy).unwrap().unwrap().total(), 5);
 }

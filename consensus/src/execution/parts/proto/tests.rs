@@ -49,7 +49,7 @@ fn an_altered_part_is_refused_or_of_another_command() {
     }
 }
 
-/// Returns the first part of two, with a valid proof, whatever its lengths.
+/// Builds the first of two parts, with a valid Merkle proof even if the given lengths are invalid.
 fn forged(command_len: usize, data_len: usize) -> Vec<u8> {
     let data = command(data_len);
     let leaves = [merkle::leaf_hash(&data); 2];

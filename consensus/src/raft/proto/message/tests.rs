@@ -49,7 +49,7 @@ fn encode<T>(value: &T, write: fn(&T, &mut Writer)) -> Vec<u8> {
     writer.finish()
 }
 
-/// Checks that a value is read as it was written, and that no torn copy is read at all.
+/// Checks that a value round-trips, and that every truncated encoding is rejected.
 fn round_trip<T: Debug + PartialEq>(
     value: T,
     write: fn(&T, &mut Writer),

@@ -13,9 +13,11 @@ use crate::raft::proto::{
 };
 
 impl Raft {
-    /// Draws a new timeout for every wait: two replicas with the same fixed one could tie forever.
+    /// Picks a new random election timeout on every reset: two replicas with the same fixed timeout
+    /// could split the vote forever.
     pub(super) fn reset_election_timer(&mut self) {
-        // SplitMix64 at the position of the clock, so that no generator state has to be kept.
+        // SplitMix64 with the current time as its counter, so that no generator state has to be
+        // kept.
         let step = self.now.as_micros().wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let bits = self.seed.wrapping_add(step);
         let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -34,7 +36,8 @@ impl Raft {
     }
 
     pub(super) fn step_down(&mut self) {
-        // Others keep their timer, or a candidate that cannot win would delay one that can.
+        // Only a former leader resets its timer. If all replicas did, a candidate that cannot win
+        // would delay one that can.
         if matches!(self.state, State::Leader(_)) {
             self.reset_election_timer();
         }
@@ -42,7 +45,7 @@ impl Raft {
     }
 
     /// Accepts the sender of a message as the leader of this term. Returns `false` if this replica
-    /// leads itself, which only a faulty sender can cause.
+    /// is itself the leader, which can only happen if the sender is faulty.
     pub(super) fn follow(&mut self, leader: ReplicaId) -> bool {
         if matches!(self.state, State::Leader(_)) {
             return false;
@@ -52,8 +55,8 @@ impl Raft {
         true
     }
 
-    /// Whether requests for votes are ignored, so that a replica that was cut off or removed cannot
-    /// depose a working leader.
+    /// Whether this replica has a live leader. If so, it ignores vote requests, so that a
+    /// partitioned or removed replica cannot depose a working leader.
     pub(super) fn has_live_leader(&self) -> bool {
         match self.state {
             State::Leader(_) => true,
@@ -62,8 +65,8 @@ impl Raft {
         }
     }
 
-    /// Whether this replica may campaign. A replica whose removal is uncommitted may have the only
-    /// log that can win (section 4.2.2).
+    /// Whether this replica may campaign. It may do so while its own removal is uncommitted, since
+    /// it could be the only replica whose log is recent enough to win (section 4.2.2).
     pub(super) fn may_campaign(&self) -> bool {
         let is_voter = |index| self.log.membership_at(index).1.voters.contains(&self.me);
         is_voter(u64::MAX) || is_voter(self.commit)
@@ -73,7 +76,8 @@ impl Raft {
         self.reset_election_timer();
         self.state = State::Follower { leader: None };
         self.announce();
-        // A replica whose disk is stuck could raise the term, but never lead.
+        // Don't campaign with a stalled disk: the replica would raise the term, but could never
+        // lead.
         if self.may_campaign() && !self.disk.is_stalled(self.now, self.config.election) {
             self.state = State::PreCandidate { votes: BTreeSet::new() };
             for voter in self.other_voters() {
@@ -111,7 +115,7 @@ impl Raft {
         self.send_when_synced(self.me, Body::VoteGranted);
     }
 
-    /// Considers a candidate. Learners vote too, as they may not know yet that they were promoted.
+    /// Handles a vote request. Learners vote too, as they may not know yet that they were promoted.
     pub(super) fn on_vote(&mut self, from: ReplicaId, last: LogId) {
         let is_free = self.hard.vote.is_none_or(|vote| vote == from);
         if is_free && last >= self.log.last() {
@@ -145,8 +149,8 @@ impl Raft {
         self.schedule_heartbeat();
     }
 
-    /// Steps down without a quorum, and hands over if the disk is stuck. Returns whether this
-    /// replica still leads.
+    /// Steps down if a quorum has not responded recently, and transfers leadership if the local
+    /// disk is stalled. Returns whether this replica is still the leader.
     pub(super) fn check_leadership(&mut self) -> bool {
         let State::Leader(leader) = &mut self.state else { return false };
         let (now, timeout) = (self.now, 2 * self.config.election);
@@ -163,7 +167,7 @@ impl Raft {
         true
     }
 
-    /// Hands the leadership to the active voter with the longest log, if that log is complete.
+    /// Transfers leadership to the active voter with the longest log, if that voter has caught up.
     pub(super) fn transfer_to_best(&mut self) {
         let State::Leader(leader) = &self.state else { return };
         let voters = self.other_voters().into_iter().filter(|id| self.has_caught_up(id));
@@ -173,7 +177,8 @@ impl Raft {
         }
     }
 
-    /// Stops taking proposals until `to` has taken over, or an election timeout has passed.
+    /// Starts a leadership transfer. No proposals are accepted until `to` has taken over, or an
+    /// election timeout has passed.
     pub(super) fn transfer(&mut self, to: ReplicaId) {
         let is_fit = self.other_voters().contains(&to) && self.is_active(&to);
         let State::Leader(leader) = &mut self.state else { return };
@@ -183,7 +188,7 @@ impl Raft {
         self.continue_transfer(to);
     }
 
-    /// Tells a follower to take over, if it is the chosen one and has the whole log.
+    /// Tells a follower to take over, if it is the target of the transfer and has the whole log.
     pub(super) fn continue_transfer(&mut self, to: ReplicaId) {
         let State::Leader(leader) = &self.state else { return };
         let matched = leader.followers.get(&to).map(|it| it.matched);

@@ -18,7 +18,7 @@ pub(super) struct Disk {
     pub(super) durable: u64,
     /// The serial of the last sync requested.
     serial: u64,
-    /// The writes since then, if there are any.
+    /// The writes made since the last sync request, if any.
     open: Option<Unsynced>,
     /// The requested syncs, oldest first.
     syncing: VecDeque<Unsynced>,
@@ -29,9 +29,9 @@ pub(super) struct Disk {
 struct Unsynced {
     serial: u64,
     since: Time,
-    /// The index through which they complete the current log.
+    /// The index up to which the current log is durable once this sync completes.
     last: u64,
-    /// The messages that promise them.
+    /// The messages held back until these writes are durable.
     held: Vec<(ReplicaId, Message)>,
 }
 
@@ -88,8 +88,8 @@ impl Raft {
         let Some(unsynced) = self.disk.open.as_mut().or(self.disk.syncing.back_mut()) else {
             return self.release(to, message);
         };
-        // One acknowledgement covers the earlier ones, which bounds the messages queued behind a
-        // stuck disk.
+        // An acknowledgement replaces earlier ones to the same peer, which bounds the messages
+        // queued while the disk is stalled.
         let same = unsynced.held.iter_mut().filter(|(peer, _)| *peer == to);
         for (_, held) in same.filter(|(_, held)| held.term == message.term) {
             match (&mut held.body, &message.body) {
@@ -130,8 +130,9 @@ impl Raft {
 
     /// Installs a snapshot, unless the log already has its entries.
     ///
-    /// The source's term is adopted first. An earlier leader may lack entries that the snapshot
-    /// shows to be committed, and must not have its own acknowledged in their place.
+    /// The term of the snapshot's source is adopted first. A leader of an earlier term may lack
+    /// entries that are committed in the snapshot, and this replica must not acknowledge that
+    /// leader's conflicting entries.
     pub(super) fn on_snapshot(&mut self, term: u64, base: Base) {
         self.observe_term(term);
         if base.last.index <= self.commit || matches!(self.state, State::Leader(_)) {
@@ -140,7 +141,8 @@ impl Raft {
         if self.log.contains(base.last) {
             return self.commit_through(base.last.index);
         }
-        // Afterwards this replica would take itself for a joiner, and undo its own removal.
+        // If the snapshot no longer lists this replica, stop. After installing it, the replica
+        // would look like a new node and ask to join, undoing its own removal.
         let was_member = self.log.membership_at(self.commit).1.contains(&self.me);
         if was_member && !base.membership.contains(&self.me) {
             return self.outputs.push_back(Output::Removed);

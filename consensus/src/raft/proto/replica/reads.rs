@@ -3,7 +3,7 @@
 use super::{Output, Raft, State};
 use crate::raft::proto::{membership::ReplicaId, message::Body};
 
-/// The maximum reads awaiting confirmation. Each represents one member's batch of reads.
+/// The maximum number of reads awaiting confirmation. Each represents one member's batch of reads.
 const MAX_READS: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -17,8 +17,9 @@ pub(super) struct PendingRead {
 impl Raft {
     pub(super) fn on_read_index(&mut self, from: ReplicaId, term: u64, id: u64) {
         let State::Leader(leader) = &mut self.state else { return };
-        // A request of this term confirms the leader as a heartbeat's reply would: its sender was
-        // still in the term when the read began. Among three voters that saves the round.
+        // A read request with the current term counts as a heartbeat acknowledgement from its
+        // sender, which was still in this term when the read began. With three voters, this saves
+        // the heartbeat round.
         let confirms = |id: &ReplicaId| *id == self.me || (*id == from && term == self.hard.term);
         if self.log.membership().has_quorum(confirms) && self.commit >= leader.first {
             self.answer_read(from, id);
@@ -27,7 +28,8 @@ impl Raft {
         }
     }
 
-    /// Answers the reads for which a majority has confirmed this leader.
+    /// Answers the pending reads for which a majority has confirmed that this replica is still the
+    /// leader.
     pub(super) fn serve_reads(&mut self) {
         let State::Leader(leader) = &self.state else { return };
         let Some(newest) = leader.reads.back() else { return };
@@ -35,7 +37,7 @@ impl Raft {
             self.start_round(false);
         }
         let State::Leader(leader) = &mut self.state else { return };
-        // Until it has committed an entry of its own, a leader may not know the commit index.
+        // Until a leader has committed an entry of its own term, it may not know the commit index.
         if self.commit < leader.first {
             return;
         }

@@ -14,7 +14,8 @@ use crate::raft::proto::{
 };
 
 impl Raft {
-    /// Asks the other members whether this replica, which hears no leader, is still one of them.
+    /// Asks the other members whether this replica is still a member. Called when it has no contact
+    /// with a leader.
     pub(super) fn announce(&mut self) {
         let is_member = self.log.membership_at(self.commit).1.contains(&self.me);
         let member_at = if is_member { self.commit } else { 0 };
@@ -27,7 +28,7 @@ impl Raft {
 
     pub(super) fn on_join(&mut self, from: ReplicaId, replica: ReplicaId, member_at: u64) {
         if !matches!(self.state, State::Leader(_)) {
-            // Forward it once only.
+            // Forward the request to the leader, unless it has already been forwarded.
             if from == replica {
                 self.request(Body::Join { replica, member_at });
             }
@@ -59,7 +60,7 @@ impl Raft {
             return;
         }
         // Promote a replacement before removing a healthy voter, even if the replacement lags. With
-        // one voter fewer, the group would halt if another has died but still seems active.
+        // one voter fewer, the group would halt if another voter has died but still seems active.
         let is_needed = membership.voters.len() <= usize::from(membership.target);
         let is_working = membership.voters.contains(&id) && self.may_be_up(&id);
         if is_working && is_needed && membership.learners.iter().any(|id| self.may_be_up(id)) {
@@ -71,7 +72,8 @@ impl Raft {
         self.change_to(membership.without(&id));
     }
 
-    /// Removes a former incarnation of a member, or else fills a vacancy.
+    /// Removes a former incarnation of a member, or else promotes a learner if the group needs a
+    /// voter.
     pub(super) fn maintain_membership(&mut self) {
         let membership = Arc::clone(self.log.membership());
         if let Some(old) = membership.members().find(|id| self.is_superseded(id)) {
@@ -81,8 +83,9 @@ impl Raft {
         }
     }
 
-    /// Whether a silent member's node has since run as another member. Being active does not prove
-    /// that: a former incarnation still seems active until its successor replies.
+    /// Whether `old` is inactive and its node has since run under another incarnation. It isn't
+    /// enough that the other incarnation seems active: a former incarnation also does until its
+    /// successor replies.
     fn is_superseded(&self, old: &ReplicaId) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let Some(progress) = leader.followers.get(old) else { return false };
@@ -104,16 +107,18 @@ impl Raft {
         self.change_to(next);
     }
 
-    /// Whether a change may start. The last must be committed, and so must an entry of this term:
-    /// otherwise an earlier leader's uncommitted change could still come back, with a majority that
-    /// does not overlap this one's (Ongaro, raft-dev, 10 July 2015).
+    /// Whether a membership change may start. The previous change must be committed, and so must an
+    /// entry of this term. Otherwise an earlier leader's uncommitted change could still take
+    /// effect, with a majority that does not overlap the majority of this change (Ongaro, raft-dev,
+    /// 10 July 2015).
     fn may_change(&self) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let is_settled = self.log.membership_at(u64::MAX).0 <= self.commit;
         is_settled && self.commit >= leader.first && leader.transfer.is_none()
     }
 
-    /// Appends a membership, unless that is not allowed now or would halt the group.
+    /// Appends a membership change, unless no change may start yet or this one would halt the
+    /// group.
     fn change_to(&mut self, next: Membership) {
         if !self.may_change() || !next.has_quorum(|id| self.is_active(id)) {
             return;
@@ -148,7 +153,7 @@ impl Raft {
         }
     }
 
-    /// Makes the leader's followers those of the latest membership, and probes new ones.
+    /// Updates the leader's followers to match the latest membership, and probes the new ones.
     pub(super) fn track_members(&mut self) {
         let State::Leader(leader) = &mut self.state else { return };
         let membership = self.log.membership();
@@ -171,13 +176,13 @@ impl Raft {
         *id == self.me || heard.is_some_and(|heard| self.now <= heard + self.config.election)
     }
 
-    /// Whether a member is active, or this leader is too new to know.
+    /// Whether a member is active, or this leader was elected too recently to know.
     fn may_be_up(&self, id: &ReplicaId) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         self.is_active(id) || self.now <= leader.since + self.config.election
     }
 
-    /// Whether an active follower has all that was committed at the last heartbeat.
+    /// Whether a follower is active and has all entries that were committed at the last heartbeat.
     pub(super) fn has_caught_up(&self, id: &ReplicaId) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let matched = leader.followers.get(id).map_or(0, |progress| progress.matched);

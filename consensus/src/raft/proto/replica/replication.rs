@@ -11,7 +11,7 @@ use crate::raft::proto::{
     progress::Progress,
 };
 
-/// Returns the message that asks whether a follower has the entry before its next one.
+/// Returns the probe message, which asks whether a follower has the entry before `progress.next`.
 pub(super) fn probe(log: &Log, progress: &Progress, commit: u64) -> Body {
     match log.id(progress.next - 1) {
         Some(prev) => Body::Append { prev, entries: Vec::new(), commit },
@@ -19,7 +19,7 @@ pub(super) fn probe(log: &Log, progress: &Progress, commit: u64) -> Body {
     }
 }
 
-/// Returns an append with a follower's next entries, if there are any that it can use.
+/// Returns an append with the next entries for a follower, if any can be sent.
 fn next_append(log: &Log, progress: &mut Progress, commit: u64, config: &Config) -> Option<Body> {
     let prev = log.id(progress.next - 1)?;
     let (mut entries, mut bytes) = (Vec::new(), 0);
@@ -47,7 +47,7 @@ impl Raft {
     }
 
     /// Sets the timer to the next multiple of the interval, so that the heartbeats of all groups on
-    /// a node travel together.
+    /// a node are sent together.
     pub(super) fn schedule_heartbeat(&mut self) {
         let interval = u64::try_from(self.config.heartbeat.as_micros()).unwrap_or(u64::MAX);
         let late = self.now.as_micros().checked_rem(interval).unwrap_or(0);
@@ -137,7 +137,8 @@ impl Raft {
         let Some(progress) = self.hear(&from).filter(|it| it.is_rejected_by(prev)) else { return };
         let before = (progress.is_probing, progress.next);
         progress.probe(common.min(prev.saturating_sub(1)));
-        // A follower that contradicts its own acknowledgement would reject forever.
+        // Probe again only if the probe position changed: a follower that contradicts its own
+        // acknowledgement would otherwise reject probes in an endless loop.
         if before != (true, progress.next) {
             let progress = progress.clone();
             self.send(from, probe(&self.log, &progress, self.commit));
@@ -145,7 +146,7 @@ impl Raft {
     }
 
     /// Commits the entries that a majority has on disk. Entries of earlier terms are committed only
-    /// with one of this term (section 3.6.2).
+    /// together with an entry of this term (section 3.6.2).
     pub(super) fn advance_commit(&mut self) {
         let State::Leader(leader) = &self.state else { return };
         let matched = |id: &ReplicaId| match leader.followers.get(id) {
@@ -178,7 +179,7 @@ impl Raft {
         entries: Vec<Entry>,
         commit: u64,
     ) {
-        // Committed entries are the same in every later leader's log, even if compacted here.
+        // A committed entry always matches the leader's log, even if this replica has compacted it.
         if prev.index > self.commit && !self.log.contains(prev) {
             let hint = self.log.last_at_most(prev).unwrap_or_else(|| self.committed());
             return self.send(leader, Body::Rejected { prev: prev.index, hint });

@@ -1,6 +1,6 @@
-//! Scripted tests, and the network in memory that they run on.
+//! Scripted tests, and the in-memory network that they run on.
 //!
-//! The topics are those of the integration tests of raft-rs.
+//! The topics follow the integration tests of raft-rs.
 //!
 //! | topic | file |
 //! |---|---|
@@ -104,9 +104,9 @@ struct Node {
     disk: Stored,
     /// The writes, applied entries and syncs that have not reached the disk.
     tail: VecDeque<Output>,
-    /// Whether syncs complete only by `Net::sync`.
+    /// Whether syncs complete only when the test calls `Net::sync`.
     is_slow: bool,
-    /// The reads, requests for snapshots and removals.
+    /// The outputs that report reads, snapshot requests and removals.
     events: Vec<Output>,
 }
 
@@ -117,7 +117,7 @@ struct Net {
     now: Time,
     flying: VecDeque<(usize, usize, Message)>,
     isolated: BTreeSet<usize>,
-    /// The entries that anyone has applied.
+    /// The entries applied by any replica, by index.
     chosen: BTreeMap<u64, Entry>,
 }
 
@@ -210,7 +210,8 @@ impl Net {
         }
     }
 
-    /// Delivers messages and completes syncs until nothing is left. Drops what `passes` refuses.
+    /// Delivers messages and completes syncs until nothing is left. Drops messages for which
+    /// `passes` returns `false`.
     fn settle_with(&mut self, mut passes: impl FnMut(usize, usize, &Body) -> bool) {
         self.sync_all();
         for _ in 0..10_000 {
@@ -228,7 +229,7 @@ impl Net {
         self.settle_with(|_, _, _| true);
     }
 
-    /// Gives a replica an input, and lets all consequences happen.
+    /// Gives a replica an input, and runs the network until it is idle.
     fn ask(&mut self, n: usize, input: Input) {
         self.input(n, input);
         self.settle();
@@ -243,14 +244,15 @@ impl Net {
         self.flying.drain(..).filter(|(_, to, _)| *to == n).map(|(.., it)| it.body).collect()
     }
 
-    /// Delivers a made-up message, and returns what its sender gets in reply.
+    /// Injects a message, and returns the replies to its sender.
     fn tell(&mut self, from: usize, to: usize, term: u64, body: Body) -> Vec<Body> {
         self.input(to, Input::Message { from: id(from), message: Message { term, body } });
         self.sync_all();
         self.take(from)
     }
 
-    /// Lets so much time pass that no leader is live, and fires one replica's timer only.
+    /// Advances the clock until no replica considers a leader alive, and fires the timer of replica
+    /// `n` only.
     fn time_out(&mut self, n: usize) {
         self.now = self.now + 2 * ELECTION;
         self.input(n, Input::Timeout);
@@ -262,13 +264,13 @@ impl Net {
         assert_eq!(self[n].role(), Role::Leader);
     }
 
-    /// Fires a leader's timer only.
+    /// Fires the heartbeat timer of leader `n`, and no other timer.
     fn beat(&mut self, n: usize) {
         self.now = self.now + HEARTBEAT;
         self.input(n, Input::Timeout);
     }
 
-    /// Lets time pass for all.
+    /// Advances time on all replicas.
     fn run(&mut self, duration: Duration) {
         let end = self.now + duration;
         while self.now < end {
@@ -278,7 +280,7 @@ impl Net {
         }
     }
 
-    /// Cuts these replicas off from the others, and mends all earlier cuts.
+    /// Partitions these replicas from the others, and heals all earlier partitions.
     fn isolate(&mut self, side: &[usize]) {
         self.isolated = side.iter().copied().collect();
     }
@@ -314,7 +316,7 @@ impl std::ops::Index<usize> for Net {
     }
 }
 
-/// Returns a proposal that weighs 100 bytes in the log.
+/// Returns a proposal that counts as 100 bytes in the log.
 fn proposal() -> Input {
     Input::Propose([7; 36].into())
 }
@@ -327,7 +329,7 @@ const fn vote(last: LogId) -> Body {
     Body::Vote { last, is_transfer: false }
 }
 
-/// Lets an election through, but nothing that its winner sends.
+/// A filter that delivers election messages, but drops everything that the new leader sends.
 const fn only_votes(_: usize, _: usize, body: &Body) -> bool {
     use Body::{PreVote, PreVoteGranted, Stale, Vote, VoteGranted};
     matches!(body, PreVote { .. } | PreVoteGranted | Vote { .. } | VoteGranted | Stale)

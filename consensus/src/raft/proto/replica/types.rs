@@ -17,7 +17,7 @@ pub struct HardState {
     pub vote: Option<ReplicaId>,
 }
 
-/// The contents of a replica's disk. The default is that of a replica that is yet to join.
+/// The contents of a replica's disk. The default value describes a replica that has yet to join.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Stored {
     /// The term and vote.
@@ -44,8 +44,8 @@ pub enum StoredError {
 }
 
 impl Stored {
-    /// Checks that the parts fit together. A replica must not be started from state that fails this
-    /// check.
+    /// Checks that the stored state is consistent. A replica must not be started from state that
+    /// fails this check.
     pub fn check(&self) -> Result<(), StoredError> {
         let (base, last) = (self.log.base().last, self.log.last());
         let terms = (base.index..=last.index).filter_map(|index| Some(self.log.id(index)?.term));
@@ -73,27 +73,27 @@ impl Stored {
     }
 }
 
-/// A replica's part in the current term.
+/// A replica's role in the current term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// It follows a leader, or waits for one. Learners are always followers.
+    /// The replica follows a leader, or waits for one. Learners are always followers.
     Follower,
-    /// It asks whether it could win an election.
+    /// The replica is collecting pre-votes, to learn whether it could win an election.
     PreCandidate,
-    /// It asks for votes.
+    /// The replica is collecting votes.
     Candidate,
     /// It leads.
     Leader,
 }
 
-/// A leader's report on another member.
+/// The replication progress of a member, as seen by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replication {
     /// The member.
     pub id: ReplicaId,
-    /// The index through which it has the log on disk.
+    /// The index up to which the member has synced the log.
     pub matched: u64,
-    /// Whether it has replied within an election timeout.
+    /// Whether the member has replied within an election timeout.
     pub is_active: bool,
 }
 
@@ -114,27 +114,27 @@ pub enum Input {
     Read(u64),
     /// An operator's request.
     Change(Change),
-    /// A request that this replica hand over its leadership, if it has any.
+    /// A request to transfer leadership to another voter, if this replica is the leader.
     StepDown,
-    /// The completion of the [`Output::Sync`] with this serial, and of all before it.
+    /// The [`Output::Sync`] with this serial number has completed, as have all earlier ones.
     Synced(u64),
     /// A snapshot of another replica's state machine, ready to be [installed](Write::Install).
     Snapshot {
-        /// That replica's term, at or after the time of the snapshot.
+        /// The term of the snapshot's source, read when the snapshot was taken or later.
         term: u64,
-        /// The last entry in the snapshot, and the membership there.
+        /// The last entry in the snapshot, and the membership at that entry.
         base: Base,
     },
     /// A request to discard applied entries that are no longer worth keeping.
     Compact,
     /// The wall clock in milliseconds since 1970, with which a leader stamps new entries.
     Wall(u64),
-    /// The passing of time.
+    /// Time has passed, so a timer may be due.
     Timeout,
 }
 
-/// An action for the driver. Writes and applied entries must reach the disk in this order: a crash
-/// may lose a suffix of them, but nothing in between.
+/// An action for the driver. Writes and applied entries must reach the disk in output order: a
+/// crash may lose the most recent ones, but must not leave gaps.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output {
     /// Send a message, without waiting for the disk.
@@ -150,7 +150,7 @@ pub enum Output {
     Sync(u64),
     /// Apply a committed entry.
     Apply {
-        /// Its index: one more than the last applied or installed.
+        /// The entry's index: one more than that of the last applied entry or installed snapshot.
         index: u64,
         /// The entry.
         entry: Entry,
@@ -182,14 +182,15 @@ pub enum Write {
     },
     /// Remove these entries from the end of the log.
     Truncate(Range<u64>),
-    /// Replace the first entries by a new base.
+    /// Replace a prefix of the log with a new base.
     Compact {
         /// The new base.
         base: Base,
         /// The entries to remove.
         remove: Range<u64>,
     },
-    /// Replace the log by a new base, and the state machine by the snapshot just offered.
+    /// Replace the whole log with a new base, and the state machine's state with the snapshot just
+    /// passed in.
     Install {
         /// The new base.
         base: Base,

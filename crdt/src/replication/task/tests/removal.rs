@@ -73,7 +73,7 @@ async fn a_deletion_that_is_interrupted_goes_on_and_touches_nothing_else() {
     let mut left = side.leave(true);
     assert!(side.step().await);
     left.try_recv().unwrap().unwrap();
-    // The space is deleted once that is synced; its rows are removed later.
+    // The space counts as deleted once that commit is synced; its rows are removed later.
     let mut rows = side.rows(0);
     assert!(rows > 14 && side.unswept() == 1);
 
@@ -163,7 +163,7 @@ async fn own_feeds_of_closed_spaces_go_on_after_orderly_ends() {
     drop(side.put(b"key", 11));
     side.settle().await;
     assert_eq!((side.status().entries, side.status().feeds), (2, 1));
-    // No feed of a deleted space is continued.
+    // A deleted space's local feed is never continued.
     drop(side.leave(true));
     side.settle().await;
     assert!(side.driver.tips.is_empty());
@@ -228,7 +228,7 @@ async fn who_is_met_while_a_space_is_left_hears_nothing_of_it() {
     assert_eq!((side.rows(0), side.unswept()), (0, 0));
 }
 
-/// A partition of the test space, used as a map.
+/// The genesis of one partition, with the test space as the map's control space.
 fn part() -> Genesis {
     crate::partitioned::proto::genesis_of(&genesis(), 3)
 }

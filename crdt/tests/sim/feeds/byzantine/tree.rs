@@ -36,7 +36,8 @@ impl ByzantineWriter {
     fn sign(&mut self, now: Time, parent: Option<usize>) -> Entry {
         let mut first = self.authority.unwrap_or(Authority::Genesis);
         if self.draw.chance(0.1) {
-            // Two first entries with different authorities.
+            // Sometimes pick another grant, so that two first entries of the feed have different
+            // authorities.
             first = self.draw.pick(&self.grants).copied().unwrap_or(first);
         }
         let place = match parent {
@@ -67,8 +68,8 @@ impl ByzantineWriter {
         draft.sign(&self.key, place.expect("few numbers"), wall).expect("within the rules")
     }
 
-    /// An access operation, allowed if the node is an admin. It names a known author, and pins
-    /// received or nonexistent entries.
+    /// Returns a random access change, which is valid if the node is an admin. It targets a known
+    /// author, and pins entries that were received or don't exist.
     fn change(&mut self) -> AccessOp {
         let authors: Vec<PublicKey> = self.others.iter().map(|(id, _)| id.feed.author).collect();
         let member = self.draw.pick(&authors).copied().unwrap_or(self.key.public());
@@ -93,8 +94,8 @@ impl ByzantineWriter {
         AccessOp::Remove { member, pins, more: self.draw.chance(0.1) }
     }
 
-    /// Adds citations: usually none or a received entry, sometimes a nonexistent one, so that no
-    /// replica can accept the entry.
+    /// Adds references to other entries: usually none, or one to a received entry. Sometimes refers
+    /// to a nonexistent entry, so that no replica can accept the new entry.
     fn cite(&mut self, draft: &mut Draft) {
         if self.draw.chance(0.3)
             && let Some((id, time)) = self.draw.pick(&self.others)
@@ -109,7 +110,8 @@ impl ByzantineWriter {
         }
     }
 
-    /// A dot of a received entry, of any of its own branches, or of a nonexistent entry.
+    /// Returns a dot from a received entry, from any of this node's branches, or from a nonexistent
+    /// entry.
     fn dot(&mut self) -> Dot {
         let index = u32::try_from(self.draw.below(4)).expect("few");
         match self.draw.below(4) {
@@ -164,7 +166,7 @@ impl ByzantineWriter {
         self.flood.sort_by_key(|entry| std::cmp::Reverse(entry.header().hash()));
     }
 
-    /// Offers as much of the flood as each peer may be sent.
+    /// Offers each peer as many flood entries as flow control allows.
     pub(super) fn send_flood(&mut self) {
         let most = self.flood.len().div_ceil(FLOOD_DIVISOR) as u64;
         for to in self.peers.keys().copied().collect::<Vec<_>>() {

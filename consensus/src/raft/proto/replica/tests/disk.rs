@@ -17,7 +17,7 @@ fn promises_wait_for_the_sync_and_other_replies_do_not() {
         (heartbeat, Body::HeartbeatAck { round: 1 }, false),
     ] {
         let mut net = slow();
-        // The repetition writes nothing, but promises the same.
+        // A repeated request causes no write, but its reply depends on the same unsynced write.
         let early = [net.tell(1, 0, 1, request.clone()), net.tell(1, 0, 1, request)].concat();
         net.sync(0);
         let expected = if waits { (vec![], vec![reply]) } else { (vec![reply; 2], vec![]) };

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Starts an empty replica on a node, and has it ask a member to join.
+/// Starts an empty replica on a node, which sends a join request to the member `contact`.
 fn join(net: &mut Net, node: usize, contact: usize) -> usize {
     let n = net.nodes.len();
     let replica = ReplicaId { node: id(node).node, ..id(n) };
@@ -90,7 +90,8 @@ fn a_change_waits_for_the_one_before() {
     assert_eq!(net.members(0)[0], [0, 1, 2]);
 }
 
-/// Otherwise {0, 1} could commit this change, and {2, 3} an earlier leader's removal of replica 0.
+/// Otherwise replicas {0, 1} could commit this change, while replicas {2, 3} commit an earlier
+/// leader's removal of replica 0.
 #[test]
 fn a_change_waits_for_an_entry_of_the_leaders_term() {
     let mut net = Net::led(4);

@@ -39,7 +39,8 @@ fn a_follower_keeps_what_agrees_and_replaces_what_conflicts() {
         (append(at(2, 3), &[3], 9), acked(4), &[1, 2, 2, 3], 4),
         (append(at(1, 1), &[3], 2), acked(2), &[1, 3], 2),
         (append(at(0, 0), &[1, 2, 3], 0), acked(3), &[1, 2, 3], 0),
-        // A late append removes nothing, and vouches for nothing beyond its end.
+        // A delayed append truncates nothing, and neither acknowledges nor commits entries beyond
+        // its last one.
         (append(at(0, 0), &[1], 3), acked(1), &[1, 2, 2], 1),
         (append(at(2, 2), &[], 3), acked(2), &[1, 2, 2], 2),
         (append(at(3, 3), &[3], 3), rejected(3, at(2, 3)), &[1, 2, 2], 0),

@@ -40,7 +40,7 @@ fn a_follower_behind_the_base_gets_no_entries_until_it_has_fetched_a_snapshot() 
     net.ask(0, Input::Compact);
     net.isolate(&[]);
     net.run(3 * HEARTBEAT);
-    // The request is repeated, so a failed fetch needs no report.
+    // The replica repeats the request, so the driver need not report a failed fetch.
     assert_eq!(net.events(2)[..2], [Output::FetchSnapshot(id(0)), Output::FetchSnapshot(id(0))]);
     net.propose(0);
     assert_eq!(net.terms(2), [1]);
@@ -110,7 +110,7 @@ fn a_snapshot_brings_its_membership() {
     }
 }
 
-/// Replica 2 won term 1 with the votes of 3 and 4, and has since removed them.
+/// Replica 2 won term 1 with the votes of replicas 3 and 4, and has since removed both.
 #[test]
 fn a_candidate_does_not_count_its_votes_by_the_membership_of_a_snapshot() {
     let mut net = Net::with_logs(&[&[][..]; 5]);
