@@ -35,7 +35,7 @@ pub enum Preset {
     Lan,
     /// The open Internet.
     Internet,
-    /// The open Internet, and a closed mesh.
+    /// Like `Internet`, but the node refuses to start unless the mesh is closed.
     Closed,
 }
 
@@ -45,7 +45,7 @@ impl Preset {
         matches!(self, Self::Internet | Self::Closed)
     }
 
-    /// Whether an open mesh is refused.
+    /// Whether this preset requires a closed mesh.
     pub(crate) fn needs_closed(self) -> bool {
         self == Self::Closed
     }
@@ -56,7 +56,7 @@ impl Preset {
 pub struct Roles {
     /// Relays connections for nodes that can't be reached (libp2p circuit relay v2).
     pub relay: bool,
-    /// Maintains a list of nodes by namespace (libp2p rendezvous).
+    /// Acts as a libp2p rendezvous server, where nodes register under a namespace.
     pub rendezvous: bool,
 }
 
@@ -80,10 +80,10 @@ pub struct Limits {
     pub max_pending: u32,
     /// Number of connected peers that the dialer aims for; more may connect inbound.
     pub target_peers: usize,
-    /// Resident memory of the process, in bytes, above which no connection is dialed or accepted.
-    /// Existing connections are bounded per connection and protocol regardless of this setting.
-    /// QUIC windows shrink so that all connections fit in a quarter of the limit, so a low limit
-    /// with many connections slows long-distance transfers.
+    /// Limit on the process's resident memory, in bytes. Above it, no connection is dialed or
+    /// accepted. The memory of existing connections is bounded per connection and protocol,
+    /// regardless of this setting. QUIC receive windows are reduced so that all connections fit in
+    /// a quarter of the limit, so a low limit with many connections slows long-distance transfers.
     pub max_memory: Option<usize>,
     /// Maximum topics joined at a time. Gossipsub announces them all in one message.
     pub max_topics: usize,
@@ -162,8 +162,8 @@ pub struct Config {
     pub relays: Vec<Multiaddr>,
     /// Services that the node provides to peers.
     pub roles: Roles,
-    /// Whether an Internet node automatically acts as a relay once it is directly reachable: at
-    /// most 1,024 connections and 64 per peer, each limited to an hour and 1 GiB.
+    /// Whether an Internet node automatically acts as a relay once it is directly reachable. It
+    /// then relays at most 1,024 connections, or 64 per peer, each for at most an hour and 1 GiB.
     pub relay_when_public: bool,
     /// The program name and version advertised to peers. At most 64 bytes.
     pub agent: String,
@@ -245,8 +245,9 @@ impl Config {
         }
     }
 
-    /// Validates the settings. [`Builder::spawn`](crate::Builder::spawn) calls this first; a
-    /// program that loads settings can call it earlier, to report where the invalid one came from.
+    /// Validates the settings. [`Builder::spawn`](crate::Builder::spawn) calls this first. A
+    /// program that loads settings can call it earlier, to report where an invalid setting came
+    /// from.
     ///
     /// | field | requirement |
     /// |---|---|

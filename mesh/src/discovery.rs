@@ -1,8 +1,8 @@
 //! Peer discovery: many sources, one dialer.
 //!
-//! Seed addresses, mDNS, Kademlia, DNS, rendezvous, the roster's cards and the persisted address
-//! book run concurrently and only supply candidate addresses. The [`dialer`](dialer::Dialer) alone
-//! decides which peers to dial and when.
+//! The sources are seed addresses, mDNS, Kademlia, DNS, rendezvous, the addresses that members
+//! advertise, and the persisted address book. They run concurrently and only supply candidate
+//! addresses. The [`dialer`](dialer::Dialer) alone decides which peers to dial and when.
 
 pub(crate) mod address_book;
 pub(crate) mod dialer;
@@ -107,9 +107,9 @@ pub(crate) fn relay(address: &Multiaddr) -> Option<PeerId> {
     None
 }
 
-/// Reduces a peer's relayed addresses to one per relay. A dial tries all addresses, and each uses
-/// one of the few circuits that a relay grants a node. The choice is deterministic and prefers TCP,
-/// which works on every network.
+/// Reduces a peer's relayed addresses to one per relay. A dial tries all addresses, and each
+/// address uses up one of the few circuits that a relay grants a node. The choice is deterministic
+/// and prefers TCP, which works on every network.
 pub(crate) fn one_per_relay(addresses: impl IntoIterator<Item = Multiaddr>) -> Vec<Multiaddr> {
     let mut addresses: Vec<Multiaddr> = addresses.into_iter().collect();
     addresses.sort_unstable();

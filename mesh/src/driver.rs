@@ -56,7 +56,7 @@ pub(crate) enum Command {
         peer: PublicKey,
         ahead: i64,
     },
-    /// Reports a member's card, which may already be known.
+    /// Reports a member's signed description of itself, which may already be known.
     Card {
         peer: PublicKey,
         incarnation: u64,
@@ -125,7 +125,7 @@ pub(crate) async fn flush(
     Ok(())
 }
 
-/// One of the node's own topics, which carry byte strings for the features below pubsub.
+/// An internal topic. Internal topics carry raw bytes for the services and blobs features.
 pub(crate) struct InternalTopic {
     pub(crate) publish: Publisher,
     /// Ends when the node stops.

@@ -55,7 +55,7 @@ pub fn load(path: &Path) -> Result<SecretKey, IdentityError> {
     })
 }
 
-/// Rejects a world-readable key file. Windows has no modes; there the file gets its access list
+/// Rejects a world-readable key file. Windows has no file modes, so there the file's ACL is set
 /// when it is saved.
 #[cfg(unix)]
 fn check_mode(file: &File, path: &Path) -> Result<(), IdentityError> {
@@ -65,7 +65,8 @@ fn check_mode(file: &File, path: &Path) -> Result<(), IdentityError> {
     if mode & 0o007 != 0 {
         return Err(IdentityError::Mode { path: path.to_path_buf(), mode });
     }
-    // Mounting a volume may grant a group access to all its files, on every mount.
+    // A volume mount may make all files group-accessible again on every mount, so fix the mode
+    // instead of failing.
     if mode & 0o070 != 0 && file.set_permissions(Permissions::from_mode(0o600)).is_ok() {
         let path = path.display();
         tracing::warn!(%path, "key file was accessible to its group: changed its mode to 600");

@@ -38,7 +38,7 @@
 //! - [`Member`], [`MemberEvents`]: membership.
 //! - [`NetworkStatus`] and [`MetricsRegistry`]: monitoring.
 //! - [`identity`]: key files.
-//! - [`memory`]: bounding requests and responses by the memory that the process has.
+//! - [`memory`]: limits on the memory used for requests and responses.
 //! - [`access`]: closed meshes, where only members connect.
 //! - [`proto`]: the protocols as pure state machines, and their wire formats.
 //!
@@ -54,8 +54,8 @@
 //!
 //! # Source layout
 //!
-//! A module imports only from the rows before its own. Within a feature, `proto` is the pure
-//! protocol with its wire format, and `task` is the driver that runs it.
+//! A module imports only from modules in earlier rows of the table. Within a feature, `proto` is
+//! the pure protocol with its wire format, and `task` is the driver that runs it.
 //!
 //! | module | job |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! The link: one-shot frames between neighbours, multiplexing the messages of all features.
+//! The link protocol: single frames sent directly between connected peers. It carries the messages
+//! of all features.
 
 pub mod proto;
 

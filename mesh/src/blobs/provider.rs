@@ -75,12 +75,13 @@ struct ProviderStream {
     framed: Framed,
     asks: VecDeque<PendingRequest>,
     pieces: VecDeque<Piece>,
-    /// Events to report, each with the number of earlier pieces that must be verified first.
+    /// Events to report, each with the number of pieces that must be verified before it is
+    /// reported.
     events: VecDeque<(u64, Input)>,
     /// The numbers of pieces queued for verification and verified so far.
     received: u64,
     verified: u64,
-    /// The download, opened with the size that this provider claims.
+    /// The download in the store, opened with the blob size that this provider claims.
     download: Option<Download>,
     is_closed: bool,
 }
@@ -104,7 +105,7 @@ pub(super) async fn run(
     run_on(Box::new(stream), parts, peer, number, queue).await;
 }
 
-/// Runs on an open stream.
+/// Runs the protocol on a stream that is already open.
 async fn run_on(
     pipe: Box<dyn Pipe>,
     parts: Parts,
@@ -169,7 +170,8 @@ impl ProviderStream {
         }
     }
 
-    /// Sends the events that await no piece. Returns false if the receiver or stream is gone.
+    /// Sends the events that aren't waiting for a piece to be verified. Returns false if the
+    /// receiver or the stream is gone.
     async fn flush_events(&mut self) -> bool {
         while self.events.front().is_some_and(|(before, _)| *before <= self.verified) {
             let Some((_, event)) = self.events.pop_front() else { break };
@@ -324,7 +326,7 @@ async fn wait(
     verified.ok().map(|verified| (piece, verified))
 }
 
-/// Verifies and stores a piece under a claimed size.
+/// Verifies a piece against the blob size that the provider claims, and stores it.
 fn write(
     store: &BlobStore,
     id: BlobId,

@@ -1,5 +1,5 @@
-//! Tracks which peers recently fetched which blobs, for graceful shutdown: peers notified of a
-//! large message should have it before its author leaves.
+//! Tracks which peers recently fetched which blobs. Graceful shutdown uses this to wait until peers
+//! have fetched the large messages that this node announced.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -31,7 +31,7 @@ pub(crate) struct PullWaiter {
 pub(super) struct PullTracker {
     /// The peer and blob of each open stream.
     streams: BTreeMap<StreamId, (PublicKey, Option<BlobId>)>,
-    /// Streams closed by their peer: the record's expiry, the blob and the peer.
+    /// Streams that the peer closed, as (expiry of this entry, blob, peer).
     done: VecDeque<(Time, BlobId, PublicKey)>,
     waiter: Option<PullWaiter>,
 }

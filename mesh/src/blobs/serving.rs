@@ -12,7 +12,7 @@ use crate::streams::{
     framed::{self, Framed, IoEvent},
 };
 
-/// Capacity of a stream task's queue: more frames than the protocol ever leaves unwritten.
+/// Capacity of a stream task's queue. It exceeds the protocol's limit on unwritten frames.
 pub(super) const QUEUE: usize = 256;
 
 /// Data from the driver to write to the stream.

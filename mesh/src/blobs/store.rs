@@ -11,14 +11,15 @@
 //!    outboard in the same file.
 //! 4. **Resumable downloads.** Killing the process at any moment loses at most the group being
 //!    written. After a power loss, hashing detects the data that didn't reach the disk.
-//! 5. **A claimed size reserves and destroys nothing.** Space is reserved only for verified data. A
-//!    proved size replaces a claimed one, and stored groups are retained if they still verify.
-//! 6. **The quota holds** for everything on disk, counted in 4 KiB blocks. Space is freed by
-//!    evicting blobs that are neither pinned nor in use, as chosen by [`Eviction`]. If that
-//!    wouldn't free enough, nothing is evicted.
+//! 5. **Unverified sizes are harmless.** A size that a peer merely claims reserves no space and
+//!    evicts nothing: space is reserved only for verified data. A proved size replaces a claimed
+//!    one, and stored groups are retained if they still verify.
+//! 6. **The quota covers** everything on disk, counted in 4 KiB blocks. Space is freed by evicting
+//!    blobs that are neither pinned nor in use, as chosen by [`Eviction`]. If that wouldn't free
+//!    enough, nothing is evicted.
 //! 7. **The disk doesn't fill up** while anything can be evicted: see [`Options::reserve`].
 //!
-//! See [`folder`] for the on-disk layout and [`bitmap`] for the sync rule of downloads.
+//! See [`folder`] for the on-disk layout, and [`bitmap`] for how downloads survive a crash.
 //!
 //! Methods block on disk I/O, so call them from blocking threads. No lock is held while content is
 //! hashed, written or synced, so calls run concurrently, even for the same blob.
@@ -79,8 +80,9 @@ pub type Progress<'a> = &'a mut dyn FnMut(u64);
 pub struct Options {
     /// Maximum bytes on disk for content and outboards. Unlimited by default.
     pub quota: u64,
-    /// Bytes to leave free on the disk. Below this, new data evicts blobs that are neither pinned
-    /// nor in use. Defaults to 128 MiB, twice what the node's store needs to keep working.
+    /// Bytes to leave free on the disk. When free space falls below this, adding data evicts blobs
+    /// that are neither pinned nor in use. Defaults to 128 MiB, twice what the node's database
+    /// needs to keep working.
     pub reserve: u64,
     /// The eviction policy.
     pub eviction: Eviction,
@@ -100,9 +102,9 @@ pub enum BlobStatus {
     Absent,
     /// Some chunk groups are stored.
     Partial {
-        /// Size in bytes, as claimed.
+        /// Size in bytes, as claimed by a provider.
         size: u64,
-        /// Whether the last group is held, which proves the size.
+        /// Whether the last chunk group is stored. Verifying that group also verifies the size.
         proved: bool,
         /// Runs of stored chunk groups, ascending. After a reboot they are verified when the
         /// download resumes.
@@ -233,7 +235,8 @@ impl BlobStore {
         self.inner.index().used()
     }
 
-    /// Returns the unevictable part of [`used`](Self::used): pinned, in use or being written.
+    /// Returns the part of [`used`](Self::used) that can't be evicted: blobs that are pinned, in
+    /// use or being written.
     pub fn kept(&self) -> u64 {
         self.inner.index().kept()
     }
@@ -314,7 +317,8 @@ fn recover_part<'a>(
     Ok(Some((State::Partial(new), part)))
 }
 
-/// Derives a blob's size from its file length: content plus 64 bytes for each group but one.
+/// Derives a blob's size from its file length. The file holds the content, plus 64 bytes of hashes
+/// for each chunk group after the first.
 fn size_of_whole(len: u64) -> Option<u64> {
     let groups = len.saturating_sub(GROUP).div_ceil(GROUP + tree::PAIR) + 1;
     let size = len.checked_sub((groups - 1) * tree::PAIR)?;

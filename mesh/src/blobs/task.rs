@@ -78,7 +78,8 @@ pub(crate) enum Request {
 /// The driver's handle to a running download.
 struct ActiveDownload {
     queue: mpsc::Sender<ToDownload>,
-    /// Whether the download has no provider, and so doesn't count towards `max_downloads`.
+    /// Whether the download has no provider. An idle download doesn't count towards
+    /// `max_downloads`.
     is_idle: Arc<AtomicBool>,
 }
 
@@ -116,7 +117,7 @@ type FromStreams = (mpsc::Sender<(StreamId, FromStream)>, mpsc::Receiver<(Stream
 /// A blob and the peers that have provider records for it.
 type FoundProviders = (BlobId, Vec<PeerId>);
 
-/// A blob's proved size and stored groups.
+/// A blob's verified size and stored chunk groups.
 type Availability = Option<(u64, Ranges)>;
 
 /// A piece read from the store for serving. `encoding` is `None` if the read failed.
@@ -431,7 +432,7 @@ impl BlobsDriver {
         }));
     }
 
-    /// Returns a blob's size and stored groups, if the size is proved.
+    /// Returns a blob's size and stored chunk groups, if the size is verified.
     fn availability(&self, id: &BlobId) -> Availability {
         match self.store.status(id) {
             BlobStatus::Complete { size } => {
@@ -489,7 +490,7 @@ impl BlobsDriver {
             }
             finder::Output::Found { id, peer, preferred } => {
                 if let Some(running) = self.downloads.get(&id) {
-                    // If the queue is full, the download has enough to do.
+                    // If the queue is full, the download is busy and can do without this provider.
                     let _ = running.queue.try_send(ToDownload::Found { peer, preferred });
                 }
             }

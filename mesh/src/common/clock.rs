@@ -59,12 +59,13 @@ impl Clock {
     }
 }
 
-/// A reusable timer whose deadline is passed to each wait. Waiting is nearly free while the
-/// deadline only moves forward, as the deadline of the next call does.
+/// A reusable timer whose deadline is passed to each wait. Waiting is nearly free as long as each
+/// deadline is no earlier than the previous one, which is typical of service call deadlines.
 #[derive(Debug)]
 pub(crate) struct Alarm {
     clock: Clock,
-    /// The armed timer and its deadline, which is no later than the awaited one.
+    /// The armed timer and its deadline. The timer may fire before the time being waited for, but
+    /// never after.
     armed: Option<(Time, Pin<Box<Sleep>>)>,
 }
 

@@ -4,7 +4,8 @@ use std::{fmt::Debug, sync::Arc};
 
 use tokio::sync::{mpsc, oneshot};
 
-/// A reference that keeps a node running, without exposing the node to the features below it.
+/// A type-erased reference that keeps a node running, so that lower layers don't depend on the
+/// node's type.
 pub(crate) type KeepAlive = Arc<dyn Debug + Send + Sync>;
 
 /// Sends a request to a driver and waits for the reply.

@@ -14,7 +14,7 @@ use crate::common::clock::Clock;
 
 const MAX_PEERS: usize = 1024;
 const MAX_ADDRESSES: usize = 4;
-/// Time since a peer was last seen after which its entry is ignored: 30 days.
+/// Entries of peers that were last seen longer ago than this are ignored: 30 days.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 pub(crate) struct AddressBook {
@@ -63,7 +63,7 @@ impl AddressBook {
             .collect()
     }
 
-    /// Records an address advertised by a peer that was reached.
+    /// Records an address advertised by a peer that this node has connected to.
     pub(crate) fn insert(&mut self, peer: PeerId, address: &Multiaddr) {
         let now = now();
         let mut batch = Batch::new();
@@ -83,7 +83,7 @@ impl AddressBook {
         addresses.truncate(MAX_ADDRESSES);
         *at = now;
         batch.put(&self.keyspace, peer.to_bytes(), &encode(addresses, now));
-        // Never blocks: if the queue is full, the next sighting retries.
+        // Don't block. If the queue is full, the write is retried when the peer is next seen.
         if self.store.try_commit(batch, Durability::Buffered).is_err() {
             self.known.remove(&peer);
         }

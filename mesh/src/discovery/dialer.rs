@@ -6,15 +6,17 @@
 //!    time, fewest failures first, with ties broken at random.
 //! 2. A failed candidate backs off for `base · 2^failures`, at most `max_wait`, with 50% jitter so
 //!    that nodes don't retry in lockstep. While no peer is connected, the backoff is capped at
-//!    `isolated_wait`, and previously connected peers go first, as their path may be back.
-//! 3. Seeds and their configured addresses are never evicted. While no peer is connected, or only
-//!    local peers at a site that has lost the Internet, seeds are wanted and back off for at most
-//!    `isolated_wait`. A seed without a peer id is dialed until another node answers at that
-//!    address. After that it is dialed only if that node is disconnected, and seeds are wanted or
-//!    connections are below the target. Seeds resolved from a DNS name are kept until the name
-//!    resolves to others.
-//! 4. A deferred peer isn't dialed before its deadline, whatever discovery reports.
-//! 5. Wanted peers are dialed even when the target is reached, and retried indefinitely.
+//!    `isolated_wait`, and previously connected peers are dialed first, since they may be reachable
+//!    again.
+//! 3. Seeds and their configured addresses are never evicted. The node needs its seeds while it has
+//!    no connections, or only LAN connections because its site has lost Internet access. Seeds then
+//!    back off for at most `isolated_wait`. A seed without a peer id is dialed until another node
+//!    answers at that address. From then on, the seed is dialed only while that node is
+//!    disconnected, and only if seeds are needed or connections are below the target. Seeds
+//!    resolved from a DNS name are kept until the name resolves to different addresses.
+//! 4. A deferred peer isn't dialed until its delay has elapsed, even if discovery reports it again.
+//! 5. Peers marked as wanted are dialed even when `target` peers are connected, and are retried
+//!    indefinitely.
 //! 6. The table is bounded; when it is full, the candidate with the most failures is evicted.
 
 use std::{
@@ -97,7 +99,7 @@ struct Candidate {
     deferred_until: Time,
     /// Whether the peer was ever connected.
     was_connected: bool,
-    /// The last unexpected peer that answered in its place.
+    /// The last other peer that answered a dial to this candidate.
     wrong_peer: Option<PeerId>,
 }
 
@@ -111,7 +113,7 @@ impl Candidate {
 struct Backoff {
     failures: u32,
     until: Time,
-    /// End of the backoff while no peer is connected.
+    /// The end of the shorter backoff that applies while no peer is connected.
     isolated_until: Time,
 }
 
@@ -212,9 +214,9 @@ impl Dialer {
         self.candidates.get(peer).map_or(&[], |candidate| &candidate.addresses)
     }
 
-    /// Whether this node may have sent packets to `peer` recently, including hole punches and in
-    /// its last incarnation. False if the peer is unknown, or no known node could have been their
-    /// relay.
+    /// Whether this node may have sent packets to `peer` recently, including hole punching attempts
+    /// and packets sent before a restart. False if the peer is unknown, or if no known node could
+    /// have relayed between this node and the peer.
     pub(crate) fn may_have_dialed(&self, peer: &PeerId) -> bool {
         let mut known = self.candidates.values().flat_map(|candidate| &candidate.addresses);
         self.candidates.contains_key(peer) && known.any(|address| !super::is_relayed(address))
@@ -227,7 +229,7 @@ impl Dialer {
         }
     }
 
-    /// Whether no connected peer leads to the rest of the mesh.
+    /// Whether this node is isolated: it has no connections, or is cut off from the Internet.
     pub(crate) fn needs_seeds(&self) -> bool {
         self.connected.is_empty() || self.is_cut_off
     }
@@ -249,7 +251,8 @@ impl Dialer {
         }
     }
 
-    /// Like [`reset_backoff`](Self::reset_backoff), but also abandons pending dials to lost peers.
+    /// Like [`reset_backoff`](Self::reset_backoff), but also abandons pending dials to previously
+    /// connected peers.
     pub(crate) fn abandon_dials(&mut self) {
         self.dialing.retain(|peer| !self.candidates.get(peer).is_some_and(|it| it.was_connected));
         self.reset_backoff();
@@ -275,25 +278,26 @@ impl Dialer {
         }
     }
 
-    /// Records that `found` answered instead of `peer`. Returns true if that is new for a seed.
+    /// Records that `found` answered a dial to `peer`. Returns true if `peer` is a seed and `found`
+    /// isn't the peer recorded last time.
     pub(crate) fn on_wrong_peer(&mut self, peer: &PeerId, found: PeerId) -> bool {
         let seed = self.candidates.get_mut(peer).filter(|candidate| candidate.is_seed());
         seed.is_some_and(|seed| seed.wrong_peer.replace(found) != Some(found))
     }
 
-    /// Defers dials to `peer` until the deadline, so that the peer connects instead.
+    /// Suspends dials to `peer` until the deadline, to let the peer dial this node instead.
     pub(crate) fn defer(&mut self, peer: PeerId, until: Time) {
         if self.candidates.len() < MAX_CANDIDATES || self.candidates.contains_key(&peer) {
             self.candidates.entry(peer).or_default().deferred_until = until;
         }
     }
 
-    /// Replaces the set of wanted peers.
+    /// Replaces the set of peers that are dialed even when the connection target is reached.
     pub(crate) fn set_wanted(&mut self, peers: BTreeSet<PeerId>) {
         self.wanted = peers;
     }
 
-    /// Sets whether this is an Internet node that currently reaches no peer there.
+    /// Sets whether this node expects to reach peers on the Internet but currently reaches none.
     pub(crate) fn set_cut_off(&mut self, is_cut_off: bool) {
         self.is_cut_off = is_cut_off;
     }
@@ -489,7 +493,8 @@ mod tests {
             assert_eq!(dialer.due(now), []);
             now = now + Duration::from_secs(5);
         }
-        // A new candidate ranks after it, despite having no failures.
+        // The previously connected peer is dialed before a new candidate, although the new one has
+        // no failures.
         dialer.config.parallel = 1;
         dialer.add_address(other, address(2));
         assert!(matches!(dialer.due(now)[..], [Dial::Peer(peer, _)] if peer == here));

@@ -214,9 +214,9 @@ impl Dns {
         found
     }
 
-    /// Replaces an address's host name by each of its IP addresses. An address that must be dialed
-    /// by name is kept, and resolved only to update the DNS server's status: dials don't report why
-    /// they fail.
+    /// Expands an address with a host name into one address per IP address. An address that must be
+    /// dialed by name is returned unchanged. Its name is still resolved to update the DNS server's
+    /// status, because dials don't report why they fail.
     async fn resolve_host(&self, address: &Multiaddr) -> Vec<Multiaddr> {
         let resolver = self.resolver();
         let ips = |lookup: Lookup| -> Vec<IpAddr> {
@@ -317,13 +317,13 @@ pub(crate) fn has_name(address: &Multiaddr) -> bool {
     matches!(address.iter().next(), Some(Dns(_) | Dns4(_) | Dns6(_) | Dnsaddr(_)))
 }
 
-/// Whether an address must be dialed by name, because the web server needs the name and proves it
-/// with its certificate.
+/// Whether an address must be dialed by host name, because the web server needs the name and its
+/// TLS certificate is issued for that name.
 pub(crate) fn needs_name(address: &Multiaddr) -> bool {
     address.iter().any(|part| matches!(part, Protocol::Ws(_) | Protocol::Wss(_)))
 }
 
-/// Binds the address to `peer`, if set. Returns `None` if it names a different peer.
+/// Appends `peer` to the address, if set. Returns `None` if the address has a different peer id.
 fn pinned(address: Multiaddr, peer: Option<PeerId>) -> Option<Multiaddr> {
     let Some(peer) = peer else { return Some(address) };
     let (bare, found) = super::split_peer(address);
@@ -370,7 +370,8 @@ pub(crate) mod tests {
         }
     }
 
-    /// Starts a loopback DNS server for one zone, in which `at` is 127.0.0.1 and a node.
+    /// Starts a loopback DNS server for one zone. The name `at.<zone>` has an A record for
+    /// 127.0.0.1 and a `dnsaddr` record.
     pub(crate) async fn zone(zone: &str) -> (Server<Catalog>, SocketAddr) {
         let origin = Name::from_str(zone).unwrap();
         let mut handler: InMemoryZoneHandler =

@@ -1,13 +1,15 @@
 //! Detection of a firewall in front of a public address.
 //!
 //! AutoNAT tests an address only once, through one peer, and only if a connection originated from
-//! that address. So the verdict applies to the whole host, and rests on a single failure.
+//! that address. The result of a test is therefore applied to the whole host, and a single failure
+//! is enough to count the host as firewalled.
 //!
 //! Rules:
 //!
-//! 1. A host is *blocked* if a peer failed to reach one of its addresses, and none has reached any.
-//! 2. Its addresses stay advertised. A wrong verdict thus costs only a relay, and ends when a peer
-//!    connects.
+//! 1. A host is *blocked* if a peer failed to reach one of its addresses, and no peer has reached
+//!    any of them.
+//! 2. A blocked host's addresses stay advertised. A false positive thus costs only an unnecessary
+//!    relay, and is corrected when a peer connects.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +20,8 @@ use libp2p::Multiaddr;
 
 use super::ip;
 
-/// The number of reached hosts above which those no longer advertised are forgotten.
+/// Once more than this many hosts are known to be reachable, those that are no longer advertised
+/// are forgotten.
 const MAX_REACHED: usize = 64;
 
 /// The known inbound reachability of this node's advertised addresses.
@@ -53,8 +56,8 @@ impl Inbound {
         self.failed.values()
     }
 
-    /// Forgets the hosts that are no longer advertised, except for a few that were reached: they
-    /// aren't tested again if they return.
+    /// Forgets the hosts that are no longer advertised. A limited number of reachable hosts is
+    /// retained, because AutoNAT doesn't test them again if they are advertised again.
     pub(crate) fn retain<'a>(&mut self, advertised: impl Iterator<Item = &'a Multiaddr>) {
         let hosts: BTreeSet<IpAddr> = advertised.filter_map(ip).collect();
         self.failed.retain(|host, _| hosts.contains(host));

@@ -1,8 +1,8 @@
 //! mDNS that carries the mesh id, so that a node dials only members of its own mesh.
 //!
 //! libp2p's mDNS announces listen addresses under one service name for all of libp2p. This wrapper
-//! inserts the mark `/http-path/aether%2F<mesh>` before the peer id of each announced address. It
-//! accepts only addresses with the same mark, and strips it. A program unaware of the mark can't
+//! inserts the tag `/http-path/aether%2F<mesh>` before the peer id of each announced address. It
+//! accepts only addresses with the same tag, and strips the tag. A program unaware of the tag can't
 //! dial such an address by mistake.
 
 use std::{
@@ -27,8 +27,8 @@ use tokio::time::Sleep;
 /// Maximum wait for a listen address before the first query.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Query interval on a quiet network. Upstream's five minutes are too long, because no event
-/// signals that a switch has started forwarding.
+/// Query interval on a quiet network. libp2p's default of five minutes is too long, because no
+/// event signals that a network switch has started forwarding packets.
 const QUERY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Nodes of this mesh discovered on the local network.
@@ -38,11 +38,12 @@ pub(crate) struct Discovered(pub(crate) Vec<(PeerId, Multiaddr)>);
 pub(crate) struct MeshMdns {
     inner: mdns::tokio::Behaviour,
     mark: String,
-    /// Whether the inner behaviour is polled, which makes it query all nodes, itself included.
-    /// Without an address to answer with, nodes that start together could miss each other until the
-    /// next query.
+    /// Whether the inner behaviour is being polled, which starts its mDNS queries to all nodes,
+    /// including this one. Polling waits for a listen address to answer queries with. Otherwise
+    /// nodes that start together could miss each other until the next query.
     has_started: bool,
-    /// Deadline for starting without an address: a node with no listeners still discovers peers.
+    /// The time at which queries start even without a listen address, so that a node with no
+    /// listeners still discovers peers.
     start_timer: Pin<Box<Sleep>>,
 }
 
@@ -63,7 +64,7 @@ fn marked(address: &Multiaddr, mark: &str) -> Multiaddr {
     address.clone().with(Protocol::HttpPath(mark.to_owned().into()))
 }
 
-/// Strips the mark and the peer id. Returns `None` if the mark doesn't match.
+/// Strips the mesh tag and the peer id from an address. Returns `None` if the tag isn't `mark`.
 fn unmarked(address: Multiaddr, mark: &str) -> Option<Multiaddr> {
     let (mut address, _) = super::split_peer(address);
     match address.pop()? {
@@ -86,7 +87,8 @@ impl NetworkBehaviour for MeshMdns {
         self.inner.handle_established_inbound_connection(connection, peer, local, remote)
     }
 
-    // The inner behaviour isn't consulted for dial addresses: it would return marked ones.
+    // The inner behaviour isn't asked for addresses to dial, because its addresses contain the mesh
+    // tag.
     fn handle_established_outbound_connection(
         &mut self,
         connection: ConnectionId,

@@ -4,11 +4,11 @@
 //!
 //! 1. All QUIC connections originate from the listening sockets. If peers observe more ports than
 //!    there are sockets, the NAT is symmetric (RFC 4787: address-dependent mapping).
-//! 2. The NAT keeps ports if an observed port matches a socket's, or two peers observe the same
-//!    one.
+//! 2. The NAT's port mapping is stable if an observed port matches a socket's port, or if two peers
+//!    observe the same port.
 //! 3. A single peer that observes a different port is inconclusive.
-//! 4. UDP is blocked if a TCP dial beat a QUIC dial, which had a head start, and no QUIC connection
-//!    exists.
+//! 4. UDP is blocked if a TCP dial completed before a QUIC dial that had a head start, and no QUIC
+//!    connection exists.
 //! 5. TCP is restricted to port 443 if all connections use that port and dials to others fail.
 
 use std::collections::BTreeSet;
@@ -84,8 +84,8 @@ pub(crate) fn mapping(sockets: &BTreeSet<u16>, seen: &[(PeerId, u16)]) -> Reacha
     }
 }
 
-/// Applies rules 4 and 5. `links` has each direct connection's kind and whether it beat QUIC;
-/// `failed` has the kinds of failed dials.
+/// Applies rules 4 and 5. `links` has the transport of each direct connection, and whether it
+/// connected before a concurrent QUIC dial. `failed` has the transports of failed dials.
 pub(crate) fn egress(links: &[(PathKind, bool)], failed: &BTreeSet<PathKind>) -> Egress {
     let any = |kind| links.iter().any(|(link, _)| *link == kind);
     let https_alone = any(PathKind::Https)
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(judged(&[4001], &[50_000, 50_000]), Reachability::PortKeeping);
         assert_eq!(judged(&[4001], &[50_000, 50_001]), Reachability::Symmetric);
         assert_eq!(judged(&[4001], &[4001, 50_001]), Reachability::Symmetric);
-        // Two sockets have two ports behind any NAT.
+        // Two sockets are mapped to two ports by any NAT, so two observed ports are inconclusive.
         assert_eq!(judged(&[4001, 4002], &[50_000, 50_001]), Reachability::Unknown);
         assert_eq!(judged(&[4001, 4002], &[50_000, 50_001, 50_002]), Reachability::Symmetric);
         // A node without listeners dials from one socket.

@@ -4,7 +4,7 @@
 //!
 //! 1. The node always listens through configured relays.
 //! 2. A node without a public IPv4 address of its own listens through up to [`MAX_DISCOVERED`]
-//!    relays among its connected peers. It releases them once it has such an address.
+//!    relays among its connected peers. It stops using those relays once it has such an address.
 //! 3. A relay that refuses or is lost is retried with a backoff that doubles from 5 seconds up to 5
 //!    minutes. A discovered relay is removed when its peer disconnects.
 
@@ -94,7 +94,7 @@ impl Relays {
         }
     }
 
-    /// Records a closed listener. Returns its relay, if it had one.
+    /// Records that a listener closed. Returns the relay that it listened through, if any.
     pub(crate) fn on_closed(&mut self, now: Time, listener: ListenerId) -> Option<Multiaddr> {
         let mut all = self.known.iter().filter(|(_, relay)| relay.listener == Some(listener));
         let address = all.next()?.0.clone();

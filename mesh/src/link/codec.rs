@@ -12,9 +12,10 @@ use tokio::sync::Semaphore;
 
 use super::proto::MAX_FRAME;
 
-/// Maximum bytes of partially received frames across all peers, excluding the first [`EXEMPT`] of
-/// each. A frame that doesn't fit is rejected: substreams are only bounded per connection, and a
-/// peer that never completes its frames must not be able to fill them all.
+/// Maximum bytes of partially received frames across all peers, not counting the first [`EXEMPT`]
+/// bytes of each frame. A frame that doesn't fit is rejected. The limit is needed because
+/// substreams are bounded only per connection, so a peer could otherwise fill all their buffers
+/// with frames that it never completes.
 const MAX_BUFFERED: usize = 32 * 1024 * 1024;
 
 /// Bytes per frame exempt from the quota, so that short membership probes always pass.

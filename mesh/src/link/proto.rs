@@ -44,7 +44,7 @@ pub const MAX_ENTRIES: usize = 64;
 /// A message between two neighbours.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// The sender's stream positions.
+    /// The sender's position in each author's sequence of envelopes.
     Tips(Tips),
     /// A request for missing envelopes.
     Want(Want),
@@ -60,7 +60,7 @@ pub enum Frame {
     Blobs(QueryReply),
 }
 
-/// The sender's position in each stream of a topic.
+/// The sender's position in each author's sequence of envelopes on a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tips {
     /// The topic.
@@ -69,18 +69,19 @@ pub struct Tips {
     pub tips: Vec<Tip>,
 }
 
-/// A position in one author's stream: everything below `next` is received or skipped as lost.
+/// A position in one author's sequence of envelopes. All envelopes numbered below `next` were
+/// received, or skipped as lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
     /// The stream's author.
     pub author: PublicKey,
     /// The author's incarnation.
     pub incarnation: u64,
-    /// The first number that isn't settled.
+    /// The sequence number of the first envelope that is neither received nor skipped.
     pub next: u64,
 }
 
-/// A request for envelopes from the receiver's recent cache.
+/// A request for envelopes from the receiver's cache of recent envelopes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Want {
     /// The topic.
@@ -89,7 +90,7 @@ pub struct Want {
     pub author: PublicKey,
     /// The author's incarnation.
     pub incarnation: u64,
-    /// Numbers wanted, ascending, at most [`MAX_ENTRIES`].
+    /// The sequence numbers of the requested envelopes: ascending, and at most [`MAX_ENTRIES`].
     pub numbers: Vec<u64>,
 }
 
@@ -325,7 +326,7 @@ mod tests {
 
     #[test]
     fn a_later_release_may_add_keys_and_kinds() {
-        // Kind 0 with a key 7 that this release doesn't know.
+        // A frame of kind 0 whose map has the key 7, which this release doesn't know.
         let mut bytes = vec![0x82, 0x00, 0xa3, 0x00, 0x58, 0x20];
         bytes.extend([9; 32]);
         bytes.extend([0x01, 0x80, 0x07, 0x63, b'n', b'e', b'w']);
@@ -343,7 +344,7 @@ mod tests {
 
     #[test]
     fn a_length_that_a_remote_names_is_not_believed() {
-        // An array that declares 2^60 tips and contains none.
+        // An array that declares 2^60 entries and contains none.
         let mut bytes = vec![0x82, 0x00, 0xa2, 0x00, 0x58, 0x20];
         bytes.extend([9; 32]);
         bytes.extend([0x01, 0x9b, 0x10, 0, 0, 0, 0, 0, 0, 0]);

@@ -4,34 +4,36 @@
 //! nodes by gossip, and searches the mesh's routing table (Kademlia; Maymounkov and Mazières 2002).
 //! Rules:
 //!
-//! 1. **Cache first.** Nodes named by the user, and nodes that claimed within `ttl` to hold the
-//!    blob, are reported at once. The network is queried only if they are too few, or were already
-//!    reported in this search.
-//! 2. **Queries.** Wanted blobs are collected for `batch` and queried in one message of up to 16
-//!    blobs, at most once per `look_interval`.
-//! 3. **Slotted replies.** A holder replies directly to the requester after a random delay: in slot
-//!    `k` (from 0) of length `slot` with probability `2 e 4^k / n`, minus that of the earlier
-//!    slots, and in the last slot at the latest. Here `e` is the number of holders wanted and `n`
-//!    the number of nodes. Of `n` holders about `2 e` thus reply in the first slot, and a sole
-//!    holder waits at most log4(n / 2e) slots: two seconds among ten thousand nodes. (Exponentially
-//!    distributed timers; Nonnenmacher and Biersack, "Scalable Feedback for Large Groups", 1999.)
-//! 4. **Suppression.** Once the requester has enough holders for each blob, it broadcasts that, and
-//!    pending replies are dropped. A node checks whether it holds a blob only when its slot
-//!    arrives.
-//! 5. **Limits.** Queries per requester and pending replies are limited. The requester is the
-//!    query's signer, so replies can't be reflected at a third party. Unsolicited replies are
-//!    ignored.
+//! 1. **Cache first.** Holders named by the user, and nodes that claimed to hold the blob within
+//!    the last `ttl`, are reported at once. The network is queried only if there are too few such
+//!    holders, or if this search has already reported them.
+//! 2. **Queries.** Requests for blobs are collected for the duration `batch`, then sent as one
+//!    query for up to 16 blobs. At most one query is sent per `look_interval`.
+//! 3. **Slotted replies.** A holder replies directly to the requester after a random delay, which
+//!    is divided into time slots of length `slot`. Let `e` be the number of holders wanted and `n`
+//!    the number of nodes. The probability that a holder has replied by the end of slot `k` (from
+//!    0) is `2 e 4^k / n`, and it replies in the last slot at the latest. If all nodes are holders,
+//!    about `2 e` of them thus reply in the first slot. A sole holder waits at most log4(n / 2e)
+//!    slots: two seconds among ten thousand nodes. (Exponentially distributed timers; Nonnenmacher
+//!    and Biersack, "Scalable Feedback for Large Groups", 1999.)
+//! 4. **Suppression.** Once the requester has enough holders for each blob, it broadcasts a message
+//!    that makes the other nodes drop their pending replies. A node doesn't check whether it holds
+//!    a blob until its reply is due.
+//! 5. **Limits.** Queries are rate-limited per requester, and the number of pending replies is
+//!    bounded. Replies go to the node that signed the query, which prevents reflection attacks.
+//!    Unsolicited replies are ignored.
 //! 6. **Records.** Up to `max_records` complete local blobs have a provider record: pinned ones
 //!    first, then the most recently added. Each is republished every `refresh`, one at a time.
-//! 7. **Routing table lookups** accompany each query, at most once per `find_interval` for each
-//!    blob. A sample of the results is reported.
-//! 8. **Bounds.** Searches, holders, requesters, replies and local blobs are bounded. At a limit,
-//!    the oldest, the least useful or the new entry is dropped.
+//! 7. **Routing table lookups.** Each query also looks up the blob's provider records, at most once
+//!    per `find_interval` for each blob. A sample of the results is reported.
+//! 8. **Bounds.** The tables of searches, holders, requesters, replies and local blobs are bounded.
+//!    Depending on the table, a full one drops its oldest entry, its least useful entry or the new
+//!    entry.
 //!
-//! A reported holder is only a claim. The [fetch](super::fetch) tests it, and reports a false one
-//! as [`Input::Useless`].
+//! A reported holder is unverified. The [fetch](super::fetch) requests the blob from it, and
+//! reports [`Input::Useless`] if the peer doesn't have the blob.
 //!
-//! Cost: one gossip message per query, plus a second if more holders are waiting than are wanted.
+//! Cost: one gossip message per query, plus a second one to suppress surplus replies.
 //!
 //! # The driver
 //!
@@ -40,10 +42,10 @@
 //! - delivers messages from the internal topic [`TOPIC`] as [`Input::Heard`], with their verified
 //!   author. The node's own messages are ignored if delivered. It publishes without batching
 //!   (`express`) and without gap repair, because an old query is useless;
-//! - carries [`QueryReply`] on the link as its own frame kind, and answers [`Output::Check`] from
-//!   the store's index without reading content. A partial blob without its last group counts as not
-//!   held;
-//! - reports [`Input::Nodes`] when the roster's count changes;
+//! - sends [`QueryReply`] as a separate kind of link frame, and answers [`Output::Check`] from the
+//!   store's index without reading content. A partial blob whose last chunk group is missing counts
+//!   as not held;
+//! - reports [`Input::Nodes`] when the number of mesh members changes;
 //! - reports [`Input::Look`] for each [`WantProviders`](super::fetch::Output::WantProviders) of a
 //!   fetch, forwards each [`Output::Found`] for that blob to the fetch, and reports [`Input::Stop`]
 //!   when the fetch ends;
@@ -133,8 +135,8 @@ impl Finder {
         self.holders.get(id, self.now).map(|(peer, _)| peer)
     }
 
-    /// Returns the table sizes: searches, rounds, blobs with holders, requesters, pending replies
-    /// and local blobs.
+    /// Returns the sizes of the tables: searches, open queries, blobs with holders, requesters,
+    /// pending replies and local blobs.
     pub fn sizes(&self) -> [usize; 6] {
         let Self { searches, rounds, holders, requesters, answers, records, .. } = self;
         let (searches, rounds) = (searches.len(), rounds.len());
@@ -226,7 +228,8 @@ impl Protocol for Finder {
     }
 }
 
-/// Returns the number of reply slots for a query that wants `enough` holders among `nodes`.
+/// Returns the number of time slots over which replies are spread, for a query that wants `enough`
+/// holders in a mesh of `nodes` nodes.
 fn slots(nodes: usize, enough: u8) -> u32 {
     let (mut reached, mut slots) = (2 * usize::from(enough), 1);
     while reached < nodes {
@@ -240,7 +243,8 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-// The released name. Variants can't be imported through a type alias.
+// The former name, kept for compatibility. This is a re-export because variants can't be imported
+// through a type alias.
 #[doc(hidden)]
 pub use self::QueryMessage as Shout;
 

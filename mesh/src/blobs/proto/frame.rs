@@ -30,14 +30,15 @@
 //! | 6 | [`Frame::End`] | provider | request number (4), reason (1) |
 //! | 7 | [`Frame::Busy`] | provider | request number (4; 0: the whole stream), milliseconds (4) |
 //!
-//! Runs are encoded as a count (2), then each run's first group (8) and length in groups (8),
-//! ascending and at least one group apart. Request numbers increase from 1.
+//! A list of runs (ranges of consecutive groups) is encoded as a 2-byte count, followed by each
+//! run's first group (8 bytes) and length in groups (8 bytes). Runs are ascending and at least one
+//! group apart. Request numbers increase from 1.
 //!
-//! Requests are split into pieces by [`first_piece`](super::first_piece), so a piece's position
-//! isn't sent. A piece is the Bao encoding of its groups under the claimed size, without the length
-//! header: the hashes from the root to the groups, and the groups themselves, in pre-order. Each
-//! piece can therefore be verified on its own. The path hashes repeated in each piece are about 1%
-//! of its size.
+//! Both sides split a request into pieces with [`first_piece`](super::first_piece), so a piece's
+//! position isn't sent. A piece is the Bao encoding of its groups for the blob size that the
+//! provider claims, without the length header. It contains the hashes from the root to the groups,
+//! and the groups themselves, in pre-order. Each piece can therefore be verified on its own. The
+//! hashes repeated in each piece are about 1% of its size.
 //!
 //! Later releases may add kinds and reasons: unknown kinds are skipped, and unknown reasons count
 //! as a failure. Nothing is allocated based only on a length that the remote claims.
@@ -62,10 +63,10 @@ pub const MAX_FRAME: usize = 288 * 1024;
 /// largest blob.
 pub const MAX_PIECE: usize = (PIECE * GROUP) as usize + 64 * (PIECE as usize + 64);
 
-/// Bytes of a frame buffered incrementally before the rest is allocated at once.
+/// Once this many bytes of a frame have arrived, the buffer for the rest is allocated in one step.
 const PREALLOC_THRESHOLD: usize = 32 * 1024;
 
-/// Maximum number of runs in one request.
+/// Maximum number of group ranges in one request.
 pub const MAX_ASK_RUNS: usize = 64;
 
 /// Maximum number of groups in one request: 16 MiB.
@@ -74,7 +75,8 @@ pub const MAX_ASK_GROUPS: u64 = 1024;
 /// Maximum number of outstanding requests on one stream.
 pub const MAX_ASKS: usize = 16;
 
-/// Maximum number of runs in an advertisement. A provider with more sends the longest.
+/// Maximum number of group ranges in an advertisement. A provider with more ranges sends the
+/// longest ones.
 pub const MAX_HELD_RUNS: usize = 1024;
 
 const LENGTH: usize = 4;
@@ -96,11 +98,13 @@ pub enum Frame {
         /// The request number.
         ask: u32,
     },
-    /// Advertises the groups that the provider holds, replacing any earlier advertisement.
+    /// Advertises the chunk groups that the provider holds, replacing any earlier advertisement.
     Held {
-        /// The blob's size in bytes, which the provider can prove if it holds the last group.
+        /// The blob's size in bytes. The provider can prove the size if it holds the last chunk
+        /// group.
         size: u64,
-        /// The groups held, all within the size. Empty if there are none yet.
+        /// The chunk groups that the provider holds, none of them beyond `size`. Empty if it holds
+        /// none yet.
         groups: Ranges,
     },
     /// The provider doesn't hold this blob, or no longer does. This is the last frame.
@@ -119,8 +123,8 @@ pub enum Frame {
         /// The reason.
         why: EndReason,
     },
-    /// The provider has no capacity for a request. The number 0 refuses the whole stream, and is
-    /// then the last frame.
+    /// The provider has no capacity for a request. With request number 0, it refuses the whole
+    /// stream and sends no further frames.
     Busy {
         /// The request number, or 0.
         ask: u32,
@@ -150,7 +154,8 @@ pub enum FrameError {
         /// Length found.
         len: usize,
     },
-    /// The runs or groups are too many, unexpectedly empty, out of order, or beyond the size.
+    /// The list of group ranges is too large, unexpectedly empty, out of order, or extends past the
+    /// end of the blob.
     #[error("chunk groups are out of bounds or out of order")]
     Groups,
     /// The request number is 0.
@@ -188,8 +193,8 @@ impl Frame {
     /// Removes the next complete frame from the front of `buffer`, or returns `None` if more bytes
     /// are needed. Frames of unknown kinds are skipped. An error is fatal to the stream.
     ///
-    /// The buffer never needs more than [`MAX_FRAME`] plus 4 bytes to yield a frame. Only pieces
-    /// share the buffer's memory.
+    /// The buffer never needs more than [`MAX_FRAME`] plus 4 bytes to yield a frame. Only `Piece`
+    /// frames keep a reference to the buffer's memory.
     pub fn decode(buffer: &mut BytesMut) -> Result<Option<Self>, FrameError> {
         loop {
             let Some(length) = buffer.first_chunk::<LENGTH>() else {
@@ -200,7 +205,8 @@ impl Frame {
                 return Err(FrameError::Length { len });
             }
             if buffer.len() < LENGTH + len {
-                // After this much of a piece the rest is likely to follow, so avoid reallocations.
+                // Enough of the frame has arrived that the rest is likely to follow, so allocate it
+                // all now.
                 if buffer.len() > PREALLOC_THRESHOLD {
                     buffer.reserve(LENGTH + len - buffer.len() + PREALLOC_THRESHOLD);
                 }
@@ -313,7 +319,8 @@ fn read_runs(reader: &mut Reader<'_>, max: usize) -> Result<Ranges, FrameError> 
     Ranges::from_runs(runs).ok_or(FrameError::Groups)
 }
 
-// The released name. Variants can't be imported through a type alias.
+// The former name, kept for compatibility. This is a re-export because variants can't be imported
+// through a type alias.
 #[doc(hidden)]
 pub use self::EndReason as Why;
 

@@ -1,4 +1,4 @@
-//! Sets of groups, as sorted runs.
+//! Sets of chunk groups, stored as sorted ranges.
 
 use std::{fmt, ops::Range};
 
@@ -129,7 +129,7 @@ impl Ranges {
         gaps.map(move |(start, end)| start..end.min(range.end)).filter(|gap| gap.start < gap.end)
     }
 
-    /// Returns the lowest elements: at most `numbers` of them, in at most `runs` runs.
+    /// Returns the lowest elements, limited to `numbers` elements and to `runs` contiguous ranges.
     #[must_use]
     pub fn first(&self, mut numbers: u64, runs: usize) -> Self {
         let mut first = Self::new();
@@ -144,7 +144,7 @@ impl Ranges {
         first
     }
 
-    /// Retains only the longest runs, at most `runs` of them.
+    /// Retains only the `runs` longest contiguous ranges.
     #[must_use]
     pub fn longest(mut self, runs: usize) -> Self {
         if self.runs.len() > runs {

@@ -2,12 +2,13 @@
 //!
 //! Rules:
 //!
-//! 1. **Streams.** A stream names one blob and receives an advertisement of the groups held: at
-//!    once, and again when more are, at most once per `tell_interval` and only while the peer
-//!    reads. When nothing is held any more, the peer is notified and the stream is closed.
-//! 2. **Fairness.** Peers are served round-robin, one piece each, as are the streams of a peer. A
-//!    stream's requests are answered in order. Sending more requests or opening more streams thus
-//!    gains a peer nothing over another with enough outstanding.
+//! 1. **Streams.** A stream is for one blob. The peer is sent an advertisement of the chunk groups
+//!    held at once, and again when more groups are stored. Updates are sent at most once per
+//!    `tell_interval`, and only while the peer is reading. If the blob is no longer held, the peer
+//!    is notified and the stream is closed.
+//! 2. **Fairness.** Peers are served round-robin, one piece each, and so are the streams of each
+//!    peer. A stream's requests are answered in order. Extra requests or streams therefore give a
+//!    peer no advantage over another peer that has enough requests outstanding.
 //! 3. **Backpressure.** A piece is read when its stream has fewer than `max_unsent` unwritten
 //!    pieces and fewer than `max_reads` reads are in progress, so a slow reader doesn't delay
 //!    others.
@@ -17,12 +18,14 @@
 //!    be read with [`EndReason::Failed`].
 //! 6. **Cancellation.** A cancelled request ends with [`EndReason::Cancelled`], after any piece in
 //!    progress.
-//! 7. **Rate limit.** A peer that has used up its `rate` waits while others continue. Closing its
-//!    streams doesn't reset that, as long as it is among the last `max_streams` peers to do so.
+//! 7. **Rate limit.** A peer that has used up its `rate` waits while other peers are served.
+//!    Closing all streams doesn't reset a peer's limit: the state of the last `max_streams`
+//!    departed peers is retained.
 //! 8. **Faults.** A protocol violation closes the stream. A stream that accepts no data for
 //!    `stall_timeout`, or requests nothing for `idle_timeout`, is closed without penalty.
 //!
-//! Memory is bounded by the configuration: streams times (requests plus unsent pieces).
+//! Memory is bounded by the configuration: the number of streams, and the requests and unsent
+//! pieces per stream.
 //!
 //! # The driver
 //!
@@ -54,7 +57,8 @@ use super::{
     frame::{EndReason, Frame, MAX_ASKS, MAX_HELD_RUNS},
 };
 
-/// Number of unwritten frames at which a stream that keeps sending requests is closed.
+/// A stream is closed if its peer keeps sending requests while this many frames are waiting to be
+/// written to it.
 const MAX_UNWRITTEN: usize = 4 * MAX_ASKS;
 
 /// The state machine that serves a node's blobs. See the [module](self).
@@ -88,7 +92,7 @@ struct Stream {
     unwritten: usize,
     /// The last time the peer accepted or sent data.
     last_active: Time,
-    /// The group count and time of the last advertisement.
+    /// The number of groups in the last advertisement, and the time it was sent.
     advertised: Option<(u64, Time)>,
 }
 
@@ -382,7 +386,7 @@ impl Serve {
         }
     }
 
-    /// Returns the time at which a stream is closed unless there is activity.
+    /// Returns the time at which a stream times out if it stays inactive.
     fn deadline(&self, stream: &Stream) -> Option<Time> {
         match (stream.unwritten, stream.asks.is_empty()) {
             (0, false) => None,
@@ -391,7 +395,7 @@ impl Serve {
         }
     }
 
-    /// Returns the time at which changed groups may be advertised on a stream.
+    /// Returns the earliest time at which an updated advertisement may be sent on a stream.
     fn next_advertisement(&self, stream: &Stream) -> Option<Time> {
         let blob = self.blobs.get(&stream.id?)?;
         let (_, groups) = blob.held.as_ref()?.as_ref()?;

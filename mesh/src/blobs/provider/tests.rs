@@ -185,7 +185,7 @@ async fn tampered(pair: &Pair, piece: usize, at: u64) {
         }
     }
     assert_eq!(verified, piece, "all before the tampered piece, and nothing behind it");
-    // Groups before the flipped bit in that piece may be held, and must be correct.
+    // The groups before the flipped bit may have been stored, and must be correct if so.
     assert!(pair.check() < groups_of(pair.size()));
     // Nothing else is reported, and the stream is closed.
     assert_eq!(inputs.recv().await, None);

@@ -10,11 +10,11 @@
 //! | 8 | the first 8 bytes of BLAKE3 of the above |
 //! | n | a bit for each chunk group, the lowest bit of the first byte first; may end early |
 //!
-//! **Sync rule.** A group's bit is written after its hashes and content, each in a separate call,
-//! and none of them is synced. If the process is killed, the OS retains the writes in order, so at
-//! most the group being written is lost. If the machine stops, the order is lost. The boot id
-//! reveals this, and every group marked as held is then hashed before the download resumes. On
-//! machines without a boot id, this happens every time.
+//! **Sync rule.** A group's bit is written after its hashes and content. Each is a separate write,
+//! and none is synced. If the process is killed, the OS retains the writes in order, so at most the
+//! group being written is lost. If the machine crashes, writes may reach the disk out of order. A
+//! changed boot id reveals the reboot, and every group marked as held is then verified before the
+//! download resumes. On machines without a boot id, the groups are verified on every resume.
 
 use std::{fs::File, io, sync::OnceLock};
 
@@ -34,7 +34,7 @@ const BATCH: u64 = 64 * 1024;
 /// The header of a bitmap file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    /// Claimed size of the blob.
+    /// The blob's size, as claimed by a provider.
     pub(super) size: u64,
     /// Whether the bitmap can be trusted without verification.
     pub(super) is_checked: bool,

@@ -1,4 +1,4 @@
-//! The state of one blob: its stored groups, open files and users.
+//! The state of one blob: its stored chunk groups, its open files and the guards that use it.
 
 use std::{
     fs::File,
@@ -35,10 +35,10 @@ pub(super) enum State {
 
 #[derive(Debug)]
 pub(super) struct PartialBlob {
-    /// The claimed size, which is proved if the last group is held.
+    /// The size that a provider claimed. It is verified once the last chunk group is stored.
     pub(super) size: u64,
     pub(super) held: Ranges,
-    /// Whether `held` is trusted, rather than awaiting verification after a reboot.
+    /// Whether `held` can be trusted. False after a reboot, until the groups are verified again.
     pub(super) is_checked: bool,
     /// Whether a thread is converting this into a complete blob.
     pub(super) is_finishing: bool,
@@ -133,7 +133,7 @@ pub(super) struct Source {
     pub(super) files: Arc<Files>,
     pub(super) size: u64,
     pub(super) root: Hash,
-    /// The folder for data that doesn't fit in memory.
+    /// The folder for temporary files, used for data that doesn't fit in memory.
     pub(super) tmp: PathBuf,
 }
 
@@ -148,7 +148,8 @@ pub(super) struct BlobInner {
 pub(super) struct Blob {
     pub(super) id: BlobId,
     inner: Mutex<BlobInner>,
-    /// Notified when an attempt to finish the blob ends.
+    /// Notified when a thread has finished converting the partial blob into a complete one, or has
+    /// failed to.
     finished: Condvar,
 }
 
@@ -163,7 +164,7 @@ impl Blob {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Locks the blob once no other thread is finishing it.
+    /// Waits until no other thread is converting the blob into a complete one, then locks it.
     pub(super) fn lock_finished(&self) -> MutexGuard<'_, BlobInner> {
         let is_finishing = |inner: &mut BlobInner| match &inner.state {
             State::Partial(part) => part.is_full() && part.is_finishing,
@@ -197,7 +198,7 @@ impl Drop for BlobGuard {
     fn drop(&mut self) {
         let (is_last, trash) = self.store.index().release(&self.blob.id, &self.store.folder);
         if is_last {
-            // If another thread starts using the blob right now, the files are reopened.
+            // This can race with a new user of the blob, which then simply reopens the files.
             self.blob.lock().files = None;
         }
         drop(trash);
@@ -235,7 +236,7 @@ impl BlobGuard {
         Hash::from_bytes(*self.id().as_bytes())
     }
 
-    /// Returns the claimed or proved size.
+    /// Returns the blob's size, which may not be verified yet.
     pub(super) fn size(&self) -> Result<u64, ReadError> {
         self.blob.lock().state.size().ok_or(ReadError::Absent)
     }
@@ -273,7 +274,8 @@ impl BlobGuard {
         let data = open(Kind::Part)?;
         let tree = open(Kind::Tree)?;
         if is_new {
-            // Written last and atomically: without the bitmap, the other files are leftovers.
+            // The bitmap is written last and atomically. Without it, recovery deletes the other
+            // files.
             self.write_bitmap(part)?;
         }
         let path = self.path(Kind::Held);

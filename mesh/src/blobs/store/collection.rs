@@ -15,7 +15,8 @@ const VERSION: u8 = 1;
 pub struct Entry {
     /// The id of the file's content.
     pub id: BlobId,
-    /// The size in bytes, as claimed by the collection's author. Only the content proves it.
+    /// The size in bytes, as claimed by the collection's author. It is unverified until the content
+    /// is fetched.
     pub size: u64,
 }
 

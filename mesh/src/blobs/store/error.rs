@@ -85,7 +85,8 @@ pub enum OpenError {
     File(#[from] FileError),
 }
 
-/// An error adding content. Nothing is retained, except a folder's already completed files.
+/// An error adding content. Nothing is retained, except the files of a folder that were added
+/// before the error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AddError {
@@ -129,13 +130,14 @@ pub enum BeginError {
         /// The claimed size.
         size: u64,
     },
-    /// The blob is stored, completely or partially, with a different size. If that size isn't
-    /// proved, prove the new one: see [`BlobStore::prove`](super::BlobStore::prove).
+    /// The blob is already stored, completely or partially, with a different size. If the stored
+    /// size is unverified, call [`BlobStore::prove`](super::BlobStore::prove) to replace it with
+    /// the new one.
     #[error("size mismatch: the blob is already stored with a size of {size} bytes")]
     OtherSize {
         /// The stored size.
         size: u64,
-        /// Whether the stored size is proved.
+        /// Whether the stored size is verified.
         proved: bool,
     },
     /// An I/O error.
@@ -143,15 +145,16 @@ pub enum BeginError {
     File(#[from] FileError),
 }
 
-/// An error storing an encoding. Part of it may have been stored.
+/// An error storing Bao-encoded data. Part of the data may have been stored.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// The data isn't part of the blob, or the claimed size is false. Nothing from that point on
-    /// was stored. If the size is proved, the sender is at fault.
+    /// The data isn't part of the blob, or the claimed size is wrong. Nothing from that point on
+    /// was stored. If the size is already verified, the sender is at fault.
     #[error("received data does not match the blob's hash in chunk groups {groups:?}")]
     Wrong {
-        /// The groups that failed verification: one, or all under a pair of hashes.
+        /// The groups that failed verification: a single group, or the whole subtree below an
+        /// invalid hash pair.
         groups: Range<u64>,
     },
     /// The encoding continues past the end of the range.
@@ -178,7 +181,7 @@ pub enum WriteError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProveError {
-    /// The size or the proof is false, and its sender is at fault.
+    /// The size or its proof is invalid, and the sender is at fault.
     #[error("invalid proof for a blob size of {size} bytes")]
     Wrong {
         /// The claimed size.
@@ -199,19 +202,19 @@ pub enum ReadError {
     /// Part of the requested range is missing.
     #[error("chunk groups {groups:?} not found locally: fetch them first")]
     Missing {
-        /// The first missing run.
+        /// The first range of missing chunk groups.
         groups: Range<u64>,
     },
     /// The data on disk was corrupt and has been dropped. Fetch it again.
     #[error("chunk groups {groups:?} were corrupt on disk and have been dropped: fetch them again")]
     Damaged {
-        /// The dropped groups: one, or all under a damaged pair of hashes.
+        /// The dropped groups: a single group, or the whole subtree below a damaged hash pair.
         groups: Range<u64>,
     },
     /// The range is beyond the end of the blob.
     #[error("range out of bounds: the blob has only {size} bytes")]
     OutOfRange {
-        /// The blob's proved or claimed size.
+        /// The blob's size, which may not be verified yet.
         size: u64,
     },
     /// An I/O error.

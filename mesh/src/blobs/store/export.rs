@@ -50,9 +50,9 @@ impl BlobStore {
         Ok(Collection::decode(&bytes)?)
     }
 
-    /// Writes all files of a collection to a new folder, which may replace an empty one and appears
-    /// only once everything is verified and synced. Nothing is written outside it, regardless of
-    /// the names and of any existing links.
+    /// Writes all files of a collection to a new folder, which may replace an empty folder. The
+    /// folder appears only once everything is verified and synced. Nothing is written outside it,
+    /// whatever the file names and any existing symbolic links.
     ///
     /// `progress` receives the number of bytes written so far.
     pub fn export_folder(

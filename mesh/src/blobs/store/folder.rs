@@ -14,10 +14,11 @@
 //! ID is the hash in lower-case hexadecimal. A single-group blob has no outboard and no partial
 //! state: it is one file with exactly its content.
 //!
-//! **Rule.** A name in `blobs` vouches for data only if that data was synced first (`ID`) or is
-//! verified on resuming after a reboot (`ID.held`). A blob is removed by first renaming it into
-//! `tmp`. Any blob file outside one of the sets above is therefore a leftover, and is removed when
-//! the store is opened. Files with unrecognized names are left alone.
+//! **Rule.** A file in `blobs` is trusted only if its data was synced before it got its name
+//! (`ID`), or if the data is verified when a download resumes after a reboot (`ID.held`). A blob is
+//! removed by first renaming it into `tmp`. Any blob file that isn't part of one of the sets above
+//! is therefore left over from a crash, and is removed when the store is opened. Files with
+//! unrecognized names are left alone.
 
 use std::{
     collections::BTreeMap,
@@ -49,7 +50,8 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// All kinds, in a removal order in which a blob never appears more complete than it is.
+    /// All kinds, in the order of removal. A crash midway never leaves a blob that looks more
+    /// complete than it is.
     pub(super) const ALL: [Self; 4] = [Self::Complete, Self::Held, Self::Tree, Self::Part];
 
     const fn suffix(self) -> &'static str {
@@ -77,12 +79,13 @@ pub(super) struct Folder {
     _lock: Lock,
     /// See [`files::hold_dir`].
     _dir: File,
-    /// Removes the folder of a temporary store.
+    /// Deletes the folder of a temporary store on drop.
     _temporary: Option<tempfile::TempDir>,
 }
 
 impl Folder {
-    /// Returns the disk space available to this user. If unknown, it is left to writes to fail.
+    /// Returns the disk space available to this user. If that is unknown, a full disk is detected
+    /// only when a write fails.
     pub(super) fn free_space(&self) -> u64 {
         files::free_space(&self.path).unwrap_or(u64::MAX)
     }
@@ -196,7 +199,7 @@ impl Folder {
         Ok(taken.collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
     }
 
-    /// Makes the names of blobs durable.
+    /// Syncs the directory entries of the blob files to disk.
     pub(super) fn sync_names(&self) -> Result<(), FileError> {
         let blobs = self.path.join("blobs");
         files::sync_dir(&blobs).map_err(FileError::at(blobs))
@@ -268,7 +271,8 @@ pub(super) fn touch(file: &File) {
     }
 }
 
-/// Rejects a foreign folder before modifying it. A store left half-created by a crash is accepted.
+/// Rejects a folder that isn't a blob store, before anything in it is modified. A store left
+/// half-created by a crash is accepted.
 fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
     let mut ours = true;
     for entry in fs::read_dir(path).map_err(FileError::at(path.to_owned()))? {
@@ -287,7 +291,8 @@ fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
     if ours && empty { Ok(()) } else { Err(OpenError::Foreign { path: path.to_owned() }) }
 }
 
-/// A file lock, released explicitly on drop: a child being spawned may still have the file open.
+/// A file lock. It is released explicitly on drop, because a child process that is being spawned
+/// may still have the file open.
 #[derive(Debug)]
 struct Lock(File);
 

@@ -1,4 +1,4 @@
-//! The store's in-memory index: each blob's users, pins and disk usage.
+//! The store's in-memory index: each blob's reference count, pins and disk usage.
 //!
 //! A single, briefly held lock protects the index. The only file system calls made under it are
 //! renames, so that an evicted blob leaves the folder and the index together.
@@ -51,7 +51,7 @@ pub(super) struct Index {
     quota: u64,
     /// Bytes to leave free on the disk.
     reserve: u64,
-    /// The sum of all slots' charges and all reservations.
+    /// The disk usage of all blobs, plus all reservations.
     used: u64,
     /// The part of `used` that can't be evicted.
     kept: u64,
@@ -160,7 +160,8 @@ impl Index {
         Some(slot)
     }
 
-    /// Registers a user. The blob isn't evicted until [`release`](Self::release).
+    /// Increments the blob's reference count. The blob isn't evicted until
+    /// [`release`](Self::release).
     pub(super) fn acquire(&mut self, id: &BlobId) -> Option<Arc<Blob>> {
         let blob = self.slots.get(id)?.blob.clone();
         self.policy.touch(id);
@@ -168,8 +169,8 @@ impl Index {
         Some(blob)
     }
 
-    /// Unregisters a user. Returns whether it was the last, and the files to delete if the blob
-    /// ended up with no data.
+    /// Decrements the blob's reference count. Returns whether it reached zero, and the files to
+    /// delete if the blob has no data.
     pub(super) fn release(&mut self, id: &BlobId, folder: &Folder) -> (bool, Vec<TrashedFile>) {
         self.update(id, |slot| slot.users -= 1);
         let slot = self.slots.get(id);
@@ -191,7 +192,8 @@ impl Index {
         )
     }
 
-    /// Sets a blob's disk usage, deducting any growth from the reservation `left` if possible.
+    /// Sets a blob's disk usage. Any increase is taken out of the remaining reserved bytes, `left`,
+    /// as far as they suffice.
     pub(super) fn set_charge(&mut self, id: &BlobId, charge: u64, left: &mut u64) {
         let before = self.slots.get(id).map_or(charge, |slot| slot.charge);
         let reserved = charge.saturating_sub(before).min(*left);
@@ -200,8 +202,9 @@ impl Index {
         self.update(id, |slot| slot.charge = charge);
     }
 
-    /// Reserves space for a blob being written, evicting others if necessary. The quota check is
-    /// all or nothing; a full disk only shows when writing.
+    /// Reserves space for a blob being written, evicting other blobs if necessary. Evicts nothing
+    /// if the quota would be exceeded anyway. A full disk is not an error here: the write fails
+    /// later.
     pub(super) fn reserve(
         &mut self,
         needed: u64,
@@ -249,7 +252,8 @@ impl Index {
         Ok(trash)
     }
 
-    /// Checks that a blob of this charge would fit alongside the unevictable ones.
+    /// Checks that a blob that uses `charge` bytes on disk would fit alongside the blobs that can't
+    /// be evicted.
     pub(super) fn check_fits(&self, id: &BlobId, charge: u64) -> Result<(), QuotaExceeded> {
         let own =
             self.slots.get(id).filter(|slot| slot.is_protected()).map_or(0, |slot| slot.charge);
@@ -260,7 +264,8 @@ impl Index {
         Ok(())
     }
 
-    /// Returns a blob's user count and whether it is pinned, either of which prevents removal.
+    /// Returns a blob's reference count and whether it is pinned. A blob that is referenced or
+    /// pinned can't be removed.
     pub(super) fn usage(&self, id: &BlobId) -> Option<(u32, bool)> {
         self.slots.get(id).map(|slot| (slot.users, slot.pinned))
     }

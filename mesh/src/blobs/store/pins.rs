@@ -1,9 +1,9 @@
 //! Pins: named references that protect blobs from eviction and removal.
 //!
-//! Each pin is a separate file, so setting one is atomic, costs the same however many exist, and is
-//! visible with `ls`. The caller chooses the name (an application, a user's label). Pinning twice
-//! under one name is idempotent, so it can be repeated after a crash. The blob is retained until
-//! its last pin is removed.
+//! Each pin is a separate file, so setting a pin is atomic, takes constant time, and is visible
+//! with `ls`. The caller chooses the name, such as an application's name or a user's label. Pinning
+//! is idempotent for one name, so it can be repeated after a crash. The blob is retained until its
+//! last pin is removed.
 //!
 //! A pin may cover a collection's content: all blobs it lists are then retained too, once the
 //! collection itself is complete. The list is read again when the store is opened.
@@ -99,8 +99,9 @@ pub(super) fn load(folder: &Folder) -> Result<BTreeMap<(BlobId, String), PinScop
 }
 
 impl BlobStore {
-    /// Protects a blob from eviction and removal, under a name chosen by the caller: 1 to 64 of
-    /// `a-z`, `0-9`, `_` and `-`. The blob needn't be stored yet. Durable when this returns.
+    /// Protects a blob from eviction and removal. The caller chooses the pin's name: 1 to 64
+    /// characters from `a-z`, `0-9`, `_` and `-`. The blob needn't be stored yet. The pin is
+    /// durable when this returns.
     pub fn pin(&self, id: BlobId, name: &str, reach: PinScope) -> Result<(), PinError> {
         if !is_name(name) {
             return Err(PinError::Name);

@@ -37,8 +37,8 @@ pub(super) trait Policy: fmt::Debug + Send {
 }
 
 impl Eviction {
-    /// Creates the policy for a store with `used` bytes in `blobs` blobs, yet to be
-    /// [`loaded`](Policy::loaded).
+    /// Creates the policy for a store with `blobs` blobs that use `used` bytes. The caller must
+    /// insert those blobs and then call [`loaded`](Policy::loaded).
     pub(super) fn policy(self, quota: u64, used: u64, blobs: usize) -> Box<dyn Policy> {
         match self {
             Self::S3Fifo => Box::new(S3Fifo::new(quota, used, blobs)),
@@ -83,7 +83,8 @@ impl Policy for Lru {
     }
 }
 
-/// Lower bound of the estimated blob count. Half as many evicted blobs are remembered.
+/// Lower bound of the estimated number of blobs. The cache remembers the keys of evicted blobs, up
+/// to half of the estimate.
 const MIN_BLOBS: usize = 1024;
 
 /// A cache key. `None` is a dummy item, inserted to force the cache to choose a victim.
@@ -106,7 +107,7 @@ struct ByWeight;
 
 impl Weighter<Key, Item> for ByWeight {
     fn weight(&self, _: &Key, item: &Item) -> u64 {
-        // A weight of zero would exempt it from eviction.
+        // An item with a weight of zero would never be evicted.
         item.weight.max(1)
     }
 }
@@ -127,12 +128,14 @@ impl Lifecycle<Key, Item> for EvictionListener {
 }
 
 impl S3Fifo {
-    /// Creates the policy with double capacity until it is loaded, so that all existing blobs enter
-    /// the main queue in order and the most recently used ones don't end up on probation.
+    /// Creates the policy. Its capacity is doubled until loading ends, so that all existing blobs
+    /// enter S3-FIFO's main queue in order. Otherwise the most recently used blobs would end up in
+    /// the small queue, which is evicted first.
     fn new(quota: u64, used: u64, blobs: usize) -> Self {
         let victims = Arc::<Mutex<VecDeque<BlobId>>>::default();
         let capacity = 2 * quota.max(used);
-        // The number of evicted blobs remembered shrinks along with the capacity later.
+        // Scale the estimate up: when the capacity is reduced after loading, the cache also reduces
+        // the number of evicted keys that it remembers.
         let remembered = blobs.max(MIN_BLOBS) as f64 * capacity as f64 / quota.max(1) as f64;
         let options = OptionsBuilder::new()
             .estimated_items_capacity(remembered as usize)

@@ -17,8 +17,8 @@ use super::{
     tree::{self, Builder, GROUP, PAIR, Step, Steps, Tree},
 };
 
-/// Bytes of the outboard read at a time. The window ends at the needed pair, because in post-order
-/// a node's descendants come right before it.
+/// Bytes of the outboard read at a time. The read ends at the hash pair that is needed, because in
+/// post-order a node's descendants come right before it.
 const WINDOW: u64 = 4096;
 
 /// Groups that a reader verifies at a time: 1 MiB.
@@ -27,14 +27,14 @@ const READ_AHEAD: u64 = 64;
 /// Content in one piece of an encoding: 256 KiB.
 const PIECE: usize = 256 * 1024;
 
-/// An error that ends a walk.
+/// An error that ends a traversal of the hash tree.
 pub(super) enum WalkError {
     /// These groups failed verification.
     Damaged(Range<u64>),
     File(FileError),
 }
 
-/// An item yielded by a walk.
+/// An item yielded by a traversal of the hash tree.
 pub(super) enum Item<'a> {
     Pair(&'a [u8]),
     /// A group's byte offset and content.
@@ -51,13 +51,13 @@ pub(super) struct Walk {
     /// The expected hashes, with the next on top.
     stack: Vec<Hash>,
     window: Vec<u8>,
-    /// The window's offset in the outboard.
+    /// The offset in the outboard of the buffered bytes.
     window_at: u64,
     leaf: Vec<u8>,
 }
 
 impl Walk {
-    /// Starts a walk. The range must lie within the blob.
+    /// Starts a traversal. The range must lie within the blob.
     pub(super) fn new(source: Source, groups: &Range<u64>) -> Self {
         let tree = Tree::new(source.size);
         Self {
@@ -107,13 +107,13 @@ impl Walk {
         }
     }
 
-    /// Maps a pair's outboard offset to its range in the window.
+    /// Returns the range in the read buffer of the hash pair at outboard offset `at`.
     fn window_range(&self, at: u64) -> Range<usize> {
         let start = usize::try_from(at - self.window_at).expect("a window offset fits in usize");
         start..start + PAIR as usize
     }
 
-    /// Loads a pair into the window if necessary, and returns whether it is valid.
+    /// Reads a hash pair into the buffer if necessary, and returns whether the pair is valid.
     fn load_pair(&mut self, at: u64, expected: &Hash, is_root: bool) -> io::Result<bool> {
         let end = self.window_at + self.window.len() as u64;
         if at < self.window_at || at + PAIR > end {
@@ -126,9 +126,9 @@ impl Walk {
         Ok(tree::parent_hash(&left, &right, is_root) == *expected)
     }
 
-    /// Rebuilds the hashes under a damaged pair of a complete blob from its content, so that a
-    /// flipped bit in the outboard doesn't lose the whole subtree. Returns whether they are now
-    /// valid.
+    /// Recomputes the hashes below a damaged hash pair from the content of a complete blob, so that
+    /// a flipped bit in the outboard doesn't lose the whole subtree. Returns whether the hashes are
+    /// valid afterwards.
     fn repair(
         &mut self,
         groups: &Range<u64>,
@@ -273,7 +273,7 @@ impl Reader {
         Ok(Self { in_use, size, at: 0, buffer_at: 0, buffer: Vec::new() })
     }
 
-    /// Returns the blob's proved or claimed size in bytes.
+    /// Returns the blob's size in bytes, which may not be verified yet.
     pub fn size(&self) -> u64 {
         self.size
     }
@@ -304,7 +304,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads the whole blob if it has at most `max` bytes, and at least `max + 1` otherwise.
+    /// Reads the whole blob if it has at most `max` bytes. Otherwise reads at least `max + 1`
+    /// bytes.
     pub(super) fn read_up_to(&mut self, max: usize) -> Result<Vec<u8>, ReadError> {
         let mut all = Vec::new();
         while all.len() <= max {
@@ -352,7 +353,7 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// Returns the blob's proved or claimed size in bytes.
+    /// Returns the blob's size in bytes, which may not be verified yet.
     pub fn size(&self) -> u64 {
         self.source.size
     }

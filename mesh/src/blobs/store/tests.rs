@@ -69,7 +69,7 @@ fn open(path: &Path) -> BlobStore {
 }
 
 fn options(quota: u64, eviction: Eviction) -> Options {
-    // No reserve, so the tests don't depend on this machine's free space.
+    // Require no free disk space, so that the tests don't depend on this machine's disk.
     Options { quota, eviction, reserve: 0 }
 }
 
@@ -105,7 +105,7 @@ fn provider(size: u64, seed: u64) -> (BlobStore, BlobId, Vec<u8>) {
     (store, id, content)
 }
 
-/// Returns a list of one run.
+/// Returns a list that contains only this range.
 fn one(run: Range<u64>) -> Vec<Range<u64>> {
     std::iter::once(run).collect()
 }
@@ -157,7 +157,7 @@ fn check_held(store: &BlobStore, id: &BlobId, content: &[u8]) {
                 let held = held(store, id);
                 assert!(!held.iter().any(|run| run.contains(&group)), "{group} is still held");
             }
-            // The group was under a damaged pair.
+            // The group was already dropped, because a hash pair above it is damaged.
             Err(ReadError::Missing { groups }) => assert!(groups.contains(&group)),
             Err(ReadError::Absent) => {}
             Err(error) => panic!("{error}"),

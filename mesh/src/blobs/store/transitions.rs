@@ -79,7 +79,8 @@ impl BlobGuard {
         }
     }
 
-    /// Makes the rename durable, and pins the children if the blob is a pinned collection.
+    /// Makes the rename durable. If the blob is a pinned collection, also pins the blobs that it
+    /// lists.
     fn on_complete(&self) -> Result<(), FileError> {
         self.store.folder.sync_names()?;
         self.pin_children();
@@ -104,8 +105,8 @@ impl BlobGuard {
         }
     }
 
-    /// Writes a verified group and the pairs that prove it, then marks it as held. See the sync
-    /// rule in [`bitmap`].
+    /// Writes a verified group and the hash pairs on its path to the root, then marks the group as
+    /// held. See the sync rule in [`bitmap`].
     pub(super) fn store_group(
         &self,
         size: u64,
@@ -124,8 +125,9 @@ impl BlobGuard {
         self.mark(size, group..group + 1, reservation)
     }
 
-    /// Filters out the pairs already written with an earlier group. If the bitmap is unchecked, a
-    /// group may be present without its pairs.
+    /// Filters out the hash pairs that were already written with an earlier group. Keeps all pairs
+    /// if the bitmap hasn't been verified since a reboot, because a group may then be on disk
+    /// without its pairs.
     fn unwritten_pairs<'a>(&self, pairs: &'a [OutboardPair]) -> Vec<&'a OutboardPair> {
         let inner = self.blob.lock();
         let State::Partial(part) = &inner.state else { return Vec::new() };
@@ -271,7 +273,8 @@ impl BlobGuard {
             let source = match self.source(&run) {
                 Ok(source) => source,
                 Err(ReadError::File(error)) => return Err(error),
-                // A damaged pair of hashes invalidated groups beyond its own run.
+                // These groups were already dropped, because of a damaged hash pair found in an
+                // earlier range.
                 Err(ReadError::Missing { groups }) => {
                     run.start = groups.end.min(run.end);
                     continue;
@@ -296,8 +299,9 @@ impl BlobGuard {
         Ok(())
     }
 
-    /// Replaces a claimed size with a proved one. Groups and the pairs of full subtrees keep their
-    /// offsets, so stored data is retained if it still verifies.
+    /// Replaces an unverified blob size with a verified one. The offsets of groups, and of the hash
+    /// pairs of full subtrees, don't depend on the size, so stored data is retained if it still
+    /// verifies.
     pub(super) fn replace_size(
         &self,
         size: u64,

@@ -29,7 +29,8 @@ pub const MAX_SIZE: u64 = 1 << 60;
 /// Size of a pair of hashes, in bytes.
 pub(super) const PAIR: u64 = 64;
 
-/// Bytes of an outboard under construction buffered in memory before spilling to a file.
+/// While an outboard is being built, this many bytes are buffered in memory before it spills to a
+/// file.
 const OUTBOARD_IN_MEMORY: usize = 1 << 20;
 
 const CHUNKS: u64 = 16;
@@ -61,8 +62,9 @@ pub fn encoded_len(size: u64, range: Range<u64>) -> u64 {
     if !is_valid_range(size, &range) {
         return 0;
     }
-    // A node's pair is sent if any group under it is requested: nodes within the range and on the
-    // path to it. `pairs` descends along both edges at once.
+    // A node's hash pair is sent if any group below the node is requested. That includes the nodes
+    // within the range and those on the path to it. `pairs` counts them by descending along both
+    // edges of the range.
     fn pairs(low: u64, high: u64, range: &Range<u64>) -> u64 {
         if high - low <= 1 || range.end <= low || range.start >= high {
             return 0;
@@ -76,8 +78,8 @@ pub fn encoded_len(size: u64, range: Range<u64>) -> u64 {
     run_len(size, &range) + PAIR * pairs(0, groups(size), &range)
 }
 
-/// A step in the pre-order traversal of the part of a tree that a range of groups needs. The steps
-/// match the items of bao's encoding, in order.
+/// A step in the pre-order traversal of the tree, restricted to the nodes needed for a range of
+/// groups. The steps match the items of bao's encoding, in order.
 #[derive(Debug)]
 pub(super) enum Step {
     Parent { node: TreeNode, is_root: bool, left: bool, right: bool },
@@ -102,7 +104,8 @@ impl Tree {
     /// Returns the steps for a range of groups, which must lie within the blob.
     pub(super) fn steps(&self, range: &Range<u64>) -> Steps {
         let start = ChunkNum(range.start * CHUNKS);
-        // A range up to the end must be open: bao encodes it differently from a bounded one.
+        // A range that reaches the end of the blob must be open-ended, because bao encodes a
+        // bounded range differently.
         let ranges = if range.end >= groups(self.size()) {
             ChunkRanges::from(start..)
         } else {
@@ -178,7 +181,8 @@ pub(super) struct Builder {
 }
 
 impl Builder {
-    /// Starts at group `first`, which is 0 except for a subtree. Spills into `folder`.
+    /// Creates a builder that starts at group `first`, which is 0 unless it builds a subtree.
+    /// Temporary files are created in `folder`.
     pub(super) fn new(first: u64, folder: &Path) -> Self {
         let outboard = tempfile::spooled_tempfile_in(OUTBOARD_IN_MEMORY, folder);
         Self { stack: Vec::new(), first, groups: 0, outboard }

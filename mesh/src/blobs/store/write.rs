@@ -20,7 +20,8 @@ const RESERVE_GROUPS: u64 = 16;
 /// Upper bound on file and bitmap overhead, added to each reservation.
 const OVERHEAD: u64 = 3 * 4096;
 
-/// A callback for a verified group: its number, its content and the new pairs on its path.
+/// A callback for a verified group. It receives the group's index, its content and the new hash
+/// pairs on its path.
 type GroupSink<'a> =
     &'a mut dyn FnMut(u64, &[u8], &mut Vec<OutboardPair>) -> Result<(), WriteError>;
 
@@ -100,8 +101,8 @@ impl Decoder {
 }
 
 impl BlobStore {
-    /// Starts or resumes the download of a blob with a claimed size. Nothing is reserved or evicted
-    /// for the claim: space is reserved group by group, for verified data.
+    /// Starts or resumes the download of a blob, given the size that a provider claims. The claim
+    /// alone reserves and evicts nothing: space is reserved group by group, for verified data.
     ///
     /// A false size close to the real one may go undetected until the last group. Fetch that group
     /// first, or [`prove`](Self::prove) the size with it.
@@ -136,9 +137,9 @@ impl BlobStore {
         self.inner.index().check_fits(id, State::Complete { size }.charge())
     }
 
-    /// Proves a size with the encoding of the last chunk group, and stores that group. A partial
-    /// blob with a different size adopts this one and retains the groups that verify. Writers for
-    /// the old size fail with [`WriteError::Superseded`].
+    /// Verifies a blob's size using the encoding of its last chunk group, and stores that group. A
+    /// partial blob with a different size is changed to this size, and retains the groups that
+    /// still verify. Writers for the old size fail with [`WriteError::Superseded`].
     pub fn prove(&self, id: BlobId, size: u64, encoded: &[u8]) -> Result<(), ProveError> {
         let wrong = ProveError::Wrong { size };
         if size > MAX_SIZE {
@@ -188,7 +189,8 @@ impl BlobStore {
     }
 }
 
-/// A blob being fetched. It is in use until this is dropped; stored groups remain.
+/// A blob being fetched. The blob counts as in use until this handle is dropped. Groups stored by
+/// then remain in the store.
 #[derive(Clone, Debug)]
 pub struct Download {
     in_use: BlobGuard,
@@ -217,7 +219,7 @@ impl Download {
         }
     }
 
-    /// Whether the last chunk group is held, which proves the size.
+    /// Whether the last chunk group is stored, which also verifies the blob's size.
     pub fn is_proved(&self) -> bool {
         self.in_use.holds(tree::groups(self.size) - 1)
     }

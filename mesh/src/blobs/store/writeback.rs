@@ -50,7 +50,7 @@ impl Writeback {
             syncing.writeback.is_syncing.store(false, Ordering::Release);
         };
         if thread::Builder::new().name("aether-writeback".to_owned()).spawn(sync).is_err() {
-            // Without a thread, everything is synced at the end.
+            // If the thread can't be spawned, the final sync writes everything.
             writeback.is_syncing.store(false, Ordering::Release);
         }
     }

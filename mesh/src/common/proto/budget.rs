@@ -4,13 +4,15 @@
 //!
 //! 1. Each peer has two token buckets per channel (gossip, link): messages and bytes. Excess
 //!    traffic is dropped unread and counted. It is not a fault, since honest peers also burst.
-//! 2. Each fault adds points, by how likely it is to be malicious. Points decay linearly to zero
-//!    over `forgiveness`. At `max_points` the peer is disconnected and refused for `ban`.
+//! 2. Each fault adds penalty points: the more likely it is to be malicious, the more points.
+//!    Points decay linearly to zero over the duration `forgiveness`. At `max_points` the peer is
+//!    disconnected and banned for the duration `ban`.
 //! 3. The table is bounded. The least recently seen peer with neither points nor a ban is evicted
 //!    first, then the peer with the fewest points.
 //!
-//! Gossipsub's peer scores (gossipsub 1.1, section "Peer Scoring") rate how well a peer gossips and
-//! prune it from the mesh; the budget rates the content that it sends and bans it.
+//! This complements gossipsub's peer scores (gossipsub 1.1, section "Peer Scoring"). They rate how
+//! well a peer gossips, and prune bad peers from the mesh. The budget rates the content that a peer
+//! sends, and bans bad peers.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -85,7 +87,7 @@ pub struct Config {
     pub gossip: Rate,
     /// Rate limit for the frames that one neighbour sends.
     pub link: Rate,
-    /// Points at which a peer is banned.
+    /// The number of penalty points at which a peer is banned.
     pub max_points: f64,
     /// Time for `max_points` to decay to zero.
     pub forgiveness: Duration,

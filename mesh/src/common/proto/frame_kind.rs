@@ -1,4 +1,4 @@
-//! The kinds of [link](crate::proto::link) frames. Each feature defines the bodies of its own.
+//! The kinds of [link](crate::proto::link) frames. Each feature defines the body of its own frames.
 
 pub(crate) const TIPS: u64 = 0;
 pub(crate) const WANT: u64 = 1;

@@ -1,4 +1,4 @@
-//! The terms in which pubsub and the network talk about gossip.
+//! Gossip types shared by pubsub and the network layer.
 
 use std::fmt;
 
@@ -28,7 +28,8 @@ impl TopicId {
         &self.0
     }
 
-    /// Returns the gossipsub topic name: short, as all subscriptions share one 16 KiB message.
+    /// Returns the gossipsub topic name. It is short because all subscriptions must fit in one 16
+    /// KiB message.
     pub fn gossip_name(&self) -> String {
         data_encoding::HEXLOWER.encode(&self.0.as_bytes()[..20])
     }

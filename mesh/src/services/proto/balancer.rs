@@ -497,7 +497,8 @@ impl Protocol for Balancer {
     }
 }
 
-// The released name. Variants can't be imported through a type alias.
+// The former name, kept for compatibility. This is a re-export because variants can't be imported
+// through a type alias.
 #[doc(hidden)]
 pub use self::PickReason as Why;
 

@@ -16,7 +16,7 @@ pub(super) struct Holders {
 #[derive(Debug)]
 struct Holder {
     peer: PublicKey,
-    /// Whether the user named this holder.
+    /// Whether the user specified this holder explicitly.
     preferred: bool,
     until: Time,
 }
@@ -26,7 +26,8 @@ impl Holders {
         self.blobs.len()
     }
 
-    /// Returns a blob's holders and whether the user named each. Named holders come first.
+    /// Returns a blob's holders, each with a flag for whether the user specified it. Those that the
+    /// user specified come first.
     pub(super) fn get(
         &self,
         id: &BlobId,
@@ -67,7 +68,8 @@ impl Holders {
         }
     }
 
-    /// Evicts expired entries, or else the blob whose holders were seen least recently.
+    /// Evicts expired entries. If there are none, evicts the blob whose holders were seen least
+    /// recently.
     fn evict(&mut self, now: Time) {
         let before = self.blobs.len();
         self.blobs.retain(|_, holders| holders.iter().any(|each| each.until > now));

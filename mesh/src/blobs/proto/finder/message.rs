@@ -30,7 +30,7 @@ pub enum QueryMessage {
         /// The number of holders wanted per blob: 1 to [`MAX_ENOUGH`].
         enough: u8,
     },
-    /// The author needs no further replies to one of its queries.
+    /// The requester has found enough holders and needs no further replies to its query.
     Enough {
         /// The query's nonce.
         nonce: u64,
@@ -45,10 +45,10 @@ pub struct QueryReply {
     /// The query's nonce.
     #[n(0)]
     pub nonce: u64,
-    /// Bit `i` is set if part of the query's `i`-th blob is held. Never zero.
+    /// Bit `i` is set if the sender holds at least part of the query's `i`-th blob. Never zero.
     #[n(1)]
     pub held: u16,
-    /// Bit `i` is set if that blob is complete. A subset of `held`.
+    /// Bit `i` is set if the sender holds all of the query's `i`-th blob. A subset of `held`.
     #[n(2)]
     pub whole: u16,
 }
@@ -85,7 +85,7 @@ impl QueryMessage {
     }
 
     /// Decodes the output of [`encode`](Self::encode) and checks its bounds. Memory use is linear
-    /// in the input, which is rejected above [`MAX_SHOUT`].
+    /// in the input size, and input longer than [`MAX_SHOUT`] is rejected.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         if bytes.len() > MAX_SHOUT {
             return Err(WireError::TooLong { len: bytes.len(), max: MAX_SHOUT });

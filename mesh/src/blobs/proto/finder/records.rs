@@ -39,7 +39,8 @@ impl Records {
         let blob = self.local.entry(id).or_insert(LocalBlob { pinned, number, is_provided: false });
         blob.pinned = pinned;
         self.is_changed = true;
-        // The lowest-ranked blob has no record, because more blobs are tracked than have one.
+        // Evict the lowest-ranked blob without a provider record. One exists, because the limit on
+        // tracked blobs is higher than the limit on records.
         if self.local.len() > max_own {
             let without = self.local.iter().filter(|(_, blob)| !blob.is_provided);
             let least = without.min_by_key(|(_, blob)| (blob.pinned, blob.number));
@@ -61,7 +62,8 @@ impl Records {
         self.due.values().copied().chain(change).min().map(|due| due.max(self.next))
     }
 
-    /// Chooses the blobs that get a record, and returns those that lose theirs.
+    /// Chooses the blobs that get a provider record, and returns the blobs whose record must be
+    /// withdrawn.
     fn choose(&mut self, max_records: usize, now: Time) -> Vec<BlobId> {
         let mut ranked: Vec<_> =
             self.local.iter().map(|(id, blob)| ((blob.pinned, blob.number), *id)).collect();
@@ -85,7 +87,7 @@ impl Records {
 impl Finder {
     pub(super) fn put_records(&mut self) {
         let (now, config) = (self.now, &self.config);
-        // Ranking covers all blobs, so don't repeat it for every change in a burst.
+        // Ranking scans all blobs, so don't repeat it for every change in a burst.
         if now < self.records.next {
             return;
         }

@@ -8,12 +8,12 @@ use aether_core::{BlobId, PublicKey, Time};
 
 use super::{Finder, Output, QueryReply, micros, slots};
 
-/// A reply waiting for its slot.
+/// A reply that is waiting for its random delay to elapse.
 #[derive(Debug)]
 pub(super) struct PendingReply {
     ids: Vec<BlobId>,
     pub(super) at: Time,
-    /// Whether the store check has been requested.
+    /// Whether the driver has been asked which of the blobs are in the store.
     pub(super) is_checked: bool,
 }
 
@@ -24,7 +24,7 @@ pub(super) struct RateWindow {
     queries: u32,
 }
 
-/// Time a reply waits for the store check before its entry can be reused.
+/// Time that a pending reply waits for the store lookup before its table entry can be reused.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Finder {
@@ -56,8 +56,8 @@ impl Finder {
         window.queries <= config.max_looks
     }
 
-    /// Draws a reply delay. The slot is the first `k` for which a random number below the node
-    /// count is less than `2 e 4^k`.
+    /// Draws a random reply delay. Given a random number `r` below the node count, the delay falls
+    /// in the first time slot `k` for which `r < 2 e 4^k`, where `e` is `enough`.
     fn random_delay(&mut self, enough: u8) -> Duration {
         let nodes = u64::try_from(self.nodes).unwrap_or(u64::MAX);
         let drawn = self.random_below(nodes);
@@ -71,7 +71,7 @@ impl Finder {
         self.config.slot * slot + Duration::from_micros(within)
     }
 
-    /// Requests a store check for each reply whose slot has arrived.
+    /// Requests a store lookup for each pending reply that is due.
     pub(super) fn check_due(&mut self) {
         let now = self.now;
         let due = self.answers.iter_mut().filter(|(_, each)| !each.is_checked && each.at <= now);

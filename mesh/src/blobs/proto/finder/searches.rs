@@ -9,7 +9,7 @@ use rand_chacha::rand_core::Rng as _;
 
 use super::{Finder, MAX_ENOUGH, MAX_IDS, Output, QueryMessage, QueryReply, slots};
 
-/// Maximum number of replies processed per round.
+/// Maximum number of replies processed per query.
 const MAX_ANSWERS: usize = 256;
 
 /// A search for the holders of one blob.
@@ -17,7 +17,7 @@ const MAX_ANSWERS: usize = 256;
 pub(super) struct Search {
     pub(super) until: Time,
     enough: u8,
-    /// Holders already reported, bounded in proportion to the holder cache.
+    /// The holders already reported. The size limit is proportional to that of the holder cache.
     reported: BTreeSet<PublicKey>,
     next_find: Time,
 }
@@ -31,7 +31,8 @@ pub(super) struct Round {
     counts: Vec<u32>,
     answered: BTreeSet<PublicKey>,
     is_enough: bool,
-    /// The end of the last slot. Until then, pending replies need to be suppressed.
+    /// The time by which all holders will have replied. Until then, surplus replies need to be
+    /// suppressed.
     slots_end: Time,
     pub(super) end: Time,
 }
@@ -133,7 +134,7 @@ impl Finder {
         let is_enough = round.counts.iter().all(|count| *count >= u32::from(round.enough));
         if is_enough && !round.is_enough {
             round.is_enough = true;
-            // In the last slot, the message would reach no holder in time.
+            // During the last time slot, `Enough` would arrive too late to suppress any reply.
             if self.now + self.config.slot < round.slots_end {
                 let message = QueryMessage::Enough { nonce: reply.nonce };
                 self.outputs.push_back(Output::Publish(message.encode().into()));
@@ -150,7 +151,8 @@ impl Finder {
             return;
         }
         peers.retain(|peer| *peer != self.me);
-        // Records can name any peer, so sample at random: others must not control the choice.
+        // Anyone can publish a provider record, so sample at random to keep an attacker from
+        // controlling the choice.
         for _ in 0..self.config.max_found.min(peers.len()) {
             let chosen = self.random_below(peers.len() as u64) as usize;
             let peer = peers.swap_remove(chosen);

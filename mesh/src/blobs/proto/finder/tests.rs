@@ -105,7 +105,7 @@ impl Fixture {
         })
     }
 
-    /// Takes the records published (true) and withdrawn (false).
+    /// Takes the provider record changes: `true` if published, `false` if withdrawn.
     fn records(&mut self) -> Vec<(BlobId, bool)> {
         self.take(|output| match output {
             Output::Provide { id } => Some((*id, true)),
@@ -208,7 +208,7 @@ fn few_of_many_holders_answer_in_the_first_slot_and_all_in_the_last() {
         let at = finder.poll_timeout().unwrap().since(Time::ZERO);
         by_slot[(at.as_millis() / 400) as usize] += 1;
     }
-    // 16, 64, 256 and all of 1000.
+    // Expected replies by the end of each time slot: 16, 64, 256, and then all 1000.
     assert!((6..=30).contains(&by_slot[0]), "{by_slot:?}");
     assert!((25..=75).contains(&by_slot[1]), "{by_slot:?}");
     assert_eq!((slots(1000, 8), by_slot[4]), (4, 0), "{by_slot:?}");

@@ -11,10 +11,11 @@ use crate::common::proto::budget::Fault;
 /// Configuration for finding holders and replying to queries.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The length of a slot: about one gossip round trip to all nodes. Shorter makes more holders
-    /// reply than are wanted; longer makes rare blobs slow to find.
+    /// The length of a time slot for replies: about one gossip round trip to all nodes. With a
+    /// shorter slot, more holders reply than are wanted. With a longer one, rare blobs are slow to
+    /// find.
     pub slot: Duration,
-    /// Time that wanted blobs are collected for, to be queried in one message.
+    /// How long requests for blobs are collected before they are sent as one query.
     pub batch: Duration,
     /// Minimum interval between this node's queries.
     pub look_interval: Duration,
@@ -26,13 +27,13 @@ pub struct Config {
     pub find_interval: Duration,
     /// Maximum number of peers used from one provider record lookup.
     pub max_found: usize,
-    /// Maximum number of queries accepted from one requester per `allowance`.
+    /// Maximum number of queries accepted from one requester per rate limit window (`allowance`).
     pub max_looks: u32,
     /// The rate limit window for `max_looks`.
     pub allowance: Duration,
     /// Maximum number of requesters tracked for rate limiting.
     pub max_askers: usize,
-    /// Maximum number of replies waiting for their slot.
+    /// Maximum number of replies waiting for their random delay to elapse.
     pub max_answers: usize,
     /// Time for which a holder is cached.
     pub ttl: Duration,
@@ -91,7 +92,8 @@ pub enum Input {
         /// The blob.
         id: BlobId,
     },
-    /// A hint, from the user or from the source of the id, that a peer holds the blob.
+    /// A hint that a peer holds the blob. It comes from the user, or from wherever the blob's id
+    /// came from.
     Hint {
         /// The blob.
         id: BlobId,
@@ -139,7 +141,7 @@ pub enum Input {
         nonce: u64,
         /// Bit `i` is set if part of the `i`-th blob is held, including its last group.
         held: u16,
-        /// Bit `i` is set if that blob is complete.
+        /// Bit `i` is set if the `i`-th blob is complete.
         whole: u16,
     },
     /// The result of the provider record lookup for [`Output::Find`].
@@ -182,7 +184,7 @@ pub enum Output {
         id: BlobId,
         /// The potential holder.
         peer: PublicKey,
-        /// Whether the user named this peer.
+        /// Whether the user specified this peer explicitly.
         preferred: bool,
     },
     /// Publish or refresh a provider record for this blob in the mesh's routing table.

@@ -97,7 +97,8 @@ impl Fixture {
         self.outputs.iter().filter_map(ended).collect()
     }
 
-    /// Completes and writes `reads` reads, and returns their streams in order.
+    /// Completes up to `reads` store reads and writes their pieces. Returns the stream of each
+    /// read, in order.
     fn run(&mut self, reads: usize) -> Vec<StreamId> {
         let mut order = Vec::new();
         let mut begun = VecDeque::from(self.reads());

@@ -23,7 +23,8 @@ pub struct Config {
     pub max_peer_asks: usize,
     /// Maximum number of concurrent store reads.
     pub max_reads: usize,
-    /// Maximum unwritten pieces per stream. Two keep a stream busy while the store is read.
+    /// Maximum unwritten pieces per stream. With two, a stream can write one piece while the next
+    /// is read from the store.
     pub max_unsent: usize,
     /// Bytes per second sent to one peer, with a burst of one second. Unlimited if `None`.
     pub rate: Option<u64>,
@@ -82,7 +83,7 @@ pub enum Input {
         /// The decoding error.
         error: FrameError,
     },
-    /// A stream has ended by itself.
+    /// A stream has closed without this protocol requesting it.
     Closed {
         /// The stream.
         stream: StreamId,
@@ -92,7 +93,8 @@ pub enum Input {
     Holding {
         /// The blob.
         id: BlobId,
-        /// The proved size and stored groups; `None` if nothing is held or no size is proved.
+        /// The blob's verified size and stored chunk groups. `None` if nothing is stored or the
+        /// size isn't verified.
         held: Option<(u64, Ranges)>,
     },
     /// A read finished. Reported once per [`Output::Read`], even if the stream has closed.
@@ -140,7 +142,7 @@ pub enum Output {
         ask: u32,
         /// The blob.
         id: BlobId,
-        /// The blob's size, under which the groups are encoded.
+        /// The blob's size, which the encoding of the groups depends on.
         size: u64,
         /// The groups of one piece, all of them held.
         groups: Range<u64>,
@@ -167,7 +169,7 @@ pub enum Fault {
     /// Sent a frame that only a provider may send.
     #[error("unexpected frame: only a provider may send it")]
     Direction,
-    /// Sent a request before naming a blob, or named a second blob.
+    /// Sent a request before `Get`, or sent a second `Get`.
     #[error("unexpected frame: a request before the blob id, or a second blob id")]
     Sequence,
     /// Sent a request number that isn't greater than all earlier ones.
@@ -186,7 +188,7 @@ pub enum Fault {
 pub struct Stats {
     /// Pieces read.
     pub pieces: u64,
-    /// Bytes of those pieces, as written to streams.
+    /// Bytes of the pieces served, as written to streams.
     pub bytes: u64,
     /// Requests and streams refused for lack of capacity.
     pub refused: u64,

@@ -243,7 +243,7 @@ fn a_pinned_collection_keeps_what_it_lists() {
             assert_eq!(read_all(&store, &BlobId::of(content)), *content, "{name} {when}");
             assert!(matches!(store.remove(&BlobId::of(content)), Err(RemoveError::Pinned)));
         }
-        // A blob pin doesn't protect the children.
+        // A pin with the scope `Blob` doesn't protect the collection's files.
         store.pin(id, "folder", PinScope::Blob).unwrap();
         fill(&store, 20..40);
         assert_eq!(store.status(&BlobId::of(&files[2].1)), BlobStatus::Absent, "{when}");

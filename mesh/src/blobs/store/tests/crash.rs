@@ -32,7 +32,8 @@ fn a_kill_between_any_two_pieces_loses_at_most_one_group() {
         let crashed = snapshot(folder.path());
         let store = open(crashed.path());
         let count: u64 = held(&store, &id).iter().map(|run| run.end - run.start).sum();
-        // Pairs are interleaved, so this slightly overestimates the groups received.
+        // The encoding also contains hash pairs, so this slightly overestimates the groups
+        // received.
         let arrived = pushed as u64 / (GROUP + 64);
         assert!(count + 1 >= arrived, "{count} of {arrived} at {pushed}");
         check_held(&store, &id, &content);
@@ -58,7 +59,8 @@ fn a_kill_in_the_middle_of_a_group_loses_that_group_alone() {
             continue;
         }
         let place = |of: &TempDir, suffix| blob_file(of.path(), &id, suffix);
-        // The write order is pairs, content, bit. If one is torn, the next hasn't started.
+        // Hash pairs are written first, then the content, then the bit in the bitmap. If one write
+        // is torn, the next hasn't started.
         for step in 0..3 {
             let torn = snapshot(before.path());
             for suffix in &SUFFIXES[..step.min(2)] {
@@ -136,7 +138,7 @@ fn after_a_power_loss_nothing_wrong_comes_out_and_the_download_goes_on() {
         }
         let store = open(crashed.path());
         if has_rebooted {
-            // The check finds all damage, so reading finds no more.
+            // Resuming the download detects all damage, so later reads find none.
             drop(store.begin(id, size).unwrap());
             let before = held(&store, &id);
             check_held(&store, &id, &content);
@@ -148,7 +150,7 @@ fn after_a_power_loss_nothing_wrong_comes_out_and_the_download_goes_on() {
     }
 }
 
-/// Makes the header, if it survived, appear to be from an earlier boot.
+/// Rewrites the bitmap's header, if it is still valid, to look as if written before a reboot.
 fn forget_boot(path: &Path, size: u64) {
     let file = fs::File::options().read(true).write(true).open(path).unwrap();
     if bitmap::read(&file).unwrap().is_some() {
@@ -208,7 +210,8 @@ fn files_without_their_fellows_are_leftovers() {
     }
 }
 
-/// The variable naming the folder of the next test's child, which does nothing without it.
+/// The environment variable that passes the store's folder to the child process of the test below.
+/// The test acts as the child only if this is set.
 const CHILD: &str = "AETHER_BLOBS_KILLED";
 
 #[test]

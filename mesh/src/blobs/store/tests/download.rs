@@ -102,7 +102,7 @@ fn several_senders_at_once_make_one_blob() {
         for sender in 0..4 {
             let (download, from) = (download.clone(), from.clone());
             scope.spawn(move || {
-                // Adjacent spans, some of them sent twice.
+                // Send adjacent ranges of groups, some of them twice.
                 for span in 0..26 {
                     if span % 3 == sender % 3 || span % 4 == sender {
                         let run = span * 8..(span * 8 + 8).min(groups(size));
@@ -130,7 +130,7 @@ fn a_thousand_tampered_encodings_store_nothing_wrong() {
     let mut rng = TestRng(6);
     for round in 0..1000 {
         let mut tampered = encoded.clone();
-        // Every other round targets the pairs of hashes, which are few.
+        // Every other round corrupts the hash pairs, which are only a small part of the data.
         let at = match round % 2 {
             0 => rng.below(tampered.len() as u64) as usize,
             _ => rng.below(3 * 64) as usize,
@@ -199,7 +199,7 @@ fn a_proved_size_replaces_a_claimed_one_and_keeps_what_is_right() {
     for claim in [size + 1, size - 1, size - 500, 22 * GROUP, 24 * GROUP, 30 * GROUP] {
         let (folder, store) = fresh();
         let claimed = store.begin(id, claim).unwrap();
-        // All groups in the full subtree of 16 verify under the false size as well.
+        // The first 16 groups form a full subtree, so they verify even with the wrong blob size.
         let run = 0..16;
         receive(&claimed, run.clone(), &encode(&from, &id, run)).unwrap();
         let last = groups(size) - 1;

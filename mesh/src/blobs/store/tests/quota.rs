@@ -184,7 +184,7 @@ fn the_order_of_eviction_survives_a_restart() {
         let (folder, store) = with_quota(6 * TEN, eviction);
         let ids: Vec<_> = (0..6).map(|seed| add(&store, seed)).collect();
         drop(store);
-        // The second blob is the most recently used, and so on.
+        // Set the modification times: blob 1 is the most recently used, then 3, 5, 4, 2 and 0.
         for (age, at) in [(9, 0), (1, 1), (8, 2), (2, 3), (7, 4), (3, 5)] {
             let file = fs::File::open(blob_file(folder.path(), &ids[at], "")).unwrap();
             file.set_modified(UNIX_EPOCH + Duration::from_secs(1_000_000 - age)).unwrap();

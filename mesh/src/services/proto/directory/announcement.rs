@@ -212,7 +212,7 @@ impl Announcement {
     }
 
     /// Decodes an announcement and checks its limits, but not its signature. Memory use is linear
-    /// in the input, which is rejected above [`MAX_ANNOUNCEMENT`].
+    /// in the input size, and input longer than [`MAX_ANNOUNCEMENT`] is rejected.
     pub fn decode(bytes: Bytes) -> Result<Self, AnnouncementError> {
         if bytes.len() > MAX_ANNOUNCEMENT {
             return Err(AnnouncementError::TooLarge);

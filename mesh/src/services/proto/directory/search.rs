@@ -57,7 +57,8 @@ impl Directory {
             return;
         }
         peers.retain(|peer| *peer != self.me);
-        // Records can name any peer, so sample at random: others must not control the choice.
+        // Anyone can publish a provider record, so sample at random to keep an attacker from
+        // controlling the choice.
         for _ in 0..self.config.max_found.min(peers.len()) {
             let chosen = (self.rng.next_u64() % peers.len() as u64) as usize;
             self.start_sync(peers.swap_remove(chosen));
