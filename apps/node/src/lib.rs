@@ -28,7 +28,8 @@
 //!
 //! # Source layout
 //!
-//! A module imports only from the rows above its own. `features.rs` has such a table too.
+//! In the table, a module imports only from the modules in the rows above it. `features.rs` has a
+//! similar table.
 //!
 //! | module | job |
 //! |---|---|

@@ -31,7 +31,7 @@ use crate::{
     terminal::{Common, Remote, exit, output},
 };
 
-/// The sections of the config file after those of the mesh node, in order.
+/// The config file's sections in order, excluding the mesh node's own sections, which come first.
 pub(crate) const SECTIONS: &[Schema] = &[
     Schema::of::<groups::config::Groups>(),
     Schema::of::<kv::config::Kv>(),
@@ -69,7 +69,7 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     start.add(queues);
     let sites = Box::pin(sites::SitesFeature::open(start, &spaces)).await?;
     start.add(sites);
-    // It comes last, because it reports on the others.
+    // The node feature is opened last, because it reports on the other features.
     let node = node::NodeFeature::new(start);
     start.add(node);
     Ok(())
@@ -137,7 +137,7 @@ enum Command {
     /// Add, fetch and pin content-addressed blobs
     #[command(subcommand)]
     Blob(blobs::cli::Blob),
-    /// Create and join spaces: replicated state that all members write to and that converges
+    /// Create and join spaces: replicated, eventually consistent state that all members write to
     #[command(subcommand)]
     Space(spaces::cli::Space),
     /// Read and write the maps of spaces

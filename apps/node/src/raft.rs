@@ -1,9 +1,9 @@
-//! The lifecycle of applications that Raft replicates, written once for all of them.
+//! Lifecycle code that all Raft-replicated applications share.
 //!
 //! A feature implements [`RaftApp`], and keeps its handles in a [`Registry`], which creates, joins,
-//! restores and forgets them. An application that is a single Raft group implements [`SingleGroup`] too, and
-//! so gets member changes, leaving and recovery. `client.rs`, `commands.rs` and
-//! `backup.rs` are the other side of the same operations.
+//! restores and deletes them. An application that is a single Raft group also implements
+//! [`SingleGroup`], which provides membership changes, leaving and recovery. `client.rs`,
+//! `commands.rs` and `backup.rs` are the client side of these operations.
 
 pub(crate) mod backup;
 pub(crate) mod checks;
@@ -35,7 +35,7 @@ use crate::{
 
 /// The handle of an application that Raft replicates.
 pub(crate) trait RaftApp: Clone + Send + Sync + 'static {
-    /// Its kind, which must have a namespace.
+    /// The application's kind, which must have a Raft namespace.
     const KIND: &'static Kind;
 
     fn open(node: &Node, name: &str) -> impl Future<Output = Result<Self, OpenError>> + Send;
@@ -50,21 +50,23 @@ pub(crate) trait RaftApp: Clone + Send + Sync + 'static {
     /// Whether the other members have removed this node.
     fn is_removed(&self) -> bool;
 
-    /// Returns why it has stopped on this node, if it has.
+    /// Returns the reason why the application has stopped on this node, or `None` if it is running.
     fn stopped(&self) -> Option<Stopped>;
 
     /// Waits until this node has caught up with a majority, and returns whether it did.
     fn is_ready(&self) -> impl Future<Output = bool> + Send;
 
-    /// Asks the members, and describes their answers.
+    /// Queries the members, and builds a health report from their responses.
     fn describe(&self, subject: Subject<'_>) -> impl Future<Output = Replication> + Send;
 
-    /// Closes it before it is replaced or deleted, if it needs that, and returns whether it did.
+    /// Closes the application before it is replaced or deleted, if that is necessary. Returns
+    /// whether it was closed.
     fn close(self) -> impl Future<Output = bool> + Send {
         async { false }
     }
 
-    /// Whether the node's `current` one of that name must be closed to join a ticket.
+    /// Whether `current`, the node's existing application of the same name, must be closed before
+    /// the node joins with this ticket.
     fn yields_to(
         _node: &Node,
         _current: Option<&Self>,
@@ -78,10 +80,10 @@ pub(crate) trait RaftApp: Clone + Send + Sync + 'static {
 pub(crate) trait SingleGroup: RaftApp {
     type Error: Into<Problem>;
 
-    /// Makes a new one of the node's copy.
+    /// Creates a new group from this node's copy of the data.
     fn recover(node: &Node, name: &str) -> impl Future<Output = Result<Self, OpenError>> + Send;
 
-    /// Refuses to recover a copy that is unusable.
+    /// Returns an error if this node's copy can't be used for a recovery.
     fn check_recoverable(&self) -> Result<(), Problem> {
         Ok(())
     }

@@ -1,7 +1,9 @@
-//! The health of everything that consensus replicates, in words and with advice.
+//! Human-readable health reports, with recommended actions, for everything that is replicated by
+//! consensus.
 //!
-//! Status, readiness, the doctor and the commands that wait all read this one account. A feature
-//! asks its members, and builds the account from their answers with [`Subject`].
+//! The status, the readiness check, `aether doctor` and the commands that wait all use the same
+//! report. A feature queries the members of its cluster, and builds the report from their responses
+//! with [`Subject`].
 
 mod client;
 mod kind;
@@ -26,13 +28,14 @@ use crate::errors::error_chain;
 pub(crate) trait Replicated: Send + Sync {
     fn cluster(&self) -> Cluster<'_>;
 
-    /// Whether it failed to open, or has stopped on this node. Asks no peer.
+    /// Whether the resource failed to open, or has stopped on this node. Contacts no peers.
     fn has_stopped(&self) -> BoxFuture<'_, bool>;
 
-    /// Whether this node has caught up and reaches a majority. Waits for no member that is down.
+    /// Whether this node has caught up and can reach a majority. Doesn't wait for members that are
+    /// down.
     fn is_ready<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, bool>;
 
-    /// Asks the members, and describes their answers.
+    /// Queries the members, and builds a health report from their responses.
     fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, Replication>;
 }
 
@@ -45,7 +48,7 @@ pub(crate) struct Subject<'a> {
     pub(crate) me: PublicKey,
 }
 
-/// A state, with its summary and advice.
+/// A health state, with a summary and a recommended action.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) state: ReplicationState,
@@ -68,11 +71,11 @@ impl<'a> Subject<'a> {
         Self { kind, name, me: node.secret_key().public() }
     }
 
-    /// Formats a CLI command for the subject, in backticks.
+    /// Formats a CLI command for this resource, in backticks.
     pub(crate) fn command(&self, verb: &str, arguments: &str) -> String {
         let Self { kind, name, .. } = *self;
         let selector = match kind.selector {
-            // The ticket has the name.
+            // `join` needs no name argument, because the ticket contains the name.
             _ if verb == "join" => String::new(),
             Selector::Single => String::new(),
             Selector::Flag { default, .. } if name == default => String::new(),
@@ -103,7 +106,8 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// Describes a subject that has stopped on this node, or could not be opened.
+    /// Returns the health report of a resource that has stopped on this node, or could not be
+    /// opened.
     pub(crate) fn stopped(&self, why: &str) -> Replication {
         self.report(self.stopped_verdict(why, None))
     }
@@ -121,7 +125,7 @@ impl<'a> Subject<'a> {
         ))
     }
 
-    /// Returns the verdict while no member has answered this node.
+    /// Returns the health state of a joining node to which no member has responded yet.
     pub(crate) fn unanswered(&self) -> Verdict {
         Verdict::new(ReplicationState::Joining, "joining: no member has responded yet").advise(
             format!(
@@ -131,7 +135,7 @@ impl<'a> Subject<'a> {
         )
     }
 
-    /// Returns the advice for a lost majority.
+    /// Returns the recommended action after the loss of a majority.
     pub(crate) fn lost_majority(&self) -> String {
         format!(
             "start the nodes that are down; if their data is permanently lost, back up this node's \
@@ -141,7 +145,7 @@ impl<'a> Subject<'a> {
         )
     }
 
-    /// Returns the advice for a member that is not current.
+    /// Returns the recommended action for a member that is not up to date.
     pub(crate) fn remedy(&self, peer: PeerId, state: ReplicaState) -> String {
         let replace = match self.kind.membership {
             Membership::Shards => self.command("drain", &peer.to_string()),
@@ -186,11 +190,11 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Why a subject has stopped on this node.
+/// Why a replicated resource has stopped on this node.
 #[derive(Clone, Debug)]
 pub(crate) struct Stopped {
     pub(crate) why: String,
-    /// A node of the store, map or broker that has superseded it.
+    /// If a newer store, map or broker has superseded this one, a member of the newer one.
     pub(crate) successor: Option<PeerId>,
 }
 

@@ -93,7 +93,7 @@ impl Server {
     pub(crate) fn into_router(self) -> Router {
         let (router, mut openapi) = self.router.split_for_parts();
         auth::describe_scheme(&mut openapi);
-        // The last layer sees requests first.
+        // The layer that is added last sees requests first.
         let router = router
             .layer(Extension(openapi::finish(openapi, &self.routes)))
             .layer(middleware::from_fn(conditions::evaluate))

@@ -39,13 +39,13 @@ pub(crate) trait Section: Default + Serialize + DeserializeOwned {
     /// The section's keys, in the order of the default file.
     const KEYS: &'static [Key];
 
-    /// Rejects values that are invalid together, with [`Sources::invalid`].
+    /// Rejects invalid combinations of values, using [`Sources::invalid`].
     fn check(&self, _sources: &Sources) -> Result<(), SettingsError> {
         Ok(())
     }
 }
 
-/// A [`Section`] without its type, so that all sections fit in one list.
+/// A type-erased [`Section`], so that all sections fit in one list.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Schema {
     name: &'static str,
@@ -65,7 +65,7 @@ impl Schema {
     }
 }
 
-/// The merged and validated settings, with the origin of each value.
+/// The merged and validated settings, with the place where each value was set.
 #[derive(Debug)]
 pub(crate) struct Sources {
     pub(crate) node: NodeSettings,
@@ -124,7 +124,7 @@ impl Sources {
         })
     }
 
-    /// Returns the origin of a key's value: a file and line, a variable, a flag, or `default`.
+    /// Returns where a key's value was set: a file and line, a variable, a flag, or `default`.
     pub(crate) fn origin(&self, key: &str) -> String {
         match self.figment.find_metadata(key) {
             Some(metadata) => metadata.name.to_string(),
@@ -148,7 +148,7 @@ impl Sources {
         names.filter(|key| given(self, key) != given(other, key)).collect()
     }
 
-    /// Builds the error for a key's invalid value, including the value's origin.
+    /// Builds the error for a key's invalid value, including where the value was set.
     pub(crate) fn invalid(&self, key: &str, message: impl ToString) -> SettingsError {
         let origin = self.origin(key);
         SettingsError::Value { origin, key: key.to_owned(), message: message.to_string() }

@@ -44,7 +44,8 @@ const TIME: &str = "# at";
 const DAY: u64 = 24 * 60 * 60;
 /// Lifetime of the self-signed certificate. Apple's systems reject more than 825 days.
 const LIFETIME: u64 = 800 * DAY;
-/// Age at which the certificate is renewed, leaving a few months to copy it by hand.
+/// Age at which the certificate is renewed. This leaves users a few months to copy the new
+/// certificate to their clients.
 const RENEW_AFTER: u64 = 700 * DAY;
 
 /// Returns the crypto provider. It is passed explicitly, so no other crate's default applies.
@@ -180,8 +181,8 @@ impl Identity {
         CertifiedKey::from_der(chain, key, &provider()).map(drop)
     }
 
-    /// Loads the node's self-signed certificate, or generates a new one unless the stored one is
-    /// for these names and isn't due for renewal.
+    /// Loads the node's self-signed certificate. Generates a new one if none is stored, the names
+    /// have changed, or it is due for renewal.
     pub(crate) fn self_signed(
         data: &Path,
         peer: &PeerId,
@@ -233,8 +234,8 @@ struct PemPair {
     key: String,
 }
 
-/// Whether a certificate, starting at its creation-time line, is due for renewal. Certificates from
-/// earlier releases have no such line and no expiry.
+/// Whether a stored certificate is due for renewal. `stored` starts at the line with the creation
+/// time. Certificates from earlier releases have no such line and no expiry.
 fn is_due(stored: &[u8], now: Wall) -> bool {
     let line =
         stored.strip_prefix(TIME.as_bytes()).and_then(|rest| rest.split(|it| *it == b'\n').next());

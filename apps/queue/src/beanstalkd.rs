@@ -44,12 +44,13 @@ impl Door {
     }
 
     /// Serves until `stop` completes. Each connection is then closed once its current command is
-    /// answered, or after five seconds; one that waits for a job is closed at once.
+    /// answered, or after five seconds. A connection that is waiting for a job is closed at once.
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
         let server = Arc::new(self);
         Listener::new("beanstalkd", listener)
             .refusal("OUT_OF_MEMORY\r\n")
-            // There is no greeting, and producers connect long before their first job.
+            // The protocol has no handshake, and producers may connect long before they send their
+            // first job.
             .greeting_timeout(Duration::MAX)
             .serve(stop, |stream, accepted| session::serve(stream, accepted, Arc::clone(&server)))
             .await;

@@ -116,7 +116,7 @@ impl From<Broker> for BrokerSlot {
 
 /// Opening a broker and managing its members.
 impl Broker {
-    /// The names of the Raft groups of brokers.
+    /// The namespace of brokers' Raft groups.
     pub const NAMESPACE: raft::Namespace = raft::Namespace::new("queue");
 
     /// Creates a broker with a target number of voters, or opens the node's existing broker of that
@@ -136,9 +136,9 @@ impl Broker {
             .await
     }
 
-    /// Joins the broker that a ticket is for, or reopens it. Calls wait until this member has
-    /// caught up. If the node has a copy of another broker of that name, and that broker was
-    /// superseded by a [recovery](Self::recover) or a [restore](Self::restore), the copy is
+    /// Joins the broker that a ticket is for, or reopens it. Calls on the returned handle wait
+    /// until this member has caught up. If the node has a copy of an older broker of the same name
+    /// that a [recovery](Self::recover) or a [restore](Self::restore) has superseded, that copy is
     /// deleted.
     ///
     /// # Errors
@@ -158,8 +158,8 @@ impl Broker {
     }
 
     /// Creates a new broker from this node's copy after the majority is permanently lost; see
-    /// [`RaftGroup::recover`] for what data that may lose. Task ids and fencing tokens skip past
-    /// any that the lost members may have issued.
+    /// [`RaftGroup::recover`] for what data that may lose. New task ids and fencing tokens are
+    /// higher than any that the lost members may have issued.
     ///
     /// # Errors
     /// The node is not a member of this broker, or storage fails.
@@ -294,7 +294,8 @@ impl Broker {
         Ok(self.0.group.wait_for(condition).await.map(drop)?)
     }
 
-    /// Removes a node, which may be this one. A learner that has caught up takes a voter's place.
+    /// Removes a node, which may be this one. If it was a voter, a learner that has caught up is
+    /// promoted in its place.
     ///
     /// # Errors
     /// The node is the last member, or too few voters are up.
@@ -323,7 +324,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Stops this member, for all its handles. On return the broker can be opened again.
+    /// Stops this member, which affects all its handles. Once this returns, the broker can be
+    /// opened again.
     pub async fn shutdown(self) {
         self.0.group.clone().shutdown().await;
     }
@@ -395,8 +397,8 @@ impl Broker {
         self.0.signals.changed(&self.0.group, keys, index).await;
     }
 
-    /// Rereads this member's state until `ask` returns `Break`. With `Continue`, `ask` returns the
-    /// keys of the rows to wait for.
+    /// Calls `ask` on this member's state until it returns `Break`. With `Continue`, `ask` returns
+    /// the keys of the rows that must change before it is called again.
     pub(crate) async fn until<T>(
         &self,
         mut ask: impl FnMut(&dyn Rows) -> ControlFlow<T, Vec<Key>>,

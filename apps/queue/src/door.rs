@@ -39,7 +39,8 @@ pub(crate) async fn read_line(
         }
         let end = available.iter().position(|byte| *byte == b'\n');
         let piece = &available[..end.map_or(available.len(), |end| end + 1)];
-        // A line that arrives in one read is no larger than the reader's buffer: don't count it.
+        // A line that arrives in one read is no larger than the reader's buffer, so reserve no
+        // memory for it.
         let needed = if end.is_some() { 0 } else { 2 * piece.len() };
         // The 2 extra bytes are for the line ending.
         line.take_if(|line| line.len() + piece.len() > max + 2 || memory.grow(needed).is_err());

@@ -115,8 +115,8 @@ impl Error {
         matches!(self, Self::Busy | Self::Unavailable(_) | Self::Full(_))
     }
 
-    /// Marks the error as that of a write: if the broker didn't answer, the message adds that the
-    /// outcome is unknown.
+    /// Marks the error as coming from a write. If the broker didn't answer, the message then adds
+    /// that the outcome is unknown.
     pub(crate) fn of_write(self) -> Self {
         match self {
             Self::Unavailable(why) => Self::Unavailable(format!("{why}; the outcome is unknown")),

@@ -35,7 +35,7 @@
 //!
 //! # Source layout
 //!
-//! A module imports only from the rows above its own.
+//! In the table, a module imports only from the modules in the rows above it.
 //!
 //! | module | job |
 //! |---|---|

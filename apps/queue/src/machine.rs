@@ -2,7 +2,8 @@
 //!
 //! A [`Command`] is a list of operations. A transaction (`tx`) applies them in order, fires the
 //! `timers` that are due, and writes each changed row once. A command scans only a bounded number
-//! of rows: longer work continues in a timer, or the caller prepares it from a snapshot.
+//! of rows. Longer work is either continued by a timer in later commands, or computed in advance by
+//! the caller from a snapshot.
 //!
 //! | module | job |
 //! |---|---|
@@ -48,7 +49,7 @@ use self::{
 };
 use crate::error::Error;
 
-/// The key that is signalled when the leader may have maintenance to do earlier than planned.
+/// The key that is signalled to wake the leader's maintenance task earlier than it had planned.
 pub(crate) const MAINTENANCE: &[u8] = b"T";
 
 /// An entry of the broker's log: a sequence of [`Op`]s in CBOR (RFC 8742).

@@ -18,8 +18,8 @@
 //!
 //! The NATS servers of a mesh form one cluster. Each pair of servers shares a *route*, over which
 //! both announce their clients' subscriptions and forward matching messages. In a closed mesh, each
-//! server enforces the roles of the others: the server on a node with the reader role can subscribe
-//! and read streams, but not change anything.
+//! server checks the role of the node at the other end of a route: a node with the reader role can
+//! subscribe and read streams, but not change anything.
 //!
 //! In reading order: `protocol` parses and encodes; a `session` executes one connection's
 //! operations; the `router` finds each message's receivers and appends it to their `outbox`;
@@ -64,8 +64,8 @@ use crate::{broker::BrokerSlot, door::GREETING_TIMEOUT};
 /// The nats-server version reported to clients, which use it to enable newer features.
 const VERSION: &str = "2.10.9";
 
-/// Options of a NATS server. Credentials and TLS apply only to its clients: other servers get the
-/// permissions of their nodes.
+/// Options of a NATS server. Credentials and TLS apply only to its clients. The permissions of
+/// other servers depend on their nodes' roles in the mesh.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -78,8 +78,8 @@ pub struct Options {
     /// streams.
     pub broker: BrokerSlot,
     /// The `host:port` of this server that is advertised to the clients of all servers, for
-    /// reconnecting. Default: none. In that case this server's clients don't learn the addresses of
-    /// other servers either, since they would send their credentials there.
+    /// reconnecting. Default: none. If it is unset, this server also doesn't tell its clients the
+    /// addresses of other servers, since the clients would send their credentials to those servers.
     pub advertise: Option<String>,
 }
 

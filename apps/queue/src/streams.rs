@@ -128,8 +128,8 @@ impl Stream {
             .await
     }
 
-    /// Publishes a message. It is submitted when this function returns, after those of earlier
-    /// calls, so many acknowledgements can be awaited together.
+    /// Publishes a message. The message is already submitted when this function returns, in order
+    /// after earlier calls, so a caller can publish many messages and then await all their futures.
     pub fn publish(
         &self,
         message: NewMessage,

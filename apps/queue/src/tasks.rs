@@ -99,8 +99,8 @@ impl Broker {
             Ok(task) if !task.state.is_final() => ControlFlow::Continue(vec![TaskRow::key(&id)]),
             found => ControlFlow::Break(found),
         };
-        // A result never changes, so it can be read locally. But a task that is missing locally may
-        // just be new, so catch up first.
+        // A result never changes, so it can be read from the local copy. But a task that is missing
+        // locally may just be new, so catch up with the leader first.
         if !wait.is_zero() {
             if self.local(|rows| rows.get(&TaskRow::key(&id)).is_none())? {
                 self.snapshot().await?;
@@ -144,8 +144,9 @@ impl Tasks {
         }
     }
 
-    /// Pushes a task. On a member, the task is submitted when this function returns, after those of
-    /// earlier calls. Through a gateway, await each push before the next if order matters.
+    /// Pushes a task. On a member, the task is submitted even before the returned future is polled,
+    /// in order after earlier calls. Through a gateway, await each push before the next if order
+    /// matters.
     pub fn push(&self, spec: TaskSpec) -> impl Future<Output = Result<Pushed, Error>> + use<> {
         let pushing = self.run(TaskOp::Push(spec));
         async { pushing.await?.pushed() }
@@ -219,8 +220,8 @@ impl Tasks {
     }
 
     /// Sends a heartbeat, which keeps a worker registered for another minute, and returns the
-    /// worker's signal. If `about` has changed, the worker counts as restarted and its signal is
-    /// reset to [`Signal::Run`].
+    /// operator's signal for the worker. If `about` has changed, the worker counts as restarted and
+    /// its signal is reset to [`Signal::Run`].
     pub async fn beat(
         &self,
         worker: &str,

@@ -138,7 +138,8 @@ impl Column {
     pub(crate) fn warning(&self, kind: Kind) -> Option<Diagnostic> {
         match (kind, &self.number, &self.scientific) {
             (Kind::Text, Some((_, number)), _) => {
-                // The cell that ruled out numbers for the last remaining separator.
+                // For each decimal separator, some cell is not a number. Report the later of those
+                // cells.
                 let (at, cell) = self.no_number.iter().flatten().max_by_key(|(at, _)| *at)?;
                 let why = format!(
                     "{cell:?} is not a number, so {number} and the rest of the column are \

@@ -172,7 +172,7 @@ impl Table {
         let mut entries = rows.map(|row| row.and_then(|(at, row)| self.entry(at, &row)));
         let mut has_failed = false;
         Ok(std::iter::from_fn(move || {
-            // Finding an error's line number moves the file position.
+            // Stop after an error, because finding its line number has moved the file position.
             if has_failed {
                 return None;
             }
@@ -245,7 +245,8 @@ impl Header {
                 // A `sep=` line doesn't count as a title.
                 let has_title = above > usize::from(separators.len() == 1);
                 let header = header.map(|header| Self { has_title, ..header });
-                // A wrong separator may still match a column, but yields fewer columns.
+                // Splitting at the wrong separator may still find the requested column, so prefer
+                // the separator that yields the most columns.
                 let best = found.as_ref().map_or(0, |found| found.names.len());
                 if let Some(header) = header {
                     found = if header.names.len() > best { Some(header) } else { found };

@@ -150,7 +150,8 @@ impl Charset {
             [0xef, 0xbb, 0xbf, ..] => (Self::Utf8, 3),
             [0xff, 0xfe, ..] => (Self::Utf16 { is_big: false }, 2),
             [0xfe, 0xff, ..] => (Self::Utf16 { is_big: true }, 2),
-            // Key-value text never starts with NUL, and usually starts with an ASCII letter.
+            // UTF-16 without a byte-order mark: the text never starts with NUL, and usually starts
+            // with an ASCII letter.
             [1..=u8::MAX, 0, ..] => (Self::Utf16 { is_big: false }, 0),
             [0, 1..=u8::MAX, ..] => (Self::Utf16 { is_big: true }, 0),
             [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {

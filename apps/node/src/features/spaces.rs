@@ -1,4 +1,4 @@
-//! Spaces, which are replicated state that converges, and the maps in them.
+//! Spaces (replicated, eventually consistent state), and the maps in them.
 
 pub(crate) mod cli;
 mod client;
@@ -48,7 +48,7 @@ impl Feature for SpacesFeature {
     }
 }
 
-/// Returns a finding for each distinct warning: several spaces may have the same.
+/// Returns one finding for each distinct warning, since several spaces may report the same warning.
 fn findings(warnings: Vec<String>) -> Vec<Finding> {
     let finding = |says| Finding { about: "spaces".to_owned(), hinders: true, says, advice: None };
     BTreeSet::from_iter(warnings).into_iter().map(finding).collect()

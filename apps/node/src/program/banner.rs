@@ -7,7 +7,7 @@ use crate::{
     terminal::output,
 };
 
-/// The line break within a value of the banner.
+/// The line break and indentation for a banner value that spans several lines.
 const CONTINUED: &str = "\n           ";
 
 /// Reports the node's addresses, and suggests next steps.

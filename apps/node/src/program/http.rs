@@ -1,5 +1,5 @@
-//! HTTP API setup for `aether run`: the socket, certificates, and the file through which the same
-//! user's commands find the API.
+//! HTTP API setup for `aether run`: the socket, certificates, and `api.json`, which tells the
+//! user's CLI commands where the API is.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -21,7 +21,7 @@ use crate::{
     tls::{Certificates, ClientCa, Source},
 };
 
-/// The API's name among the listeners that have certificates.
+/// The name under which the API's certificate is registered for reloading.
 const LISTENER: &str = "api";
 
 /// Binds the API's listening socket.
@@ -115,12 +115,13 @@ impl ApiFileWriter {
         Ok(())
     }
 
-    /// Whether half the token's lifetime has passed, or the clock was set to before its issue.
+    /// Whether half the token's lifetime has passed, or the clock was set back to before the token
+    /// was issued.
     fn is_due(&self, now: Wall) -> bool {
         self.key.is_some() && (now < self.issued || now.since(self.issued) > MAX_TERM / 2)
     }
 
-    /// Writes the file again if the certificate has changed, or the token is due.
+    /// Writes the file again if the certificate has changed, or the token needs renewal.
     pub(super) fn refresh(&mut self, now: Wall) {
         if self.certificates.shown_by(LISTENER) == self.file.certificate && !self.is_due(now) {
             return;

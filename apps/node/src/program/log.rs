@@ -21,7 +21,7 @@ use crate::{
 /// The maximum number of log lines waiting to be written. Further lines are dropped.
 const MAX_BACKLOG: usize = 16_384;
 
-/// The time limit for writing those lines at exit.
+/// The time limit for writing the queued log lines at exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The running log, which is flushed on drop. Lines are written by a thread of their own, so that a
@@ -54,8 +54,8 @@ impl Log {
 }
 
 impl Drop for Log {
-    /// Flushes the log, unless its reader has stalled. The guard itself would then complain on
-    /// standard output, which may be stalled too.
+    /// Flushes the log, with a timeout in case its reader has stalled. The guard is dropped on
+    /// another thread, because on a stall it prints to stdout, which may block too.
     fn drop(&mut self) {
         let guard = self.guard.take();
         let (flushing, flushed) = mpsc::channel::<()>();

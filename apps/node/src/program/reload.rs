@@ -1,4 +1,4 @@
-//! Reloading: certificates each minute, and settings and log files at SIGHUP.
+//! Reloads certificates every minute, and reloads settings and reopens log files on SIGHUP.
 
 use std::time::Duration;
 
@@ -13,13 +13,15 @@ use crate::{
     system::{Caught, Signals},
 };
 
-/// The interval for checking for new certificates, and whether the token in `api.json` is due.
+/// The interval between checks for new certificates, and for whether the token in `api.json` needs
+/// renewal.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// The setting that takes effect without a restart, besides those of features.
+/// The only setting that takes effect without a restart, apart from those that features reload
+/// themselves.
 const LOG_FILTER: &str = "log.filter";
 
-/// The settings that the node started with, and the means to apply new ones.
+/// The settings that the node started with, and the handles needed to apply new settings.
 pub(super) struct Reloader<'a> {
     pub(super) started_with: &'a Sources,
     pub(super) load: &'a dyn Fn() -> Result<Sources, SettingsError>,

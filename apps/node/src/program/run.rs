@@ -33,10 +33,10 @@ use crate::{
 /// The window within which repeated signals count as one.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
-/// The limit of open files below which the node warns.
+/// The node logs a warning if its open-file limit is below this value.
 const LOW_FILE_LIMIT: usize = 4096;
 
-/// The time limit for the node's shutdown, which exceeds the time it takes to flush.
+/// The time limit for the node's shutdown. It is longer than the node needs to flush.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A node that has started to serve.
@@ -145,7 +145,7 @@ pub(super) async fn open(
     Ok((start.features, server))
 }
 
-/// Waits until the node has stopped or a second signal comes, and reports what is lost.
+/// Waits until the node has stopped or a second signal arrives, and reports any data left unsent.
 async fn finish(
     stopped: impl Future<Output = ()>,
     signals: &mut Signals,
@@ -180,7 +180,8 @@ fn raise_file_limit() {
     }
 }
 
-/// Limits pending handshakes to the file descriptors that clients can't take.
+/// Limits pending peer handshakes to an eighth of the file descriptors that are reserved for
+/// storage and peers.
 fn limit_handshakes(config: &mut Config) {
     let part = u32::try_from(budget::reserve() / 8).unwrap_or(u32::MAX);
     config.limits.max_pending = config.limits.max_pending.min(part);
@@ -207,7 +208,8 @@ fn prepare(data: &Path) -> io::Result<()> {
              stop the node and restore that file"
         );
     } else if !data.join(KEY).exists() {
-        // An unmounted disk is indistinguishable from a node's first start.
+        // Log this, because a folder that is missing due to an unmounted disk looks the same as a
+        // first start.
         tracing::info!(
             data = %data.display(),
             "starting a new node; if it should have data, check that the data folder is the \

@@ -53,7 +53,7 @@ fn a_token_is_not_shown() {
     assert!(alone.to_string().contains("--key"), "{alone}");
 }
 
-/// Pins each route's method, path, role and body limit. Changing a line breaks a promise.
+/// Pins each route's method, path, role and body limit. Changing a line is a breaking API change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routes_keep_their_roles_and_limits() {
     let data = tempfile::tempdir().unwrap();

@@ -19,7 +19,7 @@ use crate::{
     terminal::{Common, Connected, Output, output},
 };
 
-/// The summary of a backup of one kind.
+/// The summary of a backup's contents. Each kind of application has its own type.
 pub(crate) trait Contents: Serialize + fmt::Display + Sized {
     const KIND: &'static Kind;
 
@@ -62,7 +62,7 @@ pub(crate) fn verify<C: Contents>(common: &Common, path: &Path) -> anyhow::Resul
 }
 
 /// Saves a backup to a file, or to stdout for `-`. The backup is verified before it is written
-/// there. Without a quorum, it is read from `fallback`.
+/// there. If the cluster has no quorum, the backup is read from `fallback`.
 pub(crate) async fn save<C: Contents>(
     common: &Common,
     node: &Connected,
@@ -94,7 +94,8 @@ pub(crate) async fn save<C: Contents>(
     summary.print(common, "saved")
 }
 
-/// Downloads a backup that has every acknowledged write or, without a quorum, from `fallback`.
+/// Downloads a backup that contains every acknowledged write. If the cluster has no quorum,
+/// downloads from `fallback` instead.
 async fn download(
     node: &Connected,
     cluster: Cluster<'_>,

@@ -1,4 +1,4 @@
-//! The checks before a node leaves, recovers or restores, and the texts of their refusals.
+//! The safety checks before a node leaves, recovers or restores a group, and their error messages.
 
 use std::{error::Error, fs::File, path::PathBuf};
 
@@ -25,16 +25,17 @@ impl From<OpenError> for Problem {
     }
 }
 
-/// Returns the refusal to leave a group that has stopped on this node.
+/// Returns the error for a request to leave a group that has stopped on this node.
 pub(super) fn stopped_leaver(subject: Subject<'_>, why: &str) -> Problem {
     Problem::busy(format!("{why}; {} deletes this node's copy", subject.forget_command()))
 }
 
 /// How a node leaves without `force`.
 pub(super) enum Leave {
-    /// It asks the other members to remove it.
+    /// The node asks the other members to remove it.
     Ask,
-    /// It never became a member and has no copy, so it only deletes its record.
+    /// The node never became a member and has no data, so it only deletes its local record of the
+    /// group.
     Forget,
 }
 
@@ -62,7 +63,7 @@ pub(super) fn check_leave(subject: Subject<'_>, health: &Health) -> Result<Leave
     }
 }
 
-/// Refuses to recover from this node's copy of a group if another survivor has a better one.
+/// Refuses to recover a group from this node's copy if another surviving member has more data.
 pub(crate) fn check_copy(
     subject: Subject<'_>,
     health: &Health,
@@ -96,7 +97,8 @@ pub(super) fn check_recovery(
     force: bool,
 ) -> Result<(), Problem> {
     let kind = subject.kind;
-    // A recovery that crashed halfway has left this node alone, and must be repeatable.
+    // After a recovery that crashed halfway, this node is the only member. Allow the recovery to be
+    // repeated.
     let is_alone = health.members.iter().all(|member| member.id.node == subject.me);
     if !is_alone && health.is_available() {
         let replace = subject.command("join", "TICKET --replace PEER");

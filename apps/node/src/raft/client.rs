@@ -13,15 +13,16 @@ use crate::{
     replication::{Cluster, Kind},
 };
 
-/// The copies that a backup is read from.
+/// Which replicas a backup is read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BackupSource {
-    /// Copies that have every acknowledged write. This needs a majority.
+    /// Replicas that have every acknowledged write. This needs a majority.
     Current,
-    /// Any copies that are reachable. They may lack the latest writes.
+    /// Any reachable replicas. They may lack the latest writes.
     Local,
-    /// Like `Local`, but shards without a reachable copy are left out instead of failing.
+    /// Like `Local`, but a shard without a reachable replica is omitted, and the backup still
+    /// succeeds.
     Partial,
 }
 
@@ -33,7 +34,8 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Writes a backup. The outer error is the node's, and the inner one the writer's.
+    /// Downloads a backup into a writer. The outer error comes from the request to the node, and
+    /// the inner error from the writer.
     pub async fn back_up(
         &self,
         cluster: Cluster<'_>,
@@ -62,8 +64,8 @@ impl Client {
             .await
     }
 
-    /// Recovers from the node's copy after a majority was lost for good. With `force`, it does so
-    /// even if another survivor has more data.
+    /// Recovers a cluster from the node's copy after the permanent loss of a majority. With
+    /// `force`, proceeds even if another surviving member has more data.
     pub async fn recover(&self, cluster: Cluster<'_>, force: bool) -> Result<(), ClientError> {
         self.recover_as(cluster, force).await.map(|serde::de::IgnoredAny| ())
     }
@@ -79,7 +81,7 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Joins a ticket without waiting to catch up, and returns the node's response.
+    /// Joins a cluster by ticket without waiting to catch up, and returns the node's response.
     pub(crate) async fn join_cluster<T: DeserializeOwned>(
         &self,
         kind: &Kind,

@@ -16,7 +16,7 @@ use crate::{
 /// The interval at which a waiting command polls the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The minimum interval between its progress notes.
+/// The minimum interval between the progress messages of a waiting command.
 const NOTE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A status in JSON, with the health of its members.
@@ -36,13 +36,13 @@ pub(crate) async fn health(node: &Connected, cluster: Cluster<'_>) -> anyhow::Re
     health.with_context(|| format!("this node is no longer in the {kind} {name}"))
 }
 
-/// Returns the summary of one cluster in a list.
+/// Finds a cluster in a list of health reports, and returns its summary.
 pub(crate) fn summary(all: &[Replication], Cluster { kind, name }: Cluster<'_>) -> String {
     let found = all.iter().find(|health| health.kind == kind.id && health.name == name);
     found.map_or_else(|| "-".to_owned(), |health| output::sanitize(&health.summary))
 }
 
-/// Returns a cluster's summary, followed by its advice.
+/// Returns a cluster's health summary, followed by the recommended action.
 fn condition(health: &Replication) -> String {
     let advice = health.advice.iter().map(|advice| format!("; {advice}"));
     output::sanitize(&format!("{}{}", health.summary, advice.collect::<String>()))
@@ -84,7 +84,7 @@ pub(crate) async fn wait(
     waited.map_err(|_| TimedOut(late()))?
 }
 
-/// Waits until a node that joins has caught up, and has its final role.
+/// Waits until a joining node has caught up and has reached its final role (voter or learner).
 async fn wait_until_joined(
     node: &Connected,
     cluster: Cluster<'_>,
@@ -94,7 +94,8 @@ async fn wait_until_joined(
     wait(node, cluster, timeout, has_joined).await
 }
 
-/// Removes a member after this node has joined, and waits until this node has taken its role.
+/// Removes a member after this node has joined, and waits until this node has taken over that
+/// member's role.
 async fn replace(
     node: &Connected,
     cluster: Cluster<'_>,
@@ -106,7 +107,7 @@ async fn replace(
         matches!(member.state, ReplicaState::Down | ReplicaState::NoCopy) && member.is_voter
     };
     match (members.iter().find(|member| member.peer == peer), members.iter().find(is_absent)) {
-        // The leader has replaced this node's former self without being asked.
+        // This node is replacing itself, and the leader has already replaced its old membership.
         (Some(member), _) if member.is_self => Ok(()),
         (Some(_), _) => {
             let removed = node.explain(node.client.remove_cluster_member(cluster, peer).await);
@@ -137,7 +138,7 @@ pub(crate) async fn warn_of_namesakes(node: &Connected, cluster: Cluster<'_>) {
     }
 }
 
-/// Returns the status lines with a cluster's state and advice.
+/// Returns the status lines with a cluster's state and the recommended action.
 fn state_lines<'a>(health: &Replication) -> Vec<(&'a str, String)> {
     let advice = health.advice.iter().map(|advice| ("advice", output::sanitize(advice)));
     [("state", output::sanitize(&health.summary))].into_iter().chain(advice).collect()
@@ -187,7 +188,7 @@ pub(crate) async fn print_ticket(
 }
 
 /// Prints the ticket of a cluster that was just created, restored or recovered, and what to do
-/// next. `voters` is the number of members that it is to have, if that is limited.
+/// next. `voters` is the cluster's target number of voters, if it has one.
 pub(crate) async fn invite(
     common: &Common,
     node: &Connected,
@@ -209,8 +210,8 @@ pub(crate) async fn invite(
     Ok(())
 }
 
-/// Joins a ticket, waits until the node has caught up, and returns the cluster's name. Then
-/// removes the member `replaced`, if one is given.
+/// Joins a cluster by ticket, waits until the node has caught up, and returns the cluster's name.
+/// If `replaced` is given, also removes that member.
 pub(crate) async fn join(
     node: &Connected,
     kind: &'static Kind,

@@ -8,18 +8,18 @@ use crate::replication::{
     Replica, Replication, ReplicationState, Stopped, Subject, Verdict, replica_state, spare_text,
 };
 
-/// Returns a member's own view, or why it has stopped.
+/// Returns the local replica's status, or the reason why the replica has stopped.
 pub(super) fn status<A: SingleGroup>(handle: &A) -> Result<LocalStatus, Stopped> {
     let failed = |error: A::Error| Stopped { why: error.into().detail, successor: None };
     handle.local_status().map_err(|error| handle.stopped().unwrap_or_else(|| failed(error)))
 }
 
-/// Asks a group's members, and describes their answers.
+/// Queries a group's members, and builds a health report from their responses.
 pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -> Replication {
     let health = &handle.health().await.unwrap_or_default();
     let own = status(handle);
     let has_joined = own.is_ok() && health.has_joined(&subject.me);
-    // The members of a superseded group have moved to its successor.
+    // If a recovery or restore has superseded this group, its members have moved to the new group.
     let is_superseded = own.as_ref().is_err_and(|stopped| stopped.successor.is_some());
     let verdict = match own {
         Ok(own) => with_usage(subject, judge(subject, health), &own),
@@ -73,7 +73,8 @@ fn judge(subject: Subject<'_>, health: &Health) -> Verdict {
     }
 }
 
-/// Appends a warning if the quota is nearly used up, keeping the verdict on the members.
+/// Appends a warning to the health summary if the quota is nearly used up, keeping what the summary
+/// says about the members.
 fn with_usage(subject: Subject<'_>, verdict: Verdict, own: &LocalStatus) -> Verdict {
     let LocalStatus { size, quota, .. } = *own;
     let warning = match size {

@@ -11,10 +11,10 @@ use super::{
 };
 use crate::server::{Problem, parse_peer};
 
-/// This node's view of a group, and which members answer.
+/// This node's view of a group, including which members respond.
 #[derive(Debug, Default)]
 pub(crate) struct Overview {
-    /// Why it has stopped on this node, if it has. The other fields are empty then.
+    /// The reason why the group has stopped on this node. If set, the other fields are empty.
     pub(crate) error: Option<String>,
     pub(crate) wanted_voters: u8,
     pub(crate) members: Vec<KvMember>,
@@ -76,7 +76,8 @@ impl<A: SingleGroup> Registry<A> {
         })
     }
 
-    /// Leaves a group and deletes this node's copy. With `force`, the others aren't told.
+    /// Leaves a group and deletes this node's copy. With `force`, the other members aren't
+    /// notified.
     pub(crate) async fn leave(&self, name: &str, force: bool) -> Result<(), Problem> {
         if force {
             return self.forget(name).await;
@@ -97,7 +98,7 @@ impl<A: SingleGroup> Registry<A> {
         .await
     }
 
-    /// Makes a new group of this node's copy of one that has lost its majority for good.
+    /// Creates a new group from this node's copy of a group that has permanently lost its majority.
     pub(crate) async fn recover(&self, name: &str, force: bool) -> Result<(), Problem> {
         let name = name.to_owned();
         self.change(async move |registry| {

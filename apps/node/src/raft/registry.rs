@@ -19,7 +19,7 @@ use crate::{
     server::Problem,
 };
 
-/// The time that a restore waits for the members of the replaced group to stop.
+/// How long a restore waits for the members of the replaced group to stop.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An open handle, or the reason why it failed to open.
@@ -34,18 +34,19 @@ pub(crate) struct Registry<A>(Arc<Inner<A>>);
 
 struct Inner<A> {
     node: Node,
-    /// All kinds, to explain a ticket of another kind.
+    /// All kinds of applications, for the error message about a ticket of the wrong kind.
     kinds: &'static [&'static Kind],
     entries: RwLock<BTreeMap<String, Entry<A>>>,
     observer: Observer<A>,
-    /// Held during each change, so that two never interleave.
+    /// Held during each change to the registry, so that changes never interleave.
     changing: Arc<Mutex<()>>,
 }
 
 impl<A: RaftApp> Registry<A> {
     const NAMESPACE: Namespace = A::KIND.namespace.expect("a Raft application has a namespace");
 
-    /// Opens all that the node has stored. One that is corrupt doesn't keep the others from running.
+    /// Opens all stored applications of this kind. A corrupt application doesn't prevent the others
+    /// from running.
     pub(crate) async fn open(
         node: &Node,
         kinds: &'static [&'static Kind],
@@ -53,7 +54,8 @@ impl<A: RaftApp> Registry<A> {
         Self::open_observed(node, kinds, Box::new(|_| async {}.boxed())).await
     }
 
-    /// Like [`open`](Self::open). A change returns only after the observer has seen it.
+    /// Like [`open`](Self::open), but with an observer. Each change to the registry waits for the
+    /// observer before it returns.
     pub(crate) async fn open_observed(
         node: &Node,
         kinds: &'static [&'static Kind],
@@ -81,7 +83,7 @@ impl<A: RaftApp> Registry<A> {
         Subject::new(Cluster { kind: A::KIND, name }, self.node())
     }
 
-    /// Returns all entries, except those from which this node was removed.
+    /// Returns all entries, except for groups that have removed this node.
     pub(crate) fn all(&self) -> Vec<(String, Entry<A>)> {
         let entries = self.0.entries.read().unwrap_or_else(PoisonError::into_inner).clone();
         entries.into_iter().filter(|(_, entry)| !is_removed(entry)).collect()
@@ -94,7 +96,7 @@ impl<A: RaftApp> Registry<A> {
         entry.ok_or_else(|| not_found(A::KIND, name))
     }
 
-    /// Returns the entry of a kind of which a node has at most one, or 404.
+    /// Returns the only entry, or 404. For kinds that allow at most one application per node.
     pub(crate) fn single(&self) -> Result<(String, Entry<A>), Problem> {
         self.all().pop().ok_or_else(|| not_found(A::KIND, ""))
     }
@@ -104,7 +106,7 @@ impl<A: RaftApp> Registry<A> {
         self.find(name)?.map_err(Problem::busy)
     }
 
-    /// Returns all entries, for a feature's report.
+    /// Returns all entries, for a feature's health report.
     pub(crate) fn replicas(&self) -> Vec<Box<dyn Replicated>> {
         let named = |(name, entry)| Box::new(Named { name, entry }) as Box<dyn Replicated>;
         self.all().into_iter().map(named).collect()
@@ -127,7 +129,7 @@ impl<A: RaftApp> Registry<A> {
         Some(entry)
     }
 
-    /// Opens the stored data again after a failed change, if any is left.
+    /// Reopens an application after a failed change, if its stored data still exists.
     pub(crate) async fn reopen(&self, name: &str) {
         self.remove(name).await;
         let stored = Self::NAMESPACE.list(self.node()).await.unwrap_or_default();
@@ -136,7 +138,7 @@ impl<A: RaftApp> Registry<A> {
         }
     }
 
-    /// Closes a handle from which this node was removed, before another takes its name.
+    /// Closes the handle of a group that has removed this node, so that its name can be reused.
     async fn release(&self, name: &str) {
         if self.find(name).is_err()
             && let Some(Ok(removed)) = self.remove(name).await
@@ -145,7 +147,8 @@ impl<A: RaftApp> Registry<A> {
         }
     }
 
-    /// Returns the name of the entry that occupies the place of a new one, if any.
+    /// Returns the name of the existing entry that conflicts with a new entry called `name`, if
+    /// any.
     fn occupant(&self, name: &str) -> Option<String> {
         match A::KIND.selector {
             Selector::Single => self.single().ok().map(|(name, _)| name),
@@ -153,7 +156,8 @@ impl<A: RaftApp> Registry<A> {
         }
     }
 
-    /// Runs a change to its end, even if the client disconnects, and after all earlier changes.
+    /// Runs a change after all earlier changes have finished. It runs to completion even if the
+    /// client disconnects.
     pub(crate) async fn change<T, F>(&self, change: impl FnOnce(Self) -> F) -> Result<T, Problem>
     where
         T: Send + 'static,
@@ -190,7 +194,8 @@ impl<A: RaftApp> Registry<A> {
         .await
     }
 
-    /// Joins a ticket without waiting to catch up, and returns the name. Joining is idempotent.
+    /// Joins a group by ticket without waiting to catch up, and returns the group's name. Joining
+    /// is idempotent.
     pub(crate) async fn join(&self, KvTicket { ticket }: &KvTicket) -> Result<String, Problem> {
         let (ticket, name) = self.parse_ticket(ticket)?;
         self.change(async move |registry| {
@@ -205,7 +210,7 @@ impl<A: RaftApp> Registry<A> {
             }
             match A::join(registry.node(), &ticket).await {
                 Ok(joined) => registry.insert(&name, Ok(joined)).await,
-                // It is open already, and has noted the ticket's members.
+                // The group is already open, and has recorded the members listed in the ticket.
                 Err(OpenError::Taken) => drop(registry.get(&name)?),
                 Err(error) => {
                     if yields {
@@ -222,8 +227,8 @@ impl<A: RaftApp> Registry<A> {
         .await
     }
 
-    /// Parses a ticket, and returns it with its name. One of another kind is refused with the
-    /// command that takes it.
+    /// Parses a ticket, and returns it with its group's name. For a ticket of another kind, the
+    /// error names the command to use instead.
     fn parse_ticket(&self, text: &str) -> Result<(Ticket, String), Problem> {
         let ticket: Ticket = text.parse()?;
         if let Ok(name) = Self::NAMESPACE.name_in(&ticket).map(str::to_owned) {
@@ -280,8 +285,8 @@ impl<A: RaftApp> Registry<A> {
         .await
     }
 
-    /// Waits until the members of a replaced group have stopped, so that none acknowledges a write
-    /// afterwards. The command warns about those that don't stop in time.
+    /// Waits until the members of a replaced group have stopped, so that none of them acknowledges
+    /// a write afterwards. The CLI warns about members that don't stop in time.
     async fn wait_for_predecessor(&self, name: &str) {
         let cluster = Cluster { kind: A::KIND, name };
         let stopped = async {
@@ -324,7 +329,7 @@ fn not_found(kind: &Kind, name: &str) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, why)
 }
 
-/// Returns the refusal to join while the node is in another group of that name.
+/// Returns the error for a join while the node is in a different group with the same name.
 fn in_another(subject: Subject<'_>) -> Problem {
     Problem::conflict(format!(
         "this node is in another {} named {}: back that up with {} if you need it, and delete it \

@@ -1,4 +1,5 @@
-//! The kinds of replicated resources, which features describe, and references to single resources.
+//! The kinds of replicated resources, each defined by a feature, and references to individual
+//! resources.
 
 use std::fmt;
 
@@ -10,13 +11,13 @@ use super::ReplicationKind;
 #[derive(Debug)]
 pub(crate) struct Kind {
     pub(crate) id: ReplicationKind,
-    /// The words with which its commands begin.
+    /// The prefix of this kind's CLI commands.
     pub(crate) command: &'static str,
-    /// The first segment of its routes after `/v1`.
+    /// The first path segment of this kind's routes, after `/v1`.
     pub(crate) path: &'static str,
     pub(crate) selector: Selector,
     pub(crate) membership: Membership,
-    /// The names of its Raft groups, unless another engine replicates it.
+    /// The namespace of this kind's Raft groups; `None` if it isn't replicated by Raft.
     pub(crate) namespace: Option<Namespace>,
 }
 
@@ -25,13 +26,13 @@ pub(crate) struct Kind {
 pub(crate) enum Selector {
     /// By an argument.
     Argument,
-    /// By a flag, which has a default.
+    /// The resource is selected by a flag, which has a default.
     Flag { flag: &'static str, default: &'static str },
-    /// Not at all, because a node has at most one.
+    /// No selection is needed, because a node has at most one such resource.
     Single,
 }
 
-/// The commands with which the members of a kind change.
+/// Which CLI commands change the members of this kind of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Membership {
     /// `join --replace` and `leave --force`.
@@ -54,7 +55,7 @@ pub struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    /// Returns the path of one of its routes, under `/v1`.
+    /// Returns the path of one of the resource's routes, under `/v1`.
     pub(crate) fn path(self, rest: &[&'a str]) -> Vec<&'a str> {
         let name = (self.kind.selector != Selector::Single).then_some(self.name);
         [self.kind.path].into_iter().chain(name).chain(rest.iter().copied()).collect()

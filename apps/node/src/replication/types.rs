@@ -74,16 +74,19 @@ pub struct Replica {
     pub host: Option<String>,
     /// Whether the member is this node.
     pub is_self: bool,
-    /// Whether the member is a voter; for a map, in the group that holds the shard table.
+    /// Whether the member is a voter. For a sharded map, this refers to the Raft group that holds
+    /// the shard table.
     pub is_voter: bool,
-    /// Whether the member is the leader; for a map, of the group that holds the shard table.
+    /// Whether the member is the leader. For a sharded map, this refers to the Raft group that
+    /// holds the shard table.
     pub is_leader: bool,
     /// The replica's state.
     pub state: ReplicaState,
     /// Number of committed entries that the member is missing, if known; for a map, the number of
     /// missing shards.
     pub behind: Option<u64>,
-    /// Whether this node alone can be stopped or wiped now without losing availability or data.
+    /// Whether this member can be stopped or wiped now without losing availability or data,
+    /// provided that the other members keep running.
     pub may_stop: bool,
 }
 
@@ -122,7 +125,8 @@ impl ReplicationKind {
         }
     }
 
-    /// Whether it waits for all its founders before it starts. The others work from the first node.
+    /// Whether this kind of service starts only once all its founding members have joined. The
+    /// other kinds are usable as soon as the first node has created them.
     pub(crate) const fn waits_for_founders(self) -> bool {
         matches!(self, Self::Group | Self::Ledger)
     }

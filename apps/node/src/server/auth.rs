@@ -57,7 +57,7 @@ impl Auth {
         Self(Arc::new(Inner { node, tokens, needs_token }))
     }
 
-    /// Puts routes behind the check for a role, and documents that.
+    /// Makes routes require a role, and records the requirement in the OpenAPI document.
     pub(super) fn require<S>(&self, role: Role, mut routes: OpenApiRouter<S>) -> OpenApiRouter<S>
     where
         S: Clone + Send + Sync + 'static,

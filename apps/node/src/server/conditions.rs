@@ -24,7 +24,8 @@ pub(crate) fn etag(bytes: &[u8]) -> HeaderValue {
         .expect("hexadecimal digits are a valid header value")
 }
 
-/// Whether a header matches an existing tag, by value or by `*`; `None` if the header is absent.
+/// Whether a precondition header matches the current entity tag, by value or by `*`. Returns `None`
+/// if the header is absent.
 fn matches_tag(headers: &HeaderMap, name: HeaderName, tag: Option<&HeaderValue>) -> Option<bool> {
     let opaque = |tag: &HeaderValue| {
         let tag = tag.to_str().ok()?;
@@ -57,8 +58,9 @@ pub(crate) fn check(headers: &HeaderMap, tag: Option<&HeaderValue>) -> Result<()
     Err(Problem::new(StatusCode::PRECONDITION_FAILED, detail))
 }
 
-/// Middleware that tags responses and returns 304 if the client is up to date. Preconditions that
-/// the handler would ignore are rejected, because the client relies on them.
+/// Middleware that adds entity tags to responses and returns 304 if the client is up to date. If
+/// the handler would ignore a request's preconditions, the request is rejected, because the client
+/// relies on them.
 pub(super) async fn evaluate(request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let headers = request.headers().clone();
@@ -75,7 +77,7 @@ pub(super) async fn evaluate(request: Request, next: Next) -> Response {
     if !matches!(method, Method::GET | Method::HEAD) || !response.status().is_success() {
         return response;
     }
-    // A response to HEAD still has its body here.
+    // At this point, a response to HEAD still has its body, so it gets the same tag as for GET.
     let response = add_etag(response).await;
     let tag = response.headers().get(header::ETAG);
     if tag.is_some() && matches_tag(&headers, header::IF_MATCH, tag) == Some(false) {

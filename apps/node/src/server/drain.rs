@@ -26,7 +26,8 @@ use hyper::body::{Frame, SizeHint};
 /// Maximum time spent draining a request.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Idle time after which draining stops, as the client is then reading or busy.
+/// Draining stops after the client has sent nothing for this long: it is then either reading the
+/// response or busy.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The slot that receives a body once the handler drops it.
@@ -70,7 +71,7 @@ pub(super) async fn drain_rejected(request: Request, next: Next) -> Response {
     if request.body().is_end_stream() {
         return next.run(request).await;
     }
-    // A client that uses `Expect` sends no body after a rejection.
+    // A client that sent `Expect` doesn't send the body after a rejection.
     let has_expect = request.headers().contains_key(header::EXPECT);
     let slot = BodySlot::default();
     let request = request.map(|body| Body::new(SavedBody { body, slot: slot.clone() }));

@@ -24,7 +24,7 @@ use super::Problem;
 
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// The exceptions to the checks.
+/// The hosts and paths that are exempt from the cross-site checks.
 #[derive(Debug, Default)]
 pub(super) struct Allowed {
     /// Host names, besides `localhost`.

@@ -1,4 +1,4 @@
-//! The node's listeners: the tasks that run them, and what they reload.
+//! The node's listeners: their tasks, and the certificates and logs that they reload.
 
 use std::convert::Infallible;
 

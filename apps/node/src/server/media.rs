@@ -30,7 +30,8 @@ use super::Problem;
 /// Minimum size of a response that is compressed, in bytes.
 const MIN_COMPRESS_SIZE: u16 = 1024;
 
-/// Maximum decompression ratio, in addition to [`ALLOWANCE`]. Texts and logs reach 20.
+/// Maximum decompression ratio. A body may exceed it by [`ALLOWANCE`] bytes. Ordinary text and logs
+/// reach a ratio of 20.
 const MAX_RATIO: u64 = 200;
 
 /// Decompressed bytes that every body is allowed, regardless of the ratio.

@@ -21,7 +21,8 @@ use hyper::body::{Frame, SizeHint};
 
 use super::Problem;
 
-/// Bytes reserved per byte of a request body, to cover its copies. JSON takes more once parsed.
+/// Bytes reserved per byte of a request body, to cover the copies made while handling it. Parsed
+/// JSON takes more memory than its text.
 const COPIES: usize = 4;
 
 const COPIES_OF_JSON: usize = 8;
@@ -29,8 +30,8 @@ const COPIES_OF_JSON: usize = 8;
 /// Responses up to this size are never rejected, so that probes and status requests always succeed.
 const SMALL_RESPONSE: usize = 64 << 10;
 
-/// Maximum reservation for one response. Larger responses are streamed, or were reserved by their
-/// handler.
+/// Maximum memory reserved for one response. Larger responses are either streamed, or their handler
+/// has already reserved memory for them.
 const LARGE_RESPONSE: usize = 4 << 20;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;

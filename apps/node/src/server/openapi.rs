@@ -125,8 +125,8 @@ const fn success(status: &str) -> &'static str {
     }
 }
 
-/// Returns the errors that a route has in common with others, by status and description. The first
-/// for a status counts.
+/// Returns the generic errors that apply to a route, each as a status and a description. If a
+/// status appears more than once, the first entry wins.
 fn failures(
     route: &Route,
     has_body: bool,
@@ -172,7 +172,8 @@ fn fix_content(of: &mut Value) {
     }
 }
 
-/// Derives an operation id, a generated client's function name: a verb, then the path's nouns.
+/// Derives an operation id, which generated clients use as the function name: a verb, then the
+/// path's nouns.
 ///
 /// `GET /v1/blobs` is `listBlobs`, and `POST /v1/spaces/{space}/close` is `closeSpace`.
 fn operation_id(path: &str, method: &str, is_stream: bool) -> String {
@@ -242,7 +243,8 @@ fn request_schemas(document: &Value) -> BTreeSet<String> {
     found
 }
 
-/// Marks nullable properties as required: responses omit only non-nullable ones.
+/// Marks nullable properties as required, because responses always include them. Only non-nullable
+/// properties are ever omitted.
 fn require_nullable(schema: &mut Value) {
     let is_nullable = |schema: &Value| {
         let types = schema["type"].as_array().into_iter().flatten();

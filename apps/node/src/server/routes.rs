@@ -17,7 +17,8 @@ const MAX_ARGUMENTS: usize = 4 << 20;
 pub(crate) struct Tag {
     pub(crate) name: &'static str,
     pub(crate) description: &'static str,
-    /// The errors that its operations have in common: their condition, status and description.
+    /// The errors that the tag's operations have in common, each as a condition, a status and a
+    /// description.
     pub(crate) errors: &'static [(When, &'static str, &'static str)],
 }
 
@@ -27,7 +28,8 @@ impl Tag {
         Self { name, description, errors: &[] }
     }
 
-    /// Creates a tag whose paths select a resource by its name or id.
+    /// Creates a tag for routes whose path selects a resource by name or id, and which can thus
+    /// fail with 404 or 409.
     pub(crate) const fn of_resources(name: &'static str, description: &'static str) -> Self {
         let errors = &[
             (When::PathHasName, "404", "Not found."),
@@ -58,7 +60,8 @@ pub(crate) struct Input {
 impl Input {
     /// No body, or a small JSON document.
     pub(crate) const SMALL: Self = Self::up_to(16 << 10);
-    /// A value or arguments, which count against the node's memory limit while they are handled.
+    /// A large body, such as a value or call arguments. It counts against the node's memory limit
+    /// while it is handled.
     pub(crate) const LARGE: Self = Self { reserves_memory: true, ..Self::up_to(MAX_ARGUMENTS) };
     /// A body of any length, which the handler streams.
     pub(crate) const STREAMED: Self = Self { limit: None, ..Self::SMALL };
@@ -105,7 +108,7 @@ pub(crate) struct Routes<F> {
 type Handlers<F> = UtoipaMethodRouter<Api<F>>;
 
 impl<F: Send + Sync + 'static> Routes<F> {
-    /// Starts a table whose routes have a tag.
+    /// Creates an empty route table. Routes added to it get the given OpenAPI tag.
     pub(crate) const fn new(tag: &'static Tag) -> Self {
         Self { tag, by_role: BTreeMap::new(), table: Vec::new(), pages: Vec::new() }
     }
@@ -125,13 +128,14 @@ impl<F: Send + Sync + 'static> Routes<F> {
         self.with(Role::Reader, Input::SMALL, handlers)
     }
 
-    /// Adds routes that send to the mesh or store content, and take a small body at most.
+    /// Adds routes that require the writer role: they send to the mesh or store content. They
+    /// accept only a small body.
     pub(crate) fn writer(self, handlers: Handlers<F>) -> Self {
         self.with(Role::Writer, Input::SMALL, handlers)
     }
 
-    /// Adds routes that change the node's peers or memberships, delete data, or access local
-    /// files, and take a small body at most.
+    /// Adds routes that require the admin role: they change the node's peers or memberships, delete
+    /// data, or access local files. They accept only a small body.
     pub(crate) fn admin(self, handlers: Handlers<F>) -> Self {
         self.with(Role::Admin, Input::SMALL, handlers)
     }
@@ -141,7 +145,8 @@ impl<F: Send + Sync + 'static> Routes<F> {
         self.add(Some(role), input, handlers)
     }
 
-    /// Adds a schema that only parameters use, and that is therefore not found by itself.
+    /// Registers a schema that only parameters use, since such schemas aren't collected
+    /// automatically.
     pub(crate) fn schema<T: ToSchema>(mut self) -> Self {
         let openapi = self.by_role.entry(None).or_default().get_openapi_mut();
         openapi.components.get_or_insert_default().schemas.insert(T::name().into(), T::schema());
@@ -175,7 +180,7 @@ impl<F: Send + Sync + 'static> Routes<F> {
         self
     }
 
-    /// Returns the routes, each behind the check of its role.
+    /// Returns a router in which each route checks for its required role.
     pub(super) fn into_router(self, auth: &Auth) -> OpenApiRouter<Api<F>> {
         let guarded = self.by_role.into_iter().map(|(role, router)| match role {
             Some(role) => auth.require(role, router),

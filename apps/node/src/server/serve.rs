@@ -26,13 +26,14 @@ const MAX_REQUESTS: usize = 256;
 /// The first byte of a TLS connection: the handshake record type (RFC 8446, section 5.1).
 const HANDSHAKE: u8 = 22;
 
-/// The detail of the refusal for a client without a certificate, by which the client knows it.
+/// The error detail sent to a client without a certificate. The client recognizes the error by this
+/// text.
 pub(crate) const NO_CERTIFICATE: &str =
     "this interface asks for a client certificate, except at /health, and none was shown";
 
 /// Returns the API's listener, which reserves its share of the open-file limit.
 pub(crate) fn listener(socket: TcpListener, is_tls: bool) -> Listener {
-    // A request may open a blob's file.
+    // Each connection may need two file descriptors: its socket, and a blob's file.
     let listener =
         Listener::new("api", socket).files_per_connection(2).max_connections(MAX_CONNECTIONS);
     if is_tls {

@@ -47,7 +47,7 @@ impl Shared {
     }
 }
 
-/// The state of the handlers of the feature `F`, to which it dereferences. Cloning is cheap.
+/// The state passed to the handlers of the feature `F`. Dereferences to `F`. Cloning is cheap.
 pub(crate) struct Api<F> {
     shared: Arc<Shared>,
     feature: Arc<F>,

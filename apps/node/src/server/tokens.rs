@@ -1,8 +1,9 @@
 //! API tokens.
 //!
-//! A node's API is modelled as a closed mesh with one member: its [`genesis`] has a fixed name and
-//! the node's key as its only admin. A token is an invite to that mesh. Since no node runs it, a
-//! token grants access to no real mesh, and is valid whichever mesh the node is in.
+//! API tokens reuse the access control of closed meshes. A node's API is modelled as a closed mesh
+//! with one member: its [`genesis`] has a fixed name, and the node's key as its only admin. A token
+//! is an invite to that mesh. No node actually runs that mesh, so a token grants access to no real
+//! mesh, and stays valid whichever mesh the node is in.
 //!
 //! Revocations are stored one per line in the file `api-revocations` in the data folder. The file
 //! is replaced whole under a folder lock, so both the node and a command can write it. Expired
@@ -25,7 +26,8 @@ use aether_mesh::{
 };
 use aether_store::files::{self, Readers};
 
-/// The name of every API genesis; only the admin key differs between nodes.
+/// The mesh name in the genesis of API tokens. It is the same on all nodes; only the admin key
+/// differs.
 const NAME: &str = "aether interface";
 
 /// Read limit for the file, larger than a full set of revocations.
@@ -58,7 +60,7 @@ pub(crate) fn token(
     expires: Wall,
 ) -> Result<Invite, IssueError> {
     let issuer = Issuer::root(&genesis(key.public()), key.clone())?;
-    // API tokens are never renewed, so the term is irrelevant.
+    // API tokens are never renewed, so the renewal term is irrelevant.
     let term = expires.since(now);
     Ok(Invite::new(&issuer, identity::generate()?, role, now, expires, term, Vec::new())?)
 }
@@ -116,11 +118,12 @@ impl ApiTokens {
         if token.genesis() != &self.genesis {
             return Err(Refusal::OtherMesh);
         }
-        // A command that can't reach the node writes to the file directly.
+        // Reload first, because a CLI command that can't reach the node writes revocations to the
+        // file directly.
         if let Err(error) = self.reload(now) {
             tracing::error!(%error, "failed to reload revocations: revoked tokens may be accepted");
         }
-        // The token's own key stands in for a peer's.
+        // Joining needs a peer's key. There is no peer here, so use the token's own key.
         let joined = token.join(token.id(), now)?;
         let revoked = self.revoked.read().unwrap_or_else(PoisonError::into_inner);
         Ok(joined.capability.verify(&self.genesis, now, &revoked)?.role)
@@ -182,7 +185,8 @@ impl ApiTokens {
             })?;
             match revocation.verify(&self.genesis) {
                 Ok(()) => drop(revoked.insert(revocation, now)),
-                // Left from the folder's previous identity, whose tokens are invalid anyway.
+                // This revocation was made under the node's previous key, whose tokens are invalid
+                // anyway.
                 Err(RevocationError::OtherMesh) => {}
                 Err(source) => {
                     let path = revocations_file(&self.data);
@@ -260,7 +264,7 @@ mod tests {
         let text = fs::read_to_string(revocations_file(data.path())).unwrap();
         assert_eq!(text.lines().count(), 2);
         assert_eq!(fs::read_dir(data.path()).unwrap().count(), 1, "nothing is left behind");
-        // A new identity has no old tokens to revoke.
+        // After the node's key has changed, revocations made under the old key are ignored.
         let renewed = ApiTokens::open(data.path(), key(2).public(), NOW).unwrap();
         assert!(renewed.revoked.read().unwrap().is_empty());
     }

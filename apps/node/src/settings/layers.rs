@@ -1,4 +1,5 @@
-//! Sources of settings: files, environment variables and flags. Each value records its origin.
+//! Sources of settings: files, environment variables and flags. Each value records where it was
+//! set.
 
 use std::{
     ffi::OsString,
@@ -18,7 +19,7 @@ use super::{Key, keys};
 /// `AETHER_*` variables that the program reads directly, and that aren't settings.
 const OTHER_VARIABLES: [&str; 7] = ["API", "CA", "CERT", "CONFIG", "KEY", "PASSWORD", "TOKEN"];
 
-/// A value for one key, with its origin.
+/// A value for one key, and where it was set.
 #[derive(Clone, Debug)]
 pub struct Override {
     /// A file and line, a variable name, or a flag.
@@ -71,7 +72,7 @@ impl Provider for Override {
     }
 }
 
-/// An error in the settings. Each message names the key, its origin and the value found.
+/// An error in the settings. Each message names the key, where it was set, and the value found.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SettingsError {
@@ -100,7 +101,8 @@ pub enum SettingsError {
         origin: String,
         /// The key.
         key: String,
-        /// The most similar known key, in the syntax of the origin.
+        /// The most similar known key. It is written as an environment variable if the unknown key
+        /// was one.
         nearest: String,
     },
     /// A variable isn't UTF-8.
@@ -135,7 +137,7 @@ impl SettingsError {
     }
 }
 
-/// Rejects unknown keys. A section name passes, and its type is checked later.
+/// Rejects unknown keys. A section name is accepted here; the type of its value is checked later.
 pub(super) fn check_key(known: &[Key], given: &Override) -> Result<(), SettingsError> {
     let key = given.key.as_str();
     if known.iter().any(|known| known.name == key) || keys::is_section(known, key) {
@@ -227,8 +229,9 @@ pub(super) fn from_environment(
     Ok(given)
 }
 
-/// Whether Kubernetes injected this variable for a Service: either the Service named `aether`, or
-/// one whose variable prefix is in `services`. Prefixes are found by their `SERVICE_HOST` variable.
+/// Whether this variable is one that Kubernetes injects for a Service: either for the Service named
+/// `aether`, or for a Service whose variable prefix is in `services`. The caller finds those
+/// prefixes by looking for `SERVICE_HOST` variables.
 fn is_service_link(rest: &str, services: &[&str]) -> bool {
     let mut endings =
         services.iter().filter_map(|service| rest.strip_prefix(service)).chain([rest]);

@@ -76,7 +76,8 @@ impl NodeSettings {
         config
     }
 
-    /// Rejects settings that the node would reject, while their origin is still known.
+    /// Rejects invalid settings before the node does, so that the error can say where they were
+    /// set.
     pub(super) fn check(&self, sources: &Sources) -> Result<(), SettingsError> {
         self.config().check().map_err(|error| {
             // The error starts with a field name, which is a key of this section.
@@ -172,7 +173,7 @@ pub struct Access {
     /// An invite or a membership, as text. It is redacted when displayed.
     #[serde(deserialize_with = "values::ticket", serialize_with = "values::hidden")]
     pub invite: Option<String>,
-    /// An admin folder with a key and genesis. If set, the node renews memberships.
+    /// A folder with a closed mesh's admin key and genesis. If set, the node renews memberships.
     pub admin: Option<PathBuf>,
     /// Maximum tolerated difference between the nodes' clocks.
     #[serde(deserialize_with = "values::some_time", serialize_with = "values::time_text")]

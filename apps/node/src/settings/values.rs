@@ -105,7 +105,7 @@ pub(super) fn filter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Strin
     }
 }
 
-/// Deserializes an invite or membership, validating it while its origin is still known.
+/// Deserializes and validates an invite or membership, so that an error can say where it was set.
 pub(super) fn ticket<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {

@@ -25,7 +25,8 @@ pub(crate) enum Caught {
     Hangup,
 }
 
-/// The events that request a shutdown. After the last two, Windows waits only a few seconds.
+/// The console events that request a shutdown. After `close` and `shutdown`, Windows waits only a
+/// few seconds before it kills the process.
 pub(crate) struct Signals {
     interrupt: CtrlC,
     terminate: CtrlBreak,

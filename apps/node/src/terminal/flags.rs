@@ -18,7 +18,7 @@ pub(crate) struct Common {
     /// Output format
     #[arg(short, long, global = true, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
-    /// The sections of the settings, which the program sets after parsing.
+    /// The sections of the config file. Not a flag: the program sets this field after parsing.
     #[arg(skip)]
     pub(crate) sections: &'static [Schema],
 }

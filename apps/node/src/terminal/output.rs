@@ -22,7 +22,7 @@ pub(crate) fn report(error: &anyhow::Error) {
     let mut text = String::from("error: ");
     for (depth, cause) in error.chain().enumerate() {
         let cause = cause.to_string();
-        // Some libraries repeat their source.
+        // Some errors already include their source's message, so don't print it twice.
         if depth > 0 && !text.ends_with(&cause) {
             text.push_str(": ");
             text.push_str(&cause);
@@ -45,7 +45,7 @@ pub(crate) fn line(text: &str) -> io::Result<()> {
     out.flush()
 }
 
-/// Prints lines that each begin with a name.
+/// Prints one line per field: its name, then its value.
 pub(crate) fn fields<'a>(lines: impl IntoIterator<Item = (&'a str, String)>) -> io::Result<()> {
     lines.into_iter().try_for_each(|(name, text)| line(&format!("{name:<10} {text}")))
 }

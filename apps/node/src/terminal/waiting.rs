@@ -20,8 +20,8 @@ pub(crate) async fn until_stopped(
     }
 }
 
-/// Runs a watch for at most `timeout`. Timing out is an error, described by `missing`, only if the
-/// watch waits for a `count` of events.
+/// Runs a watch for at most `timeout`. A timeout is an error only if the watch is waiting for
+/// `count` events; `missing` provides the error message.
 pub(crate) async fn watch_for(
     timeout: Option<Duration>,
     count: Option<u64>,

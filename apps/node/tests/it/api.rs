@@ -35,7 +35,7 @@ async fn every_route_is_described_and_answers() {
     let paths: Vec<_> = document["paths"].as_object().unwrap().keys().cloned().collect();
     // Skip routes that this generic check doesn't fit. Blob routes reject a bad id first, and an
     // empty body is a valid blob but not a valid archive. No space, map, group, ledger, site or
-    // broker exists yet, and a search for namesakes needs a name.
+    // broker exists yet, and the `namesakes` route needs a name.
     let named = |path: &str| {
         let is_archive = matches!(path, "/v1/spaces/import" | "/v1/groups/restore");
         is_archive

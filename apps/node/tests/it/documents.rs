@@ -96,8 +96,9 @@ async fn an_undo_takes_back_what_this_node_wrote_and_nothing_else() {
     shows(&second, "mine\nyours\n").await;
 }
 
-/// Writes a mock editor that waits for a go-ahead, then applies `does` to its last argument. It
-/// records that argument in the file `opened`, which it creates atomically by a rename.
+/// Writes a mock editor script that waits until the test lets it proceed, then runs `does` on its
+/// last argument. It records that argument in the file `opened`, which it creates atomically by a
+/// rename.
 fn editor(home: &Path, does: &str) {
     let script = format!(
         "#!/bin/sh\nfor file; do :; done\necho \"$file\" > opening\nmv opening opened\n\
@@ -134,7 +135,7 @@ async fn an_edit_is_merged_with_what_others_type_meanwhile() {
     };
     let changes = history(&first).await.len();
     assert_eq!(stderr(&run("sleep 2; true")), "nothing was changed\n");
-    // A GUI editor, which keeps running after its command exits.
+    // Simulates a GUI editor, whose command exits at once while the window stays open.
     let left = failure(&run("true"), 1);
     assert!(left.contains("--wait"), "{left}");
     let file = left.split("saved in ").nth(1).unwrap().split(". If").next().unwrap();
@@ -158,7 +159,7 @@ async fn what_was_typed_is_kept_when_it_can_not_be_merged() {
     let mut command = node.aether(&["doc", "edit", "guests", "notes"]);
     let large = "head -c 5000000 /dev/zero | tr '\\0' x >";
     let edited = output(command.env_remove("VISUAL").env("EDITOR", large));
-    // The shell performs the redirection, with the appended file name as its target.
+    // The editor command ends with `>`, so its output goes to the file whose name is appended.
     let message = failure(&edited, 1);
     let path = message.split("saved in ").nth(1).unwrap().split(';').next().unwrap();
     assert_eq!(fs::metadata(path).unwrap().len(), 5_000_000, "{message}");

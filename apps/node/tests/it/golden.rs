@@ -1,7 +1,7 @@
 //! Pins what scripts and generated clients rely on: the OpenAPI document, the commands with their
 //! flags, and the settings. Descriptions are left out, as they may be reworded.
 //!
-//! A line may be added to a golden file. Changing or removing one breaks a promise.
+//! Adding a line to a golden file is fine. Changing or removing a line is a breaking change.
 
 use std::{fs, path::Path};
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::support::{Node, aether, http, output, stdout};
 
-/// The flags that all commands have. They are listed once.
+/// The flags that all commands have. The golden file lists them only once.
 const GLOBAL_FLAGS: [&str; 4] = ["--config ", "--data ", "-o, --output ", "-h, --help"];
 
 /// Compares lines with a golden file, or writes the file if `UPDATE_GOLDEN` is set.
@@ -81,13 +81,13 @@ fn entries(help: &str, heading: &str) -> Vec<String> {
     entries
 }
 
-/// Returns an argument's syntax, followed by its variable, default and possible values.
+/// Returns an argument's syntax, followed by its environment variable, default and possible values.
 fn signature(entry: &str) -> String {
     let (syntax, help) = entry.split_once("  ").unwrap_or((entry, ""));
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
     let mut signature = syntax.to_owned();
     for (note, _) in help.split('[').filter_map(|rest| rest.split_once(']')) {
-        // A default of several words is a description.
+        // A default that consists of several words is a description, not a literal value.
         let is_default = note.strip_prefix("default: ").is_some_and(|value| !value.contains(' '));
         if is_default || note.starts_with("env: ") || note.starts_with("possible values: ") {
             signature += &format!(" [{note}]");

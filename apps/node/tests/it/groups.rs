@@ -23,7 +23,7 @@ fn done(node: &Node, arguments: &[&str]) -> String {
     stdout(&done).trim().to_owned()
 }
 
-/// Waits until the node's state of a group satisfies `wanted`, and returns it.
+/// Waits until a group's replicated state on this node satisfies `wanted`, and returns that state.
 async fn agreed(node: &Node, group: &str, wanted: impl Fn(&GroupAgreed) -> bool) -> GroupAgreed {
     let mut last = None;
     let found = tokio::time::timeout(DEADLINE, async {
@@ -56,7 +56,7 @@ async fn crash(nodes: &mut Vec<Node>, at: usize, mesh: &str, seed: &str, before:
     nodes[at].program.ended().await;
     before();
     let home = nodes.remove(at).home;
-    // The stale file still has the old API address.
+    // The killed node left `api.json` behind, with its old API address.
     std::fs::remove_file(data(home.path()).join("api.json")).expect("the node has written it");
     nodes.insert(at, Node::start_in(home, mesh, &["--seed", seed]).await);
 }
@@ -143,7 +143,8 @@ async fn strangers_found_a_group_and_go_on_after_restarts() {
         assert_eq!(done(node, &["add", "ledger", "count", "--deadline", "60s"]), sum.to_string());
     }
 
-    // The group tolerates one of four being down; that node resumes and catches up unaided.
+    // The group tolerates one of its four validators being down. After a restart, that node catches
+    // up on its own.
     let follower = nodes.pop().expect("there are five");
     let add = || {
         assert_eq!(done(&follower, &["add", "ledger", "count", "--deadline", "60s"]), "6");
@@ -255,7 +256,8 @@ async fn one_validator_becomes_four_and_a_dead_one_is_replaced() {
         }
     }
 
-    // One validator is permanently lost. The rest are a bare quorum, so none may be expelled.
+    // One validator is permanently lost. The remaining validators are just enough for a quorum, so
+    // none of them may be removed.
     nodes[3].program.signal("KILL");
     nodes[3].program.ended().await;
     agreed(&nodes[1], "club", |it| it.linked.len() == 2).await;

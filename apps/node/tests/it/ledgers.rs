@@ -105,7 +105,7 @@ async fn who_has_coins_at_stake_votes() {
     let ticket = done(&one, &[&["init", "coins"], &fund[..], &staking].concat());
     done(&one, &["stake", "coins", "40"]);
     assert_eq!(done(&one, &["balance", "coins"]), "60");
-    // The quorum would need a node that hasn't joined.
+    // This stake is rejected, because the quorum would then depend on a node that hasn't joined.
     let other = two.client.status().await.expect("it runs").peer.to_string();
     let halts = failure(&run(&one, &["stake", "coins", "50", "--node", &other]), 1);
     assert!(halts.contains("would halt the group"), "{halts}");
@@ -148,7 +148,8 @@ async fn a_stake_for_another_member_is_accepted_unless_a_quorum_would_be_missing
     );
     let other = two.client.status().await.expect("it runs").peer.to_string();
     let stake = ["stake", "coins", "100", "--node", &other, "--id", "first"];
-    // The quorum needs the newcomer after this stake, and no longer after the next.
+    // After the first stake, a quorum needs the new validator's vote. After the second stake, it no
+    // longer does.
     done(&one, &stake);
     done(&one, &["stake", "coins", "300", "--deadline", "60s"]);
     within("another votes", async {
@@ -183,7 +184,8 @@ async fn a_stake_for_another_member_is_accepted_unless_a_quorum_would_be_missing
         let halts = failure(&run(&one, change), 1);
         assert!(halts.contains("would halt the group"), "{halts}");
     }
-    // A request that was made before isn't refused, as that would mean that it had no effect.
+    // Repeating an earlier request succeeds, because an error would suggest that the request had no
+    // effect.
     done(&one, &stake);
     assert_eq!(done(&one, &["balance", "coins"]), "100");
 }
@@ -299,7 +301,8 @@ async fn a_key_elsewhere_signs_and_a_faucet_gives_once_in_a_while() {
     assert_eq!(stdout(&ask(&["balance", "dev", "carol"])).trim(), "999995");
     let none = ask(&["send", "dev", "bob", "5", "--signer", "echo tea"]);
     assert!(failure(&none, 1).contains("invalid greeting from signer"));
-    // The background process holds the signer's stdout until its stdin closes.
+    // The signer exits, but leaves a background process that keeps its stdout open until its stdin
+    // closes.
     let gone =
         ask(&["send", "dev", "bob", "5", "--signer", "exec 3<&0; { read line <&3; } & exit"]);
     assert!(failure(&gone, 1).contains("exited without sending its key"));
@@ -359,7 +362,8 @@ async fn blocks_and_payments_are_reported_as_they_come_and_can_be_read_later() {
     let mut rest = client.payment_events("dev", &bob, Some(heights[0])).await.unwrap();
     assert_eq!(within("a payment", rest.next()).await.unwrap().unwrap().amount, 6);
 
-    // So does one that is disconnected before its first event: it has an id from the start.
+    // A client that is disconnected before its first event can resume too, because the stream
+    // starts with an event id.
     for path in ["events".to_owned(), format!("accounts/{bob}/events")] {
         let request = http().get(format!("{}/v1/ledgers/dev/{path}", client.url()));
         let first = events_until(request, "\n\n").await;
@@ -414,7 +418,7 @@ async fn an_id_is_paid_once_and_amounts_arrive_as_they_were_given() {
     let known = get(account.clone()).await;
     let has = coins + 10;
     assert_eq!((&known["coins"], &known["coins_text"]), (&has.into(), &has.to_string().into()));
-    // A call is accepted in the same form in which it is printed.
+    // A call can be submitted in the same JSON form in which it is printed.
     let half = (coins - 10).to_string();
     let call = format!(r#"{{"pay": {{"to": [["{bob}", "{half}"]]}}}}"#);
     let paid = ask(&["call", "dev", &call, "--from", "alice"]);
@@ -429,7 +433,8 @@ async fn an_id_is_paid_once_and_amounts_arrive_as_they_were_given() {
     let schemas = get(format!("{}/v1/openapi.json", client.url())).await;
     let coins_text = &schemas["components"]["schemas"]["LedgerCoins"]["properties"]["coins_text"];
     assert_eq!(coins_text["type"], "string", "{coins_text}");
-    // Lossy input is rejected: these calls would pay coins instead of tokens, or another amount.
+    // Input that would be misread is rejected: these calls would pay coins instead of tokens, or a
+    // different amount.
     for wrong in [
         format!(r#"{{"pay": {{"of": "TEA", "to": [["{alice}", 1]]}}}}"#),
         format!(r#"{{"pay": {{"to": [["{alice}", 1.5]]}}}}"#),

@@ -1,4 +1,4 @@
-//! What all listeners of a node share: the limit of open files, TLS, reloading and draining.
+//! Tests of what all listeners of a node share: the open-file limit, TLS, reloading and draining.
 
 mod certificates;
 mod floods;
@@ -14,7 +14,7 @@ use tokio::{
 use crate::support::{Node, aether_after, output, stderr, within};
 
 const CONFIG: &str = "config.toml";
-/// Settings that open every listener, and an edge.
+/// Settings that enable every listener, including the CDN edge.
 const ALL_LISTENERS: &str = "
     kv.etcd = '127.0.0.1:0'
     nats.listen = '127.0.0.1:0'
@@ -22,10 +22,11 @@ const ALL_LISTENERS: &str = "
     queue.beanstalkd = '127.0.0.1:0'
     cdn.listen = '127.0.0.1:0'
 ";
-/// The listeners, by their names in the banner.
+/// The names of the listeners, as printed in the startup banner.
 const LISTENERS: [&str; 6] = ["etcd", "nats", "faktory", "beanstalkd", "site", "api"];
 
-/// Starts a node with every listener and further settings, from a shell that has run `setup`.
+/// Starts a node with every listener and the additional `settings`, from a shell that first runs
+/// `setup`.
 async fn start(setup: &str, settings: &str) -> Node {
     let home = tempfile::tempdir().expect("there is room");
     fs::write(home.path().join(CONFIG), format!("{ALL_LISTENERS}{settings}"))
@@ -43,7 +44,7 @@ fn create_store_and_broker(node: &Node) {
     }
 }
 
-/// Returns the address that the banner gives for a listener.
+/// Returns a listener's address, as printed in the startup banner.
 fn address(node: &Node, listener: &str) -> String {
     let lines = node.logged(&format!("{listener:<10} "));
     let line = lines.iter().find(|line| line.starts_with(listener)).expect("the banner has it");
@@ -58,12 +59,12 @@ impl Connection {
         Self(BufReader::new(stream.expect("the port is open")))
     }
 
-    /// Sends a text, unless the connection is closed.
+    /// Sends `text`. Does nothing if the connection is closed.
     async fn send(&mut self, text: &str) {
         let _ = self.0.write_all(text.as_bytes()).await;
     }
 
-    /// Reads lines until one contains a text. Returns `false` if the connection ends before.
+    /// Reads lines until one contains `text`. Returns `false` if the connection closes first.
     async fn hears(&mut self, text: &str) -> bool {
         let mut line = String::new();
         while !line.contains(text) {
@@ -83,7 +84,8 @@ impl Connection {
     }
 }
 
-/// Returns a connection on which a listener has answered a first request, unless it refused.
+/// Connects to a listener and completes a first request. Returns `None` if the listener refuses the
+/// connection.
 async fn greet(node: &Node, listener: &str) -> Option<Connection> {
     let (request, answer) = match listener {
         "etcd" => ("GET /version HTTP/1.1\r\nHost: a\r\n\r\n", "200 OK"),

@@ -1,4 +1,4 @@
-//! A node with 512 MiB, and requests past each limit.
+//! Tests of a node limited to 512 MiB of memory, with requests that exceed each limit.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -71,7 +71,8 @@ fn assert_refused((status, text): (u16, String), expected: u16, reason: &str) {
     assert!(status == expected && text.contains(reason), "{status}, not {reason}: {text:.300}");
 }
 
-/// Connects and sends, as far as the server reads.
+/// Connects and sends `parts`, ignoring write errors in case the server closes the connection
+/// early.
 async fn send(address: &str, parts: &[&[u8]]) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(address).await.unwrap();
     for part in parts {
@@ -80,7 +81,7 @@ async fn send(address: &str, parts: &[&[u8]]) -> BufReader<TcpStream> {
     BufReader::new(stream)
 }
 
-/// Reads up to the first line that has some text.
+/// Reads lines until one contains `text`.
 async fn expect_line(stream: &mut BufReader<TcpStream>, text: &str) {
     let mut line = String::new();
     while !line.contains(text) {
@@ -108,7 +109,7 @@ fn put(key: impl AsRef<[u8]>, len: usize) -> Value {
     json!({"key": base64(key), "value": "A".repeat(len / 3 * 4)})
 }
 
-/// Returns a transaction that repeats an operation, and ends with others.
+/// Returns a transaction with `count` copies of `op`, followed by `others`.
 fn repeated(op: &Value, count: usize, others: &[Value]) -> Value {
     json!({"success": ([&vec![op.clone(); count][..], others].concat())})
 }
@@ -140,7 +141,8 @@ async fn a_store_refuses_what_does_not_fit_and_takes_writes() {
     assert!(!call("kv/range", json!({"key": base64("refused")})).await.1.contains("kvs"));
     capped.check_peak();
 
-    // Each of these would fit alone. By gRPC: the range from `m` to `n`, and a watch of its past.
+    // Each of these gRPC requests would fit in memory on its own: a read of the range from `m` to
+    // `n`, and a watch of that range's history.
     let grpc = |method: &str, message: &[u8]| {
         let target = format!("POST /etcdserverpb.{method}");
         let prefix = [0, 0, 0, 0, message.len() as u8];
@@ -160,7 +162,7 @@ async fn a_store_refuses_what_does_not_fit_and_takes_writes() {
     until("a write", is_written).await;
     capped.check_peak();
 
-    // The watches have lost nothing by waiting.
+    // The stalled watches have not lost any events.
     let mut watcher = unread.pop().unwrap();
     drop((unread, unsent));
     within("all events", watcher.read_exact(&mut vec![0; 9 * MIB])).await.unwrap();
@@ -216,7 +218,7 @@ async fn a_broker_refuses_what_does_not_fit_and_takes_writes() {
         expect_line(&mut send(address, &parts).await, reason).await;
     }
 
-    // Subscribers that never read get 40 MiB each, which is within their own limit.
+    // Each subscriber that never reads is sent 40 MiB, which is within the limit per connection.
     let mut unread = Vec::new();
     for _ in 0..20 {
         unread.push(send(&nats, &[connect, b"SUB a 1\r\nPING\r\n"]).await);

@@ -1,4 +1,4 @@
-//! Stores, sharded maps and the broker on the day that something breaks.
+//! Tests of stores, sharded maps and the broker under node and disk failures.
 
 use std::{fs, process::Output};
 
@@ -21,7 +21,7 @@ async fn peer(node: &Node) -> String {
     node.client.status().await.expect("it runs").peer.to_string()
 }
 
-/// Starts a node in a folder, with another as its seed.
+/// Starts a node in `home`, with `beside` as its seed.
 async fn start(home: TempDir, beside: &Node) -> Node {
     let status = beside.client.status().await.expect("it runs");
     let seed = status.addresses[0].to_string();
@@ -39,7 +39,7 @@ fn kill(Node { program, home, .. }: Node) -> TempDir {
     home
 }
 
-/// Kills a node, and returns its folder with nothing but its key.
+/// Kills a node, deletes all its data except its key, and returns its folder.
 fn wipe(node: Node) -> TempDir {
     let home = kill(node);
     fs::remove_dir_all(data(home.path()).join("store")).expect("it has run");
@@ -57,7 +57,7 @@ async fn three(mesh: &str, create: &str, join: &str) -> ([Node; 3], String) {
     ([first, second, third], ticket)
 }
 
-/// Returns the health of the one thing that a node replicates.
+/// Returns the health of the node's only replicated resource.
 async fn health(node: &Node) -> Replication {
     node.client.replication().await.expect("it runs").remove(0)
 }
@@ -77,7 +77,7 @@ async fn status_follows_the_copies_and_the_founders_ticket_outlives_the_founder(
     until_state(&b, ReplicationState::Healthy).await;
     ok(&a, "kv put tea 1");
 
-    // The founder, whom alone the ticket names, runs again without its data.
+    // Restart the founder without its data. It is the only node listed in the ticket.
     let (founder, other) = (peer(&a).await, peer(&c).await);
     let a = start(wipe(a), &b).await;
     until("the lost copy to show", || async {
@@ -133,7 +133,8 @@ async fn the_last_member_saves_and_recovers_and_the_others_stop_when_they_return
     let late = new_node(&a).await;
     assert!(failure(&run(&late, &format!("kv join {old_ticket}")), 1).contains("superseded"));
 
-    // Alone, and with nobody to tell it again, it stays stopped and its copy can be saved.
+    // Restart a member of the old store with no other node running. It remembers that the store was
+    // superseded and stays stopped, and its copy can still be backed up.
     let home = kill(b);
     drop((a, c, late));
     let b = Node::start_in(home, "outages-recover", &[]).await;
@@ -191,7 +192,7 @@ async fn a_mesh_gets_one_broker_which_is_restored_with_its_tasks() {
     }
     assert!(numbers.is_sorted_by(|earlier, later| earlier < later), "{numbers:?}");
 
-    // A full broker hides no member that is down.
+    // The status reports a member that is down even when the broker is also full.
     ok(&b, "queue quota 1");
     drop(a);
     let status = ok(&b, "queue status");
@@ -219,7 +220,7 @@ async fn a_map_keeps_its_keys_when_nodes_get_new_disks_in_turn() {
     })
     .await;
     ok(&c, &format!("kv map join {ticket}"));
-    // The next disk goes at once.
+    // Wipe the next node's disk immediately.
     let a = start(wipe(a), &b).await;
     ok(&a, &format!("kv map join {ticket}"));
     drop(b);

@@ -22,7 +22,8 @@ async fn status(node: &Node) -> PmapStatus {
     node.client.pmap_status("ages").await.expect("it is there")
 }
 
-/// Waits until all these nodes are members and store the partitions that they own.
+/// Waits until all these nodes are members of the map, and each stores the partitions assigned to
+/// it.
 async fn settled(nodes: &[&Node]) {
     until("all to hold what they own", || async {
         let mut views = Vec::new();

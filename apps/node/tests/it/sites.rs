@@ -86,7 +86,7 @@ async fn a_killed_edge_comes_back_with_what_it_had() {
         tokio::join!(storing, killed);
         let Node { program, home, .. } = node;
         drop(program);
-        // The stale file still has the killed node's address.
+        // The killed node left `api.json` behind, with its old API address.
         fs::remove_file(data(home.path()).join("api.json")).unwrap();
         node = Node::start_in(home, "a site", &flags).await;
         site = node.client.site(None).await.unwrap().url;

@@ -215,13 +215,15 @@ async fn a_watch_goes_on_where_it_ended() {
     let text = events_until(request, "\"key\":\"c\"").await;
     let ids: Vec<u64> =
         text.lines().filter_map(|line| line.strip_prefix("id: ")?.parse().ok()).collect();
-    // Keys a and b were written together, so a has the previous id: resuming replays both.
+    // Keys a and b were written in one batch, so the event for a carries the previous id. Resuming
+    // from that id replays both.
     assert_eq!(ids, [begin, begin, begin + 1, begin + 2], "{text}");
     let mut rest = node.client.watch_map(&space, "m", Some(begin + 1)).await.unwrap();
     within("the begin", rest.next()).await.unwrap().unwrap();
     let next = within("a change", rest.next()).await.unwrap().unwrap();
     assert!(matches!(&next, MapEvent::Put { key, .. } if key == "c"), "{next:?}");
-    // A node restored from a backup is behind the positions that its clients have.
+    // After a node is restored from a backup, its clients may resume from positions that the node
+    // hasn't reached.
     let mut ahead = node.client.watch_map(&space, "m", Some(begin + 9)).await.unwrap();
     within("the begin", ahead.next()).await.unwrap().unwrap();
     assert_eq!(within("the reset", ahead.next()).await.unwrap().unwrap(), MapEvent::Rebuilt);

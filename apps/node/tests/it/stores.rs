@@ -56,7 +56,7 @@ async fn a_store_survives_a_kill_and_its_backup_restores() {
     let node = Node::start_in(home, "stores-backup", &[]).await;
     ok(&node, &["restore", "saved", "copy", "--members", "1"]);
     assert_eq!(["shop", "copy"].map(|store| ok(&node, &["get", "-s", store, "tea"])), ["11", "12"]);
-    // As after a recovery that was interrupted, the node is alone.
+    // The node is the only member, as it would be after an interrupted recovery.
     ok(&node, &["recover", "-s", "copy"]);
     ok(&node, &["delete", "-s", "copy", "tea"]);
     failure(&kv(&node, &["get", "-s", "copy", "tea"]), 1);

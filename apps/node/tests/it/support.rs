@@ -13,7 +13,7 @@ use aether_node::{ApiFile, Client};
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
 use tempfile::TempDir;
 
-/// A deadline that only a bug exceeds.
+/// A generous deadline: exceeding it indicates a bug.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Awaits a future, and panics with `what` if it exceeds the deadline.
@@ -43,7 +43,7 @@ pub(crate) fn aether(home: &Path) -> Command {
     isolated(Command::new(env!("CARGO_BIN_EXE_aether")), home)
 }
 
-/// The same, started by a shell after it has run `setup`.
+/// Like `aether`, but the program is started by a shell that first runs `setup`.
 pub(crate) fn aether_after(setup: &str, home: &Path) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("{setup}; exec \"$0\" \"$@\""), env!("CARGO_BIN_EXE_aether")]);
@@ -170,7 +170,7 @@ impl Node {
         Self::start_by(aether(home.path()), home, mesh, flags).await
     }
 
-    /// The same by a command that has an environment of its own.
+    /// Starts a node with a given command, which may have its own environment.
     pub(crate) async fn start_by(
         mut command: Command,
         home: TempDir,
@@ -205,13 +205,13 @@ impl Node {
         Self { program, client, home, log }
     }
 
-    /// Returns the lines of the log so far that contain a text.
+    /// Returns the log lines so far that contain `text`.
     pub(crate) fn logged(&self, text: &str) -> Vec<String> {
         let log = self.log.lock().expect("nobody panics with it");
         log.iter().filter(|line| line.contains(text)).cloned().collect()
     }
 
-    /// Waits for a line of the log that contains a text, and returns it.
+    /// Waits for a log line that contains `text`, and returns it.
     pub(crate) async fn until_logged(&self, text: &str) -> String {
         until(text, || async { !self.logged(text).is_empty() }).await;
         self.logged(text).remove(0)

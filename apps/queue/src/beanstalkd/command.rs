@@ -96,15 +96,17 @@ pub(super) fn parse(line: &[u8]) -> Result<(&str, Command<'_>), &'static str> {
 }
 
 /// Whether a line is part of an HTTP request head. A web page can make the request line and the
-/// `Host` header too long to be read, but not the `Content-Length` header.
+/// `Host` header exceed the line limit, so that they are skipped, but it can't do so with the
+/// `Content-Length` header.
 pub(super) fn is_http(line: &[u8]) -> bool {
     let line = line.to_ascii_lowercase();
     [b" http/1.0", b" http/1.1"].iter().any(|version| line.ends_with(*version))
         || ["host:", "content-length:"].iter().any(|name| line.starts_with(name.as_bytes()))
 }
 
-/// Maps a job priority (lowest first) to a task priority (highest first). Values below 128 stay
-/// distinct. Of larger values, only the three most significant bits count.
+/// Maps a job priority (lower is more urgent) to a task priority (higher is more urgent). Job
+/// priorities below 128 stay distinct. Larger ones are distinguished only by their three most
+/// significant bits.
 pub(super) const fn to_priority(job: u32) -> i8 {
     let level = match job.checked_ilog2() {
         Some(log @ 7..) => 128 + 4 * (log - 7) + (job >> (log - 2) & 3),

@@ -31,9 +31,9 @@ use crate::{
     tasks::{Retry, Task, TaskSpec, TaskState, find, listed},
 };
 
-/// The maximum size of a job's body. It leaves room for the task's notes.
+/// The maximum size of a job's body. It leaves room for the metadata that is stored with the task.
 pub(super) const MAX_JOB: usize = MAX_PAYLOAD - 64;
-/// beanstalkd's safety margin: this close to the end of one of its reservations, a client's
+/// beanstalkd's safety margin. If one of a client's reservations expires within this time, its
 /// `reserve` returns `DEADLINE_SOON` instead of waiting.
 const MARGIN: Duration = Duration::from_secs(1);
 /// The interval at which a waiting worker renews its entry in the worker registry.
@@ -150,7 +150,7 @@ pub(super) fn job(rows: &dyn Rows, id: u64) -> Result<Task, Error> {
     find(rows, id).ok().filter(is_known).ok_or_else(|| missing(Kind::Task, &id))
 }
 
-/// Returns the job that is next to leave `state` in a tube.
+/// Returns the first of a tube's jobs in `state`: the one that will leave that state next.
 fn next(rows: &dyn Rows, tube: &String, state: TaskState) -> Option<Task> {
     let queue = rows.load::<QueueRow>(tube)?;
     let row = match state {
@@ -194,7 +194,8 @@ impl Session {
                 let left = wait.map(|wait| wait.saturating_sub(self.clock.now().since(start)));
                 self.reserve(&broker, left).await?
             }
-            // The protocol's only way to say "try again later". NOT_FOUND could be untrue.
+            // `OUT_OF_MEMORY` is the protocol's only way to say "try again later". `NOT_FOUND`
+            // would be wrong if the job exists.
             _ => "OUT_OF_MEMORY".into(),
         })
     }
@@ -286,7 +287,8 @@ impl Session {
     fn hold(&mut self, task: &Task) -> Vec<u8> {
         let ttr = Duration::from_millis(task.due - task.since);
         let now = self.clock.now();
-        // Prune expired reservations only at powers of two, to amortize the cost.
+        // Prune expired reservations only when their count reaches a power of two, to amortize the
+        // cost.
         if self.held.len() >= 1024 && self.held.len().is_power_of_two() {
             self.held.retain(|_, held| held.expires > now);
         }
@@ -354,7 +356,7 @@ impl Session {
     }
 }
 
-/// Makes up to `most` buried jobs ready, or delayed jobs if none are buried.
+/// Makes up to `most` buried jobs ready. If no job is buried, makes delayed jobs ready instead.
 async fn kick(broker: &Broker, tube: &str, most: usize) -> Result<u64, Error> {
     let tube = tube.to_owned();
     let choose = move |rows: &dyn Rows| {

@@ -29,11 +29,11 @@ use crate::{
 
 const LINE: &str = "aether queue backup 1";
 
-/// An upper bound on the sustained rate at which a broker issues task ids and lease tokens. It is
-/// low enough that they still fit in 14 digits after thirty years.
+/// An upper bound on the sustained rate at which a broker issues task ids and lease tokens. At this
+/// rate, ids and tokens still fit in 14 digits after thirty years.
 const MAX_PER_MILLISECOND: u64 = 100;
 
-/// A time before any broker's first change, 2025-01-01, in milliseconds since 1970.
+/// 2025-01-01 in milliseconds since 1970, which is earlier than any broker's first change.
 const EARLIEST: u64 = 1_735_689_600_000;
 
 type Row = (Vec<u8>, Vec<u8>);
@@ -108,8 +108,9 @@ impl<R: Read + Seek> Backup<R> {
     }
 }
 
-/// If this is the meta row, advances its counters by more than the broker can have issued since the
-/// backup. So each restore of the same backup starts past the earlier restores.
+/// If this is the metadata row, advances its id counters past any value that the broker can have
+/// issued since the backup. A later restore of the same backup thus never reuses the ids of an
+/// earlier restore.
 fn advance(key: Vec<u8>, value: Vec<u8>, now: u64) -> Row {
     if key != META {
         return (key, value);
@@ -121,8 +122,8 @@ fn advance(key: Vec<u8>, value: Vec<u8>, now: u64) -> Row {
     (key, encode(&meta))
 }
 
-/// Sends the file in chunks, and returns the final chunk unsent. Returns `None` if the receiver was
-/// dropped.
+/// Sends the backup file in chunks, except for the final chunk, which is returned. Returns `None`
+/// if the receiver was dropped.
 fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option<Bytes> {
     let send = |chunk: Vec<u8>| chunks.blocking_send(Ok(chunk.into())).ok();
     let (mut encoder, start) = Encoder::start(LINE, &[]);
@@ -169,10 +170,10 @@ impl Broker {
         stream::poll_fn(move |context| chunks.poll_recv(context))
     }
 
-    /// Creates a broker from a backup, for other nodes to join. Task ids and fencing tokens skip
-    /// past any that the old broker may have issued. Tasks completed and messages acknowledged
-    /// after the backup are delivered again. Anything that became due since the backup is due
-    /// immediately.
+    /// Creates a broker from a backup, for other nodes to join. New task ids and fencing tokens are
+    /// higher than any that the old broker may have issued. Tasks completed and messages
+    /// acknowledged after the backup are delivered again. Anything that became due since the backup
+    /// is due immediately.
     ///
     /// If the node is a member of a broker of that name, the new broker replaces it once fully
     /// restored, and **this node's copy of the old one is deleted**. The old broker's other members

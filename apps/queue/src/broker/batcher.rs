@@ -24,7 +24,8 @@ use crate::{
 
 /// The maximum number of operations in a command.
 const MAX_COMMAND_OPS: usize = 2048;
-/// The size at which a command takes no more operations. Also the maximum size of one operation.
+/// Once a command reaches this size, no more operations are added to it. Also the maximum size of
+/// one operation.
 const FULL_COMMAND_BYTES: usize = 2 << 20;
 /// The maximum number of queued operations.
 const MAX_QUEUED_OPS: usize = 1 << 16;
@@ -51,7 +52,7 @@ type Answer = oneshot::Sender<Result<Reply, Error>>;
 #[derive(Debug)]
 pub(crate) struct Pending {
     reply: oneshot::Receiver<Result<Reply, Error>>,
-    /// False for a barrier.
+    /// False for a barrier, which only waits for earlier operations.
     is_write: bool,
 }
 
@@ -173,8 +174,8 @@ impl Batcher {
         let mut replies = replies.into_iter();
         for (is_op, answer) in answers {
             let reply = is_op.then(|| replies.next()).flatten().unwrap_or(Ok(Reply::Done));
-            // The caller is gone. Release its tasks, or they would sit idle until their leases
-            // expire.
+            // If the caller is gone, release the tasks that were leased to it. Otherwise they would
+            // sit idle until their leases expire.
             if let Err(Ok(Reply::Task(TaskReply::Tasks(tasks)))) = answer.send(reply) {
                 for task in tasks {
                     let op = TaskOp::Report(task.id, task.token, Report::Release(Duration::ZERO));
@@ -184,7 +185,8 @@ impl Batcher {
         }
     }
 
-    /// Fails a command, and the `older` items that were already queued when it was submitted.
+    /// Fails a command's operations, and also the first `older` queued operations, which were
+    /// already waiting when the command was submitted.
     fn fail(&self, answers: Vec<(bool, Answer)>, older: usize, error: &Error) {
         let queue = &mut *self.lock();
         let older = queue.items.drain(..older).inspect(|item| queue.bytes -= item.bytes.len());

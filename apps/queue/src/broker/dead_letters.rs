@@ -38,13 +38,13 @@ fn update(config: StreamConfig) -> Op {
     Op::Stream(DEAD_LETTERS.to_owned(), StreamOp::Put(Box::new(config), Mode::Update))
 }
 
-/// Returns an operation that sets the default size limit, if the stream has no limit or one above
-/// its share of the quota.
+/// Returns an operation that sets the dead-letter stream's default size limit, if the stream has no
+/// limit or its limit exceeds its allowed share of the quota.
 pub(super) fn bound(rows: &dyn Rows) -> Option<Op> {
     let (stream, log) = letters(rows)?;
     let meta = rows.meta();
-    // If other data alone exceeds the quota, the quota may have been set by mistake, and dropping
-    // dead letters wouldn't make room.
+    // If the data outside the dead-letter stream already exceeds the quota, the quota may have been
+    // set by mistake, and dropping dead letters wouldn't make room.
     let would_help = meta.size - log.bytes < meta.quota;
     let is_too_high = |max| max > highest_max_bytes(meta.quota) && would_help;
     let needs_limit = stream.config.max_bytes.is_none_or(is_too_high);
@@ -59,8 +59,8 @@ pub(super) fn follow_quota(rows: &dyn Rows, new_quota: u64) -> Option<Op> {
     follows.then(|| update(with_defaults(config, new_quota)))
 }
 
-/// Validates a user's settings for the stream. If they set no `max_bytes`, the current limits are
-/// kept.
+/// Validates a user's settings for the dead-letter stream. If the settings have no `max_bytes`, the
+/// current limits are kept.
 pub(crate) fn complete(rows: &dyn Rows, config: StreamConfig) -> Result<StreamConfig, Error> {
     let quota = rows.meta().quota;
     let old = letters(rows).map(|(stream, _)| stream.config).filter(|old| old.max_bytes.is_some());

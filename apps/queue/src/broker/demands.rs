@@ -10,7 +10,7 @@ use std::{
 #[derive(Debug, Default)]
 pub(crate) struct Demands(Mutex<BTreeMap<String, u64>>);
 
-/// One lease request's part of the [`Demands`], subtracted again on drop.
+/// One lease request's contribution to the [`Demands`]. It is subtracted on drop.
 pub(crate) struct Share<'a> {
     demands: &'a Demands,
     queue: String,
@@ -22,8 +22,8 @@ impl Demands {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a request for `most` tasks with the first queue that has more ready tasks than are
-    /// already requested. Returns `None` if there is no such queue.
+    /// Finds the first queue that has more ready tasks than in-flight requests are asking for, and
+    /// registers a request for `most` tasks with it. Returns `None` if there is no such queue.
     pub(crate) fn share(&self, ready: Vec<(String, u64)>, most: u64) -> Option<Share<'_>> {
         let mut asked = self.lock();
         let has_more = |(name, ready): &(String, u64)| asked.get(name).unwrap_or(&0) < ready;

@@ -1,5 +1,5 @@
-//! The leader's maintenance: advancing the log's time when a timer is due, computing the next run
-//! of schedules, and limiting the dead-letter stream.
+//! The leader's maintenance: advancing the replicated clock when a timer is due, computing the next
+//! run of schedules, and limiting the dead-letter stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,8 +22,8 @@ use crate::{
 
 /// The pause after each round, so that timers which are close together share a log entry.
 const PAUSE: Duration = Duration::from_millis(5);
-/// The tick interval while the log's time is ahead of the local clock. Each tick advances the log's
-/// time by half the interval, so leases still expire while the clock catches up.
+/// The tick interval while the replicated clock is ahead of the local clock. Each tick advances the
+/// replicated clock by half this interval, so leases still expire while the local clock catches up.
 const SLOW_TICK_MS: u64 = 250;
 
 pub(super) async fn run(group: RaftGroup<Machine>, signals: Arc<Signals>, batcher: Arc<Batcher>) {

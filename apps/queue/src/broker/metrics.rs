@@ -20,7 +20,8 @@ use crate::{
     status::{ConsumerStatus, StreamStatus},
 };
 
-/// The maximum number of queues, of streams and of consumers exported per broker.
+/// The maximum number of queues for which a broker exports metrics. The same limit applies to
+/// streams and to consumers.
 const MAX_SHOWN: usize = 1000;
 const FAMILIES: [Family; 12] = [
     gauge("bytes", "Bytes of all messages and tasks"),

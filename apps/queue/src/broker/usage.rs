@@ -13,7 +13,7 @@ use crate::{
     machine::{log::Log, queues::QueueRow, rows::Rows, streams::StreamRow},
 };
 
-/// How many streams and how many queues a description lists.
+/// The maximum number of streams, and of queues, named in a description of the quota's usage.
 const MAX_LISTED: usize = 3;
 /// How long a description is cached. Building one reads a row per stream and queue, and a full
 /// broker may reject thousands of writes a second.

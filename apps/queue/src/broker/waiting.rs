@@ -8,8 +8,8 @@ use tokio::time::timeout;
 
 use crate::machine::{Machine, rows::Key, signals::Signals};
 
-/// The maximum wait. Installing a snapshot from another member signals no keys, so waiters must
-/// recheck.
+/// The maximum wait. Installing a Raft snapshot doesn't wake waiters, so they must recheck
+/// periodically.
 const RECHECK: Duration = Duration::from_secs(2);
 
 impl Signals {

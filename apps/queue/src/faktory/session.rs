@@ -263,7 +263,8 @@ async fn push(broker: &Broker, job: &str) -> Result<(), Error> {
     })?;
     let holder =
         jid.filter(|_| pushed.is_duplicate).map(|jid| broker.local(|rows| job::find(rows, &jid)));
-    // A duplicate is an error only if another job holds the unique key, not for a retried `jid`.
+    // A duplicate is an error only if a different job holds the unique key. Pushing the same `jid`
+    // again succeeds.
     require(holder.transpose()?.is_none_or(|id| id == Some(pushed.id)), NOT_UNIQUE)
 }
 

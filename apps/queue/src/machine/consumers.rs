@@ -27,7 +27,7 @@ const MAX_FILTERS: usize = 1 << 20;
 /// The maximum number of unacknowledged messages per consumer.
 const MAX_ACK_PENDING: u64 = 1 << 16;
 
-/// The part of a consumer that deliveries don't change.
+/// A consumer's static data, which deliveries don't change.
 #[derive(Clone, Debug, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct ConsumerRow {
@@ -55,8 +55,8 @@ pub(crate) struct Progress {
     /// The number of the last delivery, and the highest sequence number delivered.
     #[n(2)] pub(crate) delivered: u64,
     #[n(3)] pub(crate) last: u64,
-    /// The lowest unacknowledged sequence number, if there is one. During a command, only a lower
-    /// bound.
+    /// The lowest unacknowledged sequence number, if there is one. While a command is being
+    /// applied, this is only a lower bound.
     #[n(4)] pub(crate) floor: u64,
     /// The number of unacknowledged messages. The next three fields count those that are delayed,
     /// due for redelivery, and already redelivered.
@@ -235,7 +235,7 @@ impl Tx<'_> {
         self.rows.set(&ConsumerRow::key(&id), None);
     }
 
-    /// Pauses or resumes a consumer, and sets its alarm for the end of the pause or the inactivity
+    /// Pauses or resumes a consumer, and sets its timer for the end of the pause or the inactivity
     /// timeout.
     fn review(&mut self, consumer: &ConsumerRow) {
         let config = &consumer.config;

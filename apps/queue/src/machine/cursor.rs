@@ -17,7 +17,7 @@ use crate::model::{
 pub(crate) struct Cursor {
     /// The next sequence number to look at. No matching message remains below it.
     #[n(0)] pub(crate) next: u64,
-    /// An exclusive upper bound on the matching messages counted so far.
+    /// All matching messages counted so far have sequence numbers below this one.
     #[n(1)] pub(crate) end: u64,
     /// The sequence number up to which messages have been counted.
     #[n(2)] pub(crate) counted: u64,
@@ -43,7 +43,8 @@ impl Source<'_> {
 }
 
 impl Cursor {
-    /// Returns a cursor with all messages counted. This may read one row per message.
+    /// Returns a cursor whose pending count includes all matching messages. This may read one row
+    /// per message.
     pub(crate) fn start(source: Source<'_>, start: Start) -> Self {
         let Source { rows, log, filters } = source;
         let end = log.last + 1;
@@ -101,7 +102,7 @@ impl Cursor {
         self.counted = sequence;
     }
 
-    /// Counts newly published messages until the budget is spent.
+    /// Adds newly published messages to the pending count, until the work budget is spent.
     pub(crate) fn catch_up(&mut self, Source { rows, log, filters }: Source<'_>, mut budget: u64) {
         for message in log.scan(rows, filters, (self.counted + 1, u64::MAX)) {
             if budget == 0 {
@@ -128,7 +129,7 @@ impl Cursor {
     }
 
     /// Passes the matching messages to `accept` in order, each with the number of messages pending
-    /// after it. Stops when `accept` returns `false` or the budget is spent.
+    /// after it. Stops when `accept` returns `false` or the work budget is spent.
     pub(crate) fn advance(
         &mut self,
         source: Source<'_>,

@@ -138,7 +138,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Advances a consumer's `floor` from a lower bound to the exact value.
+    /// Recomputes a consumer's `floor`, the lowest unacknowledged sequence number, which was only a
+    /// lower bound.
     pub(super) fn settle_floor(&mut self, id: u64) {
         if let Some(progress) = self.progress.edit(self.rows, &id)
             && let Some((first, _)) = progress.unacked(self.rows, u64::MAX).next()
@@ -210,8 +211,8 @@ impl Tx<'_> {
             self.progress(id).first_due = position;
             let old =
                 progress.find(self.view(), sequence).expect("a due message is unacknowledged");
-            // The message may be gone: a consumer isn't notified of removals that its current
-            // filters don't match.
+            // The message may have been removed without the consumer being notified, if the
+            // consumer's filters have changed and no longer match it.
             let Some(message) = log.message(self.view(), sequence) else {
                 self.set_unacked(id, sequence, Some(old), None);
                 continue;
@@ -314,8 +315,8 @@ impl Tx<'_> {
         })
     }
 
-    /// Schedules a message's redelivery, immediately or after `phase`. A message that has reached
-    /// `max_deliver` becomes a dead letter instead.
+    /// Schedules a message's redelivery: puts it in `phase` if given, and otherwise makes it due
+    /// immediately. A message that has reached `max_deliver` becomes a dead letter instead.
     fn retry(
         &mut self,
         stream: &StreamRow,
@@ -385,8 +386,8 @@ impl Tx<'_> {
         let progress = *self.progress.get(self.rows, &id).expect("every consumer has progress");
         if sequence >= progress.cursor.next {
             let cursor = &mut self.progress(id).cursor;
-            // A message up to the horizon may not have been counted, and a `pending` that is too
-            // low would end a key-value watch early.
+            // Don't decrement `pending` for a message at or below `horizon`, which may not have
+            // been counted. If `pending` were too low, a key-value watch would end early.
             cursor.pending = cursor.pending.saturating_sub((sequence > cursor.horizon).into());
         } else if let Some(old) = progress.find(self.view(), sequence) {
             self.set_unacked(id, sequence, Some(old), None);

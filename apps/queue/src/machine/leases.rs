@@ -21,7 +21,7 @@ use crate::{
 
 /// The maximum number of queues in one lease request.
 pub(crate) const MAX_QUEUES: usize = 1024;
-/// The reply size at which a lease takes no more tasks.
+/// Once its reply reaches this size, a lease request takes no more tasks.
 const FULL_REPLY_BYTES: usize = 1 << 20;
 
 /// Returns the retry delay after a failed attempt. Jitter spreads out tasks that failed together.
@@ -144,7 +144,8 @@ impl Tx<'_> {
                     tx.enqueue(queue, id, due, End::Front);
                 }
                 Report::Amend(priority, notes) => {
-                    // These notes don't count against the quota, so they must be short.
+                    // The amended `notes` don't count against the quota, so they must be
+                    // short.
                     require(notes.len() <= 64, "task notes too large: the limit is 64 bytes")?;
                     let spec = &mut tx.task(id).task.spec;
                     spec.priority = priority;

@@ -1,9 +1,10 @@
 //! The linked lists that hold tasks.
 //!
 //! Every task that is neither completed nor cancelled is in one doubly linked list, chosen by its
-//! state. Ready tasks are in a *lane*, the list for their priority. Only the first task of each key
-//! is in a lane; when it starts, the key's next task is appended to its lane. So keys are served
-//! round-robin, and a lease never has to skip tasks that a key's limits hold back.
+//! state. Ready tasks are in a *lane*, the list for their priority. Of the tasks that share a key,
+//! only the first is in a lane; when it starts, the next task with that key is appended to its
+//! lane. So keys are served round-robin, and a lease never has to skip tasks that are blocked by
+//! their key's limits.
 
 use minicbor::{Decode, Encode};
 
@@ -46,7 +47,8 @@ pub(super) enum End {
 #[rustfmt::skip]
 pub(crate) struct KeyRow {
     #[n(0)] pub(crate) waiting: List,
-    /// The key's task that was admitted to a lane and hasn't started yet, or 0.
+    /// The id of this key's task that is in a ready list and hasn't started yet, or 0 if there is
+    /// none.
     #[n(1)] pub(crate) first: u64,
     /// The number of tasks that count against the key's concurrency.
     #[n(2)] pub(crate) slots: u64,
@@ -141,7 +143,8 @@ impl Tx<'_> {
         let needs_slot = match to {
             _ if name.is_none() => false,
             TaskState::Leased => true,
-            // With a concurrency of 1, a retried task keeps its slot to preserve the key's order.
+            // With a concurrency of 1, a task that awaits a retry still counts against its key's
+            // limit, so that the key's tasks stay in order.
             TaskState::Ready | TaskState::Delayed => row.has_slot && limits.concurrency == Some(1),
             _ => false,
         };
@@ -161,7 +164,8 @@ impl Tx<'_> {
         self.admit(queue, name, key);
     }
 
-    /// Admits a key's next task to a lane if the key's limits allow it, and stores the key's row.
+    /// Moves a key's next task to a ready list if the key's limits allow it, and stores the key's
+    /// row.
     fn admit(&mut self, queue: &mut QueueRow, name: (String, String), mut key: KeyRow) {
         let now = self.now();
         let limits = queue.config.key_limits;

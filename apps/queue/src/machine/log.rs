@@ -18,8 +18,8 @@ use crate::{
 #[rustfmt::skip]
 pub(crate) struct Log {
     #[n(0)] pub(crate) table: u64,
-    /// The first message's sequence number, or the next one's if the log is empty. During a
-    /// command, only a lower bound.
+    /// The first message's sequence number, or the next message's if the log is empty. While a
+    /// command is being applied, this is only a lower bound.
     #[n(1)] pub(crate) first: u64,
     /// The sequence number, time and id of the last published message, which may have been removed.
     #[n(2)] pub(crate) last: u64,
@@ -141,7 +141,8 @@ impl Log {
         exact.or_else(|| last_by(row.first, row.last, first))
     }
 
-    /// Returns the lowest sequence number from which all messages are at or after `time`.
+    /// Returns the lowest sequence number such that it and all later messages were stored at or
+    /// after `time`.
     pub(crate) fn first_since(&self, rows: &dyn Rows, time: u64) -> u64 {
         let older = |from, below| {
             self.next(rows, from).filter(|message| message.sequence < below && message.time < time)
@@ -150,7 +151,8 @@ impl Log {
         last.map_or(self.first, |last| last + 1)
     }
 
-    /// Iterates over the subjects that may match a pattern, each with whether it does.
+    /// Iterates over the subjects that are candidates for a pattern, each with whether it actually
+    /// matches.
     pub(crate) fn candidates<'a>(
         &self,
         rows: &'a dyn Rows,

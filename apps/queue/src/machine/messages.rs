@@ -24,13 +24,13 @@ use crate::{
 
 /// The maximum number of subjects to scan for an `expect_last_of` pattern with wildcards.
 const MAX_COMPARED: usize = 1024;
-/// The number of removals allowed even after the command's budget is spent.
+/// The number of messages that may be removed even after the command's work budget is spent.
 const MIN_REMOVALS: u64 = 64;
 
-/// The size up to which a message may replace a smaller one while the broker is full.
+/// While the broker is full, a message up to this size may still replace a smaller message.
 const MAX_MARKER_BYTES: u64 = 512;
 
-/// A removal of many messages, which continues in timers.
+/// A bulk removal of messages, which timers continue batch by batch.
 #[derive(Clone, Debug, Encode, Decode)]
 #[rustfmt::skip]
 pub(super) struct Sweep {
@@ -263,7 +263,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Advances a log's `first` from a lower bound to the exact value.
+    /// Recomputes a log's `first`, the first message's sequence number, which was only a lower
+    /// bound.
     pub(super) fn settle_log(&mut self, stream: u64) {
         if let Some(log) = self.logs.edit(self.rows, &stream) {
             log.first = log.next(self.rows, log.first).map_or(log.last + 1, |first| first.sequence);

@@ -19,15 +19,17 @@ use crate::{
 #[derive(Clone, Debug, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) enum Op {
-    /// Advances the log's time to at least this value, in milliseconds since 1970.
+    /// Advances the replicated clock to at least this time, in milliseconds since 1970.
     #[n(0)] Tick(#[n(0)] u64),
     #[n(1)] SetQuota(#[n(0)] u64),
     /// An operation on the stream of this name.
     #[n(2)] Stream(#[n(0)] String, #[n(1)] StreamOp),
     #[n(3)] Task(#[n(0)] TaskOp),
-    /// Sets a schedule's next run time, unless the request with this `number` has been superseded.
+    /// Sets a schedule's next run time. Ignored unless `number` identifies the schedule's current
+    /// request for a run time.
     #[n(4)] Plan { #[n(0)] name: String, #[n(1)] number: u64, #[n(2)] next: Option<u64> },
-    /// Skips past the task ids and serial numbers that a lost majority may have issued.
+    /// Advances the counters past any task ids and serial numbers that a lost majority may have
+    /// issued.
     #[n(5)] Leap,
 }
 
@@ -49,8 +51,8 @@ pub(crate) enum StreamOp {
 pub(crate) enum ConsumerOp {
     #[n(0)] Fetch { #[n(0)] most: u32, #[n(1)] max_bytes: u64 },
     #[n(1)] Ack(#[n(0)] Receipt, #[n(1)] Ack),
-    /// Creates or updates the consumer. The cursor was computed from a snapshot in which the stream
-    /// had the given id.
+    /// Creates or updates the consumer. The number is the stream's id in the snapshot from which
+    /// the cursor was computed.
     #[n(2)] Put(#[n(0)] Box<(ConsumerConfig, Cursor)>, #[n(1)] u64, #[n(2)] Mode),
     #[n(3)] Delete,
     /// Marks the consumer as active.
@@ -86,9 +88,9 @@ impl Delivery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) enum Ack {
-    /// Valid only for the latest delivery.
+    /// Accepted only for the message's latest delivery.
     #[n(0)] Fenced,
-    /// Valid for any delivery of the message, as in JetStream.
+    /// Accepted for any delivery of the message, as in JetStream.
     #[n(1)] Done,
     #[n(2)] Nak(#[n(0)] Duration),
     #[n(3)] Progress,
@@ -140,7 +142,7 @@ pub(crate) enum Report {
     #[n(2)] Fail(#[n(0)] String, #[n(1)] Retry),
     /// Returns the task to its queue after a delay. The attempt isn't counted.
     #[n(3)] Release(#[n(0)] Duration),
-    /// Changes the task's priority, and the listener's notes.
+    /// Changes the task's priority and its protocol-specific metadata.
     #[n(4)] Amend(#[n(0)] i8, #[n(1)] String),
 }
 

@@ -19,22 +19,24 @@ use crate::{
 };
 
 const MAX_QUEUES: u64 = 50_000;
-/// How many starts may skip a lane before it gets one regardless of priority.
+/// How many tasks may start from other ready lists before a waiting list is served regardless of
+/// its priority.
 const MAX_SKIPS: u64 = 15;
 /// The time after which an empty queue with default settings is deleted, in milliseconds.
 const IDLE_MS: u64 = 24 * 3600 * 1000;
 /// How far task starts may run ahead of the rate limit.
 const BURST_MICROS: u64 = 100_000;
 
-/// The ready tasks of one priority. Tasks without a key share one lane, and the first tasks of all
-/// keys share another.
+/// A list of ready tasks with the same priority. Each priority has one list for tasks without a
+/// key, and another for the first task of each key.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Lane {
     #[n(0)] pub(crate) priority: i8,
     #[n(1)] pub(crate) is_keyed: bool,
     #[n(2)] pub(crate) list: List,
-    /// The queue's `started` count when the lane was last served or was created.
+    /// The value of the queue's `started` counter when a task last started from this list, or when
+    /// the list was created.
     #[n(3)] pub(crate) served: u64,
 }
 
@@ -51,7 +53,7 @@ impl Pace {
             micros.map_or(0, |micros| self.0.max(now.saturating_mul(1000)).saturating_add(micros));
     }
 
-    /// Drops any excess debt from an earlier, lower rate limit.
+    /// Caps the wait that has built up under an earlier, lower rate limit.
     pub(super) fn cap(&mut self, limits: Limits, now: u64) {
         let mut most = Self(now.saturating_mul(1000).saturating_add(BURST_MICROS));
         most.charge(limits, now);
@@ -74,7 +76,7 @@ impl Pace {
 pub(crate) struct QueueRow {
     #[n(0)] pub(crate) name: String,
     #[n(1)] pub(crate) config: QueueConfig,
-    /// The lanes that have tasks.
+    /// The non-empty lists of ready tasks.
     #[n(2)] pub(crate) lanes: Vec<Lane>,
     #[n(3)] pub(crate) delayed: List,
     #[n(4)] pub(crate) leased: List,
@@ -85,7 +87,8 @@ pub(crate) struct QueueRow {
     #[n(8)] pub(crate) started: u64,
     #[n(9)] pub(crate) completed: u64,
     #[n(10)] pub(crate) failed: u64,
-    /// The `started` count when a lane was last served ahead of a higher priority.
+    /// The value of `started` when a task last started ahead of higher-priority tasks, to prevent
+    /// starvation.
     #[n(11)] pub(crate) relented: u64,
     #[n(12)] pub(crate) last_push: u64,
     #[n(13)] pub(crate) last_start: u64,
@@ -118,7 +121,7 @@ impl QueueRow {
         self.config.limits.concurrency.is_some_and(|max| self.leased.len >= max.into())
     }
 
-    /// Returns the lane whose turn it is, ignoring the limits.
+    /// Returns the ready list from which the next task is taken, ignoring the limits.
     pub(crate) fn next_lane(&self) -> Option<&Lane> {
         let longest = self.lanes.iter().min_by_key(|lane| lane.served)?;
         match self.started - longest.served.max(self.relented) >= MAX_SKIPS {
@@ -127,13 +130,13 @@ impl QueueRow {
         }
     }
 
-    /// Returns the lane whose first task may start now.
+    /// Returns the ready list whose first task may start now.
     pub(crate) fn startable(&self) -> Option<&Lane> {
         let is_held = self.paused_until.is_some() || self.is_throttled || self.is_at_concurrency();
         self.next_lane().filter(|_| !is_held)
     }
 
-    /// Records the start of a task. Must be called while the task is still in its lane.
+    /// Records the start of a task. Must be called while the task is still in its ready list.
     pub(super) fn note_start(&mut self, id: u64, now: u64) {
         let top = self.lanes.iter().map(|lane| lane.priority).max();
         self.started += 1;
@@ -179,8 +182,8 @@ impl Tx<'_> {
         self.with_queue(name, change).expect("the queue was created above")
     }
 
-    /// Updates the queue's pause and throttle state, and sets its alarm for the next time-driven
-    /// change.
+    /// Updates the queue's pause and throttle state, and sets its timer for when either next
+    /// changes.
     fn review_queue(&mut self, queue: &mut QueueRow) {
         let now = self.now();
         let allowed = queue.pace.next(queue.config.limits);

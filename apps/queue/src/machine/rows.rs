@@ -40,7 +40,7 @@ pub(crate) const META: &[u8] = b"M";
 
 const DEFAULT_QUOTA: u64 = 8 << 30;
 
-/// Rows with the broker's typed reads, which are methods of `dyn Rows`.
+/// A source of rows. The broker's typed read methods are implemented on `dyn Rows`.
 pub(crate) trait Rows: ReadRows {}
 
 impl<T: ReadRows> Rows for T {}
@@ -155,7 +155,7 @@ impl dyn RowsMut + '_ {
 #[derive(Clone, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Meta {
-    /// The log's time, in milliseconds since 1970.
+    /// The replicated clock, which log entries advance, in milliseconds since 1970.
     #[n(0)] pub(crate) time: u64,
     /// When the earliest timer is due.
     #[n(1)] pub(crate) next_due: u64,
@@ -165,7 +165,7 @@ pub(crate) struct Meta {
     /// The total size of all messages, tasks and timers.
     #[n(4)] pub(crate) size: u64,
     #[n(5)] pub(crate) quota: u64,
-    /// The number of the latest catalog change (row `e`).
+    /// The sequence number of the latest change to the catalog of streams and consumers (row `e`).
     #[n(6)] pub(crate) catalog: u64,
     /// The current numbers of stream subjects, queues, workers and schedules, each of which has a
     /// limit.

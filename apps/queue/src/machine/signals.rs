@@ -6,7 +6,8 @@ use tokio::sync::watch;
 
 const SLOTS: usize = 1024;
 
-/// The index of the last log entry that changed a row, per hash slot of the row's key.
+/// For each hash slot, the index of the last log entry that changed a row whose key hashes to that
+/// slot.
 #[derive(Debug)]
 pub(crate) struct Signals {
     slots: Vec<watch::Sender<u64>>,

@@ -24,7 +24,7 @@ const HISTORY: u64 = 1024;
 /// The maximum number of subjects across all streams. The NATS listener subscribes to each.
 const MAX_PATTERNS: u64 = 50_000;
 
-/// The part of a stream that messages don't change.
+/// A stream's static data, which publishing a message doesn't change.
 #[derive(Clone, Debug, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct StreamRow {
@@ -75,8 +75,8 @@ pub(crate) fn overlapping<'a>(
     })
 }
 
-/// Returns the names of the streams changed since catalog number `after`, or `None` if the history
-/// doesn't go back that far.
+/// Returns the names of the streams changed since catalog change number `after`, or `None` if the
+/// history doesn't go back that far.
 pub(crate) fn changed(rows: &dyn Rows, after: u64) -> Option<Vec<String>> {
     let numbers = after + 1..=rows.meta().catalog;
     numbers.map(|number| rows.read(&Key::new(b'e').number(number))).collect()

@@ -1,4 +1,4 @@
-//! Producer and operator actions on tasks, and the end of a task's life.
+//! Producer and operator actions on tasks, and the completion, cancellation and deletion of tasks.
 
 use minicbor::{Decode, Encode};
 
@@ -14,8 +14,8 @@ use crate::{
     model::task::{Pushed, Task, TaskSpec, TaskState, brief, check_name},
 };
 
-/// The largest payload stored inline in a task's row. That row is rewritten whenever a neighbour
-/// leaves the list.
+/// The largest payload stored inline in a task's row. It is small because the row is rewritten
+/// whenever an adjacent task leaves the linked list.
 const MAX_INLINE: usize = 512;
 /// The bytes charged per task in addition to its variable-length fields.
 const OVERHEAD: u64 = 96;
@@ -48,20 +48,20 @@ fn payload_key(id: u64) -> Key {
     Key::new(b'y').number(id)
 }
 
-/// Returns the row key that claims an idempotency id in a queue, or in all queues if `queue` is
+/// Returns the row key that reserves an idempotency id in a queue, or in all queues if `queue` is
 /// empty.
 pub(crate) fn id_key(queue: &str, id: &str) -> Key {
     Key::new(b'n').bytes(b"i").name(queue).bytes(id.as_bytes())
 }
 
-/// What a task can claim, as an index into the result of [`claims`].
+/// Selects a task's idempotency id or its unique key, as an index into the result of [`claims`].
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ClaimKind {
     Id = 0,
     UniqueKey = 1,
 }
 
-/// Returns the row keys that claim a task's idempotency id and its unique key.
+/// Returns the row keys that reserve a task's idempotency id and its unique key.
 fn claims(spec: &TaskSpec) -> [Option<Key>; 2] {
     let scope = spec.is_global.map_or(&spec.queue[..], |()| "");
     let unique_key = |key: &str| Key::new(b'n').bytes(b"u").name(&spec.queue).bytes(key.as_bytes());
@@ -92,7 +92,7 @@ impl Tx<'_> {
         self.tasks.edit(self.rows, &id).as_mut().expect("every task in a list has a row")
     }
 
-    /// Runs `change` on the queue of a task that is in a list.
+    /// Runs `change` on a task's queue. The task must be in one of the queue's lists.
     pub(super) fn with_queue_of<T>(
         &mut self,
         id: u64,
@@ -127,7 +127,7 @@ impl Tx<'_> {
                 key.iter().for_each(|key| tx.rows.write(key, &(id, until.unwrap_or(u64::MAX))));
             }
             let due = tx.after(spec.delay.unwrap_or_default()).max(spec.at.unwrap_or(0));
-            // Start as `Cancelled`, a state without a list, because the task isn't linked yet.
+            // The task isn't in a list yet, so start it as `Cancelled`, a state that has no list.
             let state = TaskState::Cancelled;
             let is_large = spec.payload.len() > MAX_INLINE;
             let mut task = Task { id, spec, state, pushed: now, ..Task::default() };

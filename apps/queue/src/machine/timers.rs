@@ -1,7 +1,7 @@
-//! Timers, which fire when the log's time reaches their due time.
+//! Timers, which fire when the replicated clock reaches their due time.
 //!
-//! A timer is never cancelled: when it fires, the row that it refers to decides whether anything is
-//! due. Timers that one command sets for the same time are stored together.
+//! A timer is never cancelled. When it fires, the row that it refers to is checked to see whether
+//! anything is still due. Timers that one command sets for the same time are stored together.
 
 use std::time::Duration;
 
@@ -33,27 +33,31 @@ pub(super) const fn is_late(due: u64, now: u64) -> bool {
 pub(super) enum Timer {
     #[n(0)] Task(#[n(0)] u64),
     #[n(1)] Queue(#[n(0)] String),
-    /// A queue, and one of its keys.
+    /// The timer of one key in a queue: the queue's name and the key.
     #[n(2)] Key(#[n(0)] String, #[n(1)] String),
     #[n(3)] Worker(#[n(0)] String),
     #[n(4)] Schedule(#[n(0)] String),
-    /// A stream that may exceed its limits.
+    /// Trims the named stream, which may exceed its limits.
     #[n(5)] Trim(#[n(0)] String),
-    /// A stream, its table, and a message whose time to live ends.
+    /// Expires a message whose time to live ends: the stream's name, its table id, and the sequence
+    /// number.
     #[n(6)] Expire(#[n(0)] String, #[n(1)] u64, #[n(2)] u64),
     #[n(7)] Sweep(#[n(0)] String, #[n(1)] Sweep),
-    /// The row key of a message id whose duplicate window ends.
+    /// Forgets a message id whose duplicate window ends. Holds the id's row key.
     #[n(8)] Forget(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(9)] Consumer(#[n(0)] u64),
-    /// A consumer, and a message that it has delivered.
+    /// The timer of an unacknowledged delivery: the consumer's id and the message's sequence
+    /// number.
     #[n(10)] Delivery(#[n(0)] u64, #[n(1)] u64),
-    /// A dropped table, and the key from which to continue deleting its rows.
+    /// Deletes the rows of a dropped table: the table's id, and the key from which to continue.
     #[n(11)] Drop(#[n(0)] u64, #[cbor(n(1), with = "minicbor::bytes")] Vec<u8>),
-    /// A task and its due time, which is too far away for a timer that can't be cancelled.
+    /// An hourly recheck of a task that is due much later: the task's id and its due time.
     #[n(12)] Distant(#[n(0)] u64, #[n(1)] u64),
-    /// A queue whose per-key limits have changed, and the first key that hasn't been updated.
+    /// Applies a queue's changed per-key limits: the queue's name, and the first key that hasn't
+    /// been updated.
     #[n(13)] Keys(#[n(0)] String, #[n(1)] String),
-    /// A consumer, and a delivery up to which everything is acknowledged.
+    /// Continues a cumulative acknowledgement: the consumer's id, and the last delivery to
+    /// acknowledge.
     #[n(14)] AckAll(#[n(0)] u64, #[n(1)] Receipt),
 }
 
@@ -72,8 +76,8 @@ impl Alarm {
         self.0 > 0
     }
 
-    /// Sets the alarm to `due`, unless it is already set to ring by then. Returns whether the
-    /// caller must set a new timer.
+    /// Sets the alarm to `due`, unless it is already set for that time or earlier. Returns whether
+    /// the caller must set a new timer.
     pub(super) const fn set(&mut self, due: u64) -> bool {
         let is_sooner = !self.is_set() || due < self.0;
         if is_sooner {
@@ -101,8 +105,8 @@ impl Tx<'_> {
     }
 
     pub(super) fn set_task_timer(&mut self, id: u64, due: u64) {
-        // Timers can't be cancelled. Looking again each hour keeps a finished task from leaving one
-        // behind for long.
+        // Timers can't be cancelled. So set a timer at most about an hour ahead and recheck then: a
+        // task that finishes early then leaves no long-lived timer behind.
         match self.after(Duration::from_secs(3600)) {
             soon if due <= soon + 1000 => self.set_timer(due, Timer::Task(id)),
             soon => self.set_timer(soon, Timer::Distant(id, due)),
@@ -125,8 +129,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Fires the due timers until the budget is spent. The budget grows with the command's own
-    /// work, so that timers fire as fast as they are set.
+    /// Fires the due timers until the work budget is spent. A command that does more work gets a
+    /// larger budget, so that timers fire as fast as commands set them.
     pub(super) fn fire_timers(&mut self) {
         self.budget = MIN_BUDGET + 3 * self.spent;
         self.spent = 0;

@@ -65,7 +65,8 @@ impl Tx<'_> {
             worker.queues = queues;
         }
         if worker.about != about {
-            // A new process is using the same name, so the old signal no longer applies.
+            // A new process is using the same worker name, so the signal meant for the old process
+            // no longer applies.
             worker.about = about;
             worker.signal = Signal::Run;
         }

@@ -20,8 +20,8 @@ pub enum Rollup {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct NewMessage {
-    /// The subject. As in JetStream, `*` and `>` are ordinary tokens here, except that a rollup
-    /// treats them as wildcards.
+    /// The subject. As in JetStream, `*` and `>` are ordinary tokens here, and act as wildcards
+    /// only when selecting the messages that a rollup replaces.
     #[n(0)] pub subject: String,
     /// The body. Body and headers together may be at most 1 MiB.
     #[cbor(n(1), with = "minicbor::bytes")] pub payload: Vec<u8>,

@@ -93,7 +93,8 @@ pub struct QueueStatus {
     pub completed: u64,
     /// The total number of attempts that failed or timed out.
     pub failed: u64,
-    /// How long the oldest task that is next in line, at any priority, has been ready.
+    /// How long the oldest ready task has been waiting, among those that are next in line at each
+    /// priority.
     pub oldest: Duration,
     /// When the queue's pause ends, in milliseconds since 1970.
     pub paused_until: Option<u64>,
@@ -160,7 +161,7 @@ pub struct WorkerStatus {
     #[n(1)] pub queues: Vec<String>,
     /// The worker's description of itself, such as its host.
     #[n(2)] pub about: String,
-    /// The signal that the worker receives with its heartbeats.
+    /// The operator's instruction, which the worker receives in reply to its heartbeats.
     #[n(3)] pub signal: Signal,
     /// When the worker was last seen.
     #[n(4)] pub seen: u64,

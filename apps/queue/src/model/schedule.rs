@@ -17,9 +17,9 @@ use crate::error::Error;
 #[rustfmt::skip]
 pub struct Schedule {
     /// The cron expression, such as `30 2 * * MON-FRI` or `@daily`. With six fields, the first is
-    /// seconds. If neither the minute nor the hour starts with `*`, the schedule runs once across a
-    /// daylight saving change: at the first occurrence of a repeated time, or right after a skipped
-    /// hour.
+    /// seconds. If neither the minute nor the hour starts with `*`, a run that falls on a daylight
+    /// saving change happens exactly once: at the first occurrence of a repeated time, or right
+    /// after a skipped hour.
     #[n(0)] pub cron: String,
     /// The name of the time zone, such as `Europe/Berlin`. Default: `UTC`.
     #[n(1)] pub zone: String,
@@ -150,8 +150,8 @@ pub struct ScheduleStatus {
     /// The number of runs skipped because the unique key was taken, or the queue or the broker was
     /// full.
     #[n(5)] pub skipped: u64,
-    /// The pending request for the next run time: the time to search from, and the request's serial
-    /// number.
+    /// The pending request for the leader to compute the next run time: the time to search from,
+    /// and the request's serial number.
     #[n(6)] pub(crate) plan: (u64, u64),
 }
 

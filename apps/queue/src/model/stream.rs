@@ -10,9 +10,9 @@ use crate::{
 };
 
 /// The stream that receives each message that has reached `max_deliver`, under the subject
-/// `$DEAD.STREAM.CONSUMER`. The headers `Aether-Subject`, `-Sequence`, `-Deliveries` and `-Reason`
-/// describe what happened. The stream is created with its first message. It keeps dead letters up
-/// to a quarter of the broker's quota, and drops the oldest beyond that. An
+/// `$DEAD.STREAM.CONSUMER`. The headers `Aether-Subject`, `Aether-Sequence`, `Aether-Deliveries`
+/// and `Aether-Reason` describe what happened. The stream is created with its first message. It
+/// keeps dead letters up to a quarter of the broker's quota, and drops the oldest beyond that. An
 /// [update](crate::streams::Stream::update) can set a maximum age, and a size of up to half the
 /// quota. An update without a size keeps the current limits.
 pub const DEAD_LETTERS: &str = "DEAD_LETTERS";
@@ -199,7 +199,8 @@ pub struct ConsumerConfig {
     /// The number of deliveries after which a message becomes a [dead letter](DEAD_LETTERS).
     #[n(5)] pub max_deliver: Option<u64>,
     /// The maximum number of unacknowledged messages, up to 65,536. Default: 1,000. Messages
-    /// delayed by a nak don't count, unless the limit is 1, which keeps messages in order.
+    /// delayed by a nak don't count against this limit, except with a limit of 1, so that messages
+    /// then stay in order.
     #[n(6)] pub max_ack_pending: u64,
     /// How long the consumer may be unused before it is deleted.
     #[n(7)] pub inactive_threshold: Option<Duration>,

@@ -37,8 +37,8 @@ pub struct TaskSpec {
     #[n(6)] pub delay: Option<Duration>,
     /// The earliest start time, in milliseconds since 1970.
     #[n(7)] pub at: Option<u64>,
-    /// The start deadline, in milliseconds since 1970. From then on, the task becomes dead instead
-    /// of starting.
+    /// The start deadline, in milliseconds since 1970. A task that hasn't started by then fails
+    /// permanently instead of starting.
     #[n(8)] pub deadline: Option<u64>,
     /// A unique key, which keeps duplicates of the task out of the queue.
     #[n(9)] pub unique: Option<Unique>,
@@ -225,7 +225,7 @@ pub struct History {
     #[n(1)] pub timeouts: u64,
     /// How often a worker released it.
     #[n(2)] pub releases: u64,
-    /// How often it became dead.
+    /// How often the task entered the `Dead` state.
     #[n(3)] pub deaths: u64,
     /// How often it was redriven.
     #[n(4)] pub redrives: u64,

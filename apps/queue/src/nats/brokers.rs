@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, time::Duration};
 use aether_core::Time;
 use serde::{Deserialize, Serialize};
 
-/// How long a server that isn't a broker member waits for its broker to come back before it
-/// switches to another. Longer than a node restart.
+/// How long a server that isn't a broker member waits for its broker to become reachable again
+/// before it switches to another broker. This is longer than a node takes to restart.
 const FAILOVER_DELAY: Duration = Duration::from_secs(15);
 
 /// A server's announcement of the broker it uses. Servers of earlier releases don't send one.
@@ -18,14 +18,15 @@ const FAILOVER_DELAY: Duration = Duration::from_secs(15);
 pub(super) struct Claim {
     /// The id of the broker that the server uses.
     id: Option<String>,
-    /// Whether the server's node is a member of that broker. If not, it forwards requests.
+    /// Whether the server's node is a member of the broker. If not, the server forwards JetStream
+    /// requests.
     is_member: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Brokers {
     own: Claim,
-    /// The claims of the other servers, by route id.
+    /// The brokers that the other servers have announced, by route id.
     others: BTreeMap<u64, Claim>,
     /// Since when this server has had no route to a member of its broker.
     missed_since: Option<Time>,

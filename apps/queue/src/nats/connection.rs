@@ -28,7 +28,7 @@ const KEPT: usize = 256 << 10;
 const MAX_STALL: Duration = Duration::from_millis(10);
 /// [`MAX_STALL`] when the receiver is the broker, which always catches up eventually.
 const MAX_BROKER_STALL: Duration = Duration::from_secs(1);
-/// A connection that doesn't accept `KEPT` bytes within this time is disconnected.
+/// A connection is closed if writing `KEPT` bytes to it takes longer than this.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long remaining input is discarded before closing. Closing with unread input resets the
 /// connection, and the client could miss the error message.
@@ -38,7 +38,7 @@ const STOP_SILENCE: Duration = Duration::from_millis(500);
 /// During shutdown, a client that never goes idle is disconnected after this time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Serves a connection until it ends. `client` is `None` for a route, which no listener accepted.
+/// Serves a connection until it ends. `client` is `None` for a route to another server.
 pub(super) async fn serve(
     stream: impl AsyncRead + AsyncWrite,
     mut session: Session,
@@ -118,7 +118,8 @@ async fn read(
                 }
             }
         }
-        // Reserve memory for a partly received message, doubled because growing copies the buffer.
+        // Reserve memory for a partly received message. Reserve twice its size, because growing the
+        // buffer copies it.
         if !is_route && let Err(error) = memory.resize(buffer.len() / LARGE_READ * LARGE_READ * 2) {
             tracing::warn!(%error, "disconnecting a NATS client: no memory for its message");
             return Err(Refusal::NoMemory);

@@ -30,7 +30,8 @@ impl Internal {
         self.subscribe_as(self.connection.kind, sid, pattern, queue);
     }
 
-    /// Subscribes as a connection of the given kind, which decides who can reach the subscription.
+    /// Subscribes as a connection of the given kind. The kind determines which senders can reach
+    /// the subscription.
     pub(super) fn subscribe_as(&self, kind: Kind, sid: &str, pattern: &str, queue: Option<&str>) {
         let connection = Connection { kind, ..self.connection.clone() };
         let queue = queue.map(str::as_bytes);
@@ -56,7 +57,8 @@ impl Internal {
         self.router.is_bound(&self.connection, subject.as_bytes(), group)
     }
 
-    /// Whether rendezvous hashing assigns `key` to this server, among the servers of its broker.
+    /// Whether rendezvous hashing assigns `key` to this server, among the servers that use the same
+    /// broker.
     pub(super) fn is_chosen(&self, key: u64) -> bool {
         self.router.is_chosen(&self.connection, key)
     }

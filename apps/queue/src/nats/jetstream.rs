@@ -1,9 +1,9 @@
 //! The JetStream API, implemented on top of the broker.
 //!
-//! Each server that has the broker subscribes to the JetStream subjects and to the subjects of all
-//! streams, in queue groups. Each request thus reaches one server, preferably the client's own. In
-//! a closed mesh, the route to a reader node gets its own read-only instance, which replies only on
-//! that route.
+//! Each server that is a member of the broker subscribes to the JetStream subjects and to the
+//! subjects of all streams, in queue groups. Each request thus reaches one server, preferably the
+//! one that the client is connected to. In a closed mesh, each route to a node with the reader role
+//! gets its own read-only JetStream instance, which replies only on that route.
 //!
 //! `writes` turns published messages and acknowledgements into broker operations. `streams` and
 //! `consumers` handle the requests under `$JS.API`, with the help of `json` and `error`. A `feed`
@@ -40,8 +40,8 @@ use super::{
 };
 use crate::broker::{Broker, BrokerSlot};
 
-/// The maximum number of writes in flight, after which publishers wait. A write counts once more
-/// for each 2 KiB of its size.
+/// The maximum number of writes in flight, after which publishers wait. Each write counts as one,
+/// plus one for each 2 KiB of its size.
 const MAX_WRITES: usize = 8192;
 /// The maximum number of API requests in flight, weighted by size like writes.
 const MAX_CALLS: usize = 4096;
@@ -139,7 +139,8 @@ async fn serve(router: Arc<Router>, broker: Broker, kind: Kind) {
 }
 
 impl JetStream {
-    /// Accepts tasks from the clients of other servers while this member serves the gateway.
+    /// Accepts tasks from the clients of other servers for as long as this member runs a task
+    /// gateway.
     async fn follow_gateway(&self) {
         let mut gateways = self.broker.0.gateways.subscribe();
         while gateways.wait_for(|count| *count > 0).await.is_ok() {

@@ -35,7 +35,7 @@ struct Pending {
 }
 
 impl Pending {
-    /// Reserves twice the buffered size, because growing copies the buffer. The node rejects the
+    /// Reserves twice the buffered size, because growing the buffer copies it. The node rejects the
     /// largest reservations first, so the slowest consumer is the first to fail.
     fn has_memory(&mut self) -> bool {
         let needed = self.bytes.len() / STEP * STEP * 2;

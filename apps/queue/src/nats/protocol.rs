@@ -3,10 +3,10 @@
 //! Routes use the same protocol in both directions: `SUB` and `UNSUB` announce a server's
 //! subscriptions, `CONNECT` announces its address and broker, and `PING` and `PONG` work as usual.
 //!
-//! Messages on a route use their own verb: `RPUB subject [reply] groups headers total`. It is
-//! `HPUB` with `groups` extra bytes before the headers. These list the queue groups to deliver to,
-//! in ascending order, each followed by a space. The empty name stands for plain subscribers.
-//! `APUB subject alias reply groups headers total` is a delivery from a stream.
+//! Messages on a route use their own verb: `RPUB subject [reply] groups headers total`. It is like
+//! `HPUB`, but the headers are preceded by a list of `groups` bytes. That list names the queue
+//! groups to deliver to, in ascending order, each followed by a space. The empty name stands for
+//! plain subscribers. `APUB subject alias reply groups headers total` is a delivery from a stream.
 
 use std::io::Write as _;
 
@@ -48,7 +48,8 @@ pub(super) enum Refusal {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Message<'a> {
     pub(super) subject: &'a [u8],
-    /// The subject shown to clients, if different. A message with an alias always has a `reply`.
+    /// The subject shown to clients, if it differs from the one used for routing. A message with an
+    /// alias always has a `reply`.
     pub(super) alias: Option<&'a [u8]>,
     pub(super) reply: Option<&'a [u8]>,
     pub(super) headers: &'a [u8],

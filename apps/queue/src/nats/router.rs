@@ -135,8 +135,9 @@ impl Delivery {
     /// limit. Returns whether the message was delivered.
     fn give(&mut self, to: &Arc<Subscription>, message: &Message<'_>) -> bool {
         if to.connection.kind != Kind::Client {
-            // Internal clients use the route format, with the sid in place of the groups. They are
-            // never disconnected, so drop the message if the outbox is nearly full.
+            // Messages to internal clients use the route format, with the sid in place of the queue
+            // groups. Internal clients are never disconnected, so drop the message if the outbox is
+            // nearly full.
             return message.alias.is_none()
                 && !to.connection.outbox.is_nearly_full()
                 && self.push(&to.connection, |out| message.write_to_route(out, &to.sid));
@@ -266,8 +267,8 @@ impl Router {
     }
 
     /// Whether `sender` can reach a client subscription to `subject` that satisfies `is`. Clients
-    /// of reader nodes only get copies, so they count only if `sender` is their read-only internal
-    /// client.
+    /// of nodes with the reader role only get copies of messages, so their subscriptions count only
+    /// if `sender` is the read-only internal client that serves their node.
     fn any(&self, sender: &Connection, subject: &[u8], is: impl Fn(&Subscription) -> bool) -> bool {
         let mut is_found = false;
         self.read().visit(sender, subject, |subscription| {
@@ -291,8 +292,8 @@ impl Router {
         self.any(sender, subject, |found| *found.pattern == *subject && *found.group == *group)
     }
 
-    /// Whether rendezvous hashing assigns `key` to this server, among the servers of the sender's
-    /// broker.
+    /// Whether rendezvous hashing assigns `key` to this server, among the servers that use the same
+    /// broker as `sender`.
     pub(super) fn is_chosen(&self, sender: &Connection, key: u64) -> bool {
         !self.any(sender, b"$JS.API.INFO", |found| {
             *found.group == *BROKER_GROUP.as_bytes()
@@ -353,8 +354,8 @@ impl Router {
     ) -> Option<&'a Subscription> {
         let (near, far) = group.split_at(group.partition_point(|one| !one.connection.is_route()));
         let is_for_broker = is_broker_group(&group[0].group);
-        // Prefer members on the publisher's own server. A stream is on every server, so its
-        // deliveries are spread over all members.
+        // Prefer queue group members on the publisher's own server. Deliveries from a stream have
+        // no such preference, since every server has the stream, and are spread over all members.
         let is_spread = near.is_empty() || (sender.kind == Kind::Internal && !is_for_broker);
         let drawn = self.draw(if is_spread { group.len() } else { near.len() });
         let mut order = near.iter().cycle().skip(drawn).take(near.len());

@@ -106,7 +106,8 @@ impl Shared {
             }
         };
         tokio::select! {
-            // Polled first, so that JetStream subscribes before a reader's first request is read.
+            // Poll JetStream first, so that it subscribes before the first request from a read-only
+            // peer is read.
             biased;
             _ = Box::pin(reads), if !may_write => {}
             () = role_changed => {}

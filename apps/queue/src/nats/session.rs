@@ -310,8 +310,8 @@ impl Session {
     fn on_route_connect(&self, json: &[u8]) -> Result<(), Refusal> {
         let connect: RouteConnect = serde_json::from_slice(json).map_err(|_| Refusal::Unknown)?;
         let route = self.connection.id;
-        // Ignore a reader node's address and broker: clients would send their credentials to that
-        // address, and their requests to that broker.
+        // Ignore the address and broker that a node with the reader role announces. Otherwise
+        // clients would send their credentials to that address, and their requests to that broker.
         if self.is_reader() {
             return Ok(());
         }

@@ -73,8 +73,9 @@ impl Consumer {
             let old = stream.consumers.get(&name).and_then(|(id, _)| rows.load::<Progress>(id));
             let first = if let Start::Sequence(first) = config.start { first } else { 0 };
             let start = old.map_or(config.start, |old| Start::Sequence(first.max(old.last + 1)));
-            // The cursor continues from the existing consumer's position. If that consumer is
-            // deleted meanwhile, the cursor must not be used to create a new one.
+            // The cursor continues from the existing consumer's position, so it is only valid for
+            // an update. If that consumer is deleted meanwhile, don't create a new consumer with
+            // this cursor.
             let mode = if old.is_some() && mode == Mode::Either { Mode::Update } else { mode };
             let cursor = Cursor::start(Source { rows, log: &log, filters: &config.filters }, start);
             Ok(ConsumerOp::Put(Box::new((config, cursor)), stream.id, mode))
@@ -173,7 +174,7 @@ impl Consumer {
 
     /// Acknowledges a message. Idempotent. Fails with [`Error::Stale`] if the message has been
     /// redelivered and that delivery is still unacknowledged. As with `nak` and `extend`, the
-    /// request is submitted when this function returns.
+    /// request is submitted even before the returned future is polled.
     pub fn ack(&self, delivery: &Delivery) -> impl Future<Output = Result<(), Error>> + use<> {
         self.answer(delivery, Ack::Fenced)
     }

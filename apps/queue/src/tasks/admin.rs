@@ -29,7 +29,7 @@ fn wanted(rows: &dyn Rows) -> BTreeSet<String> {
     running.flat_map(|worker| worker.queues).collect()
 }
 
-/// Iterates over a queue's tasks in a state. Completed and cancelled ones are in no list.
+/// Iterates over a queue's tasks in a state. Completed and cancelled tasks can't be listed.
 pub(crate) fn listed<'a>(
     rows: &'a dyn Rows,
     mut queue: QueueRow,
@@ -149,8 +149,8 @@ impl Broker {
             let all = queues.into_iter().flat_map(|queue| listed(rows, queue, state));
             Ok(all.filter(|row| is_chosen(&row.task)).map(|row| row.task.id).collect())
         };
-        // A `Waiting` task becomes ready when the task ahead of it is removed, so its state can't
-        // be required.
+        // A `Waiting` task becomes ready when the task ahead of it is removed, so don't require
+        // that it is still `Waiting`.
         let only_if = Some(state).filter(|state| *state != TaskState::Waiting);
         self.act_on_each(self.scan(choose).await?, only_if, action).await
     }

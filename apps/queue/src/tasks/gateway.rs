@@ -20,7 +20,7 @@ use crate::{
 const ENDPOINT: &str = "v1";
 /// The maximum number of concurrent calls on a member. Most of them are waiting for tasks.
 const MAX_CALLS: u32 = 16_384;
-/// The time added to a call's own wait to get its deadline.
+/// A call's deadline is its requested wait plus this time.
 const GRACE: Duration = Duration::from_secs(10);
 /// The maximum wait of a call.
 const MAX_WAIT: Duration = Duration::from_secs(3600);
@@ -86,8 +86,8 @@ impl Broker {
         let served = node.serve(&service(self.name()), gateway).await?;
         let broker = self.clone();
         let mut _task = JoinSet::new();
-        // Withdraw the service when the member stops. It would reject calls instantly, and so
-        // attract them as the fastest provider.
+        // Withdraw the service when the member stops. Otherwise it would reject calls instantly,
+        // look like the fastest instance to the load balancer, and attract more calls.
         let withdraw = async move { drop((broker.wait_for(|_| false).await, served)) };
         _task.spawn_on(withdraw, node.runtime());
         self.0.gateways.send_modify(|count| *count += 1);

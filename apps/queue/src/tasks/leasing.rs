@@ -1,5 +1,5 @@
-//! Waiting for tasks. A waiting worker writes nothing to the log. If many are waiting, only enough
-//! of them to take the ready tasks send a lease request.
+//! Waiting for tasks. A waiting worker writes nothing to the Raft log. If many workers are waiting,
+//! only as many send a lease request as are needed to take the ready tasks.
 
 use std::{ops::ControlFlow, pin::pin, time::Duration};
 
@@ -30,8 +30,8 @@ fn ready(rows: &dyn Rows, queues: &[String]) -> ControlFlow<Vec<(String, u64)>, 
 }
 
 impl Broker {
-    /// Leases tasks, waiting up to `wait`. The result is empty only if no task could start at some
-    /// moment after the wait ended.
+    /// Leases tasks, waiting up to `wait`. Returns no tasks only if a check made after the wait has
+    /// ended finds none that can start.
     pub(crate) async fn lease(&self, demand: &Demand, wait: Duration) -> Result<Vec<Task>, Error> {
         demand.check()?;
         let mut over = pin!(sleep(wait));
@@ -44,7 +44,8 @@ impl Broker {
                 found = self.until(look) => found?,
             };
             let Some(_share) = self.0.demands.share(found, demand.most.into()) else {
-                // Requests in flight already cover the ready tasks: wait for them, then look again.
+                // Lease requests in flight will take all the ready tasks. Wait for those requests,
+                // then check again.
                 self.barrier().await?;
                 tokio::task::yield_now().await;
                 continue;

@@ -142,7 +142,8 @@ impl Worker {
         let mut is_stopping = false;
         let mut signals = signal.subscribe();
         while !(is_stopping && leasing.is_terminated() && working.len() + reporting.len() == 0) {
-            // A backlog of unsent reports slows down leasing, so that it stays bounded.
+            // Lease fewer tasks while reports are waiting to be sent, so that the backlog of
+            // reports stays bounded.
             let late_reports = reporting.len().saturating_sub(self.concurrency);
             let room = self.concurrency.saturating_sub(working.len() + late_reports);
             let may_lease = !is_stopping && *signal.borrow() == Signal::Run && room > 0;

@@ -84,7 +84,8 @@ async fn deliveries_leases_and_schedules_survive_leader_failure() {
     assert_eq!([times[1] - times[0], times[2] - times[1]], [1000; 2]);
 }
 
-// One thread, so that a handler which ran on the caller's runtime would stop the renewals.
+// The test runs on one thread: if the blocking handler ran on the caller's runtime, it would stop
+// the lease renewals.
 #[tokio::test]
 async fn blocking_handler_keeps_its_lease_and_panicking_handler_fails() {
     let [(_node, broker)] = members().await;

@@ -93,7 +93,8 @@ async fn queue_group_balances_per_member_not_per_server() {
     sync(&mut crowd, &servers[0]).await;
     sync(&mut single, &servers[0]).await;
     servers[0].client(&("PUB w 0\n\n".repeat(2000) + "PUB end 0\n\n")).await;
-    // The expected share is 100 (1 in 20). These bounds are nine standard deviations away.
+    // This subscriber should get about 100 messages (1 in 20). The bounds are nine standard
+    // deviations from that mean.
     let share = single.until("MSG end 2 0\n").await.matches("MSG w").count();
     assert!((10..300).contains(&share), "{share}");
 }
@@ -148,7 +149,8 @@ async fn all_routes_together_have_a_budget_for_subscriptions() {
             }
         })
         .await;
-        // Use more than half of the budget, then add one subscription that can be probed by name.
+        // Use more than half of the subscription budget, then add one named subscription whose
+        // presence the test can check.
         let all: String = (0..4000).map(|sid| format!("SUB {deep} {sid}\r\n")).collect();
         let last = format!("SUB {name}{} x\r\nPING\r\n", &deep[1..]);
         route.write_all((all + &last).as_bytes()).await.unwrap();
@@ -158,7 +160,7 @@ async fn all_routes_together_have_a_budget_for_subscriptions() {
         let mut client = server.client("SUB r 1\n").await;
         let heard = client.flush(&format!("PUB {name}{} r 0\n\n", &deep[1..])).await;
         assert_eq!(heard.contains("NATS/1.0 503"), name == "second");
-        // Its pings keep the route open.
+        // Send pings to keep the route open.
         let mut route = lines.into_inner();
         let mut pings = tokio::task::JoinSet::new();
         pings.spawn(async move {

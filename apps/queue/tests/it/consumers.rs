@@ -1,4 +1,4 @@
-//! JetStream's consumers, where they must behave as in nats-server.
+//! Tests of JetStream consumer behavior that must match nats-server.
 
 use aether_queue::streams::{NewMessage, StreamConfig};
 use futures::future::try_join_all;

@@ -90,7 +90,8 @@ async fn tasks_from_a_server_without_a_broker_need_the_gateway() {
     let mut client = outside.client("SUB inbox 1\n").await;
     client.call("INFO", "").await;
     assert!(!client.has_responder("$TASKS.PUSH.mail").await);
-    // The broker's response to another request is not treated as a task either.
+    // Nor is a task created when the broker's response to another request is addressed to a task
+    // subject.
     client.send("PUB $JS.API.INFO $TASKS.PUSH.mail 0\n\n").await;
     client.call("INFO", "").await;
     let mut own = inside.client("SUB own 1\n").await;

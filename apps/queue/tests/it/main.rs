@@ -77,7 +77,7 @@ impl Server {
     }
 }
 
-/// A client whose lines end with `\n` here, and with `\r\n` on the wire.
+/// A client that translates line endings: `\n` in the test, and `\r\n` on the wire.
 struct Client(BufReader<TcpStream>);
 
 impl Client {

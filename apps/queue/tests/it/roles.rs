@@ -1,4 +1,5 @@
-//! Closed meshes: other nodes enforce the reader role, whatever the reader's node sends.
+//! Tests that in a closed mesh, other nodes enforce the reader role, whatever the node with that
+//! role sends.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::{Server, eventually, jetstream::start_server, soon};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// A closed mesh, whose first node has a broker with the stream `s` and one message.
+/// A closed mesh whose first node runs a broker. The broker has the stream `s`, with one message.
 struct Mesh {
     issuer: Issuer,
     node: Node,
@@ -48,7 +49,7 @@ impl Mesh {
         node.seeds(self.node.addresses().await.unwrap()).spawn().await.unwrap()
     }
 
-    /// Gives a member another role, and waits until the first node knows.
+    /// Changes a member's role, and waits until the first node has learned of the change.
     async fn set_role(&self, member: &Node, role: Role) {
         let key = public_key(&member.id()).unwrap();
         member.hold(self.issuer.admit(key, role, wall_now(), HOUR, None).unwrap()).await.unwrap();

@@ -1,5 +1,5 @@
-//! The crate `nats-server` that the tests of async-nats expect, and that isn't published. It starts
-//! the program of that name in `PATH`.
+//! A replacement for the unpublished `nats-server` crate that the tests of async-nats depend on. It
+//! starts the `nats-server` program found in `PATH`.
 
 use std::{
     env, fs,
@@ -21,7 +21,7 @@ pub struct Server {
     monitor: u16,
 }
 
-/// Returns a port below those that the system hands out, so it stays free during a restart.
+/// Returns a port below the ephemeral port range, so that it stays free during a restart.
 fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(20000);
     let mut ports = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed));
@@ -96,7 +96,7 @@ pub fn run_basic_server() -> Server {
     run_server("")
 }
 
-/// With JetStream, each stand-in server already consists of three nodes.
+/// Starts a single server: with JetStream, the `nats-server` replacement already runs three nodes.
 pub fn run_cluster(config: &str) -> Server {
     run_server(config)
 }

@@ -20,7 +20,7 @@ pub struct ServiceCall {
     pub deadline: Duration,
     /// Whether making the call twice has the same effect as making it once.
     pub idempotent: bool,
-    /// A key whose owner should receive the call; `None` for any instance.
+    /// If set, the call goes to the instance that owns this key; otherwise to any instance.
     pub owner: Option<String>,
 }
 
@@ -61,7 +61,8 @@ impl Client {
             query.append_pair("owner", owner);
         }
         drop(query);
-        // The timeout detects a dead node; a live one responds by the deadline.
+        // The timeout only serves to detect a dead node: a live node responds by the call's
+        // deadline.
         let request = self.http.post(url).json(&call.arguments);
         Ok(request.timeout(call.deadline + TIMEOUT))
     }

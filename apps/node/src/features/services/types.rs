@@ -49,7 +49,7 @@ pub struct NodeReply {
     pub error: Option<String>,
 }
 
-/// An item or the end of a streamed reply, sent as an event of the same name.
+/// An item of a streamed reply, or its end. Sent as a server-sent event named after the variant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum Item {

@@ -164,7 +164,8 @@ pub(crate) enum SiteCommand {
     Purge {
         #[command(flatten)]
         meant: PurgeArgs,
-        /// Keep the responses, and reuse them if the origin revalidates them or fails
+        /// Keep the cached responses, and reuse them if the origin confirms that they are still
+        /// valid or if the origin fails
         #[arg(long)]
         soft: bool,
         #[command(flatten)]
@@ -213,7 +214,7 @@ pub(crate) struct RuleArgs {
     /// Redirect with status 307, not 308
     #[arg(long, requires = "redirect")]
     pub(crate) temporary: bool,
-    /// Send these requests to this server instead of the site's source
+    /// Forward matching requests to this origin server instead of the site's default source
     #[arg(long, value_name = "URL", conflicts_with = "redirect")]
     pub(crate) origin: Option<String>,
 }
@@ -232,7 +233,8 @@ pub(crate) struct SiteArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct PurgeArgs {
-    /// Purge this path, including its query, such as /a?b; may be typed as browsers display it
+    /// Purge this path, including its query, such as /a?b; may be written as in a browser's address
+    /// bar
     pub(crate) path: Option<String>,
     /// Purge all paths with this prefix
     #[arg(long, value_name = "PATH")]

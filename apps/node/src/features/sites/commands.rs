@@ -25,7 +25,7 @@ use crate::{
     terminal::{Common, Connected, Output, Remote, output},
 };
 
-/// The name of the pin on the currently published files.
+/// The name of the blob pin that keeps the currently published files.
 const PIN: &str = "site";
 
 /// The number of paths per prefetch request.

@@ -27,7 +27,7 @@ pub struct Cdn {
     pub origin: Vec<String>,
     /// The path requested for health checks of the origin servers.
     pub health: Option<String>,
-    /// Additional sites, each as `HOST=SITE`, where `SITE` is an origin's URL or as in `site`.
+    /// Additional sites, each as `HOST=SITE`. `SITE` is an origin's URL, a ticket or a site name.
     #[serde(deserialize_with = "values::words")]
     pub hosts: Vec<String>,
     /// Maximum requests per second from one client.
@@ -42,16 +42,17 @@ pub struct Cdn {
     /// The domains for which a certificate is ordered by ACME.
     #[serde(deserialize_with = "values::words")]
     pub domains: Vec<String>,
-    /// The directory URL of the ACME authority, unless it is Let's Encrypt.
+    /// The directory URL of the ACME certificate authority; `None` means Let's Encrypt.
     pub acme_directory: Option<String>,
-    /// The address to which that authority may write.
+    /// The contact email address for the ACME account.
     pub acme_email: Option<String>,
-    /// PEM file with the roots that its server is trusted by, unless they are the system's.
+    /// PEM file with the root certificates for verifying the ACME server; `None` means the system's
+    /// roots.
     pub acme_ca: Option<PathBuf>,
     /// The address on which plain HTTP is redirected to HTTPS.
     #[serde(deserialize_with = "values::some_word")]
     pub redirect: Option<SocketAddr>,
-    /// How long browsers are to insist on HTTPS.
+    /// The `max-age` of the `Strict-Transport-Security` header.
     #[serde(deserialize_with = "values::some_time", serialize_with = "values::time_text")]
     pub hsts: Option<Duration>,
     /// Whether to compress responses; `None` means yes.
@@ -60,12 +61,12 @@ pub struct Cdn {
     /// The addresses and networks of proxies in front of the node.
     #[serde(deserialize_with = "values::words")]
     pub trusted_proxies: Vec<String>,
-    /// Whether those proxies speak the PROXY protocol.
+    /// Whether the trusted proxies use the PROXY protocol.
     #[serde(deserialize_with = "values::word")]
     pub proxy_protocol: bool,
     /// The file to which requests are logged.
     pub access_log: Option<PathBuf>,
-    /// The format of that file.
+    /// The format of the access log.
     #[serde(deserialize_with = "values::word")]
     pub access_log_format: AccessLogFormat,
     /// Size of the memory cache, in bytes.
@@ -83,7 +84,8 @@ pub struct Cdn {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessLogFormat {
-    /// That of Apache and nginx, followed by the cache's status, the host and the seconds taken.
+    /// The combined format of Apache and nginx, followed by the cache status, the host and the
+    /// seconds taken.
     #[default]
     Combined,
     /// A JSON object on each line.
@@ -194,7 +196,7 @@ impl Section for Cdn {
     ];
 }
 
-/// Both sections that configure an edge.
+/// The settings of an edge: the config sections `cdn` and `edge`.
 #[derive(Debug)]
 pub(crate) struct SiteSettings {
     pub(crate) cdn: Cdn,

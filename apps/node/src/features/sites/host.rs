@@ -39,8 +39,8 @@ use super::{
 };
 use crate::server::Listeners;
 
-/// Default time for requests to finish at shutdown. Together with the preceding linger time, it
-/// stays below Kubernetes' 30-second grace period.
+/// Default time for requests to finish at shutdown. Added to the time for which the edge keeps
+/// accepting requests first, it stays below Kubernetes' 30-second grace period.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The time until an edge's address has expired from all resolvers' caches.
@@ -49,7 +49,7 @@ pub(crate) const DNS_DELAY: Duration = NameServer::TTL.saturating_add(Duration::
 /// The additional sites, by host name.
 type ByHost = BTreeMap<String, Arc<HostedSite>>;
 
-/// The hosted sites. The node is an edge for them until this is dropped.
+/// The hosted sites. The node serves them as an edge until this value is dropped.
 pub(crate) struct SiteHost {
     pub(crate) url: String,
     hosting: Hosting,
@@ -65,7 +65,7 @@ pub(crate) struct SiteHost {
     _access_log: Option<WorkerGuard>,
 }
 
-/// The sites, and the views of them that the listeners watch.
+/// The hosted sites, and the watch channels that tell the listeners about changes to them.
 struct Sites {
     first: Arc<HostedSite>,
     by_host: watch::Sender<ByHost>,
@@ -187,7 +187,8 @@ impl SiteHost {
     }
 
     /// Starts or stops draining: a draining node reports that it is not ready and is removed from
-    /// DNS. Returns the receipt of the site with the most unconfirmed edges.
+    /// DNS. Returns the confirmation report of the site where the most edges have not confirmed the
+    /// change.
     pub(crate) async fn set_draining(&self, is_draining: bool) -> Receipt {
         self.is_draining.send_replace(is_draining);
         let sites = self.sites.all();
@@ -208,7 +209,8 @@ impl SiteHost {
             .await;
     }
 
-    /// Finishes sending the bodies that other edges are reading, for at most the drain timeout.
+    /// Finishes sending the response bodies that other edges are fetching from this one. Waits for
+    /// at most the drain timeout.
     pub(crate) async fn stop(&self) {
         let sites = self.sites.all();
         let _ = timeout(self.drain_timeout, join_all(sites.iter().map(|site| site.stop()))).await;

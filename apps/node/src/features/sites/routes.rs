@@ -144,7 +144,8 @@ async fn source(
     Ok(Json(receipt.map_err(problem)?.into()))
 }
 
-/// Sets or removes a caching rule for part of a site. Rules override the origin servers.
+/// Sets or removes a caching rule for part of a site. Rules override the origin servers' caching
+/// headers.
 #[utoipa::path(
     put,
     path = "/v1/cdn/rules",

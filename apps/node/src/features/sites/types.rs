@@ -65,7 +65,7 @@ pub struct Site {
     pub source: Option<SiteSource>,
     /// The status of the origin servers, as seen by this node.
     pub servers: Vec<SiteServer>,
-    /// Caching rules, which override the origin servers.
+    /// Caching rules, which override the origin servers' caching headers.
     pub rules: Vec<SiteRule>,
     /// Number of nodes serving the site, including this one.
     pub edges: usize,
@@ -154,7 +154,8 @@ pub struct SitePurge {
     pub tag: Option<String>,
     /// Purge everything.
     pub all: bool,
-    /// Retain the responses, and reuse them if the origin revalidates them or fails.
+    /// Keep the cached responses, and reuse them if the origin confirms that they are still valid
+    /// or if the origin fails.
     pub soft: bool,
 }
 
@@ -173,9 +174,10 @@ impl SitePurge {
 pub struct SiteReceipt {
     /// Number of nodes serving the site.
     pub edges: usize,
-    /// Number of nodes that no longer serve old content. The rest catch up when they can.
+    /// Number of nodes that no longer serve old content. The other nodes apply the change as soon
+    /// as they can.
     pub done: usize,
-    /// Number of cached responses that those nodes purged.
+    /// Number of cached responses purged by the nodes counted in `done`.
     pub responses: usize,
     /// Time taken, in milliseconds.
     pub took: u64,
@@ -197,7 +199,8 @@ pub struct SiteUncached {
     pub advice: String,
     /// Number of URLs that weren't cached for this reason.
     pub addresses: usize,
-    /// The path of the most recent such URL, without its query string.
+    /// The path of the most recent URL that wasn't cached for this reason, without its query
+    /// string.
     pub example: String,
 }
 
@@ -266,8 +269,8 @@ pub struct SiteVariant {
     /// The header that determines the response's lifetime.
     #[schema(example = "cache-control: max-age=600")]
     pub because: String,
-    /// Which requests it may be served to: `anonymous`, `cookies` (also requests with cookies) or
-    /// `all`.
+    /// Which requests the response may be served to: `anonymous`, `cookies` (also requests with
+    /// cookies) or `all`.
     pub audience: String,
     /// The scheme and host that the response is cached for; `null` for any.
     pub base: Option<String>,

@@ -66,7 +66,8 @@ pub(crate) enum Space {
         #[command(flatten)]
         remote: Remote,
     },
-    /// Remove a node from a space, keeping only those of its entries that this node already has
+    /// Remove a member from a space; only those of its entries that the local node already has stay
+    /// valid
     Expel {
         /// The space's id or name
         space: String,
@@ -235,7 +236,8 @@ pub(crate) struct ImportArgs {
 /// Import options that can't be inferred from the table.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Columns {
-    /// The key column; the value is the whole row, or --value-column [default: key]
+    /// The key column; the value is then the whole row, unless --value-column is given [default:
+    /// key]
     #[arg(long, value_name = "NAME")]
     pub(crate) key_column: Option<String>,
     /// The value column [default: value, or the whole row with --key-column]

@@ -183,8 +183,9 @@ pub(super) struct ValueQuery {
 
 /// Returns a key's value.
 ///
-/// Concurrent writes leave several values. This returns the latest by hybrid time or, with `all`,
-/// an array of all of them, latest last. The next put resolves the conflict.
+/// Concurrent writes leave several values. This returns the one with the latest hybrid logical
+/// clock timestamp or, with `all`, an array of all of them, latest last. The next put resolves the
+/// conflict.
 #[utoipa::path(get, path = "/v1/spaces/{space}/maps/{map}/{key}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -245,7 +246,8 @@ async fn put(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes the values that this node sees at a key. Succeeds even if the key doesn't exist.
+/// Removes a key's values, as far as this node has received them. Succeeds even if the key doesn't
+/// exist.
 #[utoipa::path(delete, path = "/v1/spaces/{space}/maps/{map}/{key}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),

@@ -49,7 +49,8 @@ pub struct Space {
 pub struct SpaceStatus {
     /// Number of accepted entries, including those evicted since.
     pub entries: u64,
-    /// Number of feeds. An author has one feed for each data folder it has written from.
+    /// Number of feeds (append-only logs). An author has one feed for each data folder it has
+    /// written from.
     pub feeds: usize,
     /// Number of feeds whose author signed two entries with the same sequence number.
     pub forked: usize,
@@ -62,7 +63,7 @@ pub struct SpaceStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub role: Option<String>,
-    /// Whether this node has yet to drop payloads discarded by a compaction.
+    /// Whether this node still has to delete payloads that a compaction has discarded.
     pub is_compacting: bool,
     /// Whether the disk failed, so that nothing is written until a restart.
     pub has_failed: bool,
@@ -190,7 +191,7 @@ pub struct MapBatch {
     pub remove: Vec<String>,
 }
 
-/// A map change, sent as an event of the same name.
+/// A change to a map. Sent as a server-sent event named after the variant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum MapEvent {
@@ -224,7 +225,8 @@ pub enum MapEvent {
         /// The decoding error.
         error: String,
     },
-    /// Any key may have changed: an author forked, or the subscriber lagged. Read the map again.
+    /// Any key may have changed, because an author signed conflicting entries or the subscriber
+    /// lagged. Read the map again.
     Rebuilt,
     /// The map can't be read; no more events follow.
     Failed {

@@ -49,7 +49,8 @@ const MAX_PUBLISHING: usize = 64;
 const TAG: Tag = Tag::new("topics", "Publish/subscribe messaging.");
 
 pub(super) fn table() -> Routes<TopicsFeature> {
-    // Bursts of single-message requests wait in a queue of their own.
+    // Publish requests have their own limiter, so that a burst of single-message requests queues
+    // there.
     let publishing = routes!(publish)
         .layer(middleware::map_request(media::json_as_ndjson))
         .layer(middleware::from_fn_with_state(Limiter::new(MAX_PUBLISHING), limiter::limit));

@@ -23,7 +23,8 @@ pub struct Published {
     pub neighbours: usize,
 }
 
-/// A message or a notice in its place, sent as an event of the same name.
+/// A message, or a notice about messages that can't be delivered. Sent as a server-sent event named
+/// after the variant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum TopicEvent {
@@ -34,14 +35,15 @@ pub enum TopicEvent {
         /// The publisher, whose signature has been verified.
         #[schema(value_type = String)]
         author: PeerId,
-        /// The author's incarnation that published the message.
+        /// The incarnation of the author's node at the time it published the message.
         life: u64,
         /// The sequence number, from 1, per author, topic and incarnation.
         number: u64,
         /// Time of signing by the author's clock, in milliseconds since 1970.
         time_ms: u64,
     },
-    /// Messages were lost at this point: the subscriber lagged, or repair failed.
+    /// Messages were lost at this point: the subscriber lagged, or missing messages couldn't be
+    /// recovered from peers.
     Missed {
         /// Number of lost messages.
         count: u64,
@@ -56,7 +58,8 @@ pub enum TopicEvent {
         /// The decoding error.
         error: String,
     },
-    /// A large message that no peer supplied. Its blob may become available later.
+    /// A large message whose content couldn't be fetched from any peer. Its blob may become
+    /// available later.
     Unpulled {
         /// The publisher.
         #[schema(value_type = String)]

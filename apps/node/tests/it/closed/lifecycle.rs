@@ -1,5 +1,5 @@
-//! Years of a closed mesh's operation, compressed into a minute: memberships last seconds, and
-//! clocks may differ by one second.
+//! Simulates years of a closed mesh's operation in one minute: memberships last seconds, and the
+//! allowed clock skew is one second.
 
 use std::{fs, path::Path};
 
@@ -115,7 +115,8 @@ async fn admin_offline(admin: Node, ann: &Node, bob: &Node) -> Node {
     admin
 }
 
-/// Revokes a stolen laptop: first with a mistyped id, and later someone tries to readmit it.
+/// Revokes a stolen laptop's membership. The first attempt has a mistyped id, and later someone
+/// tries to readmit the laptop.
 async fn laptop_stolen(admin: &Node, laptop: &Node) {
     let id = laptop.client.status().await.expect("it runs").peer.to_string();
     let (rest, last) = id.split_at(id.len() - 1);

@@ -1,4 +1,4 @@
-//! The table of roles in `docs/closed-mesh.md`: each cell is tried at real nodes, row by row.
+//! Tests every cell of the role table in `docs/closed-mesh.md` against real nodes, row by row.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -31,7 +31,7 @@ const STREAM: &str = r#"{"name":"s","subjects":["s"]}"#;
 const PATIENCE: Duration = Duration::from_secs(10);
 const NOT_YET: [&str; 2] = ["NATS/1.0 503", "Nats-Service-Error-Code: 50"];
 
-/// Returns the rows of the table, the first of which has the roles.
+/// Returns the rows of the role table. The first row lists the roles.
 fn table() -> Vec<Vec<&'static str>> {
     let lines = DOCS.lines().skip_while(|line| !line.contains("| action | reader |"));
     let rows = lines.take_while(|line| line.starts_with('|')).filter(|row| !row.contains("---"));
@@ -44,7 +44,8 @@ fn run(node: &Node, arguments: &[&str]) -> String {
     stdout(&done).trim().to_owned()
 }
 
-/// Whether a NATS request has succeeded. It may fail only for the role.
+/// Whether a NATS request succeeded. Panics if it failed for any reason other than missing
+/// permissions.
 fn is_granted(answer: &str, success: &str) -> bool {
     let refusals = ["Permissions Violation", "needs the role writer", "NATS/1.0 403"];
     let is_refused = refusals.iter().any(|text| answer.contains(text));
@@ -52,7 +53,7 @@ fn is_granted(answer: &str, success: &str) -> bool {
     !is_refused
 }
 
-/// Whether a call to the gateway succeeds, once that is reached.
+/// Whether a call to the gateway succeeds. Transient errors are retried.
 async fn is_answered<T>(call: impl AsyncFn() -> Result<T, Error>) -> bool {
     let repeat = async {
         loop {
@@ -65,7 +66,7 @@ async fn is_answered<T>(call: impl AsyncFn() -> Result<T, Error>) -> bool {
     within("the gateway", repeat).await
 }
 
-/// The node that has the store, the broker and a site, and asks for tokens.
+/// The node that hosts the store, the broker and a site. Its API requires tokens.
 struct Host {
     node: Node,
     nats: String,
@@ -73,14 +74,15 @@ struct Host {
     broker_ticket: String,
 }
 
-/// A member with a role: a node with all listeners, and one in this process.
+/// The nodes that have the role under test: one that runs all listeners, and one embedded in this
+/// process.
 struct Member<'a> {
     host: &'a Host,
     role: &'a str,
     invite: String,
     client: Client,
     library: aether_mesh::Node,
-    /// The addresses of its [`PROTOCOLS`].
+    /// The addresses of the member's listeners, one for each of [`PROTOCOLS`].
     urls: [String; 4],
     inboxes: Cell<u32>,
     _node: (Running, TempDir),
@@ -90,7 +92,7 @@ impl Host {
     async fn start() -> Self {
         let (home, _) = founded(MESH);
         let admin = data(home.path()).join("admin");
-        // No page is asked for, so the origin is never dialed.
+        // The test requests no page, so the origin server is never dialed.
         let site = "[cdn]\nlisten = \"127.0.0.1:0\"\norigin = \"http://127.0.0.1:1\"\n";
         fs::write(home.path().join("site.toml"), site).unwrap();
         let mut flags = vec!["--admin", admin.to_str().unwrap(), "--config", "site.toml"];
@@ -120,7 +122,7 @@ impl Host {
         (invite, node)
     }
 
-    /// Adds a member to the broker that serves the gateway and a NATS listener.
+    /// Joins `node` to the broker, and starts the gateway and a NATS listener on that node.
     async fn open_gateway(&self, node: &aether_mesh::Node, tasks: &mut JoinSet<()>) {
         let ticket = self.broker_ticket.parse().unwrap();
         let broker = Broker::join(node, &ticket, Default::default()).await.unwrap();
@@ -165,7 +167,8 @@ impl<'a> Member<'a> {
         member
     }
 
-    /// Whether the host's API takes all of some requests. It must take all or none.
+    /// Whether the host's API allows this member to make the given requests. Panics if it allows
+    /// only some of them.
     async fn api(&self, requests: &[(Method, &str, Value)]) -> bool {
         let mut statuses = Vec::new();
         for (method, path, body) in requests {
@@ -179,14 +182,14 @@ impl<'a> Member<'a> {
         is_allowed
     }
 
-    /// Connects to its NATS listener, and returns an inbox that no other client has.
+    /// Connects to the member's NATS listener. Returns the connection and a unique inbox subject.
     async fn nats(&self) -> (Wire, String) {
         let inbox = format!("{}.{}", self.role, self.inboxes.replace(self.inboxes.get() + 1));
         (Wire::nats(&self.urls[0], &inbox).await, inbox)
     }
 
-    /// Sends a request to its NATS listener, and retries while no responder is known or reached.
-    /// A request that is in flight when the nodes replace their connection is lost.
+    /// Sends a request to the member's NATS listener, and retries until it reaches a responder. A
+    /// request is lost if it is in flight while the nodes replace their connection.
     async fn request(&self, subject: &str, body: &str) -> String {
         let is_final = |answer: &String| !NOT_YET.iter().any(|text| answer.contains(text));
         within(subject, async {
@@ -202,7 +205,8 @@ impl<'a> Member<'a> {
         .await
     }
 
-    /// Whether a subscriber at its node, in a queue group or in none, gets the host's message.
+    /// Whether a subscriber on the member's node receives a message from the host. `group` is the
+    /// subscriber's queue group, if any.
     async fn receives(&self, group: &str) -> bool {
         let (mut client, inbox) = self.nats().await;
         if !client.is_accepted(&format!("SUB {inbox}.news {group} 1\n")).await {
@@ -238,7 +242,8 @@ impl<'a> Member<'a> {
         tokio::join!(arrived, publish.json("news").send()).1.unwrap().status().is_success()
     }
 
-    /// Creates a consumer at one node, and returns whether its own node gets a message of that.
+    /// Whether the member can receive a message from a consumer. The host creates a durable
+    /// consumer; the member creates an ephemeral one itself.
     async fn consumes(&self, is_durable: bool) -> bool {
         let name = format!("{}-{is_durable}", self.role);
         let create = format!("$JS.API.CONSUMER.CREATE.s.{name}");

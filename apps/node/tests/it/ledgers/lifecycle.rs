@@ -1,5 +1,5 @@
-//! Years of a club's ledger, using only real processes and the command line: machines fail
-//! permanently one by one, a backup is restored, and the accounts are reconciled.
+//! Simulates years of a club's ledger, using only real processes and the command line: machines
+//! fail permanently one by one, a backup is restored, and the accounts are reconciled.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 

@@ -113,8 +113,8 @@ fn key(home: &Path, name: &str) -> Address {
     Signers::one(key.public()).address()
 }
 
-/// Pays like a careful script: retries an unknown outcome as the error message advises. Returns the
-/// transaction id, or `None` if the payment wasn't made.
+/// Makes a payment as a careful script would: if the outcome is unknown, retries as the error
+/// message advises. Returns the transaction id, or `None` if the payment wasn't made.
 fn pay(home: &Path, url: &str, (rng, turn): (SeededRng, usize)) -> Option<String> {
     let mut id = rng.chance("named", turn, 2).then(|| format!("PAYMENT-{turn}"));
     loop {

@@ -1,4 +1,4 @@
-//! TLS at every listener.
+//! Tests of TLS on every listener.
 
 use std::{fs, io, path::Path, sync::Arc};
 
@@ -25,7 +25,7 @@ fn settings(certificate: &Path, key: &Path) -> String {
     ["kv", "nats", "cdn", "api"].map(section).concat()
 }
 
-/// Shakes hands by TLS 1.2, trusting `server`, and showing a certificate of `client`.
+/// Performs a TLS 1.2 handshake, trusting `server` and presenting a certificate from `client`.
 async fn connect(
     node: &Node,
     listener: &str,

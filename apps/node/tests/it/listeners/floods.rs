@@ -1,4 +1,4 @@
-//! More clients than the node may open files.
+//! Tests with more clients than the node's open-file limit allows.
 
 use std::{fs, path::Path};
 
@@ -48,7 +48,7 @@ async fn idle_clients_at_every_listener_stop_no_write() {
             idle.push(Connection::open(&node, listener).await);
         }
     }
-    // Silent clients make way for those that speak.
+    // The node closes idle connections to make room for active clients.
     until("room at the API", || async { node.client.status().await.is_ok() }).await;
     write_much(&node).await;
     producer.send("put 0 0 60 1\r\nx\r\n").await;
@@ -56,7 +56,8 @@ async fn idle_clients_at_every_listener_stop_no_write() {
     for listener in LISTENERS {
         until(listener, || async { greet(&node, listener).await.is_some() }).await;
     }
-    // Nobody is left waiting in a backlog: all but those within the limit have been disconnected.
+    // No client is left waiting in the accept backlog: all clients beyond the limit have been
+    // disconnected.
     let is_open = |client: &&Connection| loop {
         match client.0.get_ref().try_read(&mut [0; 1024]) {
             Ok(0) => return false,

@@ -1,4 +1,4 @@
-//! Reloading at SIGHUP, and draining at a stop.
+//! Tests of reloading on SIGHUP, and of draining at shutdown.
 
 use std::{fs, time::Duration};
 
@@ -42,7 +42,7 @@ async fn a_worker_under_nohup_outlives_a_hangup() {
     until("the worker", || async { !node.client.workers().await.unwrap().is_empty() }).await;
     worker.signal("HUP");
     let mut producer = greet(&node, "beanstalkd").await.unwrap();
-    // A worker that stops might still take the first.
+    // Push several tasks: even a worker that is shutting down might still take the first one.
     for task in 1..=3 {
         producer.send("put 0 0 60 1\r\nx\r\n").await;
         assert!(producer.hears("INSERTED").await);
@@ -51,7 +51,8 @@ async fn a_worker_under_nohup_outlives_a_hangup() {
     }
 }
 
-/// Sends a request to the edge, and returns its connection and the one that it caused.
+/// Sends a request to the edge. Returns the client's connection to the edge, and the edge's
+/// connection to the origin.
 async fn visit(node: &Node, origin: &TcpListener, head: &str) -> (Connection, Connection) {
     let mut visitor = Connection::open(node, "site").await;
     visitor.send(&format!("{head}\r\nHost: a\r\n\r\n")).await;
@@ -90,7 +91,8 @@ async fn a_stop_finishes_requests_and_ends_streams_and_idle_connections() {
     clients.push((worker, None));
 
     node.program.signal("TERM");
-    // All of them end while the order is still open, so none was merely cut off with it.
+    // These connections close while `POST /order` is still in flight, which shows that the node
+    // closes them deliberately and not just by exiting.
     for (client, _server) in clients {
         client.rest().await;
     }

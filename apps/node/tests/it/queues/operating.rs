@@ -1,4 +1,4 @@
-//! What operators do with queues, schedules and streams.
+//! Tests of the operator commands for queues, schedules and streams.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -22,7 +22,7 @@ fn notes(node: &Node, arguments: &[&str]) -> String {
     stderr(&done)
 }
 
-/// Makes a request at the node's NATS listener, and returns the last line of its answer.
+/// Sends a request to the node's NATS listener, and returns the last line of the reply.
 async fn nats(node: &Node, subject: &str, payload: &str) -> String {
     let urls = node.client.broker().await.expect("it has a broker").doors;
     let address = urls[0].strip_prefix("nats nats://").expect("it has a NATS listener");

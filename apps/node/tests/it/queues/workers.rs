@@ -1,4 +1,4 @@
-//! `aether queue work`: its programs' processes, and signals.
+//! Tests of how `aether queue work` handles child processes and signals.
 
 use std::{
     fs::{self, File},
@@ -13,7 +13,8 @@ use tempfile::TempDir;
 use super::{ok, queue};
 use crate::support::{Node, Running, aether, failure, until};
 
-/// Waits for a child that ignores SIGTERM. Notes its own SIGTERM in the file `signals`.
+/// A script that waits for a child which ignores SIGTERM. If the script itself receives SIGTERM, it
+/// records that in the file `signals`.
 const STUBBORN: &str = "(trap '' TERM; sh -c 'echo $PPID >child'; exec sleep 100) & \
                         trap 'echo TERM >signals' TERM; echo $$ >parent; wait; wait";
 
@@ -82,7 +83,8 @@ impl Worker {
 async fn a_program_and_its_children_die_with_their_worker() {
     let node = broker("worker-killed").await;
     ok(&node, &["push", "jobs", ""]);
-    // The worker has finished starting a program when it closes that program's input.
+    // `cat` waits until the worker closes the script's stdin, by which time the worker has finished
+    // starting the script.
     let worker = Worker::start(node.home.path(), &[], &format!("cat; {STUBBORN}"));
     let pids = [worker.pid("parent").await, worker.pid("child").await];
     worker.process.signal("KILL");

@@ -240,13 +240,13 @@ async fn an_invite_to_the_mesh_is_good_at_its_nodes_until_it_is_revoked() {
         let problem = refusal(&client(token)).await;
         assert!(problem.status == 403 && problem.detail.contains("admin"), "{problem:?}");
     }
-    // Another mesh of the same name.
+    // Create a different mesh with the same name.
     let other = tempfile::tempdir().unwrap();
     founded(other.path());
     let foreign = stdout(&output(aether(other.path()).args(["mesh", "invite"])));
     let problem = refusal(&client(foreign.trim())).await;
     assert!(problem.status == 401 && problem.detail.contains("a different mesh"), "{problem:?}");
-    // The API's own tokens are valid here too, and are distinct from the mesh's.
+    // The node's own API tokens are valid here too, and are distinct from the mesh's invites.
     let own = token(node.home.path(), "admin");
     client(&own).dial("/ip4/127.0.0.1/tcp/1").await.unwrap();
     let message = failure(&output(&mut node.aether(&["api", "revoke", &writer])), 1);

@@ -1,4 +1,5 @@
-//! An edge and an authority that advises an early renewal, and then refuses it.
+//! Tests of an edge whose certificate authority suggests an early renewal, and then rejects the
+//! order.
 
 use std::{
     fs,
@@ -76,7 +77,8 @@ async fn advice_and_retry_after_are_followed_also_over_a_restart() {
     until("the refusal", || async { run(&node, &["cdn", "status"]).contains("too many") }).await;
     assert!(orders.lock().unwrap()[0]["replaces"].is_string());
 
-    // Neither a restart nor SIGHUP orders again; a new domain has its first order.
+    // Neither a restart nor SIGHUP repeats the rejected order, but a newly added domain gets its
+    // first order.
     let node = restart(node, "authorities").await;
     configure(&node.home, &settings("['a.test', 'b.test']"));
     node.program.signal("HUP");

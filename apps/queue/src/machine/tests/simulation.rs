@@ -24,17 +24,17 @@ use crate::{
 };
 
 const NAMES: [&str; 2] = ["a", "b"];
-/// The name of a consumer without filters that is never changed or deleted.
+/// The name of a consumer that has no filters, and is never changed or deleted.
 const STEADY: &str = "steady";
 
 struct Simulation {
     world: World,
     rng: ChaCha8Rng,
     leases: Vec<Task>,
-    /// The token whose result was accepted, for each task.
+    /// For each task, the token of the lease whose result was accepted.
     results: BTreeMap<u64, u64>,
     deliveries: Vec<(String, String, Delivery)>,
-    /// The sequence numbers that the steady consumer has delivered, with their latest delivery
+    /// The sequence numbers that the `STEADY` consumer has delivered, with their latest delivery
     /// count.
     seen: BTreeMap<(String, u64), u64>,
 }

@@ -26,7 +26,8 @@ impl World {
         world
     }
 
-    /// Returns the operation that creates a consumer, as it would be prepared now.
+    /// Returns the operation that creates a consumer, with a cursor computed from the current
+    /// state.
     pub(super) fn prepare(&self, stream: &str, name: &str, config: ConsumerConfig) -> Option<Op> {
         let (row, log) = find(self, &stream.to_owned()).ok()?;
         let cursor =

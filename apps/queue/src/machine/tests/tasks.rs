@@ -256,7 +256,7 @@ fn a_unique_key_is_freed_at_the_start_at_the_end_or_after_its_time() {
         let task = world.lease(1).remove(0);
         world.pass(5);
         assert_eq!([before, world.try_push(unique()).unwrap().is_duplicate], expected);
-        // The completed task frees only its own claim.
+        // Completing the task frees the unique key only if no other task has taken the key since.
         world.complete(&task, "").unwrap();
         assert_eq!(world.try_push(unique()).unwrap().is_duplicate, !expected[1]);
     }
@@ -294,8 +294,8 @@ fn a_schedule_fires_once_for_each_time_whoever_plans_it() {
         world.on_tasks(set.clone()).unwrap();
         let number = world.view().meta().serial;
         world.pass(DAY / 24);
-        // A deposed leader's plan arrives late, and then a program sets the schedule again just as
-        // a run is due.
+        // A deposed leader's `Plan` operation arrives late. Then a program sets the schedule again
+        // just as a run is due.
         world.run(Op::Plan { name: "s".into(), number, next: Some(world.now()) }).unwrap();
         world.elapsed += DAY / 24;
         world.on_tasks(set).unwrap();

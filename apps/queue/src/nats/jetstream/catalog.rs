@@ -22,8 +22,8 @@ use crate::{
     streams::{DEAD_LETTERS, Message, Start},
 };
 
-/// Marks the sid of a `no_ack` stream's subscription, after the stream name. Publishers to such a
-/// stream get no reply.
+/// The marker that follows the stream name in the sid of a `no_ack` stream's subscription.
+/// Publishers to such a stream get no reply.
 pub(super) const SILENT: &str = "silent/";
 
 #[derive(Debug, Default)]
@@ -64,7 +64,8 @@ impl JetStream {
             .map(|subject| (format!("{name}/{mode}{subject}"), subject.clone()));
         let new = sids.collect::<BTreeSet<_>>();
         let group = format!("{BROKER_GROUP}.STREAMS");
-        // Subscribe first. While old and new overlap, the queue group prevents duplicates.
+        // Subscribe before unsubscribing. While the old and new subscriptions overlap, the queue
+        // group prevents duplicates.
         new.difference(&old)
             .for_each(|(sid, subject)| self.client.subscribe(sid, subject, Some(&group)));
         old.difference(&new).for_each(|(sid, _)| self.client.unsubscribe(sid));

@@ -35,7 +35,7 @@ const ACTIONS: [(&str, Mode); 3] =
 /// The default for `max_waiting`: the number of pull requests that may wait on one server.
 const MAX_WAITING: usize = 512;
 
-/// JetStream-only consumer settings, which the broker stores as opaque notes. Durations are in
+/// JetStream-only consumer settings, which the broker stores as opaque metadata. Durations are in
 /// nanoseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -54,7 +54,8 @@ pub(super) struct Notes {
     pub(super) max_bytes: Option<u64>,
     num_replicas: u8,
     mem_storage: bool,
-    /// This time and the next are kept as text, since clients compare them to the nanosecond.
+    /// `opt_start_time` and `pause_until` are kept as text, since clients compare them to the
+    /// nanosecond.
     opt_start_time: Option<String>,
     pause_until: Option<String>,
     /// Whether the filters were given as `filter_subjects` instead of `filter_subject`.
@@ -62,7 +63,8 @@ pub(super) struct Notes {
 }
 
 impl Notes {
-    /// Reads a consumer's notes. A consumer not created through NATS has none, and is durable.
+    /// Reads a consumer's JetStream-only settings. A consumer that wasn't created through NATS has
+    /// none, and counts as durable.
     pub(super) fn of(name: &str, config: &ConsumerConfig) -> Self {
         let plain = |_| Self { durable_name: name.to_owned(), ..Self::default() };
         serde_json::from_str(&config.notes).unwrap_or_else(plain)
@@ -280,8 +282,8 @@ impl JetStream {
         let is_cycle =
             notes.deliver_subject.iter().any(|subject| passes(&of.config.subjects, subject));
         check(!is_cycle, 10081, "consumer deliver subject forms a cycle")?;
-        // Detect an ordered consumer or a watch. Clients recreate these when they are lost, so they
-        // don't need to be stored in the broker.
+        // Detect an ordered consumer or a key-value watch. Clients recreate these when they are
+        // lost, so they don't need to be stored in the broker.
         let is_ordered = notes.durable_name.is_empty()
             && (config.ack, config.paused_until) == (AckPolicy::None, None)
             && (notes.mem_storage || notes.num_replicas == 1)

@@ -40,7 +40,8 @@ const WINDOW: u64 = 4 << 20;
 const LINGER: Duration = Duration::from_secs(30);
 /// The delay before retrying after a broker error.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// The interval for checking on a congested client, and the minimum between activity reports.
+/// The interval for polling a congested client. Also the minimum interval between reports of the
+/// consumer's activity to the broker.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A snapshot of a consumer's progress.
@@ -56,7 +57,8 @@ struct View {
 struct Driver<'a> {
     server: &'a JetStream,
     feed: &'a Feed,
-    /// The consumer's id in the broker. `None` until it is resolved, and always for a reader.
+    /// The consumer's id in the broker. `None` until it is looked up, and always `None` for a
+    /// consumer that exists only on this server.
     id: Option<u64>,
     config: ConsumerConfig,
     notes: Notes,
@@ -65,11 +67,13 @@ struct Driver<'a> {
     used: Time,
     /// When the feed last reported the consumer's activity to the broker.
     touched: Time,
-    /// Since when the push consumer has been assigned to this server without a subscriber.
+    /// Since when this server has been responsible for the push consumer while the consumer has had
+    /// no subscriber.
     unbound_since: Option<Time>,
     /// The bytes sent that the client has not confirmed through flow control.
     unconfirmed: u64,
-    /// How many of those bytes the outstanding flow control request covers, if there is one.
+    /// How many of the unconfirmed bytes the outstanding flow control request covers, if there is
+    /// one.
     asked: Option<u64>,
 }
 
@@ -290,8 +294,8 @@ impl Driver<'_> {
             }
         }
         let fetched = self.fetch(&shares).await;
-        // Hold the lock while sending, so that a reader's status reflects either none or all of
-        // these messages.
+        // Hold the lock while sending, so that the status of a server-local consumer reflects
+        // either none or all of these messages.
         let feed = self.feed;
         let state = self.id.is_none().then(|| lock(&feed.state));
         let mut served = Vec::new();

@@ -46,13 +46,14 @@ pub(super) struct Cluster {
     pub(super) info: Value,
 }
 
-/// JetStream-only stream settings, which the broker stores as opaque notes.
+/// JetStream-only stream settings, which the broker stores as opaque metadata.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Notes {
     description: String,
     metadata: BTreeMap<String, String>,
-    /// This and `compression` are only echoed back: a stream is always compressed and on disk.
+    /// `storage` and `compression` are only echoed back to clients: a stream is always compressed
+    /// and on disk.
     storage: String,
     compression: String,
     allow_direct: bool,
@@ -206,8 +207,8 @@ impl JetStream {
         }))
     }
 
-    /// Rejects a new subject on which clients could mistake the stream's publish acknowledgements
-    /// for the server's own replies.
+    /// Rejects a new stream subject that overlaps a subject on which the server itself replies.
+    /// Clients could mistake the stream's publish acknowledgements for those replies.
     fn check_reserved(&self, name: &str, config: &StreamConfig) -> Result<(), ApiError> {
         if Notes::of(config).no_ack {
             return Ok(());
@@ -244,7 +245,8 @@ impl JetStream {
         let put = stream.put(config, mode).await;
         put.map_err(|error| ApiError::from(error).in_settings(10052))?;
         self.update_catalog()?;
-        // The client may publish on another server next, which must know the new subjects by then.
+        // The client's next publish may go to another server, so wait until the other servers know
+        // the new subjects.
         self.client.router.flush_routes().await;
         let status =
             |rows: &dyn Rows| find(rows, &stream.name).map(|(row, _)| StreamStatus::of(rows, row));
@@ -356,7 +358,8 @@ impl JetStream {
         let found = match (last, sequence, next, since) {
             (Some(pattern), None, None, None) => stream.last(&pattern).await?,
             (None, Some(sequence), None, None) => match stream.get(sequence).await? {
-                // nats-server keeps a message in its stream after it has reached `max_deliver`.
+                // nats-server keeps a message in its stream after it has reached `max_deliver`, so
+                // look among the dead letters too.
                 None => stream.get_buried(sequence).await?,
                 found => found,
             },

@@ -169,7 +169,8 @@ impl JetStream {
             Ok(Err(Error::NotFound(Kind::Stream | Kind::Consumer, _))) => {
                 return self.client.status(&reply, "503");
             }
-            // Clients treat any reply to an acknowledgement as success, so send "no responders".
+            // Clients treat any reply to an acknowledgement as success, so report a failure as "no
+            // responders".
             _ if name.is_none() => return self.client.status(&reply, "503"),
             Ok(Err(error @ Error::NoSpace)) => {
                 let description = self.broker.explain(&error);

@@ -19,8 +19,8 @@ use crate::{
 
 /// The maximum [weight](Subscription::weight) of the subscriptions of one client.
 const CLIENT_BUDGET: usize = 128 << 20;
-/// The maximum total weights of the subscriptions of all clients, of all routes, and of all routes
-/// to reader nodes.
+/// Three limits on the total weight of subscriptions: for all clients, for all routes, and for all
+/// routes to nodes with the reader role.
 const BUDGETS: [usize; 3] = [4 * CLIENT_BUDGET, 8 * CLIENT_BUDGET, 4 * CLIENT_BUDGET];
 
 #[derive(Debug)]
@@ -36,8 +36,9 @@ pub(super) struct Subscription {
     pub(super) limit: AtomicU64,
 }
 
-/// A subscription as announced on routes. All plain subscriptions to a pattern share one. Each
-/// queue group member has its own, so that other servers pick evenly among the members.
+/// A subscription as announced to other servers. All plain subscriptions to a pattern share one
+/// announcement. Each queue group member has its own, so that other servers pick evenly among the
+/// members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Interest {
     pattern: Box<[u8]>,
@@ -56,7 +57,7 @@ struct Subscriber {
 pub(super) struct Table {
     tree: Tree<Arc<Subscription>>,
     subscribers: BTreeMap<u64, Subscriber>,
-    /// The weight in use of each of the [`BUDGETS`].
+    /// The total subscription weight currently counted against each of the [`BUDGETS`].
     weights: [usize; 3],
     /// The announced local subscriptions, each with its sid on the routes and a reference count.
     interests: BTreeMap<Interest, (u64, usize)>,
@@ -65,8 +66,9 @@ pub(super) struct Table {
 }
 
 impl Subscription {
-    /// Estimates the subscription's memory use. The pattern and group count 16 times, so that a
-    /// server's interests always fit in the outbox of a new route.
+    /// Estimates the subscription's memory use. The lengths of the pattern and the group are
+    /// multiplied by 16, so that all of a server's subscription announcements fit in the outbox of
+    /// a new route.
     fn weight(&self) -> usize {
         let text = self.pattern.len() + self.group.len();
         512 * tokens(&self.pattern).count() + 16 * text + self.sid.len()

@@ -27,7 +27,8 @@ pub struct StreamDetails {
     pub first: u64,
     /// The sequence number of the last published message, which may have been removed since.
     pub last: u64,
-    /// The stream's consumers, excluding those that are local to one NATS listener.
+    /// The stream's consumers, except for those that exist only in one NATS listener and aren't
+    /// stored in the broker.
     pub consumers: Vec<StreamConsumer>,
 }
 

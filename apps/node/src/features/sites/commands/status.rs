@@ -26,7 +26,7 @@ pub(super) async fn show(common: &Common, place: &SiteArgs) -> anyhow::Result<()
     let node = Connected::new(common, &place.remote)?;
     let host = place.host.as_deref();
     let site = node.explain(node.client.site(host).await)?;
-    // A node of an earlier release has no details.
+    // Older nodes don't provide site details, so fall back to the basic statistics.
     let details = node.client.site_details(host).await.unwrap_or_else(|_| {
         let figures = SiteFigures { hits: site.hits, misses: site.misses, ..Default::default() };
         let pattern = |rule: &crate::features::sites::types::SiteRule| SitePattern {
@@ -86,7 +86,7 @@ fn server(SiteServer { url, asked, latency_ms }: &SiteServer) -> String {
     }
 }
 
-/// Describes a rule by the arguments that set it.
+/// Formats a rule as the command-line arguments that would set it.
 fn rule(rule: &SitePattern) -> String {
     let mut words: Vec<String> =
         [&rule.pattern].into_iter().chain(&rule.control).cloned().collect();

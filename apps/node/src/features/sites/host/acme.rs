@@ -33,12 +33,12 @@ use crate::{
     tls::{self, Identity},
 };
 
-/// Maximum sleep, since the machine may be suspended, its clock corrected, or its disk repaired
-/// meanwhile.
+/// Maximum time to sleep between checks. During a sleep, the machine may be suspended, its clock
+/// may be corrected, or its disk may be repaired.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
 
-/// Minimum age for an early renewal. With a wrong clock, every new certificate would be due
-/// immediately.
+/// Minimum age of a certificate before it is renewed early. Without this limit, a wrong clock would
+/// make every new certificate due for renewal immediately.
 const MIN_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// Bounds on the interval between requests for the CA's renewal window.
@@ -122,7 +122,7 @@ impl Acme {
     }
 
     /// Installs the stored certificates, and returns the task that orders new ones when they are
-    /// due. Any update of `wanted` also resets the backoff after failures.
+    /// due. Any update of `wanted` also resets the retry backoff of failed orders.
     pub(super) fn start(
         mut self,
         mut wanted: watch::Receiver<Domains>,
@@ -152,7 +152,7 @@ impl Acme {
     /// Drops the domains that are no longer wanted, and loads the new ones.
     fn follow(&mut self, domains: &mut BTreeMap<String, Domain>, Domains(wanted): &Domains) {
         for name in domains.keys().filter(|name| !wanted.contains(*name)) {
-            // This can only fail if building the initial TLS configuration had failed too.
+            // This rebuilds the TLS configuration, which can't fail if it succeeded at startup.
             let _ = self.shown.remove(name);
         }
         domains.retain(|name, _| wanted.contains(name));

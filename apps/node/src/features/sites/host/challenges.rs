@@ -25,8 +25,8 @@ const SPREADING: Duration = Duration::from_secs(2);
 /// A site's key authorizations, by token for HTTP-01 and by domain for TLS-ALPN-01.
 type Answers = (Map<String, String>, Edge);
 
-/// The challenge responses of the first site, and of the other sites by host. A site only responds
-/// for its own hosts.
+/// The ACME challenge responses of the first site, and those of the other sites by host name. A
+/// site only answers challenges for its own hosts.
 #[derive(Clone)]
 pub(super) struct Challenges {
     first: Answers,

@@ -17,10 +17,10 @@ use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use super::acme::schedule::{Validity, seconds};
 use crate::{features::sites::types::edges::SiteCertificate, tls::Certificates};
 
-/// The listener name under which a certificate from files is reloaded.
+/// The name under which a certificate loaded from files is registered for reloading.
 pub(super) const LISTENER: &str = "edge";
 
-/// The placeholder that is reported as the domain of a certificate from files.
+/// The placeholder that is reported as the domain of a certificate loaded from files.
 const FROM_FILES: &str = "cdn.certificate";
 
 /// The state of each certificate.

@@ -17,7 +17,7 @@ use crate::features::sites::config::Cdn;
 /// The prefix of a ticket.
 const TICKET_PREFIX: &str = "space-";
 
-/// Time to wait for another edge to supply the site's source, before serving clients.
+/// Time to wait for the site's source setting to arrive from another edge, before serving clients.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time to wait for the other edges to report the writes that this edge has missed.
@@ -56,12 +56,12 @@ impl HostedSite {
     }
 }
 
-/// The resources needed to become an edge of a site.
+/// The resources that the node needs to serve a site as an edge.
 pub(super) struct Hosting {
     node: Node,
     spaces: Spaces,
     cache: EdgeCache,
-    /// Each site's source as last seen in the settings, by space id.
+    /// The source that the settings last specified for each site, by space id.
     configured: Keyspace,
 }
 
@@ -71,7 +71,7 @@ impl Hosting {
         Ok(Self { node: node.clone(), spaces: spaces.clone(), cache, configured })
     }
 
-    /// Becomes an edge of the first site.
+    /// Starts serving the first site as an edge.
     pub(super) async fn first(&self, cdn: &Cdn) -> anyhow::Result<Arc<HostedSite>> {
         let wanted = cdn.site.as_deref().unwrap_or(DEFAULT_SITE);
         let site = self.host(wanted, wanted == DEFAULT_SITE).await?;
@@ -86,7 +86,7 @@ impl Hosting {
         self.configure(site, (!urls.is_empty()).then_some(Source::Servers { urls, health })).await
     }
 
-    /// Returns the additional sites, and becomes an edge of those that aren't in `known`.
+    /// Returns the additional sites, and starts serving those that aren't in `known`.
     pub(super) async fn others(&self, cdn: &Cdn, known: &ByHost) -> anyhow::Result<ByHost> {
         let mut by_host = ByHost::new();
         for entry in &cdn.hosts {
@@ -144,7 +144,7 @@ impl Hosting {
         Ok(())
     }
 
-    /// Becomes an edge of a site, given by ticket or by local name.
+    /// Starts serving a site as an edge. `wanted` is a ticket or a local site name.
     async fn host(&self, wanted: &str, may_create: bool) -> anyhow::Result<Arc<HostedSite>> {
         let is_ticket = |prefix| !may_create && wanted.starts_with(prefix);
         let missing = || format!("failed to open site {wanted}");

@@ -98,8 +98,8 @@ fn config(keys: Keys, challenges: &Challenges) -> Result<Arc<ServerConfig>, rust
     Ok(Arc::new(config))
 }
 
-/// Sets a configuration's ALPN protocols, and makes it answer ACME challenges for any edge of the
-/// site.
+/// Sets a TLS configuration's ALPN protocols, and makes it answer the ACME challenges of all edges
+/// of the site.
 fn answer_challenges(config: &mut ServerConfig, challenges: &Challenges) {
     let site = Arc::clone(&config.cert_resolver);
     config.cert_resolver = Arc::new(WithChallenges { site, challenges: challenges.clone() });

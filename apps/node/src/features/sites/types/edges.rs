@@ -9,7 +9,8 @@ use utoipa::ToSchema;
 
 use crate::feature::Finding;
 
-/// Seconds before expiry at which a certificate that isn't renewed by ACME needs attention.
+/// How many seconds before its expiry a certificate is reported as needing attention, if ACME
+/// doesn't renew it.
 const SOON: u64 = 7 * 24 * 3600;
 
 /// The state of a site's edges, and this edge's statistics.

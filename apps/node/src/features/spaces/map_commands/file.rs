@@ -157,13 +157,15 @@ impl Source {
                 return Err(self.text().error_at(at, &why));
             }
             let json = value.to_string();
-            // A value's JSON is never shorter than a third of its stored size.
+            // A value's stored size is at most three times its JSON length, so shorter values need
+            // no check.
             if json.len() > MAX_VALUE / 3 && stored_size(&value) > MAX_VALUE {
                 let why = format!("value too large: the limit is {MAX_VALUE} bytes");
                 return Err(self.text().error_at(at, &why));
             }
             let before = keys.insert(hash(&key), hash(&json));
-            // JSON lines may be a change log, but conflicting rows in a table are a mistake.
+            // JSON lines may be a change log that repeats keys, but in a table, conflicting rows
+            // for one key are a mistake.
             let is_table = matches!(self, Self::Table(_));
             if is_table && before.is_some_and(|before| before != hash(&json)) {
                 let why = format!("duplicate key {key:?} with a different value: remove one row");

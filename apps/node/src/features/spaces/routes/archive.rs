@@ -36,7 +36,8 @@ const CHUNK_SIZE: usize = 64 * 1024;
 /// Maximum number of chunks buffered for a slow client.
 const MAX_CHUNKS: usize = 4;
 
-/// Time a client may stall. Overwritten data stays on disk for as long as the export runs.
+/// Maximum time for which a client may stop reading. It is limited because overwritten data stays
+/// on disk for as long as the export runs.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Exports the node's current copy of a space as an archive: a backup that another node can import.

@@ -16,9 +16,10 @@ use crate::{
 };
 
 /// Streams a map's changes as server-sent events, in the order this node applied them, each with
-/// the key's current value. The first event gives the starting point: now, or after the event given
-/// by `Last-Event-ID`. No change is missed, but changes written together with the last received one
-/// may be repeated. An id beyond the last change, as after a restore, yields a `rebuilt` event.
+/// the key's current value. The first event gives the starting position: the current one, or the
+/// one in `Last-Event-ID`. No change is missed, but after a reconnect, changes from the same batch
+/// as the last received one may be repeated. If `Last-Event-ID` is later than the last change, for
+/// example after a restore from a backup, a `rebuilt` event is sent.
 #[utoipa::path(get, path = "/v1/spaces/{space}/events/{map}", operation_id = "watchSpaceMap",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -53,7 +54,7 @@ type Next = Option<Result<Changed<String>, LookupError>>;
 struct Subscriber {
     map: Map<String, AnyJson>,
     watch: Watch<String>,
-    /// The item that follows the last change sent.
+    /// The next item of the watch, if it was read ahead while sending the previous change.
     peeked: Option<Next>,
     start: Option<u64>,
     has_ended: bool,
@@ -96,9 +97,9 @@ impl Subscriber {
             Ok(Err(error)) => MapEvent::Unreadable { key, position, error: error_chain(&error) },
             Err(error) => return self.on_error(&error),
         };
-        // Several changes can share a position. A client that resumes after a position must have
-        // received all its changes, so only the last one uses the position as its id. Changes that
-        // share a position become ready together.
+        // Several changes can share a position, and they become ready together. A client that
+        // resumes after a position must have received all changes at that position. So peek ahead,
+        // and use the position as the event id only for the last of them.
         self.peeked = self.watch.next().now_or_never();
         let is_last = match &self.peeked {
             Some(Some(Ok(Changed::Key { at: next, .. }))) => *next != at,

@@ -43,8 +43,8 @@ pub(super) async fn members(
     Ok(Json(SpaceMembers { members: described.collect() }))
 }
 
-/// Durably grants a node a role in a space. Requires the owner's node, or an admin for roles up to
-/// writer.
+/// Durably grants a node a role in a space. This node must be the space's owner, or an admin if the
+/// role is writer or lower.
 #[utoipa::path(put, path = "/v1/spaces/{space}/members/{peer}",
     params(
         ("space" = String, Path, description = "The id, or the name if it is unique."),

@@ -24,7 +24,7 @@ const DEFAULT_LIMIT: usize = 100;
 /// Maximum number of entries per page.
 const MAX_ENTRIES: usize = 1000;
 
-/// Size of the keys and JSON values, in bytes, at which a page ends.
+/// Total size of the keys and JSON values, in bytes, after which a page takes no more entries.
 const MAX_BYTES: usize = 4 << 20;
 
 /// Query parameters for a page of a map.

@@ -5,7 +5,8 @@ use serde_json::Value;
 
 use crate::server::json;
 
-/// An arbitrary value. JSON is written unchanged, and CBOR is read as the nearest JSON.
+/// An arbitrary value. JSON is stored without loss, and stored CBOR is converted to the closest
+/// JSON when read.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(transparent)]
 pub(crate) struct AnyJson(pub(crate) Value);

@@ -1,8 +1,9 @@
 //! A cache that keeps topics joined between requests.
 //!
-//! A topic joined for a single request would have no neighbours yet, and would be left before its
-//! message was sent. The most recently used topics therefore stay joined. Together with the
-//! streams, which hold one topic each, they stay below the node's topic limit.
+//! If a topic were joined only for the duration of one request, the node would have no neighbours
+//! in it yet, and would leave it before the message was sent. The most recently used topics
+//! therefore stay joined. Each event stream also keeps one topic joined, and the total stays below
+//! the node's topic limit.
 
 use std::collections::BTreeMap;
 

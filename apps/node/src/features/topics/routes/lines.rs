@@ -4,7 +4,7 @@ use aether_mesh::MAX_INLINE;
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt as _};
 
-/// Maximum line length: the largest message that fits an envelope, with every byte escaped as six
+/// Maximum line length: the largest inline message, with every byte escaped as six bytes
 /// (`\u0000`), plus two quotes.
 const MAX_LINE: usize = 6 * MAX_INLINE + 2;
 

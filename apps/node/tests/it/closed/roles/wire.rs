@@ -7,7 +7,7 @@ use tokio::{
 
 use crate::support::within;
 
-/// A connection whose lines end with `\n` here, and with `\r\n` on the wire.
+/// A connection that translates line endings: `\n` in the test, and `\r\n` on the wire.
 pub(super) struct Wire(BufReader<TcpStream>);
 
 impl Wire {
@@ -26,7 +26,7 @@ impl Wire {
         line
     }
 
-    /// Connects to a NATS listener, and subscribes to a subject for answers.
+    /// Connects to a NATS listener, and subscribes to `inbox` for replies.
     pub(super) async fn nats(url: &str, inbox: &str) -> Self {
         let mut wire = Self::connect(url).await;
         wire.line().await;
@@ -41,7 +41,8 @@ impl Wire {
         self.line().await == "PONG\r\n"
     }
 
-    /// Returns the next NATS message with its headers, or an error's line.
+    /// Returns the next NATS message with its headers, or the error line if the server sends an
+    /// error.
     pub(super) async fn message(&mut self) -> String {
         let line = self.line().await;
         let Some(Ok(len)) = line.trim().rsplit(' ').next().map(str::parse::<usize>) else {

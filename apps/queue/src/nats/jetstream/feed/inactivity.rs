@@ -30,8 +30,9 @@ impl Driver<'_> {
         }
         let last_use = |rows: &dyn Rows| Ok(rows.load::<Progress>(&id).map(|row| row.active));
         let Some(last_use) = self.server.broker.read(last_use).await? else { return Ok(None) };
-        // A server that we have no route to may be serving the consumer. It would record activity
-        // three times per threshold.
+        // A server to which this one has no route may be serving the consumer. Such a server would
+        // record activity three times per `inactive_threshold`, so wait while the last activity is
+        // recent.
         if let Some(left) = time_left(last_use, threshold / 2) {
             return Ok(Some(now + left));
         } else if !self.server.is_bound(&self.notes) {
@@ -41,7 +42,7 @@ impl Driver<'_> {
     }
 }
 
-/// Returns the time left of a period that begins at `start`, in Unix milliseconds.
+/// Returns the time that remains of a period. `start` is the period's start in Unix milliseconds.
 fn time_left(start: u64, period: Duration) -> Option<Duration> {
     let end = Duration::from_millis(start).saturating_add(period);
     end.checked_sub(Duration::from_millis(Clock::wall_millis()))

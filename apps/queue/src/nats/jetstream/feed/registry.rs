@@ -1,4 +1,5 @@
-//! The registry of a server's feeds, and the state that they share with request handlers.
+//! The registry of a server's feeds (one delivery task per consumer), and the state that they share
+//! with request handlers.
 
 use std::{
     collections::BTreeMap,
@@ -17,11 +18,13 @@ use crate::{
     streams::{Consumer, ConsumerConfig, ConsumerStatus, Reader},
 };
 
-/// The maximum number of feeds on one server.
+/// The maximum number of consumer delivery tasks on one server.
 const MAX_FEEDS: usize = 1 << 16;
-/// The maximum number of feeds for the route to a reader node in a closed mesh.
+/// The maximum number of consumer delivery tasks for the route to a node with the reader role in a
+/// closed mesh.
 const MAX_READ_ONLY_FEEDS: usize = 4096;
-/// The maximum number of pull requests queued for a feed to admit.
+/// The maximum number of pull requests that are queued until the consumer's delivery task accepts
+/// them.
 const MAX_ARRIVALS: usize = 4096;
 
 #[derive(Debug)]
@@ -154,8 +157,8 @@ impl Feeds {
         self.with(stream, name, |state| state.waiting + state.arrivals.len()).unwrap_or(0)
     }
 
-    /// Adds a reader and returns its initial status. If one with this name exists, returns its
-    /// status, or fails if its configuration differs.
+    /// Adds a consumer that exists only on this server, and returns its initial status. If one with
+    /// this name exists, returns its status, or fails if its configuration differs.
     pub(in super::super) fn add_reader(
         &self,
         consumer: &Consumer,
@@ -176,7 +179,7 @@ impl Feeds {
         self.change(consumer, add).unwrap_or(Err(Rule::MaxConsumers.into()))
     }
 
-    /// Removes a reader, and returns whether there was one.
+    /// Removes a consumer that exists only on this server, and returns whether it existed.
     pub(in super::super) fn remove_reader(&self, stream: &str, name: &str) -> bool {
         self.with(stream, name, |state| state.reader.take()).flatten().is_some()
     }

@@ -125,7 +125,8 @@ impl Authority {
         Ok(format!("{}\n{key}", chain.trim_end()))
     }
 
-    /// Publishes the answer to an order's challenge if one is needed, and returns its key.
+    /// Publishes the response to an order's challenge, unless the domain is already authorized.
+    /// Returns the key under which the response is stored.
     async fn answer_challenge(
         &self,
         order: &mut Order,

@@ -63,7 +63,7 @@ impl Folder {
         }
     }
 
-    /// Returns why a file is only in memory, if it is.
+    /// Returns the write error of a file that exists only in memory.
     pub(super) fn problem(&self, file: &str) -> Option<String> {
         self.unsaved.get(file).map(|(_, why)| why.clone())
     }

@@ -18,7 +18,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The backoff after the first failed order. It quadruples with each failure, up to a day.
 const FIRST_RETRY: Duration = Duration::from_secs(15);
 
-/// The longest `Retry-After` that is honoured. CAs' rate limits are per week.
+/// The longest `Retry-After` that is honoured: one week, the period of CAs' rate limits.
 const MAX_IMPOSED: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Returns a time in seconds since 1970.
@@ -77,8 +77,8 @@ impl Validity {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Failures {
     pub(super) count: u32,
-    /// The earliest times for the next order, in seconds since 1970: from this node's backoff, and
-    /// from the CA's `Retry-After`.
+    /// When this node's backoff allows the next order, in seconds since 1970. `imposed_until` is
+    /// when the CA's `Retry-After` allows it.
     retry_at: u64,
     imposed_until: u64,
     pub(super) last_error: Option<String>,
@@ -107,7 +107,8 @@ impl Failures {
         self.retry_at = 0;
     }
 
-    /// Caps waits that were recorded while the clock was ahead.
+    /// Caps retry times that are too far in the future because the clock was ahead when they were
+    /// recorded.
     pub(super) fn clamp(&mut self, now: SystemTime) {
         self.retry_at = self.retry_at.min(seconds(now + DAY));
         self.imposed_until = self.imposed_until.min(seconds(now + MAX_IMPOSED));
