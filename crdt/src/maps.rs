@@ -29,8 +29,8 @@ use crate::{
 };
 
 impl Space {
-    /// Returns the map with this name. As with all collections, its types are the application's
-    /// convention.
+    /// Returns the map with this name. As with all collections, the key and value types are a
+    /// convention of the application.
     pub fn map<K, V>(&self, name: &str) -> Map<K, V> {
         Map::new(self.clone(), Collection::new(Kind::Map, name))
     }

@@ -1,4 +1,4 @@
-//! Partitioned maps: maps that are sharded across members, a space per partition.
+//! Partitioned maps: maps that are sharded across members, with one space per partition.
 
 #[cfg(feature = "net")]
 mod error;

@@ -7,10 +7,10 @@
 //! - [`space`]: the genesis that defines a space.
 //! - [`entry`]: signed entries: headers, payloads and access operations.
 //! - [`feed`]: retention of an author's entries, forked or not, and fork evidence.
-//! - [`access`]: access control, which decides the entries that are retained and that count.
+//! - [`access`]: access control, which decides which entries are retained and which take effect.
 //! - [`rows`]: the sorted key-value storage that holds everything.
-//! - [`map`]: maps, sets, counters and registers, a function of which entries count.
-//! - [`frontier`]: an entry's citations, and when they are settled.
+//! - [`map`]: maps, sets, counters and registers, computed from the entries that take effect.
+//! - [`frontier`]: an entry's dependencies on other feeds, and when they are satisfied.
 //! - [`store`]: the entry store, which holds all of a replica's data.
 //! - [`compact`]: finding payloads that have no effect and can be discarded.
 //! - [`sync`]: anti-entropy, in which two replicas find and send missing entries.

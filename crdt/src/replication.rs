@@ -1,5 +1,5 @@
 //! Replication: the replicas of a node's spaces, the driver that stores and syncs them, and the
-//! `Space` handle through which the collections reach them.
+//! `Space` handle through which collections access a replica.
 
 #[cfg(feature = "net")]
 mod error;

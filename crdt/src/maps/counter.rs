@@ -40,7 +40,7 @@ impl<K: Key, Q: AsKey<K> + ?Sized> Counter<K, Q> {
     /// Adds to a counter; a negative number subtracts. Returns once locally durable.
     ///
     /// # Errors
-    /// See [`WriteError`]. The total added by one node must fit in 64 bits.
+    /// See [`WriteError`]. The sum of one node's increments must fit in 64 bits.
     pub async fn add(&self, key: &Q, more: i64) -> Result<(), WriteError> {
         self.edit(key, Action::Add(more)).await
     }

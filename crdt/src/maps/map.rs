@@ -23,7 +23,7 @@ type Types<K, V, Q> = PhantomData<fn(&Q) -> (K, V)>;
 /// all retained. [`get`](Self::get) returns the latest by hybrid logical time, [`all`](Self::all)
 /// returns all of them, and the next put resolves the conflict.
 ///
-/// Keys are limited to 1,024 bytes and values to about a million. The map holds nothing in memory,
+/// Keys are limited to 1,024 bytes and values to about 1 MB. The map holds nothing in memory,
 /// whatever its size. Reads use the local replica and block on disk I/O on a cache miss.
 pub struct Map<K, V, Q: ?Sized = K> {
     space: Space,
@@ -52,7 +52,8 @@ impl<K, V, Q: ?Sized> Clone for Map<K, V, Q> {
 }
 
 impl<K: Key, V: Serialize + DeserializeOwned, Q: AsKey<K> + ?Sized> Map<K, V, Q> {
-    /// Sets the value of a key. Returns once locally durable, after one shared disk sync.
+    /// Sets the value of a key. Returns once locally durable, after one disk sync that concurrent
+    /// writes share.
     ///
     /// # Errors
     /// See [`WriteError`].

@@ -23,9 +23,10 @@ pub enum Changed<K> {
         /// The position from which a later watch can resume.
         at: Position,
     },
-    /// Any key may have changed: an author forked and the collections were rebuilt, an owner
-    /// discarded entries that the watch hadn't read yet, or it resumed from a position that this
-    /// node hasn't reached, as after a restore from a backup.
+    /// Any key may have changed. This happens if an author forked and the collections were rebuilt,
+    /// or if an owner discarded entries that the watch hadn't read yet. It also happens if the
+    /// watch resumed from a position that this node hasn't reached, as after a restore from a
+    /// backup.
     Rebuilt,
 }
 
@@ -54,7 +55,8 @@ impl<K: Key> Watch<K> {
     /// Returns the next change, or `None` once the node has stopped. Cancel safe.
     ///
     /// # Errors
-    /// The store can't be read, or the space was left. Keys of another type are skipped.
+    /// The store can't be read, or the space was closed or deleted. Keys of another type are
+    /// skipped, and aren't an error.
     pub async fn next(&mut self) -> Option<Result<Changed<K>, LookupError>> {
         loop {
             if let Some(changed) = self.ready.pop_front() {
@@ -66,7 +68,7 @@ impl<K: Key> Watch<K> {
                 Err(error) => return Some(Err(error)),
             }
             match self.events.recv().await {
-                // If the space was left, the next read fails.
+                // If the space was closed or deleted, the next read fails.
                 Ok(SpaceEvent::Synced(_) | SpaceEvent::Left) => {}
                 // The missed events may include a rebuild.
                 Ok(SpaceEvent::Rebuilt) | Err(RecvError::Lagged(_)) => {
@@ -88,8 +90,8 @@ impl<K: Key> Watch<K> {
         for (at, local, tip) in &some {
             self.at = Some(*at);
             let Some(entry) = store::entry(store, *local, *tip)? else {
-                // An eviction is reported by `Rebuilt` anyway. For a discarded entry, the changed
-                // keys are unknown.
+                // The entry was evicted or its payload discarded. An eviction triggers `Rebuilt`
+                // elsewhere. A discard must trigger it here, since the changed keys are unknown.
                 let is_reported = matches!(self.ready.back(), Some(Changed::Rebuilt));
                 if !is_reported && store::is_kept(store, *local, *tip)? {
                     self.ready.push_back(Changed::Rebuilt);
@@ -99,7 +101,7 @@ impl<K: Key> Watch<K> {
             let ops = entry.payload().ops().filter(|(of, _)| **of == self.collection);
             for (_, bytes) in ops {
                 let Ok(op) = Op::decode(bytes) else { continue };
-                // This application can't read a key of another type, whatever its value.
+                // Skip keys of another type, which this application couldn't read anyway.
                 if let Some(key) = K::from_key(op.key()) {
                     self.ready.push_back(Changed::Key { key, at: *at });
                 }

@@ -65,7 +65,7 @@ pub enum PartitionError {
         "the ticket is not for a partitioned map: its space is not writable by all ticket holders"
     )]
     Mode,
-    /// This node doesn't have the space as a partitioned map.
+    /// The space isn't a partitioned map on this node.
     #[error("space {name:?} is not a partitioned map on this node; join the map with its ticket")]
     NotPartitioned {
         /// The name or id of the space.

@@ -36,13 +36,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// **Guarantees.** Every key has as many owners as the map has [replicas](crate::Partitioning),
 /// chosen among the members by hashing. A write is acknowledged once it is synced on as many owners
 /// as its [level](Level) requires. While membership is stable, a read and a write of the same key
-/// overlap in at least one owner if both use quorum, or one uses level one and the other all. The
-/// read then returns the write acknowledged before it started, or one that overwrote it. At level
-/// one, reads and writes are sloppy and succeed as long as any node can serve them: a write that
-/// reaches no owner is stored as a hint, which even a read at level all misses until it is handed
-/// off. Concurrent writes are all retained and the latest by hybrid time is returned; there is no
-/// ordering across keys. See [`proto::partitions`](crate::proto::partitions) for the exact
-/// guarantees.
+/// overlap in at least one owner if both use `Quorum`, or if one uses `One` and the other `All`.
+/// The read then returns the write acknowledged before it started, or one that overwrote it. At
+/// level `One`, reads and writes succeed as long as any node can serve them (a sloppy quorum). A
+/// write that reaches no owner is then stored as a hint, which even a read at level `All` misses
+/// until the hint is handed off. Concurrent writes are all retained and the latest by hybrid time
+/// is returned; there is no ordering across keys. See
+/// [`proto::partitions`](crate::proto::partitions) for the exact guarantees.
 ///
 /// **Members** join and leave without downtime: owners hand off their data, and a copy is only
 /// dropped once all owners hold its contents. Non-members read and write through the owners, just
@@ -168,7 +168,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> PartitionedMap<K, V> {
         let (shared, level, until) = (self.shared(), self.writes, self.until());
         let is_hint = level == Level::One && value.is_some();
         let third = self.deadline / 3;
-        // Reserve the remaining time for a hint.
+        // Reserve the last third of the timeout for storing a hint.
         let deadline = if is_hint { shared.now() + third * 2 } else { until };
         loop {
             let placement = shared.owned_placement(until).await?;
@@ -230,8 +230,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> PartitionedMap<K, V> {
         Ok(joined.elements)
     }
 
-    /// Collects as many responses as the level requires. Above level one, only owners with the same
-    /// membership view count.
+    /// Collects as many responses as the level requires. Above level `One`, only responses from
+    /// owners with the same membership view count.
     pub(super) async fn query<T>(
         &self,
         partition: u16,
@@ -271,8 +271,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> PartitionedMap<K, V> {
         }
     }
 
-    /// Returns the nodes to query, in order: the owners, this node first, and at level one other
-    /// members that may still have a copy.
+    /// Returns the nodes to query, in order. The owners come first, starting with this node if it
+    /// is one. At level `One`, other members that may still have a copy follow.
     fn preference_list(&self, placement: &Placement, partition: u16) -> Vec<PublicKey> {
         let shared = self.shared();
         let mut nodes = placement.owners(partition).to_vec();

@@ -59,7 +59,7 @@ pub(super) struct Shared {
     client: Client,
     pub(super) state: watch::Sender<MapState>,
     copies: RwLock<BTreeMap<u16, Space>>,
-    /// Notifies the map's task of copies opened for hints.
+    /// Notifies the map's task of partition copies that were opened to store hinted writes.
     pub(super) hints: mpsc::Sender<u16>,
     pub(super) clock: Clock,
 }
@@ -112,7 +112,8 @@ impl OpenMap {
         Ok(Self { shared, task, serving: Mutex::new(Some(serving)) })
     }
 
-    /// Stops the map even if handles remain. They return errors once the control space is left.
+    /// Stops the map even if handles remain. The handles return errors once the control space is
+    /// closed.
     pub(super) fn stop(&self) {
         self.task.abort();
         drop(self.serving.lock().unwrap_or_else(PoisonError::into_inner).take());
@@ -194,7 +195,8 @@ impl Shared {
         copies.insert(partition, copy);
     }
 
-    /// Removes a dropped copy. Returns `false` if another has been opened since.
+    /// Forgets the dropped copy of a partition. Returns `false` if another copy has been opened
+    /// since.
     pub(super) fn remove_copy(&self, partition: u16) -> bool {
         let mut copies = self.copies.write().unwrap_or_else(PoisonError::into_inner);
         if copies.get(&partition).is_some_and(|copy| !copy.is_left()) {
@@ -204,7 +206,8 @@ impl Shared {
         true
     }
 
-    /// Sends a request to the spaces driver. Returns `None` if the partition isn't here.
+    /// Sends a request to the spaces driver. Returns `None` if this node has no copy of the
+    /// partition.
     pub(super) async fn call_driver<T>(
         &self,
         part: impl FnOnce(tokio::sync::oneshot::Sender<T>) -> PartitionRequest,
@@ -229,7 +232,7 @@ impl Shared {
             let answer = Box::pin(service::on_request(self, peer, request.clone()));
             return tokio::time::timeout(left, answer).await.ok();
         }
-        // The tag proves, to that peer only, that this node knows the space.
+        // The tag proves that this node knows the space's id, and is valid only for this peer.
         let proof = tag(&self.control.id(), &self.me, &peer);
         let payload = Value::Bytes([&proof[..], &request.encode()].concat());
         let call = self.client.call::<Value>(ENDPOINT, &payload).peer(&identity::peer_id(&peer));

@@ -30,14 +30,15 @@
 //!
 //! N is the number of a partition's owners; W and R are how many a write and a read wait for.
 //!
-//! - **Strict**: reads and writes at quorum and all. Only owners count, each once and only after
-//!   syncing the write. While membership is stable, a read with `R + W > N` that starts after a
-//!   write was acknowledged returns that write or one that overwrote it. This isn't linearizable:
-//!   concurrent writes coexist, and [`Rule::Last`](crate::proto::map::Rule) picks the latest by
-//!   time; and of two reads during a write, the later may miss a value that the earlier returned.
-//! - **Sloppy**: writes at one. If no owner is reachable, the writer's own node stores the write as
-//!   a *hint*, invisible to reads on other nodes until it is handed off. Reads at one return one
-//!   owner's values. Both are eventually consistent.
+//! - **Strict**: reads and writes at levels `Quorum` and `All`. Only owners count, each once and
+//!   only after syncing the write. While membership is stable, a read with `R + W > N` that starts
+//!   after a write was acknowledged returns that write or one that overwrote it. This isn't
+//!   linearizable. Concurrent writes coexist, and [`Rule::Last`](crate::proto::map::Rule) picks the
+//!   latest by time. Also, of two reads during a write, the later may miss a value that the earlier
+//!   returned.
+//! - **Sloppy**: writes at level `One`. If no owner is reachable, the writer's own node stores the
+//!   write as a *hint*, invisible to reads on other nodes until it is handed off. Reads at level
+//!   `One` return one owner's values. Both are eventually consistent.
 //! - **Membership changes.** Reads only count owners that have the reader's member list and a
 //!   complete copy, and a copy is only complete after comparison with every reachable member. Not
 //!   covered: while nodes with the old list are cut off from those with the new one, each side may

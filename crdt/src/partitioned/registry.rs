@@ -49,7 +49,7 @@ impl Maps {
         Ok(PartitionedMap::new(open_map))
     }
 
-    /// Stops the map with this id, if any, before its space is left.
+    /// Stops the map with this id, if any. Call this before closing or deleting its space.
     pub(crate) async fn stop(&self, map: &SpaceId) {
         if let Some(open_map) = self.running.lock().await.remove(map) {
             open_map.stop();

@@ -213,7 +213,7 @@ async fn compare(
         None => None,
     };
     let after = shared.state();
-    // Claim custody only if this node owned the partition throughout.
+    // Report ownership only if this node owned the partition throughout the comparison.
     let owns = |role| matches!(role, Role::Owner { .. });
     let owns = owns(before.role(partition)) && owns(after.role(partition));
     let is_same = after.placement.is_some_and(|placement| placement.view() == view);

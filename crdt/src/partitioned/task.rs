@@ -37,7 +37,7 @@ struct PartitionedMapTask {
     is_started: bool,
 }
 
-/// Runs until it is aborted, or the control space is left.
+/// Runs until the task is aborted, or the control space is closed or deleted.
 pub(super) async fn run(shared: Arc<Shared>, mut hints: mpsc::Receiver<u16>) {
     let mut events = shared.control.subscribe();
     let rebalancer = Rebalancer::new(Config::default(), shared.me);
@@ -108,7 +108,7 @@ impl PartitionedMapTask {
             _ => None,
         };
         self.rebalancer.handle(self.shared.now(), input);
-        // A hint may have opened another copy meanwhile.
+        // A hinted write may have opened another copy in the meantime.
         if let Some(partition) = dropped.filter(|partition| !self.shared.remove_copy(*partition)) {
             self.rebalancer.handle(self.shared.now(), Input::Opened { partition });
         }

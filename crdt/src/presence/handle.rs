@@ -152,8 +152,8 @@ impl<T: Serialize> Presence<T> {
         self.publish(value, None).await
     }
 
-    /// Sets this node's value for `lasts`, unless it is set again earlier. Useful for a value that
-    /// represents a client that may vanish without notice.
+    /// Sets this node's value, which expires after `lasts` unless it is set again before then.
+    /// Useful for a value that represents a client that may vanish without notice.
     ///
     /// # Errors
     /// See [`PresenceError`].
@@ -213,8 +213,9 @@ impl<T> fmt::Debug for PresenceChanges<T> {
 }
 
 impl<T: DeserializeOwned> PresenceChanges<T> {
-    /// Returns the next event, or `None` once the node has stopped, the space was left, or its
-    /// topic can't be joined. Cancel safe. A value of another type is treated as cleared.
+    /// Returns the next event. Returns `None` once the node has stopped, the space was closed or
+    /// deleted, or its topic can't be joined. Cancel safe. A value of another type is treated as
+    /// cleared.
     pub async fn next(&mut self) -> Option<PresenceEvent<T>> {
         loop {
             match self.events.recv().await {

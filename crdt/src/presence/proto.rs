@@ -172,7 +172,7 @@ struct LocalValue {
 }
 
 /// The state of a remote author. An author without values is retained until it expires, so that an
-/// older message can't resurrect them.
+/// older message can't restore its cleared values.
 #[derive(Clone, Debug)]
 struct RemoteAuthor {
     newest: (u64, u64),

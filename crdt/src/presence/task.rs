@@ -111,7 +111,8 @@ async fn run_task(
     let opened = async {
         let topic: Topic<Frame> = space.node().topic(&topic_of(&space.id())).await?;
         let messages = topic.subscribe().await.map_err(|_| PresenceError::Closed)?;
-        // A message large enough to need pulling is not valid presence.
+        // Don't fetch messages that are too large to be pushed: they can't be valid presence
+        // messages.
         Ok::<_, PresenceError>((topic, messages.pull_up_to(0)))
     };
     match opened.await {
@@ -162,7 +163,7 @@ impl PresenceTask {
                     self.has_listeners = true;
                     Some(Input::Reaches(true))
                 }
-                // The loop condition checks whether the space was left.
+                // The loop condition checks whether the space was closed or deleted.
                 event = space_events.recv() => match event {
                     Err(broadcast::error::RecvError::Closed) => break,
                     _ => None,
@@ -204,9 +205,9 @@ impl PresenceTask {
             self.space.request(|space, reply| Request::Role { space, member: author, reply });
         let role = role.await.flatten();
         let counts = match self.space.genesis().mode() {
-            // Non-members can't read the space.
+            // Reading requires a grant, so every member is visible.
             Mode::Granted => role.is_some(),
-            // Anyone is a reader.
+            // Anyone can read this space, so only writers are visible.
             _ => role >= Some(Role::Writer),
         };
         Some(Input::Heard(IncomingMessage { author, life: incarnation, number, counts, bytes }))

@@ -72,7 +72,7 @@ impl DriverHandle {
         opened.await.map_err(|_| StartError::Closed)??;
         let links = Links::new(beside, events);
         let runtime = node.runtime().clone();
-        // The links task ends when the driver does, which ends when this handle is dropped.
+        // The links task ends with the driver, and the driver ends when this handle is dropped.
         runtime.spawn(links.run(incoming, fault_rx).instrument(links_span));
         let (node, presences) = (node.clone(), TaskSet::default());
         let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));

@@ -10,8 +10,8 @@
 //!
 //! A tag is BLAKE3, context `aether 2026-11 space tag v1`, of the space's id, the sender's key and
 //! the receiver's key. Without the id, a node can neither compute a tag nor learn anything from
-//! one, and a tag made for one node is useless to another. So members don't reveal an open space,
-//! whose id admits anyone, to outsiders.
+//! one, and a tag made for one node is useless to another. This matters because anyone who learns
+//! the id of an open space can join it.
 
 use aether_core::{Domain, PublicKey};
 use aether_mesh::{PeerId, Stream};
@@ -29,7 +29,7 @@ const MAX_FRAME: usize = 1 + 8 + MAX_MESSAGE;
 /// Maximum number of frames queued for writing.
 const MAX_UNSENT: usize = 4096;
 
-/// The name of a space in one direction of a link.
+/// A hash that identifies a space in one direction of a link.
 pub(crate) type Tag = [u8; 32];
 
 /// The first bytes of a tag, which identify the session in later frames.

@@ -1,7 +1,8 @@
 //! Link management: a stream to every other member that has spaces.
 //!
-//! The member with the smaller key opens the stream. The other one does so after a timeout: two
-//! nodes may share its key, peers see only one of them, and each should get through occasionally.
+//! The member with the smaller key opens the stream. The member with the larger key does so only
+//! after a timeout. This covers two nodes that share the larger key: peers see only one of them,
+//! and each should be able to connect occasionally.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,7 +18,7 @@ pub(crate) const STREAM: &str = "spaces/1";
 const MAX_LINKS: usize = 256;
 /// Delay before retrying a link that closed or failed to open.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
-/// How long to wait for a member whose turn it is to open the link.
+/// How long to wait for a member with a smaller key to open the link.
 const INBOUND_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a peer is banned after a protocol violation.
 const BAN_DURATION: Duration = Duration::from_secs(60);
@@ -131,7 +132,8 @@ impl Links {
         self.last_number
     }
 
-    /// Opens a stream, if it is this side's turn and no delay, ban or limit prevents it.
+    /// Opens a stream, if this node is the one that should dial and no delay, ban or limit prevents
+    /// it.
     fn open(&mut self, peer: PeerId, now: Instant) {
         let is_early = [&self.retry_at, &self.banned]
             .into_iter()

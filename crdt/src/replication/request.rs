@@ -47,7 +47,8 @@ pub(crate) enum Request {
         ops: Vec<Vec<u8>>,
         reply: Reply,
     },
-    /// Saves a document's file, if the writer hasn't changed since the file was created.
+    /// Saves a document's snapshot file, unless `writer` is out of date because the local feed
+    /// changed or collections were rebuilt.
     SaveFile {
         space: SpaceId,
         document: Collection,
@@ -164,8 +165,8 @@ pub enum WriteFailed {
     /// The disk is full, or nearly. Nothing was written.
     #[error("the disk is nearly full: free some space and retry the write")]
     DiskFull,
-    /// This node's disk turned out to be an old copy, so it writes to a new feed from now on. The
-    /// change depends on entries that other nodes don't have.
+    /// This node's disk turned out to be an old copy, so the node writes to a new feed from now on.
+    /// The refused change depends on entries that other nodes don't have.
     #[error(
         "this node's disk is missing some of its own earlier writes, which peers have (restored \
          from a backup?); retry the write"

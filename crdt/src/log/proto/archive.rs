@@ -37,15 +37,17 @@
 //!
 //! # Order
 //!
-//! An entry comes after its parent, the entries that it cites, and the records that excuse a cited
-//! entry's absence, so a sequential importer never has to wait. This is the replica's ingestion
-//! order, with two exceptions. Owners' own feeds come first: they cite nothing and list the
-//! discards. Entries that cite evicted entries come later: after the fork's evidence if a fork
-//! evicted them, or at the end if a removal did, after the credential of a feed with no entries
+//! Records are ordered so that a sequential importer never has to wait. An entry comes after its
+//! parent and after the entries that it cites. If a cited entry was evicted, the citing entry comes
+//! after the records that justify the eviction. This is the replica's ingestion order, with two
+//! exceptions. First, owners' own feeds come before all others, since they cite nothing and list
+//! the discarded payloads. Second, an entry that cites an evicted entry is deferred. If a fork
+//! caused the eviction, the citing entry follows the fork evidence. If a member's removal did, it
+//! goes at the end, after the first header (the credential) of any cited feed that has no entries
 //! left. Two replicas with the same entries may write them in different orders.
 //!
-//! A chain that a removal pins beside two other branches of a forked feed can't be imported this
-//! way, and is fetched from peers.
+//! If a removal pins a third branch of a forked feed, that branch can't be imported this way, and
+//! is fetched from peers.
 //!
 //! # Cost
 //!
@@ -101,14 +103,15 @@ pub enum Record {
         /// The other header.
         second: Vec<u8>,
     },
-    /// The authority of a feed that has no retained entries and that the next entry cites.
+    /// Proof of the write authority of a feed that the next entry cites, if that feed has no
+    /// retained entries.
     Credential {
         /// The feed's first header.
         header: Vec<u8>,
     },
 }
 
-/// The totals of an archive.
+/// Summary statistics of an archive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
     /// Number of entries.
@@ -147,7 +150,7 @@ impl Encoder {
     /// Encodes a record.
     ///
     /// # Panics
-    /// A header or payload exceeds its maximum length.
+    /// If a header or payload exceeds its maximum length.
     pub fn record(&mut self, record: &Record) -> Vec<u8> {
         let (kind, first, rest) = match record {
             Record::Entry { header, payload } => {

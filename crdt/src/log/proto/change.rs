@@ -74,8 +74,8 @@ use super::{
 pub const MAX_CHUNK: usize = (1 << 20) - 64;
 /// Maximum number of operations in a change (A2).
 pub const MAX_OPERATIONS: usize = 100_000;
-/// The allowance in A3 for operations beyond the chunk's size in bytes, and for predecessors beyond
-/// two per operation.
+/// The slack in rule A3: how far the number of operations may exceed the chunk's size in bytes, and
+/// how far the number of predecessors may exceed two per operation.
 pub const SLACK: usize = 4_096;
 /// Maximum number of dependencies of a change (A4).
 pub const MAX_DEPS: usize = 4_096;
@@ -129,7 +129,8 @@ impl fmt::Debug for ChangeHash {
     }
 }
 
-/// A change that satisfies rules A. Strings and bytes are borrowed from the input.
+/// A change that satisfies the decoding rules A1 to A10. Strings and bytes are borrowed from the
+/// input.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change<'a> {
     /// The hash that identifies the change.
@@ -153,7 +154,7 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// Decodes a change by `actor`, enforcing rules A of the [module](self).
+    /// Decodes a change by `actor`, enforcing rules A1 to A10 of the [module](self).
     ///
     /// Costs one SHA-256 over `bytes` and O(bytes) steps. If that pass succeeds, costs a further
     /// O(operations + predecessors) steps, 112 B per operation and 16 B per predecessor. Never
@@ -189,7 +190,7 @@ impl<'a> Change<'a> {
         self.actors[0]
     }
 
-    /// Returns the actor of an operation referenced by a row of this change.
+    /// Returns the actor in an operation id that occurs in this change.
     ///
     /// # Panics
     /// If the id is from another change and its actor index is out of range.
@@ -298,7 +299,7 @@ pub enum DecodeError {
     /// The message is too long.
     #[error("change message too long: the limit is 1 KiB")]
     Message,
-    /// The time is before 1970 or too late.
+    /// The timestamp is before 1970 or exceeds the maximum.
     #[error("the timestamp is out of range")]
     Time,
     /// The actor doesn't belong to the author.
@@ -316,7 +317,7 @@ pub enum DecodeError {
     /// A value has an unknown type.
     #[error("unsupported value type {0}")]
     ValueType(u8),
-    /// An operation in none of the allowed shapes.
+    /// An operation has an invalid combination of fields.
     #[error("operation {0} has an invalid combination of fields")]
     Shape(usize),
     /// A key is too long.

@@ -1,15 +1,17 @@
-//! Compaction: finding entries that no longer have an effect, so that their payloads can go.
+//! Compaction: finding entries that no longer have an effect, so that their payloads can be
+//! deleted.
 //!
 //! Overwritten and removed values remain in the payloads of entries. An owner may
 //! [discard](crate::proto::entry::AccessOp::Discard) payloads: from then on they have no effect,
 //! and no replica retains them. Headers stay, so feeds remain linked and signed, and replicas that
 //! join later receive only the headers.
 //!
-//! A discarded payload is void *by definition*, on all replicas: the state is a function of the
-//! counted entries and the discards, in any order. [`find`] finds the payloads that can be
-//! discarded without changing that state, but replicas don't trust the owner on this. Each applies
-//! the same rules before it drops a payload. If the payload had an effect, by mistake or malice,
-//! every replica rebuilds the collection from the remaining entries.
+//! A discarded payload has no effect *by definition*, on all replicas: the state is a function of
+//! the effective entries and the discards, in any order. [`find`] finds the payloads that can be
+//! discarded without changing that state. Replicas don't trust the owner to discard only those, and
+//! each checks the same rules before it drops a payload. If the owner discarded a payload that had
+//! an effect, by mistake or malice, every replica rebuilds the collection from the remaining
+//! entries.
 //!
 //! # When an entry is dead
 //!
@@ -18,18 +20,19 @@
 //! dead if
 //!
 //! 1. its value isn't live;
-//! 2. its predecessors stay dead without it: F retains no earlier operation on k, or retains a
-//!    later one;
-//! 3. the dots that it names stay dead without it: each belongs to a discarded entry, or to an
-//!    unforked feed that retains a later operation on k.
+//! 2. dropping it revives none of its predecessors: F retains no earlier operation on k, or retains
+//!    a later one;
+//! 3. dropping it revives none of the dots that it removes: each belongs to a discarded entry, or
+//!    to an unforked feed that retains a later operation on k.
 //!
 //! Any later operation supersedes a value, so the later operation need not be live. The same rules
 //! cover removals: a removal is dead once everything that it removes is gone (Brown et al.,
 //! *Big(ger) sets*, arXiv 1605.06424). An operation that isn't applied, because it is malformed or
 //! of the wrong kind, is dead from the start.
 //!
-//! Entries are discarded whole. An entry with a thousand operations stays while one of its values
-//! is live; entries of frequently overwritten or temporary data go entirely.
+//! An entry is discarded as a whole. An entry with a thousand operations is retained as long as one
+//! of its values is live, whereas entries with frequently overwritten or temporary data are
+//! discarded completely.
 //!
 //! A discarded value never returns, even if a member's removal later voids the entry that overwrote
 //! it. An owner that forks its own feed can hide a discard from replicas that haven't seen it;
@@ -56,8 +59,8 @@ const CHUNK: usize = 256;
 /// unindexed key are retained.
 const MAX_KEYS: usize = 1 << 20;
 
-/// An index of the retained dead operations on keys at which their feed has no live value: the
-/// lowest and highest entry number, by feed and key.
+/// An index of dead operations that are still stored, for keys at which their feed has no live
+/// value. Maps each feed and key to the lowest and highest entry number with such an operation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DeadKeyIndex {
     kept: BTreeMap<[u8; 16], (u64, u64)>,
@@ -89,8 +92,8 @@ impl DeadKeyIndex {
     }
 
     /// Computes the liveness of the retained entry at a position. `is_gone` identifies entries that
-    /// have no effect. Costs one lookup per operation, and one or two per dot of another feed that
-    /// it names.
+    /// have no effect. Costs one lookup per operation, plus one or two per referenced dot of
+    /// another feed.
     pub(super) fn liveness<R: Rows>(
         &self,
         store: &EntryStore<R>,
@@ -140,11 +143,11 @@ impl DeadKeyIndex {
 /// The liveness of an entry's operations.
 #[derive(Clone, Debug)]
 pub(super) struct Liveness {
-    /// Whether dropping the entry would affect only its own live values.
+    /// Whether dropping the entry would remove only its own live values, and revive no others.
     is_free: bool,
     /// The entry's live values: collection, key, index.
     pub(super) alive: Vec<(Collection, Vec<u8>, u32)>,
-    /// The keys of its dead operations at which the feed has no live value.
+    /// The keys of the entry's dead operations, if its feed has no live value at that key.
     pub(super) dead: Vec<[u8; 16]>,
 }
 
@@ -154,7 +157,7 @@ impl Liveness {
         self.is_free && self.alive.is_empty()
     }
 
-    /// Whether dropping the entry would affect only its own values.
+    /// Whether dropping the entry would remove only its own values, and revive no others.
     pub(super) const fn is_free(&self) -> bool {
         self.is_free
     }
@@ -167,7 +170,8 @@ fn key_hash(feed: &FeedId, collection: &Collection, op: &Op) -> [u8; 16] {
     *hasher.finish().as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
-/// Whether a feed's own order can be relied on: it is neither pinned nor forked.
+/// Whether a feed's entry numbers can be relied on for ordering: the feed is neither forked nor
+/// pinned by a removal.
 pub(super) fn is_linear(feed: &Feed) -> bool {
     let is_open = matches!(feed.shape(), Shape::Open(branches) if branches.fork().is_none());
     is_open && feed.evidence().is_none()
@@ -205,7 +209,8 @@ pub fn find<R: Rows>(
             };
             let bytes = entry.payload().as_bytes().len();
             if bytes == 0 || store.is_discarded(&known.id(), tip.number) {
-                // Including the entry in a run makes the encoding shorter.
+                // There is nothing to discard, but including the entry joins runs, which shortens
+                // the encoding.
                 finding.entry(known.id()).or_default().add(tip.number, 0);
                 continue;
             }

@@ -12,7 +12,7 @@
 //! 2. **Signature**: [`Header::verify`], the only way to make a received header [`Checked`].
 //! 3. **Chain**: space, feed, number, link and time follow the previous header:
 //!    [`Header::follows`]. The authority is fixed: rule 1 allows it only in the first header.
-//! 4. **Space**: [`Header::fits`], which also restricts owners' own feeds to headers.
+//! 4. **Space**: [`Header::fits`], which also forbids payloads and citations in owners' own feeds.
 //! 5. **Payload**: [`Entry::new`] combines a checked header with its matching payload;
 //!    [`Entry::bare`] is for a header whose payload was discarded.
 //!
@@ -64,8 +64,8 @@ pub use self::{
     },
 };
 
-/// An entry that is valid by itself: a checked header with the payload that it commits to, or
-/// [bare](Self::bare).
+/// An entry that is valid in isolation: a verified header with the payload that it commits to, or a
+/// [bare](Self::bare) header without payload.
 ///
 /// [`Header::follows`] and [`Header::fits`] check it against its feed and its space.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,30 +7,31 @@
 //!
 //! # Rules
 //!
-//! 1. **Trunk and two branches.** A replica retains the *trunk*, which runs from the root as long
-//!    as there is one child; at the first entry with several children, the two with the smallest
-//!    header hashes, the *heads*; and from each head its *branch*, which always continues with the
-//!    smallest child. That is at most two entries per number, each linked down to number 1. It is a
-//!    function of the tree alone, not of clocks, arrival order or senders.
+//! 1. **Trunk and two branches.** A replica retains the *trunk*, which runs from the root up to the
+//!    first entry with several children. Of those children it retains the two with the smallest
+//!    header hashes, the *heads*. From each head it retains a *branch*, which always continues with
+//!    the child that has the smallest hash. So at most two entries per number are retained, each
+//!    with all its ancestors. The result depends only on the tree, not on clocks, arrival order or
+//!    senders.
 //! 2. **Entry by entry.** [`Branches`] computes rule 1 incrementally, in any arrival order that
 //!    puts parents before children. An entry that isn't retained can be forgotten: it never returns
 //!    while base and pins are unchanged.
 //! 3. **Bases.** An owner may pin a checkpoint of the feed, its *base*. Rule 1 then applies to the
 //!    subtree rooted at the base, and all other entries at or below its number are refused. So a
 //!    fork below a base changes nothing.
-//! 4. **Pins.** A removal of the author pins tips. Hashes then decide nothing: exactly the
-//!    [`Chains`] leading to the pinned tips are retained. A pin that isn't a descendant of the base
-//!    counts as the base.
-//! 5. **Evidence** of a fork is independent of retention. It is the lowest number for which two
-//!    authentic headers were seen, and the two smallest hashes there. Every authentic header
-//!    contributes, even below a base or from a removed author, and no base or pin clears it. A
-//!    chain never yields evidence, so an honest author is never accused. A replica that evicts or
-//!    refuses an entry because of a fork has evidence at or below its number, so no replica need
-//!    wait for that entry ([`Evidence::excuses`]).
+//! 4. **Pins.** Removing the author from the space pins tips of the feed. Rule 1 then doesn't
+//!    apply: exactly the [`Chains`] leading to the pinned tips are retained. A pin that isn't a
+//!    descendant of the base is treated as a pin of the base.
+//! 5. **Evidence** of a fork is independent of retention. It consists of the lowest number for
+//!    which two authentic headers were seen, and the two smallest hashes with that number. Every
+//!    authentic header contributes, even below a base or from a removed author, and no base or pin
+//!    clears the evidence. An unforked feed never yields evidence, so an honest author is never
+//!    accused. A replica that evicts or refuses an entry because of a fork has evidence at or below
+//!    that entry's number, so no replica has to wait for the entry ([`Evidence::excuses`]).
 //!
-//! Retaining the two smallest hashes at *each number* wouldn't work. Since links are followed, a
-//! smaller child that arrives late evicts a grandchild that had already displaced another entry,
-//! and the result depends on order.
+//! Retaining the two smallest hashes at *each number* wouldn't work. Evicting an entry also evicts
+//! its descendants, which may already have displaced other entries. The result would then depend on
+//! arrival order.
 //!
 //! # Order independence
 //!
@@ -106,9 +107,9 @@ pub use self::{
 /// The in-memory structure of a feed and its fork evidence: about 300 bytes, plus 40 per pinned
 /// tip. The entries are stored elsewhere ([`Kept`]).
 ///
-/// This type only decides. In one batch with each decision, the caller must store the entry that
-/// [`insert`](Self::insert) placed, drop the evicted entries, and store the two headers of any new
-/// [`evidence`](Self::evidence).
+/// This type makes decisions and does no I/O. The caller must persist each decision in one batch:
+/// store the entry that [`insert`](Self::insert) accepted, drop the evicted entries, and store the
+/// two headers of any new [`evidence`](Self::evidence).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Feed {
     shape: Shape,
@@ -170,8 +171,9 @@ impl Feed {
         is_news
     }
 
-    /// Returns how an entry would be placed, with at most one lookup. The signature need not be
-    /// verified yet, but the number must be one more than the parent's.
+    /// Returns the outcome that inserting an entry would have, with at most one lookup. The
+    /// signature need not be verified yet, but the entry's number must be one more than its
+    /// parent's.
     pub fn judge(&self, node: &Node, kept: &impl Kept) -> Placed {
         match &self.shape {
             Shape::Open(branches) => branches.judge(node, kept),
@@ -179,17 +181,19 @@ impl Feed {
         }
     }
 
-    /// Inserts the entry of an authentic header and returns its placement. Lowers the evidence if
-    /// another header with that number is retained. See [`Branches`] for the lookups.
+    /// Inserts an entry whose header is authentic, and returns the outcome. Updates the fork
+    /// evidence if another header with the same number is retained. See [`Branches`] for the number
+    /// of lookups.
     ///
     /// # Panics
-    /// `kept` is missing an entry that was placed and not evicted.
+    /// If `kept` is missing an entry that was inserted and not evicted.
     pub fn insert(&mut self, node: Node, kept: &impl Kept) -> Placed {
         let placed = match &mut self.shape {
             Shape::Open(branches) => branches.insert(node, kept),
             Shape::Pinned(chains) => chains.judge(&node, kept),
         };
-        // An appended entry is alone at its number, or above a known fork.
+        // An appended entry yields no new evidence: no other entry has its number, or a lower fork
+        // is already known.
         if !matches!(placed, Placed::Appended | Placed::Held) {
             self.witness(&node, kept);
         }
@@ -216,7 +220,8 @@ impl Feed {
         let Shape::Open(branches) = &mut self.shape else { return Rebased::Behind };
         let rebased = branches.rebase(base, kept);
         if rebased == Rebased::Unknown {
-            // The dropped entries were on another branch; this evidence excuses their citations.
+            // The dropped entries were on another branch. With this evidence, entries that cite
+            // them don't wait for them.
             for node in kept.at(base.number) {
                 if let Some(evidence) = Evidence::of(base, node.tip()) {
                     self.note(evidence);
@@ -232,8 +237,8 @@ impl Feed {
     /// Costs one lookup per entry of the longest branch above the base, and as many again per pin.
     ///
     /// # Errors
-    /// The highest entry of a pinned chain that is missing from `all`, which the caller should
-    /// request. Nothing changed, and the removal doesn't count yet.
+    /// Returns the highest entry of a pinned chain that is missing from `all`, which the caller
+    /// should request. The feed is unchanged, and the removal doesn't apply yet.
     pub fn pin(&mut self, base: Tip, pins: &[Tip], all: &impl Kept) -> Result<Vec<Node>, Tip> {
         let top = self.tips().into_iter().map(|tip| tip.number).max().unwrap_or(0);
         let followed = Chains::follow(base, pins, top, all)?;
@@ -244,9 +249,9 @@ impl Feed {
         Ok(followed.evicted)
     }
 
-    /// Reopens a feed whose author has no more removals in force, and returns the evicted entries,
-    /// lowest first. `all` holds the retained entries and possibly previously evicted ones, closed
-    /// under parents down to the base. See [`Branches::gather`] for the cost.
+    /// Reopens a feed to which no removal applies any more, and returns the evicted entries, lowest
+    /// first. `all` holds the retained entries and possibly previously evicted ones, each with all
+    /// its ancestors down to the base. See [`Branches::gather`] for the cost.
     pub fn open(&mut self, base: Tip, all: &impl Kept) -> Vec<Node> {
         let (branches, evicted) = Branches::gather(base, all);
         if let Some([a, b]) = branches.fork() {

@@ -1,22 +1,27 @@
-//! Frontiers: the entries of other feeds that an entry cites, and when a citation is settled.
+//! Frontiers: the entries of other feeds that an entry cites, and when a cited entry no longer has
+//! to be waited for.
 //!
 //! A frontier is a *delta*: the entries that an author has received since its previous entry. An
 //! entry's causal context is the union of the frontiers down its feed, and all their dependencies.
 //!
-//! 1. **Citing.** An entry cites the tips of each feed that its operations name. It also cites up
-//!    to [`MAX_LAZY`] tips of other feeds that advanced since they were last cited, longest waiting
-//!    first, and each feed at most once per [`LAZY`]. A forked feed is cited with both tips.
-//! 2. **Settled.** A citation of entry `h`, number `n` of feed `f`, is settled if `h` is held, or
-//!    if the evidence of `f` is at or below `n`: then `h` may have been evicted everywhere, and no
-//!    replica need wait for it ([`Evidence::excuses`]). It is also settled if `f` will retain no
-//!    more entries: it is void, surplus, or pinned below `h`. For a feed with no retained entries,
-//!    the sender first sends its first header, the *credential*, which shows its authority.
+//! 1. **Citing.** An entry cites the tips of each feed that its operations refer to. It also cites
+//!    up to [`MAX_LAZY`] tips of other feeds that advanced since they were last cited. Those that
+//!    have waited longest come first, and each is cited at most once per [`LAZY`]. For a forked
+//!    feed, both tips are cited.
+//! 2. **Settled.** A citation is *settled* once a replica need not wait for the cited entry. Let
+//!    that be entry `h`, with number `n` in feed `f`. The citation is settled if `h` is stored. It
+//!    is settled if `f` has fork evidence at or below `n`, since every replica may then have
+//!    evicted `h` ([`Evidence::excuses`]). It is also settled if `f` will retain no more entries:
+//!    `f` is void, exceeds its author's feed limit, or is pinned below `h`. For a feed with no
+//!    retained entries, the sender first sends the feed's first header, the *credential*, which
+//!    shows its authority.
 //! 3. **Waiting.** An entry isn't ingested until all its citations are settled.
 //!
 //! Invariant: an entry that one honest replica ingested can be ingested by any other that has the
-//! first one's entries and evidence. Evidence is signed and only decreases, so a sender's claim
-//! settles nothing, and a settled citation stays settled. A cited entry that still arrives later is
-//! harmless: state is a function of the set of entries, never of their order.
+//! first one's entries and evidence. Evidence is signed, so a sender can't settle a citation by
+//! merely claiming a fork. Its number only decreases, so a settled citation stays settled. A cited
+//! entry that still arrives later is harmless: state is a function of the set of entries, never of
+//! their order.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,19 +36,20 @@ use super::{
     id::{EntryId, FeedId},
 };
 
-/// Maximum number of citations of feeds that the entry's operations don't name.
+/// Maximum number of citations of feeds that the entry's operations don't refer to.
 pub const MAX_LAZY: usize = 8;
 
-/// Minimum interval between citations of a feed, unless operations name it.
+/// Minimum interval between citations of a feed, unless operations refer to that feed.
 pub const LAZY: Duration = Duration::from_secs(1);
 
-/// Whether a citation is settled (rule 2). `evidence` is that of the cited feed.
+/// Whether the cited entry need not be waited for (rule 2). `evidence` is the cited feed's fork
+/// evidence.
 #[must_use]
 pub fn is_settled(cited: &EntryId, is_held: bool, evidence: Option<Evidence>) -> bool {
     is_held || evidence.is_some_and(|evidence| evidence.excuses(cited.number))
 }
 
-/// Returns the first unsettled citation of a frontier, which its entry waits for.
+/// Returns the first entry of a frontier that the citing entry must still wait for.
 pub fn missing(
     frontier: &[EntryId],
     is_held: impl Fn(&EntryId) -> bool,
@@ -56,7 +62,8 @@ pub fn missing(
 /// The feeds that an author has yet to cite (rule 1). About 100 bytes per feed that ever advanced.
 #[derive(Clone, Debug, Default)]
 pub struct CitationQueue {
-    /// Feeds that advanced since they were cited, ordered by when they first did.
+    /// Feeds with new entries since they were last cited, ordered by the arrival of the first new
+    /// entry.
     uncited: BTreeSet<(Time, FeedId)>,
     since: BTreeMap<FeedId, Time>,
     cited: BTreeMap<FeedId, Time>,
@@ -71,11 +78,11 @@ impl CitationQueue {
         }
     }
 
-    /// Chooses the feeds for a new entry to cite: the `named` ones as given, then others while
-    /// there is capacity. `tips` returns a feed's number of tips, and `cited` is the number of
-    /// entries already cited.
+    /// Chooses the feeds for a new entry to cite: all of `named`, then other feeds while there is
+    /// room. `tips` returns a feed's number of tips, and `cited` is the number of entries already
+    /// cited.
     ///
-    /// Recently cited feeds are skipped one by one, so this is cheap while they are few.
+    /// The cost is linear in the number of recently cited feeds, which are skipped one by one.
     pub fn choose(
         &self,
         now: Time,

@@ -77,8 +77,8 @@ impl FeedId {
         Self { author, incarnation: now.as_millis() << 16 | random as u64 }
     }
 
-    /// The hash that spreads feeds evenly: BLAKE3, context `aether 2026-11 feed id v1`, of the 40
-    /// bytes.
+    /// Returns a uniformly distributed hash of the id: BLAKE3, context `aether 2026-11 feed id v1`,
+    /// of its 40 bytes.
     pub fn digest(&self) -> Hash {
         let mut writer = Writer::with_capacity(Self::LEN);
         self.write(&mut writer);
@@ -111,12 +111,13 @@ impl EntryId {
     /// Length in bytes.
     pub const LEN: usize = FeedId::LEN + 8 + Hash::LEN;
 
-    /// Returns the tag that distinguishes the entry from others with its number.
+    /// Returns the short hash that distinguishes this entry from others with the same number.
     pub fn tag(&self) -> Tag {
         Tag::of(&self.hash)
     }
 
-    /// Returns the dot of one of its operations; `index` counts through the entry from 0.
+    /// Returns the id (dot) of one of the entry's operations. `index` is the operation's zero-based
+    /// index in the whole entry.
     pub fn dot(&self, index: u32) -> Dot {
         Dot { feed: self.feed, number: self.number, tag: self.tag(), index }
     }
@@ -136,10 +137,11 @@ impl EntryId {
 }
 
 /// The first 8 bytes of a header's hash. It distinguishes entries with the same number in a forked
-/// feed, where 32 bytes would be too many.
+/// feed, where the full hash would take too much space.
 ///
-/// A collision costs 2³² hashes and is of use only to the author, who alone can create two headers
-/// with one number. A reference then means both entries, on all replicas.
+/// Finding a collision takes about 2³² hashes. Only the author could exploit one, since nobody else
+/// can sign two headers with the same number. A reference to a colliding tag means both entries, on
+/// all replicas.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tag([u8; 8]);
 
@@ -220,7 +222,7 @@ impl Position {
         self.0
     }
 
-    /// Returns the next position. No replica can exhaust them.
+    /// Returns the next position. Overflow is impossible in practice.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))

@@ -10,12 +10,13 @@
 //!
 //! # Definition
 //!
-//! Take a set of effective entries, closed under ancestors in each feed. An operation *follows*
-//! another if it has the same feed, collection and key, the other's entry is its own entry or an
-//! ancestor, and it comes later by number and index.
+//! Take a set of effective entries that contains each entry's ancestors. Operation A *follows*
+//! operation B if both have the same feed, collection and key, and B comes earlier in A's entry or
+//! is in an ancestor of A's entry.
 //!
-//! 1. A value written by a put or count is **live** iff no operation of an effective entry, on the
-//!    same collection and key, references its dot or follows it.
+//! 1. A value written by a put or count is **live** unless an operation of an effective entry, on
+//!    the same collection and key, references the value's dot or follows the operation that wrote
+//!    it.
 //! 2. The state consists of the live values with their entries, indices and times.
 //! 3. A **read** of a key resolves its live values with a [`Rule`].
 //!
@@ -34,14 +35,15 @@
 //!
 //! - An operation that follows a value is on the same feed and branch, so it is applied later and
 //!   deletes the value.
-//! - An operation that references a dot is either applied later and deletes it, or earlier and
-//!   leaves a row that suppresses the value on arrival. The dot's entry then deletes those rows.
+//! - An operation that references a dot may be applied after the value, and then deletes it. If it
+//!   is applied first, it leaves a row that suppresses the value on arrival. Applying the dot's
+//!   entry then deletes such rows.
 //!
 //! After each entry, the stored values therefore match the definition. When an entry *stops* being
 //! effective, the collections that it changed are rebuilt ([`clear`]) from the effective entries,
 //! because a value that it removed may be live again and removed values aren't tracked. Until then,
-//! that entry's values are hidden. Rows of absent dots are the only state besides live values, and
-//! only excused citations or Byzantine authors leave one for long.
+//! that entry's values are hidden. Rows of absent dots are the only state besides live values. Such
+//! a row persists only if a cited entry never arrives or the author is Byzantine.
 //!
 //! An operation that can't be decoded or doesn't match its collection's kind has no effect on any
 //! replica. It doesn't invalidate its entry.
@@ -63,11 +65,11 @@
 //! | | | | hash of the key (32) |
 //! | the row's value | the live values | the value's location | nothing |
 //!
-//! Each key has one row, so reading it is one lookup, which an engine with filters usually answers
-//! without disk I/O if the key is absent. The row refers to an entry by its position in the intake
-//! order, and to a value over 16 bytes by its offset in the entry's stored payload, so the value is
-//! written only once. Positions and feed numbers are local to a replica. Rows of absent dots
-//! contain full feed ids, since those feeds may not exist: a Byzantine author referencing
+//! Each key has one row, so reading it is one lookup. If the key is absent, an engine with Bloom
+//! filters usually needs no disk I/O. The row refers to an entry by its position in ingestion
+//! order. It refers to a value over 16 bytes by its offset in the entry's stored payload, so the
+//! value is written only once. Positions and feed numbers are local to a replica. Rows of absent
+//! dots contain full feed ids, since those feeds may not exist. A Byzantine author that references
 //! nonexistent dots causes at most 110 bytes of rows per 21 bytes written. Nothing is held in
 //! memory; all rows are stored in [`Rows`](crate::proto::rows).
 //!

@@ -11,7 +11,8 @@
 //!    collection, become durable atomically, and steps become durable in order. Nothing that
 //!    depends on a step is acknowledged before that.
 //! 3. **Order.** Rows are sorted lexicographically by key, a prefix before its extensions.
-//! 4. **Namespaces.** The first byte of a key identifies its owner, so all can share one store:
+//! 4. **Namespaces.** The first byte of a key identifies the module that owns the row, so all
+//!    modules can share one store:
 //!
 //! | first byte | owner |
 //! |---|---|
@@ -29,7 +30,7 @@ pub use self::overlay::{Changes, Overlay, ReadRecorder};
 
 /// Read access to rows.
 pub trait Base {
-    /// A read or write error. All writes since the last durable state are then void.
+    /// A read or write error. All writes since the last durable state must then be considered lost.
     type Error: Error + 'static;
 
     /// The value of a key.

@@ -24,7 +24,8 @@ pub enum Mode {
     /// Everyone may read and write. Anyone can vandalize such a space, since a removed member can
     /// return under a new key.
     Open,
-    /// Access is for the members that a group agrees on; the space has no owners.
+    /// The members of a group have access, and the group decides its own membership. The space has
+    /// no owners.
     Group(Hash),
 }
 

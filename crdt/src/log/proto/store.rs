@@ -4,14 +4,15 @@
 //! Every change updates both, so the in-memory state is a function of the rows, and
 //! [`EntryStore::open`] restores it.
 //!
-//! The store knows neither peers nor clocks, and doesn't decide what may be written: it receives
-//! valid entries whose authors may write and whose citations are settled. It decides which entries
-//! of a feed are retained (using [`Feed`]), drops evicted entries, stores evidence headers, and
-//! numbers entries in ingestion order.
+//! The store knows neither peers nor clocks, and doesn't enforce access. The caller passes only
+//! valid entries whose authors may write and whose dependencies are satisfied. The store decides
+//! which entries of a feed are retained (using [`Feed`]), drops evicted entries, stores the headers
+//! that prove forks, and numbers entries in ingestion order.
 //!
-//! Appending an entry costs its header, payload, order and feed rows and one lookup, plus
-//! [`map::apply`]. For other entries, see the costs in [`Branches`](super::feed::Branches); they
-//! also need 72 bytes of memory for each entry of the feed above the new one.
+//! Appending an entry writes its header, payload, order and feed rows, and costs one lookup plus
+//! [`map::apply`]. For entries that don't extend a tip, see the costs in
+//! [`Branches`](super::feed::Branches). Those also need 72 bytes of memory for each entry of the
+//! feed above the new one.
 
 mod catalog;
 mod discarded;
@@ -52,7 +53,7 @@ const CHUNK: usize = 256;
 /// The outcome of ingesting an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// The entry's placement in its feed.
+    /// The outcome of inserting the entry into its feed.
     pub placed: Placed,
     /// The entry's position in ingestion order, if it is retained, whether new or not.
     pub position: Option<Position>,
@@ -71,11 +72,13 @@ pub struct EntryStore<R> {
     last: Position,
     /// Collections that no longer match their entries, because some were evicted.
     stale: BTreeSet<Collection>,
-    /// Whether there are credentials.
+    /// Whether the first header of any feed without retained entries is stored.
     has_credentials: bool,
-    /// The local authors, whose dropped entries are set aside.
+    /// The local authors. If access control drops their entries, a copy is kept so that they can be
+    /// restored.
     own: BTreeSet<PublicKey>,
-    /// The owners' discards, and the progress of dropping those payloads.
+    /// The entries whose payloads an owner discarded, by feed, and the progress of deleting those
+    /// payloads.
     discarded: BTreeMap<FeedId, Discarded>,
     dropping: Option<DropScan>,
 }
@@ -87,7 +90,7 @@ impl<R: Rows> EntryStore<R> {
     /// The rows can't be read. Every method that reads or writes them passes on their errors.
     ///
     /// # Panics
-    /// The rows weren't written by an entry store. This applies to every method that reads them.
+    /// If the rows weren't written by an entry store. This applies to every method that reads them.
     pub fn open(rows: R) -> Result<Self, R::Error> {
         let mut catalog = Catalog::default();
         let (first, end) = layout::feeds();
@@ -114,7 +117,8 @@ impl<R: Rows> EntryStore<R> {
         })
     }
 
-    /// Sets the local authors, whose entries are set aside when access control drops them.
+    /// Sets the local authors. If access control drops their entries, a copy is kept so that they
+    /// can be restored.
     pub fn own(&mut self, authors: impl IntoIterator<Item = PublicKey>) {
         self.own = authors.into_iter().collect();
     }
@@ -154,18 +158,18 @@ impl<R: Rows> EntryStore<R> {
         self.last
     }
 
-    /// The evidence against a feed's author, if there is any.
+    /// Returns the proof that a feed's author forked it, if there is any.
     pub fn evidence(&self, feed: &FeedId) -> Option<Evidence> {
         self.known(feed)?.feed.evidence()
     }
 
-    /// Collections that have to be rebuilt, as entries that changed them were evicted.
+    /// Returns the collections that must be rebuilt because entries that changed them were evicted.
     pub const fn stale(&self) -> &BTreeSet<Collection> {
         &self.stale
     }
 
-    /// Rebuilds a collection from the retained entries, reading them all. This is free for a
-    /// document, which is rebuilt by the task that has it open.
+    /// Rebuilds a collection by reading all retained entries. For a document nothing is read, since
+    /// the task that has the document open rebuilds it.
     pub fn rebuild(&mut self, collection: &Collection) -> Result<(), R::Error> {
         if collection.kind() == Kind::Document {
             self.stale.remove(collection);
@@ -208,7 +212,7 @@ impl<R: Rows> EntryStore<R> {
         Ok(value.map(|value| restore(layout::read_header(&value).1)))
     }
 
-    /// Returns a retained entry. It is bare if its payload was discarded and dropped.
+    /// Returns a retained entry. It has no payload if that was discarded and deleted.
     pub fn entry(&self, local: u32, tip: Tip) -> Result<Option<Entry>, R::Error> {
         match entry(&self.rows, local, tip)? {
             None => self.bare(local, tip),
@@ -224,7 +228,7 @@ impl<R: Rows> EntryStore<R> {
         order(&self.rows, after)
     }
 
-    /// The two headers of the evidence against a feed's author, in the order of their hashes.
+    /// Returns the two headers that prove a fork of the feed, sorted by hash.
     pub fn witnesses(&self, feed: &FeedId) -> Result<Option<[Vec<u8>; 2]>, R::Error> {
         let (Some(local), Some(evidence)) = (self.local(feed), self.evidence(feed)) else {
             return Ok(None);
@@ -234,8 +238,8 @@ impl<R: Rows> EntryStore<R> {
         Ok(first.zip(self.rows.get(&layout::witness(local, &second))?).map(<[_; 2]>::from))
     }
 
-    /// Returns how an entry would be placed, or `None` if its feed is unknown. Costs at most one
-    /// lookup. The signature need not be verified yet.
+    /// Returns the outcome that inserting an entry would have, or `None` if its feed is unknown.
+    /// Costs at most one lookup. The signature need not be verified yet.
     pub fn judge(&self, header: &Header) -> Result<Option<Placed>, R::Error> {
         let Some(local) = self.local(&header.feed()) else { return Ok(None) };
         let node = node(header);
@@ -243,7 +247,7 @@ impl<R: Rows> EntryStore<R> {
         Ok(Some(self.at(local).feed.judge(&node, &kept)))
     }
 
-    /// Whether a header would change the evidence against its author. Costs at most one lookup. The
+    /// Whether a header would change its feed's fork evidence. Costs at most one lookup. The
     /// signature need not be verified yet.
     pub fn is_news(&self, header: &Header) -> Result<bool, R::Error> {
         let Some(local) = self.local(&header.feed()) else { return Ok(false) };
@@ -251,21 +255,22 @@ impl<R: Rows> EntryStore<R> {
         Ok(self.at(local).feed.clone().witness(&node(header), &kept))
     }
 
-    /// Ingests a valid entry whose citations are settled, and drops the entries that it evicts. A
-    /// discarded payload isn't stored. `authority` is the feed's authority.
+    /// Ingests a valid entry whose dependencies are satisfied, and drops the entries that it
+    /// evicts. A discarded payload isn't stored. `authority` is the feed's authority.
     pub fn take(&mut self, entry: &Entry, authority: Authority) -> Result<Taken, R::Error> {
         let stripped = self.stripped(entry);
         let entry = stripped.as_ref().unwrap_or(entry);
         let (header, node) = (entry.header(), node(entry.header()));
         if node.number > 1 && self.local(&header.feed()).is_none() {
-            // A feed gets its local number with its first entry, and no sooner.
+            // Don't assign a local number to a feed until its first entry arrives.
             let (placed, gone) = (Placed::Gap, Vec::new());
             return Ok(Taken { placed, position: None, is_forked_anew: false, gone });
         }
         let local = self.register_feed(header.feed(), authority);
         let level = self.nodes(local, node.number, node.number)?;
         let reach = match self.at(local).feed.judge(&node, &level) {
-            // Only an entry that displaces another evicts entries, all of them above it.
+            // Evictions occur only if the entry displaces another, and may then reach up to the
+            // feed's tip.
             Placed::Lowered { .. } | Placed::Replaced { .. } => u64::MAX,
             _ => node.number,
         };
@@ -275,7 +280,8 @@ impl<R: Rows> EntryStore<R> {
         let placed = known.feed.insert(node, &kept);
         let evidence = known.feed.evidence();
         let is_forked_anew = evidence != before;
-        // If the branch that counts for documents is the same, they stay as they are.
+        // Documents use one branch of a forked feed, and need a rebuild only if that choice
+        // changes.
         let is_recounted = documents::fork(&known.feed) != fork;
         if is_forked_anew {
             self.store_witnesses(local, before, &[header])?;
@@ -414,8 +420,8 @@ impl<R: Rows> EntryStore<R> {
         Ok(gone)
     }
 
-    /// Stores the headers of the current evidence and drops those of the previous evidence. Each
-    /// must be in `headers`, or already stored as an entry or a witness.
+    /// Stores the headers of the current fork evidence and drops those of the previous evidence.
+    /// Each must be in `headers`, or already stored as an entry or as evidence.
     fn store_witnesses(
         &mut self,
         local: u32,
@@ -497,8 +503,8 @@ fn payload<B: Base>(rows: &B, at: Position, header: &Header) -> Result<Option<Ve
     pages::part(rows, at, 0..len)
 }
 
-/// Whether a row is written once, after all others of its kind. With an engine that merges its
-/// files, such rows should be stored separately so that they need no merging.
+/// Whether a row is append-only: written once, with a key after all others of its kind. An LSM
+/// engine should store such rows separately, so that they need no compaction.
 pub fn is_appended(row: &[u8]) -> bool {
     row.first() == Some(&layout::PAYLOADS)
 }
@@ -560,7 +566,7 @@ fn restore(bytes: &[u8]) -> Checked<Header> {
     Header::restore(bytes).expect("rows written by this store are well-formed")
 }
 
-/// Whether another entry of the same number has the same tag, so that a dot means both.
+/// Whether another entry with the same number has the same tag, so that a dot would refer to both.
 fn has_tag_collision(id: &EntryId, level: &Nodes) -> bool {
     level.iter().any(|node| node.hash != id.hash && Tag::of(&node.hash) == id.tag())
 }

@@ -14,10 +14,11 @@
 //!    honest authors beyond what other replicas admit.
 //! 2. **Validity.** Times increase strictly along a feed. Validity requires nothing more.
 //! 3. **Admission.** A replica doesn't *yet* accept an entry that is more than [`DOOR`] ahead of
-//!    its wall clock. Honest nodes' clocks differ, so this is nobody's fault, and the entry is
-//!    accepted once it is due.
-//! 4. **A clock that was set back.** An author whose last time isn't due by its own clock continues
-//!    in a new feed, whose times start from that clock. Entries that aren't due are never cited.
+//!    its wall clock. Honest nodes' clocks differ, so this isn't a protocol violation. The entry is
+//!    accepted once it is within that limit, and is then called *due*.
+//! 4. **A clock that was set back.** If an author's last timestamp isn't due by its own clock, the
+//!    author continues in a new feed, whose timestamps start from that clock. Entries that aren't
+//!    due are never cited.
 //!
 //! Invariant: an entry written while its author's wall clock is correct is never refused by rule 3,
 //! whatever the author wrote before and whatever others did. Times prove nothing: a Byzantine
@@ -27,10 +28,11 @@ use std::{fmt, time::Duration};
 
 use aether_core::Time;
 
-/// How far ahead of its wall clock an author follows the times of cited entries.
+/// How far the timestamps of cited entries may push a new entry's timestamp ahead of the author's
+/// wall clock.
 pub const MAX_LEAD: Duration = Duration::from_secs(5 * 60);
 
-/// How far ahead of its wall clock a replica accepts an entry.
+/// How far an entry's timestamp may be ahead of a replica's wall clock and still be accepted.
 pub const DOOR: Duration = Duration::from_secs(10 * 60);
 
 /// Milliseconds since the Unix epoch by a node's own clock. Only 48 bits can be encoded, so later
@@ -88,7 +90,7 @@ impl Hybrid {
         self.0
     }
 
-    /// The first time of a millisecond.
+    /// Returns the earliest timestamp in this millisecond.
     pub const fn from_wall(wall: Wall) -> Self {
         Self(wall.0 << 16)
     }
@@ -98,8 +100,9 @@ impl Hybrid {
         Wall(self.0 >> 16)
     }
 
-    /// Whether the time came from its author's wall clock, rather than from a later time that the
-    /// entry follows. This is reliable for an honest author, unless [`MAX_LEAD`] capped the time.
+    /// Whether the timestamp came from its author's wall clock, rather than from the later
+    /// timestamp of a parent or cited entry. This is reliable for an honest author, unless
+    /// [`MAX_LEAD`] capped the timestamp.
     pub const fn is_by_wall(self) -> bool {
         self.0 & 0xffff == 0
     }
@@ -211,7 +214,8 @@ mod tests {
             let next = Hybrid::next(wall, last, cited.map(Hybrid)).unwrap();
             prop_assert!(next >= Hybrid::from_wall(wall));
             prop_assert!(last.is_none_or(|last| next > last));
-            // An author that isn't already ahead is admitted by replicas with the same clock.
+            // Unless the author's last timestamp was already ahead, replicas with the same clock
+            // accept the new one.
             if last.is_none_or(|last| last < Hybrid::from_wall(wall)) {
                 prop_assert!(next.is_due(wall));
             }

@@ -3,10 +3,11 @@
 //! # The join
 //!
 //! An answer contains a key's live elements and the responder's causal context: per feed, the
-//! number up to which it holds all entries. An element is live in the join unless another answer
-//! omits it although its context covers the element's entry, which means that responder holds the
-//! removal. The join thus equals the state of one replica with all responders' entries (Bieniusa et
-//! al., arXiv 1210.3368; Almeida et al., delta state CRDTs with causal contexts, arXiv 1603.01529).
+//! number up to which it holds all entries. If an answer's context covers an element's entry but
+//! the answer omits the element, that responder has seen it removed. All other elements are live in
+//! the join. The join thus equals the state of one replica with all responders' entries (Bieniusa
+//! et al., arXiv 1210.3368; Almeida et al., delta state CRDTs with causal contexts, arXiv
+//! 1603.01529).
 //!
 //! This is exact except for forked feeds. A number doesn't identify the branch, so an element of
 //! one branch may be missed until the replicas have run anti-entropy.
@@ -19,7 +20,8 @@ pub use crate::replication::proto::partition::Context;
 /// One owner's answer to a read of a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
-    /// The causal context. Read before the elements, so it covers no more than they reflect.
+    /// The causal context. It is read before the elements, so the elements reflect every entry that
+    /// it covers.
     pub context: Context,
     /// The key's live elements.
     pub elements: Vec<Element>,

@@ -1,7 +1,7 @@
 //! Gathering responses: querying nodes in order of preference until enough have responded.
 //!
-//! Each operation has its own gather. A write needs one response, from its coordinator; a read
-//! needs as many owners as its level requires.
+//! Each operation has its own instance of this state machine. A write needs one response, from its
+//! coordinator; a read needs as many owners as its level requires.
 //!
 //! # Rules
 //!

@@ -78,7 +78,8 @@ pub enum MapRequest {
         /// The sender's [view](super::Placement::view).
         #[n(1)]
         view: ByteArray<32>,
-        /// The sender's rows, ascending, in [`write_rows`] chunks of at most 256.
+        /// The sender's per-feed summaries (rows), ascending, in [`write_rows`] chunks of at most
+        /// 256.
         #[n(2)]
         rows: Vec<ByteVec>,
     },
@@ -318,7 +319,8 @@ impl MapResponse {
         for (key, elements) in keys {
             read.push((key.to_vec(), read_elements(elements).ok()?));
         }
-        // A scan resumes from the last key, so it only terminates if there is one.
+        // A scan resumes after the last key, so an empty page with `more` set would make it loop
+        // forever.
         let is_sound =
             read.is_sorted_by(|(one, _), (next, _)| one < next) && (!*more || !read.is_empty());
         let page = Page { context: read_context(context).ok()?, keys: read, more: *more };

@@ -39,8 +39,9 @@ pub struct Partitioning {
 
 impl Partitioning {
     /// Creates a partitioning with 1 to 1,024 partitions of 1 to 16 owners each. Partitions are the
-    /// unit of rebalancing, so choose somewhat over ten times the most members you expect. Each
-    /// costs its owners a space: about 10 KiB of memory and one hello per peer every 30 seconds.
+    /// unit of rebalancing, so choose a bit more than ten times the largest expected number of
+    /// members. Each partition is a space, which costs each owner about 10 KiB of memory and one
+    /// sync message per peer every 30 seconds.
     ///
     /// # Errors
     /// A count is out of range.
@@ -288,8 +289,8 @@ impl Placement {
 /// A consistency level: the number of owners that must respond for an operation to succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// One owner or, for a write whose owners are unreachable, the local node. Sloppy, and never
-    /// waits for further nodes.
+    /// One owner. If no owner is reachable, the local node stores a write instead (a sloppy
+    /// quorum). Never waits for further nodes.
     One,
     /// More than half of the owners.
     Quorum,

@@ -2,11 +2,11 @@
 //!
 //! # Rules
 //!
-//! 1. **Owned.** A node opens each partition that it owns and *fetches* it: it compares with all
-//!    other members until each is unreachable, or has confirmed that it has no copy or nothing that
-//!    is missing here. A quorum of the owners, counting this node, must have confirmed. The copy is
-//!    then *complete* (`is_whole`) for as long as it is owned. Only complete copies count in reads
-//!    above level one, and only their owners coordinate writes.
+//! 1. **Owned.** A node opens each partition that it owns and *fetches* it. It compares its copy
+//!    with all other members until each is unreachable, or has confirmed that it has no copy or no
+//!    entries that this node lacks. A quorum of the owners, counting this node, must have
+//!    confirmed. The copy is then *complete* (`is_whole`) for as long as it is owned. Only complete
+//!    copies count in reads above level `One`, and only their owners coordinate writes.
 //! 2. **Not owned.** Any other copy is *handed off* (`parting`). It was either owned earlier or
 //!    holds a hint, a write accepted because no owner was reachable. It is compared with all owners
 //!    until each has confirmed that it owns the partition and holds everything in the copy.
@@ -22,13 +22,14 @@
 //! partition, and only drops its own copy under rules 2 and 3. A node that drops a copy thus leaves
 //! its contents in the custody of all owners: as many as there are replicas, or all members.
 //!
-//! The owners may drop their copies later, but not in a cycle. Suppose several nodes dropped their
-//! copies of an entry, and consider the last to start its handoff, at time s. Each of its owners
-//! confirmed the entry after s, while owning the partition. If one of them also dropped its copy,
-//! it started its handoff before s and didn't own the partition from then until the drop. Its
-//! confirmation would then have come after the drop, when it no longer held the copy. So none of
-//! them did, and all owners of the last handoff hold the entry. It doesn't matter that nodes learn
-//! of membership changes (rule 4) at different times: the lists of two nodes are never compared.
+//! The owners may drop their copies later, but handoffs can't form a cycle that loses an entry.
+//! Suppose several nodes dropped their copies of an entry, and consider the last to start its
+//! handoff, at time s. Each owner that it handed off to confirmed the entry after s, while owning
+//! the partition. If one of them also dropped its copy, that owner started its handoff before s and
+//! didn't own the partition from then until the drop. Its confirmation would then have come after
+//! the drop, when it no longer held the copy. So none of them did, and all owners of the last
+//! handoff hold the entry. It doesn't matter that nodes learn of membership changes (rule 4) at
+//! different times: the argument never compares the member lists of two nodes.
 //!
 //! Disk loss and Byzantine members are not covered: members trust each other.
 
@@ -70,7 +71,8 @@ impl Default for Config {
 pub struct Comparison {
     /// Whether the member has the same member list.
     pub same_view: bool,
-    /// Whether the member owned the partition, by its own list, before and after comparing.
+    /// Whether the member owned the partition both before and after comparing, according to its own
+    /// member list.
     pub owns: bool,
     /// Whether the member has a copy.
     pub has_copy: bool,
@@ -87,7 +89,7 @@ pub struct Comparison {
 pub enum Input {
     /// The membership as currently known to this node.
     View(Box<Placement>),
-    /// A copy was opened: on request, from an earlier run, or for a hint.
+    /// A copy was opened: on request, because an earlier run stored it, or to store a hinted write.
     Opened {
         /// The partition.
         partition: u16,

@@ -4,15 +4,16 @@
 //!
 //! 1. **Ingestion.** An entry is accepted if it is valid, its author may write, its parent is
 //!    retained, its citations are [settled](crate::proto::frontier) and its time is
-//!    [due](crate::proto::time). Otherwise it is rejected *for now*, without blame, and forgotten:
-//!    a peer that has it offers it again. An invalid entry is the sender's fault, and closes the
-//!    session.
+//!    [due](crate::proto::time). A valid entry that fails these checks is rejected *for now* and
+//!    forgotten. The sender isn't penalized, and any peer that has the entry offers it again. An
+//!    invalid entry is a protocol violation, and closes the session.
 //! 2. **Writing.** A local entry extends the local feed, which started with this incarnation of the
 //!    data folder. Nothing signed is sent before it is synced, so a crash can't make an author
-//!    fork. If a peer shows more of the local feed than is stored, the disk is an old copy, and the
-//!    next entry starts a new feed. A row suffices as proof until the first write since the replica
-//!    was opened. After that only an entry does, since an old copy would have forked by then. So a
-//!    Byzantine peer costs an author one feed per startup.
+//!    fork. If a peer has more of the local feed than this node, the local disk is an old copy, and
+//!    the next entry starts a new feed. Until the first write after opening the replica, the peer's
+//!    row (its summary of the feed) is accepted as proof. After that a signed entry is required,
+//!    since an old copy would already have forked. So a Byzantine peer can force at most one new
+//!    feed per startup.
 //! 3. **Sync before send.** Sent entries, rows, digests and acknowledgements cover only synced
 //!    data.
 //! 4. **Push local entries, compare the rest.** A local entry is pushed at once to every peer that
@@ -22,11 +23,12 @@
 //!    per hop.
 //! 5. **Comparing.** A [hello](super::sync) requests the peer's digest. If the digests differ, both
 //!    sides exchange rows and send the missing entries in ingestion order. An idle session does
-//!    this every 30 to 45 seconds, so a loss in transit only costs time. It can also be
-//!    [requested](Input::Compare) immediately.
-//! 6. **Rejections.** When an entry is rejected, the sender stops sending its feed, whose later
-//!    entries would have no parent, and compares again a second or two later. Other feeds continue,
-//!    so a Byzantine author's entries may be rejected for long without blocking anything else.
+//!    this every 30 to 45 seconds, so anything lost in transit is only delayed. A comparison can
+//!    also be [requested](Input::Compare) immediately.
+//! 6. **Rejections.** When an entry is rejected, the sender stops sending that feed, since its
+//!    later entries would have no parent. It compares again a second or two later. Other feeds
+//!    continue, so a Byzantine author's entries can be rejected indefinitely without blocking
+//!    anything else.
 //! 7. **Branch rate limit.** A peer may replace a branch of one feed 16 times a minute, across all
 //!    its sessions. An honest peer retains two branches of any feed, and needs two replacements.
 //! 8. **Rebuilding.** Collections changed by an evicted entry are rebuilt from the retained
@@ -40,27 +42,29 @@
 //!     this node's highest-ranking grant. Access changes use an owner's key, if this node has one.
 //!     A revoked feed is no longer written, and a member with a new grant starts a new feed.
 //! 11. **Read access.** In a space with restricted reading, a peer without a role is sent no
-//!     entries or evidence, and rows only for feeds that it named first. Entries that it sends are
-//!     accepted like any others, since they are self-authenticating.
-//! 12. **Two authorities.** If first headers of one feed state different authorities, which only a
-//!     Byzantine author signs, the feed belongs to the one that ranks [before] the other.
-//! 13. **Pinned chains** that aren't retained, because smaller hashes evicted them or another
-//!     removal cut them, are requested from the pin down. Each entry is identified by its child, so
-//!     a peer can only stage entries that the removal pins. Once the chain reaches a retained
-//!     entry, it is retained too and the removal counts.
-//! 14. **Set aside.** Local entries that access control drops are set aside, and restored if the
-//!     decision is reversed: the member who removed their author may be removed in turn, and then
-//!     no other replica may have them.
+//!     entries or evidence. It is sent rows only for feeds that it has mentioned itself. Entries
+//!     that it sends are accepted like any others, since they are self-authenticating.
+//! 12. **Two authorities.** A Byzantine author may sign several first headers for one feed that
+//!     state different authorities. The feed then uses the authority that ranks [before] the other.
+//! 13. **Pinned chains** may be missing, because branches with smaller hashes evicted them or
+//!     another removal truncated them. They are requested from the pinned entry backwards. Each
+//!     entry gives its parent's hash, so a peer can only stage entries that the removal pins. Once
+//!     the chain reaches a retained entry, the whole chain is retained and the removal takes
+//!     effect.
+//! 14. **Set aside.** If access control drops local entries, a copy is kept, and restored if the
+//!     decision is reversed. That happens if the member who removed their author is removed in
+//!     turn, and by then no other replica may have a copy.
 //! 15. **Discarded payloads** are [checked](crate::proto::compact) and then dropped incrementally.
-//!     A payload that is live here stays, since the entries that supersede it may be in transit:
-//!     until this replica has caught up with a peer that knows of the discard, or for ten minutes.
-//!     Such entries are sent without payloads, after all entries of owners' own feeds that the peer
-//!     is missing, which list the discards. From a peer that doesn't know of the discard they are
-//!     accepted as sent, but their payloads aren't stored.
-//! 16. **Clocks.** A local feed ends if its last timestamp isn't due by the local clock, which must
-//!     have been ahead, since no peer would accept further entries. An entry is sent only if it is
-//!     due by the local clock and by the peer's, which the peer reports when it rejects an early
-//!     entry.
+//!     A payload that is still live on this replica is kept, since the entries that supersede it
+//!     may be in transit. It is kept until this replica has caught up with a peer that knows of the
+//!     discard, or for ten minutes. Discarded entries are sent without payloads. Owners' own feeds
+//!     list the discards, so the peer is first sent any of their entries that it lacks. If a peer
+//!     that doesn't know of the discard sends such an entry with its payload, the entry is accepted
+//!     but the payload isn't stored.
+//! 16. **Clocks.** If the local feed's last timestamp is too far ahead of the local clock, that
+//!     clock must have been set back. The feed then ends, since no peer would accept further
+//!     entries. An entry is sent only if its timestamp is acceptable by both the local clock and
+//!     the peer's. A peer reports its clock when it rejects an entry as too early.
 //! 17. **Warnings.** Users are warned of clock skew beyond what peers tolerate, and of an entry
 //!     with this node's key that it didn't write, which means that another node has the key.
 //!
@@ -138,11 +142,11 @@ struct Batch {
     acks: Vec<(SessionId, u64)>,
     /// Whether the batch has entries of other authors.
     foreign: bool,
-    /// Feeds that changed, and those whose evidence did.
+    /// The feeds that changed, and the feeds whose fork evidence changed.
     feeds: BTreeSet<FeedId>,
     forked: BTreeSet<FeedId>,
-    /// Whether collections changed beyond the per-entry notifications, and whether discarded
-    /// payloads were dropped.
+    /// Whether collections changed in ways that the per-entry notifications don't report, and
+    /// whether discarded payloads were dropped.
     is_rebuilt: bool,
     is_dropped: bool,
     /// The rows of the changed feeds, as of this generation.
@@ -191,11 +195,11 @@ pub struct Replica<B: Base> {
     incarnations: Incarnations,
     /// The pins last applied to the feeds of removed authors.
     pinned: BTreeMap<FeedId, Pinned>,
-    /// Pinned entries whose chains aren't retained.
+    /// Entries that a removal pins, but that are still missing along with some of their ancestors.
     awaited: BTreeSet<EntryId>,
     /// The next entry expected for each of those chains.
     staging: BTreeMap<EntryId, ChainFetch>,
-    /// Unverified credentials that peers sent for feeds that no replica retains.
+    /// Unverified first headers that peers sent for feeds that no replica retains.
     credentials: BTreeMap<FeedId, Header>,
     /// The signer for this node's writes.
     own: Signer,
@@ -212,7 +216,7 @@ pub struct Replica<B: Base> {
     started_at: Option<Wall>,
     latest: Option<Hybrid>,
     warnings: Warnings,
-    /// The synced state: the row of each feed, and the last position.
+    /// The state synced to disk: the summary row of each feed, and the last position.
     rows: BTreeMap<FeedId, Row>,
     synced: Position,
     digest: Option<Hash>,
@@ -237,10 +241,10 @@ fn ends_with(feed: &Feed, last: &EntryId) -> bool {
 impl<B: Base> Replica<B> {
     /// Opens the replica stored in a base, which must be fully synced.
     ///
-    /// `keys` sign local entries. `own` are the last local entries as recorded at the previous
-    /// clean shutdown, or empty if there was none. If such an entry is also the last stored entry
-    /// of an unforked feed, that feed is continued. Otherwise it is unknown what was signed, and
-    /// the next write starts a new feed.
+    /// `keys` sign local entries. `own` holds the last local entries as recorded at the previous
+    /// shutdown, and is empty if that shutdown wasn't clean. If such an entry is also the last
+    /// stored entry of an unforked feed, that feed is continued. Otherwise this node may have
+    /// signed entries that it doesn't have, so the next write starts a new feed.
     pub fn open(
         config: Config,
         genesis: Genesis,
@@ -324,7 +328,7 @@ impl<B: Base> Replica<B> {
         &self.genesis
     }
 
-    /// Returns the local feed, if one was written in this incarnation of the folder.
+    /// Returns the local feed, if this incarnation of the data folder has written one.
     pub const fn own(&self) -> Option<FeedId> {
         self.own.feed
     }
@@ -418,7 +422,8 @@ impl<B: Base> Replica<B> {
     fn seal(&mut self) {
         let (generation, changes) = self.store.rows_mut().seal();
         if changes.is_empty() {
-            // Only earlier changes need to be waited for.
+            // This input changed nothing, so its notifications wait only for earlier changes to be
+            // synced.
             let Batch { acks, written, offered, .. } = mem::take(&mut self.batch);
             match self.unsynced.back_mut() {
                 Some(last) => {

@@ -13,13 +13,14 @@
 //! 1. **Equal replicas** need two messages, 120 bytes in total. Others complete the comparison in
 //!    one round trip.
 //! 2. **Order.** A replica sends in its ingestion order ([`Position`](crate::proto::id::Position)).
-//!    It ingests only settled entries, so that order is a linear extension of causality, and the
-//!    receiver never has to wait. Later local writes follow; other authors' entries wait for the
-//!    next comparison. As the only exception, [discarded](crate::proto::entry::AccessOp::Discard)
-//!    entries are sent after the entries that discard them.
+//!    It ingests an entry only after its dependencies, so that order respects causality, and the
+//!    receiver never has to wait. Local entries written later are sent next; other authors' later
+//!    entries wait for the next comparison. As the only exception,
+//!    [discarded](crate::proto::entry::AccessOp::Discard) entries are sent after the entries that
+//!    discard them.
 //! 3. **Flow control.** At most [`MAX_UNACKED`] entries or [`MAX_UNACKED_BYTES`] are in flight,
-//!    though a single entry may be larger. An [`Ack`](Message::Ack) reports them as synced, or as
-//!    rejected through nobody's fault. So the receiver's disk sets the pace.
+//!    though a single entry may be larger. An [`Ack`](Message::Ack) reports each as synced, or as
+//!    rejected without a protocol violation. So the receiver's disk sets the pace.
 //! 4. **Trust.** A peer's rows and acknowledgements affect only what that peer is sent. At worst,
 //!    false ones make it miss entries.
 //!

@@ -25,7 +25,7 @@ type EntryRef = (Position, u32, Tip);
 /// The phase of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Owners' own feeds, which cite nothing and list the discards in other feeds.
+    /// Owners' own feeds, which cite nothing and list the discarded payloads of other feeds.
     Owners,
     /// All other entries, in ingestion order.
     Order,
@@ -39,8 +39,8 @@ enum Stage {
     Ended,
 }
 
-/// An iterator over the bytes of an archive of a base, which must not be written meanwhile. See the
-/// [order](super) of its records.
+/// An iterator over the bytes of an archive, read from a base store. The store must not be modified
+/// during the export. See the [order](super) of the records.
 #[derive(Debug)]
 pub struct Export<B: Base> {
     store: EntryStore<Overlay<B>>,
@@ -54,7 +54,8 @@ pub struct Export<B: Base> {
     ready: VecDeque<Vec<u8>>,
     /// Owners' own feeds, by local numbers.
     owners: BTreeSet<u32>,
-    /// Local numbers of the feeds with an emitted entry, whose evidence was thus emitted too.
+    /// Local numbers of the feeds for which an entry, and therefore any fork evidence, has been
+    /// emitted.
     started: BTreeSet<u32>,
     waiting: VecDeque<EntryRef>,
     rounds: usize,
@@ -66,7 +67,7 @@ impl<B: Base> Export<B> {
     /// Starts exporting the space stored in a base. Reads its feed records.
     ///
     /// # Errors
-    /// The base can't be read. This applies to every method that reads it.
+    /// The base store can't be read. All other methods that read the store fail in the same way.
     pub fn begin(genesis: &Genesis, base: B) -> Result<Self, B::Error> {
         let store = EntryStore::open(Overlay::new(base))?;
         let (encoder, front) = Encoder::begin(genesis);
@@ -202,7 +203,7 @@ impl<B: Base> Export<B> {
         }
     }
 
-    /// Emits the credentials of the cited feeds that have no retained entries.
+    /// Emits the first header (the credential) of each cited feed that has no retained entries.
     fn emit_credentials(&mut self, header: &Header) -> Result<(), B::Error> {
         let feeds: BTreeSet<FeedId> = header.frontier().iter().map(|cited| cited.feed).collect();
         for feed in feeds {
@@ -240,8 +241,9 @@ impl<B: Base> Export<B> {
         Ok(false)
     }
 
-    /// Whether the records emitted so far excuse a cited entry's absence. If a removal evicted it,
-    /// only the end of the archive is sure to come after the removal.
+    /// Whether the records emitted so far let an importer proceed without a cited entry. If a
+    /// removal evicted the cited entry, only the end of the archive is certain to come after that
+    /// removal.
     fn is_excused(&self, cited: &EntryId) -> bool {
         if self.is_void(&cited.feed) {
             return self.stage != Stage::Order;

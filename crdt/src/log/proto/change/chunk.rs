@@ -28,37 +28,38 @@ const CHANGE: u8 = 1;
 /// The length of the unhashed prefix: magic and checksum.
 const UNHASHED: usize = 8;
 
-/// A column of operations. Its number in the format is its id times sixteen plus its type.
+/// A column of the operation table. The discriminant is its number in the format: 16 times the
+/// column id, plus the column type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Column {
-    /// Index of the actor in the object's id: run-length, null is the root.
+    /// Actor index of the object id. Run-length encoded; null means the root.
     ObjectActor = 0x01,
-    /// Number in the object's id: run-length, null is the root.
+    /// Counter of the object id. Run-length encoded; null means the root.
     ObjectCounter = 0x02,
-    /// Index of the actor in an element's id: run-length.
+    /// Actor index of the element id. Run-length encoded.
     KeyActor = 0x11,
-    /// Number in an element's id, 0 for the head: delta.
+    /// Counter of the element id, or 0 for the head of the sequence. Delta encoded.
     KeyCounter = 0x13,
-    /// A map's key: run-length.
+    /// A map's key. Run-length encoded.
     KeyString = 0x15,
-    /// Whether the operation inserts: boolean.
+    /// Whether the operation inserts. Boolean encoded.
     Insert = 0x34,
-    /// The operation's action: run-length.
+    /// The operation's action. Run-length encoded.
     Action = 0x42,
-    /// Type and length of the value: run-length.
+    /// Type and length of the value. Run-length encoded.
     ValueMeta = 0x56,
     /// The concatenated values.
     Value = 0x57,
-    /// The number of predecessors: run-length.
+    /// The number of predecessors. Run-length encoded.
     PredCount = 0x70,
-    /// Index of the actor in a predecessor's id: run-length.
+    /// Actor index of a predecessor's id. Run-length encoded.
     PredActor = 0x71,
-    /// Number in a predecessor's id: delta.
+    /// Counter of a predecessor's id. Delta encoded.
     PredCounter = 0x73,
-    /// Whether a mark expands at this end: boolean.
+    /// Whether a mark expands at this end. Boolean encoded.
     Expand = 0x94,
-    /// Name of a mark: run-length.
+    /// Name of a mark. Run-length encoded.
     MarkName = 0xa5,
 }
 
@@ -112,7 +113,8 @@ impl<'a> Columns<'a> {
         for _ in 0..count {
             let spec = reader.unsigned().map_err(DecodeError::Field)?;
             let len = reader.unsigned().map_err(DecodeError::Field)?;
-            // Search after the previous column, so the list is sorted and no longer than `ALL`.
+            // Searching only past the previous column ensures that the list is sorted and no longer
+            // than `ALL`.
             let behind = Column::ALL.iter().skip(from);
             let step = behind.clone().position(|column| u64::from(column.spec()) == spec);
             let place = step.map(|step| from + step).filter(|_| len > 0);

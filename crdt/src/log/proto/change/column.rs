@@ -237,8 +237,8 @@ impl<'a, T: Item<'a>> Rle<'a, T> {
         Ok(value)
     }
 
-    /// Returns the next value or null. Yields nulls indefinitely at the end, because an all-null
-    /// column is omitted; the caller has already checked the count.
+    /// Returns the next value or null. Past the end it keeps returning null, because an all-null
+    /// column is omitted. The caller has already checked the number of values.
     pub(super) fn next_value(&mut self) -> Result<Option<T>, ColumnError> {
         if self.current.count == 0 {
             match self.next_run()? {
@@ -302,7 +302,7 @@ impl<'a> Booleans<'a> {
         Self { reader: Reader::new(bytes), next: None, current }
     }
 
-    /// Returns the next run. The first run is of false and may be empty.
+    /// Returns the next run. The first run holds `false` values and may be empty.
     pub(super) fn next_run(&mut self) -> Result<Option<(bool, u64)>, ColumnError> {
         if self.reader.is_empty() {
             return Ok(None);

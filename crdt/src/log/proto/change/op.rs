@@ -31,8 +31,8 @@ pub const fn read_op(op: &[u8]) -> Option<(u8, &[u8])> {
     }
 }
 
-/// Checks that an entry's changes satisfy rules A and that their actors belong to its author. No
-/// replica may store an entry that fails.
+/// Checks that an entry's changes satisfy the decoding rules A1 to A10, and that their actors
+/// belong to the entry's author. No replica may store an entry that fails this check.
 ///
 /// # Errors
 /// The error of the first invalid change.

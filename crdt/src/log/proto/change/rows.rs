@@ -1,4 +1,5 @@
-//! Operations: the two passes over the columns, and the shapes (A2, A3, A6 to A10).
+//! Decoding of operations in two passes over the columns, and validation of their fields (rules A2,
+//! A3, A6 to A10).
 
 mod scan;
 mod shape;

@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// Arbitrary runs that a Byzantine owner might discard.
+    /// Arbitrary ranges of entries that a Byzantine owner might discard.
     fn arbitrary_runs(&mut self) -> BTreeMap<FeedId, Vec<Run>> {
         let mut runs = BTreeMap::new();
         for author in 0..AUTHORS {
@@ -215,7 +215,8 @@ fn what_is_found_can_be_discarded_anywhere_and_nothing_changes() {
             assert!(world.stores[owner].stale().is_empty(), "all was dead");
             assert_eq!(after.0, before.0);
             assert!(waits || (before.1 - after.1) as u64 == found.entries);
-            // Here an entry may precede those whose dots it names, so one pass isn't enough.
+            // In this store an entry may precede the entries whose dots it removes, so one pass
+            // isn't enough.
             let mut rest = world.stores[owner].clone();
             let more = (0..9).find_map(|_| {
                 let Ok(more) = find(&rest, |_, _| {});
@@ -238,7 +239,8 @@ fn what_is_found_can_be_discarded_anywhere_and_nothing_changes() {
         world.deliver_all();
         for store in &mut world.stores {
             discard(store, &all);
-            // The entry that superseded a value may have been discarded before it arrived.
+            // The entry that superseded a value may have been discarded before this store received
+            // it.
             assert!(matches!(drop_all(store, true), Dropped::Done { .. }));
             assert!(store.stale().is_empty(), "nothing has to be made anew");
             assert_eq!(state(store), state(&plain));
@@ -302,7 +304,8 @@ fn a_removal_of_what_has_not_come_stays() {
     let entries = world.feeds[0].clone();
     deliver(&mut world.stores[1], &entries, usize::MAX);
     world.put(1, &[edit(Action::Remove)]);
-    // Here the first value is live. The second, which supersedes it and is removed, is missing.
+    // This store lacks the second put, which supersedes the first and is later removed. So the
+    // first value is still live here.
     let mut store = open();
     deliver(&mut store, &entries[..1], usize::MAX);
     deliver(&mut store, &world.feeds[1], usize::MAX);

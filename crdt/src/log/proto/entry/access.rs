@@ -22,7 +22,7 @@ pub const MAX_RUNS: usize = 384;
 /// Maximum encoded size of an access operation, in bytes. No known operation reaches it.
 pub const MAX_ACCESS_OP: usize = 6_400;
 
-/// The entry up to which a removal preserves one of the member's feeds.
+/// The last entry of a feed that is preserved when its author is removed from the space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FeedPin {
     /// The feed's incarnation.
@@ -87,22 +87,24 @@ impl Run {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AccessOp {
-    /// Grants a member a role, for the feeds that it starts under this grant.
+    /// Grants a member a role, which applies to the feeds that the member starts under this grant.
     Grant {
         /// The grantee.
         member: PublicKey,
         /// The role; never owner.
         role: Role,
-        /// Header hashes of the member's removals that this grant overrides, strictly ascending.
+        /// The earlier removals of the member that this grant overrides, as strictly ascending
+        /// header hashes.
         over: Vec<Hash>,
     },
-    /// Revokes a member's feeds, except for the pinned chains.
+    /// Revokes a member's feeds, except for the entries up to the pinned tips.
     Remove {
         /// The removed member.
         member: PublicKey,
         /// The tips to preserve, strictly ascending; several for a forked feed.
         pins: Vec<FeedPin>,
-        /// Whether the removal continues in the feed's next entry. It counts once complete.
+        /// Whether the removal continues in the feed's next entry. A removal takes effect only once
+        /// it is complete.
         more: bool,
     },
     /// Discards the payloads of entries on every branch of a feed: they have no effect, and no
@@ -219,7 +221,7 @@ fn ascending<T: Ord>(list: &[T]) -> Result<(), AccessError> {
     if list.is_sorted_by(|one, next| one < next) { Ok(()) } else { Err(AccessError::Order) }
 }
 
-/// A length that was checked against a bound below 256.
+/// Converts a length that is already known to be below 256.
 fn count(len: usize) -> u8 {
     u8::try_from(len).expect("the length was checked to be below 256")
 }

@@ -15,10 +15,10 @@ use crate::log::proto::{
     time::Hybrid,
 };
 
-/// Maximum number of frontier rows in a header.
+/// Maximum number of entries that a header's frontier can cite.
 pub const MAX_FRONTIER: usize = 64;
 
-/// Maximum number of frontier rows per feed: one for each branch of a fork.
+/// Maximum number of cited entries per feed in a frontier: one for each branch of a fork.
 pub const MAX_ROWS_PER_FEED: usize = 2;
 
 const AUTHORITY: u8 = 1;
@@ -70,7 +70,7 @@ pub(super) struct Body {
     pub(super) space: SpaceId,
     pub(super) feed: FeedId,
     pub(super) number: u64,
-    /// Zeros if there is none.
+    /// The previous header's hash, or zeros for the first entry.
     pub(super) previous: Hash,
     pub(super) time: Hybrid,
     pub(super) content: Content,
@@ -80,7 +80,8 @@ pub(super) struct Body {
 }
 
 impl Body {
-    /// Checks the context-free rules. An access operation checks its own.
+    /// Checks the context-free rules, except those of the access operation, which has its own
+    /// check.
     fn check(&self) -> Result<(), HeaderError> {
         if self.number == 0 {
             return Err(HeaderError::Number);

@@ -16,7 +16,7 @@ use crate::log::proto::{
 /// Bytes of a group without its operations.
 const GROUP_OVERHEAD: usize = 16 + 1 + 4;
 
-/// The place of a new entry in its feed.
+/// The position of a new entry in its feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     space: SpaceId,
@@ -28,7 +28,8 @@ pub struct Place {
 }
 
 impl Place {
-    /// Returns the first place of a feed, which fixes its `authority` permanently.
+    /// Returns the position of a feed's first entry, which fixes the feed's `authority`
+    /// permanently.
     ///
     /// The incarnation must be fresh: signing two first entries forks the feed.
     pub const fn first(space: SpaceId, feed: FeedId, authority: Authority) -> Self {
@@ -36,8 +37,8 @@ impl Place {
         Self { space, feed, number: 1, previous, last: None, authority }
     }
 
-    /// Returns the place after `parent` in a feed written under `authority`, or `None` if the
-    /// numbers are exhausted.
+    /// Returns the position after `parent` in a feed written under `authority`, or `None` if the
+    /// entry numbers are exhausted.
     ///
     /// The parent must be the author's last entry, and durable: signing two entries after one
     /// parent forks the feed.
@@ -108,8 +109,9 @@ impl Draft {
         self
     }
 
-    /// Creates the entry at `place`, timestamped by the author's rule in
-    /// [`time`](crate::proto::time). Hashes the payload and signs, about 30 µs.
+    /// Creates the entry at `place`, with a timestamp chosen as described in
+    /// [`time`](crate::proto::time). Hashes the payload and signs the header, which takes about 30
+    /// µs.
     pub fn sign(self, key: &SecretKey, place: Place, wall: Wall) -> Result<Entry, DraftError> {
         if key.public() != place.feed.author {
             return Err(DraftError::Key);

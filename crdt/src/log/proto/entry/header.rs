@@ -24,8 +24,8 @@ pub const MAX_HEADER: usize = 12_288;
 
 /// A header that obeys the context-free rules. Its signature is unverified until it is [`Checked`].
 ///
-/// Version 1; integers are big endian. Without rows, authority and operation it has 225 bytes; the
-/// largest has 11,606.
+/// Version 1; integers are big endian. A header without frontier rows, authority or access
+/// operation has 225 bytes, and the largest has 11,606.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
@@ -46,9 +46,10 @@ pub const MAX_HEADER: usize = 12_288;
 /// | 2 + n | access operation, if flagged: its length and bytes | at most 6,400 bytes |
 /// | 64 | signature | by the author, strict |
 ///
-/// - An authority is flagged exactly if the number is 1.
-/// - Rows are strictly ascending, never cite the feed itself, and number at most 2 per feed.
-/// - The number of an entry that a row or an authority names is 1 or more.
+/// - The authority flag is set if and only if the entry number is 1.
+/// - Frontier rows are strictly ascending and never cite the header's own feed. There are at most 2
+///   per feed.
+/// - An entry id in a frontier row or an authority has a number of at least 1.
 ///
 /// The header's hash is BLAKE3, context `aether 2026-11 feed header v1`, of all bytes before the
 /// signature, and the signature is over this hash. So one hash serves as link, id and signed
@@ -92,7 +93,7 @@ impl Header {
         EntryId { feed: self.body.feed, number: self.body.number, hash: self.hash }
     }
 
-    /// Returns the tag that distinguishes the entry from others with its number.
+    /// Returns the short hash that distinguishes this entry from others with the same number.
     pub fn tag(&self) -> Tag {
         Tag::of(&self.hash)
     }
@@ -198,9 +199,9 @@ impl Header {
     }
 
     /// Checks that this header is allowed in the space, in a feed written under `authority`. The
-    /// authority's validity and role are left to
-    /// [`Access::admit`](crate::proto::access::Access::admit), which refuses the same discards.
-    /// Either refusal cuts the feed before the entry.
+    /// authority's validity and role are checked by
+    /// [`Access::admit`](crate::proto::access::Access::admit), which also rejects discards by
+    /// non-owners. If either check fails, the feed is truncated before this entry.
     pub fn fits(&self, genesis: &Genesis, authority: Authority) -> Result<(), SpaceRuleError> {
         if self.space() != genesis.space_id() {
             return Err(SpaceRuleError::OtherSpace);
@@ -218,8 +219,8 @@ impl Header {
 }
 
 /// A value with a verified signature. Only [`Header::verify`] and
-/// [`Draft::sign`](super::Draft::sign) create one, so a function that requires it need not verify,
-/// and can't forget to.
+/// [`Draft::sign`](super::Draft::sign) create one, so a function that takes this type can rely on
+/// the signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checked<T>(T);
 

@@ -89,8 +89,9 @@ impl Collection {
         &self.id
     }
 
-    /// Returns the kind stated in the payload. A Byzantine author may state one that doesn't match
-    /// the id; id and kind together identify a collection, so that is a different one.
+    /// Returns the kind stated in the payload. A Byzantine author may state a kind that doesn't
+    /// match the id. The result is simply another collection, since id and kind together identify a
+    /// collection.
     pub const fn kind(&self) -> Kind {
         self.kind
     }
@@ -176,7 +177,8 @@ impl Payload {
         &self.groups
     }
 
-    /// Returns all operations with their collections, in dot index order, starting at 0.
+    /// Returns all operations with their collections, in the order of their indices in the entry,
+    /// starting at 0.
     pub fn ops(&self) -> impl Iterator<Item = (&Collection, &[u8])> {
         self.groups
             .iter()

@@ -23,7 +23,8 @@ pub struct Branches {
     base: Tip,
     /// The last entry below the fork, or the tip of an unforked feed; the base if there is none.
     trunk: Tip,
-    /// Ascending by head. Both heads link to the end of the trunk.
+    /// The two branches, sorted by the hash of their first entry. Both start at the end of the
+    /// trunk.
     fork: Option<[Branch; 2]>,
 }
 
@@ -36,7 +37,7 @@ pub struct Branch {
     pub tip: Tip,
 }
 
-/// The outcome of placing an entry in its feed.
+/// The outcome of inserting an entry into its feed.
 ///
 /// `Lost`, `Below` and `Pinned` are final while base and pins are unchanged: whatever arrives
 /// later, neither the entry nor its descendants are retained.
@@ -54,27 +55,30 @@ pub enum Placed {
     Lowered {
         /// The sibling that is also retained.
         beside: Hash,
-        /// The larger head of the previous fork.
+        /// Of the two entries that started the previous fork, the one with the larger hash.
         evicted: Tip,
     },
-    /// Retained: the entry's hash is smaller. Drop `evicted` and its descendants.
+    /// Retained: the entry replaces a sibling with a larger hash. Drop `evicted` and its
+    /// descendants.
     Replaced {
-        /// The sibling, or the larger of two siblings.
+        /// The replaced sibling. If there were two, the one with the larger hash.
         evicted: Tip,
     },
     /// The entry was already retained.
     Held,
-    /// Not retained, because the parent isn't. The parent may be in transit or evicted, which can't
-    /// be distinguished here. Request it from the sender; if it is then `Lost` or `Below`, so is
-    /// this entry.
+    /// Not retained, because the parent isn't retained. The parent may be in transit or evicted,
+    /// which can't be distinguished here. Request the parent from the sender. If its outcome is
+    /// `Lost` or `Below`, the same holds for this entry.
     Gap,
-    /// Not retained, because the entry's hash is larger. Its descendants are lost too.
+    /// Not retained, because a sibling with a smaller hash wins. The entry's descendants aren't
+    /// retained either.
     Lost {
-        /// The winning sibling, or the larger of two siblings.
+        /// The winning sibling. If there are two, the one with the larger hash.
         to: Hash,
     },
-    /// Not retained: the entry is at or below the base but isn't the base, or is directly above it
-    /// with another parent. Its children aren't retained either, except for the base.
+    /// Not retained: the entry is neither the base nor a descendant of it. Its number is at most
+    /// the base's, or is the next number but the parent differs. Its children aren't retained
+    /// either, unless one is the base.
     Below,
     /// Not retained: a removal pinned other entries of the feed.
     Pinned,
@@ -106,9 +110,9 @@ impl Placed {
 /// The outcome of raising a feed's base.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rebased {
-    /// The new base was retained: drop `evicted`, if any, and its descendants.
+    /// The new base is one of the retained entries: drop `evicted`, if any, and its descendants.
     Kept {
-        /// The head of the branch that doesn't contain the base.
+        /// The first entry of the branch that doesn't contain the base.
         evicted: Option<Tip>,
     },
     /// The new base wasn't retained, so no retained entry descends from it: drop everything, and
@@ -144,11 +148,11 @@ impl Branches {
         (is_trunk_valid && is_fork_valid).then_some(Self { base, trunk, fork })
     }
 
-    /// Computes the branches of all stored entries from the definition, and returns the evicted
-    /// entries, lowest first. Costs one lookup per entry of the longest branch.
+    /// Computes the branches from scratch over all stored entries, and returns the evicted entries,
+    /// lowest first. Costs one lookup per entry of the longest branch.
     ///
-    /// For bulk changes, when a pinned feed is reopened. `all` must be closed under parents down to
-    /// the base.
+    /// For bulk changes, when a pinned feed is reopened. `all` must contain each entry's ancestors
+    /// down to the base.
     pub fn gather(base: Tip, all: &impl Kept) -> (Self, Vec<Node>) {
         let mut branches = Self::new(base);
         let mut evicted = Vec::new();
@@ -200,36 +204,36 @@ impl Branches {
         self.trunk
     }
 
-    /// Returns the two branches of a forked feed, ascending by head.
+    /// Returns the two branches of a forked feed, sorted by the hash of their first entry.
     pub const fn fork(&self) -> Option<&[Branch; 2]> {
         self.fork.as_ref()
     }
 
-    /// Returns the tips in branch order: none for an empty feed, one for a chain, two for a forked
-    /// feed. A base with nothing above it is the tip.
+    /// Returns the tips in branch order: none for an empty feed, one for an unforked feed, and two
+    /// for a forked feed. If no entry follows the base, the base is the tip.
     pub fn tips(&self) -> impl Iterator<Item = Tip> {
         let branches = self.fork.iter().flatten().map(|branch| branch.tip);
         let alone = self.fork.is_none() && self.trunk != Tip::ROOT;
         branches.chain(alone.then_some(self.trunk))
     }
 
-    /// Returns the number that [`judge`](Self::judge) would look up for this entry, if any, so that
-    /// it can be read from disk first.
+    /// Returns the entry number that [`judge`](Self::judge) would look up for this entry, if any,
+    /// so that the caller can prefetch it from disk.
     pub fn look_up(&self, node: &Node) -> Option<u64> {
         let known = self.judge_in_memory(node).is_some();
         (!known).then_some(node.number)
     }
 
-    /// Returns how an entry would be placed, with at most one lookup. So an entry that would lose
-    /// costs no signature check.
+    /// Returns the outcome that inserting an entry would have, with at most one lookup. This saves
+    /// the signature check for an entry that would be rejected.
     ///
     /// The entry's number must be one more than its parent's, or the parent isn't found.
     pub fn judge(&self, node: &Node, kept: &impl Kept) -> Placed {
         if let Some(placed) = self.judge_in_memory(node) {
             return placed;
         }
-        // A retained parent that is neither a tip nor the end of the trunk has one retained child,
-        // so the sibling shows whether the parent is retained.
+        // If the parent is retained, it has exactly one retained child, since it is neither a tip
+        // nor the end of the trunk. So looking up that child shows whether the parent is retained.
         let Some(sibling) = kept.child(node.number, node.parent) else {
             return Placed::Gap;
         };
@@ -252,7 +256,8 @@ impl Branches {
         }
     }
 
-    /// Returns how an entry would be placed, if tips and heads suffice to decide.
+    /// Returns the outcome that inserting an entry would have, if it can be decided without a
+    /// lookup.
     fn judge_in_memory(&self, node: &Node) -> Option<Placed> {
         if node.number <= self.base.number {
             return Some(if node.tip() == self.base { Placed::Held } else { Placed::Below });
@@ -279,11 +284,11 @@ impl Branches {
         })
     }
 
-    /// Inserts an entry and returns its placement, like [`judge`](Self::judge). `kept` must reflect
-    /// the result before the next insert.
+    /// Inserts an entry and returns the same outcome as [`judge`](Self::judge). The caller must
+    /// update `kept` accordingly before the next insert.
     ///
     /// # Panics
-    /// `kept` is missing an entry that was placed and not evicted.
+    /// If `kept` is missing an entry that was inserted and not evicted.
     pub fn insert(&mut self, node: Node, kept: &impl Kept) -> Placed {
         let placed = self.judge(&node, kept);
         match placed {
@@ -319,7 +324,7 @@ impl Branches {
         *tip.expect("an appended entry is the child of a tip") = node.tip();
     }
 
-    /// Sets the fork to a branch and a new entry, directly above the entry's parent.
+    /// Records a fork at the new entry's parent, between the branch `old` and the new entry.
     fn set_fork(&mut self, old: Branch, node: &Node) {
         let mut branches = [old, Branch { head: node.hash, tip: node.tip() }];
         branches.sort_unstable_by_key(|branch| branch.head);
@@ -328,12 +333,13 @@ impl Branches {
     }
 
     fn head(&self, branch: &Branch) -> Tip {
-        // A tip above the trunk has a number above the trunk's.
+        // This can't overflow, since the branch has an entry with a higher number than the trunk's
+        // end.
         Tip { number: self.trunk.number + 1, hash: branch.head }
     }
 
-    /// Returns the branch of a retained entry above the fork, by walking up from it to the height
-    /// of the shorter branch's tip.
+    /// Returns the index of the branch that contains a retained entry above the fork. Follows the
+    /// entry's descendants up to the number of the shorter branch's tip.
     fn branch_of(&self, tip: Tip, kept: &impl Kept) -> usize {
         let branches = self
             .fork

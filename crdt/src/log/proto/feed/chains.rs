@@ -34,7 +34,7 @@ impl Chains {
     /// Finds the chains from `base` to `pins` in `all`, whose highest number is `top`.
     ///
     /// # Errors
-    /// The highest entry of a chain that is missing from `all`.
+    /// Returns the highest entry of a pinned chain that is missing from `all`.
     pub(super) fn follow(
         base: Tip,
         pins: &[Tip],
@@ -49,7 +49,8 @@ impl Chains {
         }
         valid.sort_unstable();
         valid.dedup();
-        // The chain to a pin that counts as the base was staged, and is evicted too.
+        // A pin that doesn't descend from the base is treated as the base. Its chain was staged,
+        // and must be evicted too.
         let top = pins.iter().map(|pin| pin.number).fold(top, u64::max);
 
         let mut followed = PinOutcome {
@@ -61,14 +62,14 @@ impl Chains {
         let mut wanted: Vec<Tip> = Vec::new();
         for number in (base.number..=top).rev().take_while(|number| *number > base.number) {
             while let Some(pin) = valid.pop_if(|pin| pin.number == number) {
-                // An entry on a higher pin's chain isn't a tip.
+                // A pinned entry that is an ancestor of another pinned entry isn't a tip.
                 if !wanted.contains(&pin) {
                     followed.chains.tips.push(pin);
                     wanted.push(pin);
                 }
             }
             let level: Vec<Node> = all.at(number).collect();
-            // The evidence found last is the lowest.
+            // The loop descends, so the evidence found last has the lowest number.
             followed.evidence = Evidence::among(&level).or(followed.evidence);
             let (stay, go): (Vec<Node>, Vec<Node>) =
                 level.into_iter().partition(|node| wanted.contains(&node.tip()));
@@ -99,7 +100,8 @@ impl Chains {
         self.base
     }
 
-    /// Returns the chains' tips, ascending: the base if only it remains, or none without a base.
+    /// Returns the chains' tips, ascending. If no chain remains, returns the base, or nothing if
+    /// there is no base.
     pub fn tips(&self) -> impl Iterator<Item = Tip> {
         let alone = self.tips.is_empty() && self.base != Tip::ROOT;
         self.tips.iter().copied().chain(alone.then_some(self.base))
@@ -113,7 +115,7 @@ fn parent(node: &Node) -> Tip {
 /// Whether an entry lies above the base and descends from it.
 ///
 /// # Errors
-/// The highest entry of its chain that is missing from `all`.
+/// Returns the highest entry that is missing from `all` on the way from `tip` to the base.
 fn descends(tip: Tip, base: Tip, all: &impl Kept) -> Result<bool, Tip> {
     let mut at = tip;
     while at.number > base.number {

@@ -47,8 +47,8 @@ impl Evidence {
         self.pair
     }
 
-    /// Whether an entry with this number may be permanently unavailable, having been evicted
-    /// everywhere. A replica that evicts an entry has evidence at or below its number.
+    /// Whether an entry with this number may have been evicted by all replicas, and so may never
+    /// arrive. A replica that evicts an entry has evidence at or below that entry's number.
     pub const fn excuses(&self, number: u64) -> bool {
         self.number <= number
     }

@@ -43,11 +43,12 @@ impl Node {
 
 /// The retained entries of one feed, wherever they are stored.
 ///
-/// An implementation must reflect *all* placements and evictions so far: lookups must not lag. Each
-/// lookup is one short scan, since keys start with the number; [`Branches`](super::Branches)
-/// documents how many it makes.
+/// Lookups must reflect *all* insertions and evictions so far. Each lookup is one short scan, since
+/// keys start with the entry number. [`Branches`](super::Branches) documents how many lookups it
+/// makes.
 pub trait Kept {
-    /// Returns the retained entries with this number, in any order: at most two, unless pinned.
+    /// Returns the retained entries with this number, in any order. There are at most two, unless
+    /// the feed is pinned.
     fn at(&self, number: u64) -> impl Iterator<Item = Node>;
 
     /// Returns the retained entry with this id.
@@ -72,7 +73,7 @@ pub trait Kept {
     }
 }
 
-/// Entries in memory: 72 bytes and the tree's overhead for each.
+/// An in-memory set of entries. Each takes 72 bytes plus the B-tree's overhead.
 ///
 /// For feeds that are known to be short, and for tests. Unbounded feeds are stored elsewhere.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! Tests of the rules of the [module](super): against the definition, as laws, and scripted.
+//! Tests of the rules of the [module](super): comparisons with a reference model, algebraic laws,
+//! and scripted scenarios.
 
 mod bounds;
 mod evidence;
@@ -53,14 +54,14 @@ fn tree(rng: &mut ChaCha12Rng, size: usize) -> Vec<Node> {
     nodes
 }
 
-/// A feed stored as a driver would: placed entries are added, evicted ones dropped, and entries
-/// with a gap wait.
+/// A feed, stored the way a driver would store it: accepted entries are added, evicted ones are
+/// dropped, and entries whose parent is missing wait.
 #[derive(Clone, Debug, Default)]
 struct Replica {
     feed: Feed,
     kept: Nodes,
     waiting: Nodes,
-    /// All evicted or lost entries.
+    /// All entries that were evicted, or rejected in favour of a sibling.
     gone: Vec<Node>,
     changes: usize,
 }
@@ -85,7 +86,8 @@ impl Replica {
         placed
     }
 
-    /// Inserts an entry and any that waited for it, or lets it wait for its parent.
+    /// Inserts an entry and its waiting descendants. If its parent is missing, the entry waits
+    /// instead.
     fn offer(&mut self, node: Node) {
         self.waiting.insert(node);
         let mut moved = true;
@@ -167,7 +169,7 @@ fn shuffled(rng: &mut ChaCha12Rng, nodes: &[Node]) -> Vec<Node> {
     nodes
 }
 
-/// Runs a property with many seeds, and names the one it fails with.
+/// Checks a property with many seeds, and reports the seed that fails.
 fn for_seeds(count: u64, property: impl Fn(&mut ChaCha12Rng)) {
     for seed in 0..count {
         let named = Seed(seed);

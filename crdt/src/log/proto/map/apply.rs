@@ -28,7 +28,7 @@ pub struct Placed<'a> {
     pub at: usize,
 }
 
-/// The part of an entry that is applied to rows: its id, its position in the intake order, and its
+/// The part of an entry that is applied to rows: its id, its position in ingestion order, and its
 /// operations on maps, sets, counters and registers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch<'a> {
@@ -56,7 +56,7 @@ impl<'a> Batch<'a> {
         &self.entry
     }
 
-    /// Returns the entry's position in the intake order.
+    /// Returns the entry's position in ingestion order.
     pub const fn position(&self) -> Position {
         self.position
     }
@@ -66,8 +66,8 @@ impl<'a> Batch<'a> {
         &self.ops
     }
 
-    /// Returns the changed collections, ascending: those to rebuild if the entry stops being
-    /// effective.
+    /// Returns the collections that the entry changes, ascending. They must be rebuilt if the entry
+    /// stops being effective.
     pub fn collections(&self) -> Vec<Collection> {
         let mut all: Vec<Collection> = self.ops.iter().map(|op| op.collection).collect();
         all.dedup();
@@ -78,18 +78,21 @@ impl<'a> Batch<'a> {
 /// Applies an entry. It must come after its ancestors in its own feed, but may come before the
 /// entries of other feeds whose values it removes.
 ///
-/// A *twin*, an entry with the same name as one already applied, must not be applied; rebuild its
-/// [`collections`](Batch::collections) with both instead. Only Byzantine authors create twins.
+/// A *twin* is an entry with the same feed, number and tag as one already applied. Don't apply it;
+/// instead rebuild its [`collections`](Batch::collections) with both entries. Only Byzantine
+/// authors create twins.
 ///
-/// One case isn't covered: a Byzantine author signs twins, which takes about 2³² attempts, and one
-/// of their dots is removed. If the twin that doesn't touch that collection is evicted before the
-/// other arrives, the other's value is live on this replica until the collection is next rebuilt.
+/// One case isn't covered. Suppose a Byzantine author signs twins, which takes about 2³² attempts,
+/// and an operation removes a dot that only one twin wrote. If the other twin doesn't touch that
+/// collection, and is evicted before the first arrives, the removed value is live on this replica
+/// until the collection is next rebuilt.
 ///
 /// Reads: one scan per collection and one lookup per operation. If the key has more than eight live
-/// values, also a scan of the feed's own (at most two) and one per referenced feed. One query to
-/// `feeds` per own value found and per referenced dot. One lookup per value if dots of the entry
-/// were referenced before it arrived. Writes: one row per operation and per referenced dot. Memory:
-/// the current operation and 256 keys.
+/// values, there is also one scan for the author's own values (at most two) and one per referenced
+/// feed. `feeds` is queried once for each of the author's values found, and once per referenced
+/// dot. If dots of the entry were referenced before it arrived, each value costs one more lookup.
+/// Writes: one row per operation and per referenced dot. Memory: the current operation and 256
+/// keys.
 ///
 /// # Errors
 /// The store fails. The entry is then partially applied, so the caller must discard the writes or
@@ -144,8 +147,9 @@ where
     apply_group(batch, &group, rows, feeds)
 }
 
-/// Applies the operations on one collection. Absent dots are read while applying, and deleted once
-/// no other entry of the same name can arrive. This relies on the rule for twins in [`apply`].
+/// Applies the operations on one collection. Rows of absent dots are read while applying, and
+/// deleted once no other entry with the same feed, number and tag can arrive. This relies on the
+/// rule for twins in [`apply`].
 fn apply_group<R, F>(
     batch: &Batch<'_>,
     group: &[Placed<'_>],
@@ -189,8 +193,9 @@ where
 }
 
 /// Deletes the dots that an operation references, and stores a row for each that may still arrive.
-/// Returns whether one belongs to the entry itself. That requires knowing the entry's hash while
-/// writing it; if a Byzantine author manages to, those dots are removed like any other.
+/// Returns whether one of them belongs to the operation's own entry. The author would have to know
+/// the entry's hash while writing it. If a Byzantine author achieves that, those dots are removed
+/// like any other.
 fn remove_referenced<R, F>(
     editor: &mut KeyEditor<'_>,
     collection: &Collection,

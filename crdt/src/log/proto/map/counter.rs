@@ -7,12 +7,13 @@
 //! per feed.
 //!
 //! - An author adds to the total of *its own feed*, [`own`]. A new incarnation starts at zero and
-//!   leaves the older one's total alone: it may not have seen all of it, and any amount it carried
-//!   over would count twice when the rest arrives.
+//!   doesn't change the previous incarnation's total. It may not have seen all of that feed, so any
+//!   amount that it carried over would count twice when the remaining entries arrive.
 //! - A reset is a [`Change::Remove`](super::Change::Remove) that references the observed totals. A
 //!   feed whose total was removed restarts at zero. A concurrent write survives, along with
 //!   everything its feed added earlier: a reset removes totals, not increments.
-//! - A Byzantine feed's total is taken at face value, and a forked feed counts once per branch.
+//! - A Byzantine feed's total is accepted as stated, and a forked feed contributes one total per
+//!   branch.
 
 use crate::log::proto::{entry::Collection, id::FeedId, rows::Base};
 
@@ -38,9 +39,9 @@ pub fn sum(alive: &Alive) -> i128 {
 
 /// Returns a feed's latest live total, or 0 if it has none.
 ///
-/// To increment, write this total plus the increment, provided that fits in 64 bits. Signed but
-/// unapplied increments aren't included, so an author that is ahead of its rows must add to the
-/// total that it wrote last.
+/// To increment, write this total plus the increment, provided that the sum fits in 64 bits.
+/// Increments that are signed but not yet applied aren't included. An author with such increments
+/// must add to the total that it wrote last.
 ///
 /// # Errors
 /// The store fails.

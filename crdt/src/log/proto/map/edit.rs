@@ -18,8 +18,8 @@ use super::{
     rows::Entries,
 };
 
-/// Maximum number of feeds referenced by one drafted entry. A feed may need two frontier rows, one
-/// per branch, and a frontier holds twice this many.
+/// Maximum number of feeds referenced by one drafted entry. This is half a frontier's capacity,
+/// since a forked feed needs two rows, one per branch.
 pub const MAX_NAMED: usize = 32;
 
 /// The overhead in bytes per group and per operation.
@@ -134,16 +134,16 @@ pub struct Drafted {
     /// edits change nothing, in which case no entry is needed.
     pub ops: Vec<(Collection, Vec<u8>)>,
     /// The other feeds that the operations reference, ascending, at most [`MAX_NAMED`]. The entry
-    /// must cite the one or two tips that the author holds of each, unless an earlier entry of the
-    /// author's feed already did.
+    /// must cite the current tips of each, unless an earlier entry of the author's feed already
+    /// did.
     pub named: Vec<FeedId>,
     /// The number of leading edits that the operations cover. The rest belong in the next entry, to
     /// be drafted after this one is applied.
     pub taken: usize,
 }
 
-/// Turns a sequence of edits into the operations of one entry by `own`, which must not be forked.
-/// The rows must include everything that `own` wrote earlier.
+/// Turns a sequence of edits into the operations of one entry in the feed `own`, which must not be
+/// forked. The rows must include everything written earlier in that feed.
 ///
 /// The result is equivalent to applying the edits one after another:
 ///
@@ -154,10 +154,10 @@ pub struct Drafted {
 ///   nothing. A reset removes all totals.
 /// - Several edits to one key collapse into one operation.
 ///
-/// Stops before the first edit that doesn't fit in the entry, and reports how many it consumed. If
-/// the very first references more than [`MAX_NAMED`] feeds, it consumes none and instead removes
-/// the values of that many feeds, leaving fewer for the next draft. Repeatedly drafting and
-/// applying therefore terminates.
+/// Stops before the first edit that doesn't fit in the entry, and reports how many edits it
+/// consumed. If the very first edit references more than [`MAX_NAMED`] feeds, no edit is consumed.
+/// The draft then removes the values of that many feeds, leaving fewer for the next draft.
+/// Repeatedly drafting and applying therefore terminates.
 ///
 /// Costs one lookup per key, two per live value of another feed, and memory for the entry's
 /// contents.
@@ -401,7 +401,8 @@ impl Plan {
         true
     }
 
-    /// Removes the values of as many feeds as allowed, for a first edit that references too many.
+    /// Handles a first edit that references too many feeds, by removing the values of as many feeds
+    /// as one entry allows.
     fn clear_some(&mut self, limits: &Limits, edit: &Edit) {
         let at = (edit.collection, edit.key.clone());
         let key = self.keys.get_mut(&at).expect("the key's state was loaded before planning");

@@ -18,15 +18,16 @@ use crate::log::proto::{
 pub(in crate::log) struct Liveness {
     /// Whether the operation's value is live.
     pub(in crate::log) is_alive: bool,
-    /// Whether its feed has a later live value at the key, which supersedes all that it does.
+    /// Whether the operation's feed has a later live value at the key, which supersedes all effects
+    /// of the operation.
     pub(in crate::log) is_superseded: bool,
-    /// Whether the dots of other feeds that it references would be dead without it.
+    /// Whether the dots that the operation removes from other feeds would stay dead without it.
     pub(in crate::log) are_targets_dead: bool,
 }
 
-/// Facts about other operations that the rows don't contain.
+/// Information about other operations that can't be derived from the rows.
 pub(in crate::log) struct LivenessContext<'a> {
-    /// Whether no part of an entry is effective.
+    /// Whether an entry has no effect at all.
     pub(in crate::log) is_gone: &'a dyn Fn(&FeedId, u64) -> bool,
     /// Whether a dot of the key is removed by other retained operations.
     pub(in crate::log) is_dead: &'a dyn Fn(&FeedId, u64) -> bool,
@@ -84,10 +85,11 @@ where
     let is_it = |slot: &Slot| slot.position == at && slot.index == index;
     let is_alive = own.iter().any(is_it);
     let number = name(at)?.map_or(u64::MAX, |(_, number)| number);
-    // A successor in the same entry is retained or discarded together with the operation.
+    // A later operation in the same entry doesn't count, since both are retained or discarded
+    // together.
     let is_superseded = !is_alive && !own.is_empty() && has_later(local, number)?;
     let mut are_targets_dead = true;
-    // Earlier dots of the same feed are removed by their successors.
+    // Skip the author's own dots, which later operations of the same feed remove anyway.
     for dot in op.over().iter().filter(|dot| dot.feed != author) {
         if (context.is_gone)(&dot.feed, dot.number) || (context.is_dead)(&dot.feed, dot.number) {
             continue;

@@ -110,9 +110,9 @@ impl Op {
         &self.change
     }
 
-    /// Whether the operation is valid for this kind of collection. All kinds accept removals. Maps
-    /// also accept puts, sets empty puts, and counters counts; a register is a map with only the
-    /// empty key. Any other operation has no effect on any replica.
+    /// Whether the operation is valid for this kind of collection. All kinds accept `Remove`. Maps
+    /// also accept `Put`, sets accept `Put` with an empty value, and counters accept `Count`. A
+    /// register is a map with only the empty key. Any other operation has no effect on any replica.
     #[must_use]
     pub const fn fits(&self, kind: Kind) -> bool {
         match (kind, &self.change) {
@@ -187,7 +187,8 @@ fn read_over(reader: &mut Reader<'_>) -> Result<Vec<Dot>, OpError> {
         let (number, tag) = (reader.u64()?, Tag::from_bytes(reader.array()?));
         over.push(Dot { feed: *feed, number, tag, index: reader.u32()? });
     }
-    // With sorted dots, the lists are equal only if `feeds` is sorted and has no unused feed.
+    // Since the dots are sorted, this list equals `feeds` only if `feeds` is sorted and has no
+    // unused feed.
     let mut named: Vec<FeedId> = over.iter().map(|dot| dot.feed).collect();
     named.dedup();
     if !over.is_sorted_by(|one, next| one < next) || named != feeds {

@@ -12,7 +12,7 @@ use super::{
 
 impl Element {
     /// Returns the sort key, the same on every replica: time, then entry and index as tie-breakers.
-    /// The greatest element is the "last writer's".
+    /// The greatest element wins under last-writer-wins.
     fn order(&self) -> impl Ord + use<> {
         (self.time, self.entry, self.index)
     }
@@ -52,8 +52,8 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// Resolves a key's elements to all of them, sorted by time, or to the one that the rule picks.
-    /// For a custom rule, take all and merge them.
+    /// Applies the rule to a key's elements: returns either all of them, sorted by time, or the
+    /// single winner. For a custom rule, request all and merge them yourself.
     pub fn resolve(self, mut elements: Vec<Element>) -> Vec<Element> {
         elements.sort_unstable_by_key(Element::order);
         match self {

@@ -49,7 +49,8 @@ pub trait Entries<R: Base>: Feeds {
 /// An entry's *name* is its feed, number and tag, as in a dot. Only a Byzantine author has two
 /// entries with the same name.
 pub trait Applied<R: Base>: Entries<R> {
-    /// Whether an entry with the name in `dot` may still be applied after `at`. False if
+    /// Whether an entry with the feed, number and tag of `dot` may still be applied after `at`.
+    /// False if
     ///
     /// - such an entry was applied before `at` or is `at`, and no known one comes later; or
     /// - the entry is missing and lies below the base of its feed, or its feed is permanently void.
@@ -61,8 +62,9 @@ pub trait Applied<R: Base>: Entries<R> {
     /// The store fails.
     fn awaits(&self, rows: &R, dot: &Dot, at: &EntryId) -> Result<bool, R::Error>;
 
-    /// Whether the entry at position `earlier` is `later` or an ancestor of it. That entry must be
-    /// `later` or an applied entry of the same feed. Always true unless the feed is forked.
+    /// Whether the entry at position `earlier` is the entry `later` or one of its ancestors. The
+    /// entry at `earlier` must be `later` itself or an applied entry of the same feed. Always true
+    /// unless the feed is forked.
     ///
     /// # Errors
     /// The store fails.
@@ -71,7 +73,7 @@ pub trait Applied<R: Base>: Entries<R> {
 
 /// The first byte of a key's row.
 const KEY: u8 = 1;
-/// The first byte of an absent dot's row.
+/// The first byte of the row for a dot that was removed before it arrived.
 const MISSING: u8 = 2;
 
 /// A live dot: a value with its origin and time.
@@ -135,7 +137,7 @@ pub(super) fn absent_of(of: &Collection) -> Vec<u8> {
     collection(MISSING, of)
 }
 
-/// Returns the prefix of exactly the absent-dot rows with one entry name.
+/// Returns the prefix of the absent-dot rows for one feed, entry number and tag.
 pub(super) fn absent_in(of: &Collection, feed: &FeedId, number: u64, tag: Tag) -> Vec<u8> {
     let mut writer = Writer::default();
     writer.slice(&absent_of(of));

@@ -42,7 +42,7 @@ pub(super) enum Source {
 /// Local feed, position, index.
 type SlotId = (u32, Position, u32);
 
-/// The stored form of a live dot, which refers to its entry by position in the intake order.
+/// The stored form of a live dot, which refers to its entry by position in ingestion order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Slot {
     /// The local number of the entry's feed.
@@ -172,7 +172,8 @@ pub(super) fn collection_prefix(collection: &Collection) -> Vec<u8> {
     writer.finish()
 }
 
-/// Reads the slots whose row keys start with `from`. `prefix` is the offset of the slot's id.
+/// Reads the slots whose row keys start with `from`. `prefix` is the offset of the slot's id within
+/// the row key.
 fn read_rows<R: Base>(rows: &R, from: &[u8], prefix: usize) -> Result<Vec<Slot>, R::Error> {
     let slots = scan_prefix(rows, from).map(|row| {
         let (row, value) = row?;
@@ -194,9 +195,10 @@ fn read_rows<R: Base>(rows: &R, from: &[u8], prefix: usize) -> Result<Vec<Slot>,
 /// | 1 | the number of slots (4), each spilled into its own row |
 /// | 2 to 255 | one slot, of local feed 0 to 253: position, index, source |
 ///
-/// A source starts with the value's length (1). Up to 16, the value follows; otherwise its offset
-/// in the entry's stored payload. For 255 bytes or more, the source is 255 (1), the offset and the
-/// length. Numbers without a stated size are [varints](Reader::varint).
+/// A source starts with the value's length (1 byte). A value of up to 16 bytes follows inline. For
+/// a longer value, its offset in the entry's stored payload follows. For a value of 255 bytes or
+/// more, the source is the byte 255, the offset and the length. Numbers without a stated size are
+/// [varints](Reader::varint).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KeyRow {
     /// All slots, sorted by id and stored in the key's row.
@@ -401,7 +403,7 @@ mod tests {
         assert_eq!(KeyRow::Inline(vec![slot(3)]).write(), [5, 0xac, 2, 2, 100, 5]);
     }
 
-    /// Originally, all rows were written in the long form.
+    /// The long form must stay readable even where a short form exists, since existing rows use it.
     #[test]
     fn what_could_be_shorter_is_read_too() {
         assert_eq!(read(&[TAG_LONG, 0xe8, 7, 100]), Source::Payload(1_000..1_100));

@@ -60,7 +60,7 @@ struct Metadata {
     positions: Vec<EntryId>,
     /// The feeds, in the order first seen.
     feeds: Vec<FeedId>,
-    /// A salt for local feed numbers.
+    /// A salt that varies the local feed numbers.
     salt: u32,
     /// Entries that never arrive.
     never: BTreeSet<EntryId>,
@@ -213,7 +213,7 @@ fn feed(author: u8, incarnation: u64) -> FeedId {
 }
 
 /// Returns the id of the entry with this number on a branch of a feed. Branches differ in the last
-/// byte of the hash, and from the 8th on in nothing else, which makes them twins.
+/// byte of the hash. From the 8th branch on they differ only there, so their tags collide.
 fn id(feed: FeedId, number: u64, branch: u8) -> EntryId {
     let mut hash = *feed.author.as_bytes();
     let front = Hash::from_bytes(hash);

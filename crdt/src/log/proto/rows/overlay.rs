@@ -12,7 +12,7 @@ use super::{Base, Rows, Scanned, range};
 /// Changed rows: the new value, or `None` for a deletion.
 pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
-/// Maximum number of runs of sealed generations, all of which a lookup may have to search.
+/// Maximum number of in-memory runs of sealed changes. A lookup may have to search all of them.
 const MAX_RUNS: usize = 4;
 
 /// Rows layered over a [`Base`]. Puts and deletes stay in memory until the base has them.
@@ -24,21 +24,22 @@ const MAX_RUNS: usize = 4;
 ///    written to the base atomically and in order.
 /// 3. [`settled`](Self::settled) drops the changes that the base now has.
 ///
-/// **Invariant**: reads see the open changes, over the sealed ones, over the base. This is correct
-/// if the base has all settled changes. It may have any part of the sealed ones, which the overlay
-/// shadows.
+/// **Invariant**: a read checks the unsealed changes first, then the sealed ones, then the base.
+/// This is correct if the base has all changes reported as settled. The base may also have any part
+/// of the sealed changes, since the overlay shadows them.
 ///
 /// Sealed generations are shared with the caller, not copied. To keep lookups short, small adjacent
 /// generations are merged into a *run*, of which there are at most four.
 ///
-/// Each changed, unsettled row is in memory once per run that changed it. A lookup costs one search
-/// per run plus the base's, and a scan as many comparisons per row. Re-reading a row recorded by
-/// [`ReadRecorder`] before the next seal costs one search and no base access.
+/// A changed row that isn't settled yet is in memory once per run that changed it. A lookup costs
+/// one search per run plus one in the base, and a scan costs as many comparisons per row.
+/// Re-reading a row recorded by [`ReadRecorder`] before the next seal costs one search and no base
+/// access.
 #[derive(Clone, Debug, Default)]
 pub struct Overlay<B> {
     base: B,
     open: Changes,
-    /// Sealed changes that aren't settled, oldest first.
+    /// Sealed changes that the base isn't known to have yet, oldest first.
     sealed: VecDeque<Run>,
     generation: u64,
     /// A cache of rows that were just read.
@@ -65,7 +66,8 @@ impl<B> Overlay<B> {
         &self.base
     }
 
-    /// Returns the base, for writing or replacing it. It must contain all settled changes.
+    /// Returns the base, for writing or replacing it. It must contain all changes reported as
+    /// settled.
     pub const fn base_mut(&mut self) -> &mut B {
         &mut self.base
     }
@@ -104,7 +106,7 @@ impl<B> Overlay<B> {
     }
 
     /// Records that the base has all generations up to `upto`, and drops the runs that end there or
-    /// earlier. A run that extends further stays until all of it is settled.
+    /// earlier. A run with later generations stays until the base has all of them.
     pub fn settled(&mut self, upto: u64) {
         while self.sealed.front().is_some_and(|run| run.upto <= upto) {
             self.sealed.pop_front();

@@ -78,7 +78,8 @@ enum Step {
     Put(u8, u8),
     Delete(u8),
     Seal,
-    /// The base receives the next generation, or a part of it that an engine exposes early.
+    /// The next generation is written to the base, either completely or partially, as an engine may
+    /// expose it early.
     Write(usize),
     /// Some of the generations in the base are reported as settled.
     Settle(usize),

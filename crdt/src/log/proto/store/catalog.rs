@@ -143,7 +143,7 @@ impl<R: Base> Applied<R> for Catalog {
         if earlier.number <= trunk {
             return Ok(true);
         }
-        // Above a fork: walk down the branch.
+        // The entry is above a fork, so follow parent links down its branch.
         let mut at = Tip { number: later.number, hash: later.hash };
         while at.number > earlier.number {
             let Some(value) = rows.get(&layout::header(local, at))? else { return Ok(false) };

@@ -1,8 +1,8 @@
 //! Tracking the owners' discards, and dropping the discarded payloads.
 //!
 //! A discard is recorded immediately. Stored payloads are dropped later, incrementally, once none
-//! of their values is live here. Entries have an effect exactly if they have a payload, so the
-//! collections always match the stored data.
+//! of their values is live on this replica. An entry has an effect if and only if its payload is
+//! stored, so the collections always match the stored data.
 
 use std::collections::BTreeMap;
 
@@ -76,8 +76,8 @@ pub enum Dropped {
     },
     /// There is more.
     More,
-    /// The remaining payloads aren't dead here yet. The entries that supersede them may still
-    /// arrive.
+    /// The remaining payloads still have an effect on this replica. The entries that supersede them
+    /// may yet arrive.
     Later,
 }
 
@@ -101,12 +101,12 @@ impl<R: Rows> EntryStore<R> {
         discarded.is_due = true;
         let value = layout::discarded_value(discarded);
         self.rows.put(layout::discarded(&feed), value)?;
-        // The first pass is out of date: fewer payloads are retained now.
+        // Restart the scan: its first pass indexed payloads that are now discarded.
         self.dropping = None;
         Ok(true)
     }
 
-    /// Returns a bare copy of the entry if its payload was discarded.
+    /// Returns a copy of the entry without its payload, if the payload was discarded.
     pub(super) fn stripped(&self, entry: &Entry) -> Option<Entry> {
         let header = entry.header();
         let is_gone = !entry.payload().as_bytes().is_empty()
@@ -114,9 +114,9 @@ impl<R: Rows> EntryStore<R> {
         is_gone.then(|| Entry::bare(header.clone()))
     }
 
-    /// Drops discarded payloads. Entries that aren't [dead](crate::proto::compact) here are dropped
-    /// only if `must` is set. Each call visits about `budget` operations, at one lookup each; a
-    /// full scan visits all entries twice.
+    /// Drops discarded payloads. Those that aren't [dead](crate::proto::compact) on this replica
+    /// are dropped only if `must` is set. Each call visits about `budget` operations, at one lookup
+    /// each; a full scan visits all entries twice.
     pub fn drop_some(&mut self, mut budget: usize, must: bool) -> Result<Dropped, R::Error> {
         if !self.is_dropping() {
             return Ok(Dropped::Done { is_seen: false });

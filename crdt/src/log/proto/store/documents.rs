@@ -1,12 +1,12 @@
-//! Per-document data in the entry store: the index of a document's entries, and its file.
+//! Per-document data in the entry store: the index of a document's entries, and its snapshot file.
 //!
 //! Automerge accepts one change per actor and sequence number, but an author that forked has signed
-//! two. So only one branch of a forked feed [counts](BranchFilter) for documents: the one with the
-//! smaller head, or the first of the pinned chains. All branches are retained, and replicas with
-//! the same entries choose the same one.
+//! two. So only one branch of a forked feed is [applied](BranchFilter) to documents: the one whose
+//! first entry has the smaller hash, or the first of the pinned chains. All branches are retained,
+//! and replicas with the same entries choose the same one.
 //!
 //! A *file* is a snapshot of a document at a position, for fast loading. It is deleted when one of
-//! its entries stops counting.
+//! its entries no longer applies to the document.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +20,8 @@ use crate::log::proto::{
     rows::{Base, Rows},
 };
 
-/// Returns the entries after a position that change a document, in ingestion order: position, local
-/// feed, tip. Includes entries that don't [count](BranchFilter).
+/// Returns the position, local feed number and tip of each entry after a position that changes a
+/// document, in ingestion order. Includes entries that the [filter](BranchFilter) excludes.
 ///
 /// # Errors
 /// Read errors are yielded as items.
@@ -35,7 +35,7 @@ pub fn changes<B: Base>(
     rows.map(|row| row.map(|(row, value)| layout::read_change(&row, &value)))
 }
 
-/// The file of a document, if there is one.
+/// Returns the snapshot file of a document, if there is one.
 ///
 /// # Errors
 /// The rows can't be read.
@@ -43,27 +43,27 @@ pub fn file<B: Base>(rows: &B, document: &Collection) -> Result<Option<Vec<u8>>,
     rows.get(&layout::file(document))
 }
 
-/// Returns the key of a document's file.
+/// Returns the row key of a document's snapshot file.
 pub fn file_row(document: &Collection) -> Vec<u8> {
     layout::file(document)
 }
 
-/// A filter for the entries that count for documents. Its answer for an entry is valid until the
-/// documents that the entry changes are rebuilt.
+/// A filter that selects the entries to apply to documents: one branch of each forked feed. Its
+/// answer for an entry is valid until the documents that the entry changes are rebuilt.
 #[derive(Clone, Debug, Default)]
 pub struct BranchFilter {
     forked: BTreeMap<u32, CountedBranch>,
 }
 
-/// The point at which a feed forks, and the hash that identifies the counted branch.
+/// The point at which a feed forks, and the hash that identifies the branch applied to documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fork {
-    /// The last number below all branches. Entries up to it count.
+    /// The last entry number before the fork. All entries up to it are applied.
     trunk: u64,
     head: Hash,
 }
 
-/// The branch of a forked feed that counts.
+/// The branch of a forked feed that is applied to documents.
 #[derive(Clone, Debug)]
 struct CountedBranch {
     fork: Fork,
@@ -73,8 +73,8 @@ struct CountedBranch {
 }
 
 impl BranchFilter {
-    /// Whether a retained entry counts. Costs one lookup and, once per forked feed, one for each
-    /// entry above the fork.
+    /// Whether a retained entry is applied to documents. Costs one lookup and, once per forked
+    /// feed, one for each entry above the fork.
     ///
     /// # Errors
     /// The rows can't be read.
@@ -134,7 +134,7 @@ impl CountedBranch {
     }
 }
 
-/// Returns the counted branch and its tip, if the feed has several branches.
+/// Returns the branch that is applied to documents, and its tip, if the feed has several branches.
 fn counted_branch(feed: &Feed) -> Option<(Fork, Tip)> {
     match feed.shape() {
         Shape::Open(branches) => {
@@ -150,7 +150,7 @@ fn counted_branch(feed: &Feed) -> Option<(Fork, Tip)> {
     }
 }
 
-/// Identifies the counted branch, if the feed has several.
+/// Identifies the branch that is applied to documents, if the feed has several.
 pub(super) fn fork(feed: &Feed) -> Option<Fork> {
     counted_branch(feed).map(|(fork, _)| fork)
 }
@@ -178,9 +178,9 @@ impl<R: Rows> EntryStore<R> {
         Ok(())
     }
 
-    /// Marks the documents changed above the trunk as stale, because another branch counts now.
-    /// Reads all those entries. A Byzantine author can't trigger this often: each time needs a
-    /// smaller hash or a lower fork.
+    /// Marks as stale the documents changed by entries above the fork, because a different branch
+    /// now applies. Reads all those entries. A Byzantine author can't trigger this often: each time
+    /// requires a smaller hash or an earlier fork.
     pub(super) fn recount(&mut self, local: u32) -> Result<(), R::Error> {
         let Some((fork, _)) = counted_branch(self.at(local).feed()) else { return Ok(()) };
         for node in self.nodes(local, fork.trunk.saturating_add(1), u64::MAX)?.iter() {

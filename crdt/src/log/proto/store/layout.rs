@@ -17,8 +17,9 @@
 //! | 15 | feed (40), number (8), hash (32) | a staged entry: length of its header (4), header, payload |
 //! | 17 | feed (40) | the feed's discards: see [`discarded_value`] |
 //!
-//! Integers are big endian. A page has 4,096 bytes, except the last of a payload, so that a value
-//! can be read without the rest. The prefixes 1, 2 and 16 belong to [maps](crate::proto::map).
+//! Integers are big endian. Payloads are split into pages of 4,096 bytes, the last possibly
+//! shorter, so that a value can be read without the whole payload. The prefixes 1, 2 and 16 belong
+//! to [maps](crate::proto::map).
 
 use aether_core::{
     Hash,
@@ -208,7 +209,7 @@ pub(super) fn read_change(row: &[u8], value: &[u8]) -> (Position, u32, Tip) {
     (Position::from_number(position), local, tip)
 }
 
-/// The key of a document's file.
+/// The key of a document's snapshot file.
 pub(super) fn file(document: &Collection) -> Vec<u8> {
     [&[FILES][..], document.id()].concat()
 }
@@ -228,7 +229,7 @@ pub(super) fn operations_of(local: u32) -> Vec<u8> {
     [&[OPERATIONS][..], &local.to_be_bytes()].concat()
 }
 
-/// The key that marks a retained entry as not counting.
+/// The key that marks a retained entry as having no effect.
 pub(super) fn uncounted(local: u32, tip: Tip) -> Vec<u8> {
     entry_key(UNCOUNTED, local, tip)
 }
@@ -249,7 +250,7 @@ pub(super) const fn credentials() -> [u8; 1] {
     [CREDENTIALS]
 }
 
-/// The key of a feed's credential.
+/// The key of a feed's credential: its first header, kept if the feed has no retained entries.
 pub(super) fn credential(feed: &FeedId) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + FeedId::LEN);
     writer.u8(CREDENTIALS);
@@ -279,7 +280,7 @@ pub(super) fn staged_of(feed: &FeedId) -> Vec<u8> {
     writer.finish()
 }
 
-/// The key of a feed's discards.
+/// The key of the list of a feed's discarded entries.
 pub(super) fn discarded(feed: &FeedId) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + FeedId::LEN);
     writer.u8(DISCARDED);
@@ -292,8 +293,8 @@ pub(super) const fn all_discarded() -> ([u8; 1], [u8; 1]) {
     ([DISCARDED], [DISCARDED + 1])
 }
 
-/// Encodes a feed's discards: 1 if payloads may still be stored, else 0 (1); then the first (8) and
-/// last (8) entry number of each run.
+/// Encodes a feed's discarded entries. The first byte is 1 if payloads may still be stored, or else
+/// 0. The first and last entry number of each run follow, 8 bytes each.
 pub(super) fn discarded_value(discarded: &Discarded) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + 16 * discarded.runs.len());
     writer.u8(discarded.is_due.into());

@@ -1,16 +1,18 @@
-//! Storage for feeds restricted by access control: void feeds, feeds of removed authors, and feeds
-//! with a pinned chain in transit.
+//! Storage for feeds restricted by access control: unauthorized feeds, feeds of removed authors,
+//! and feeds whose pinned chain is still being fetched.
 //!
-//! [`access`](crate::proto::access) decides, and this module applies its decisions. Each such
-//! method returns the dropped entries that had access operations.
+//! [`access`](crate::proto::access) makes the decisions, and this module applies them. Each method
+//! that applies one returns the dropped entries that had access operations.
 //!
 //! A *credential* is the first header of a feed with no retained entries. It states the feed's
-//! authority, so a replica that sees a citation of the feed can tell that no replica has it.
+//! authority, so a replica that sees a citation of the feed can tell that no replica retains the
+//! cited entry.
 //!
-//! The entries of a pinned chain that isn't retained are *staged*, from the pin down. Each is
-//! identified by the hash in its child, and the first by the removal, so a peer can only stage
-//! entries of that chain. Dropped local entries are staged too, permanently: the member who removed
-//! their author may be removed in turn, and then no other replica may have them.
+//! If a pinned chain isn't retained, its entries are *staged* as they arrive, from the pinned entry
+//! back to its ancestors. The removal gives the pinned entry's hash, and each entry gives its
+//! parent's, so a peer can only stage entries of that chain. Dropped local entries are staged too,
+//! permanently. The member who removed their author may be removed in turn, which makes them valid
+//! again, and by then no other replica may have a copy.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +38,7 @@ pub enum Staged {
     Awaits {
         /// The next entry needed.
         next: EntryId,
-        /// Its staged child, or `None` if it is the pin itself.
+        /// The staged child of `next`, or `None` if `next` is the pinned entry.
         above: Option<EntryId>,
     },
     /// The chain is staged down to a retained entry, or to the feed's first entry.
@@ -56,8 +58,9 @@ impl<R: Rows> EntryStore<R> {
         })
     }
 
-    /// Returns the entries with access operations on the chain to an entry, ascending, or `None` if
-    /// it isn't retained. Reads the chain if the feed has operations.
+    /// Returns the entries with access operations among an entry and its ancestors, ascending, or
+    /// `None` if the entry isn't retained. Walks its ancestors if the feed has any access
+    /// operations.
     pub fn operations_to(&self, id: &EntryId) -> Result<Option<Vec<Tip>>, R::Error> {
         let Some(local) = self.local(&id.feed) else { return Ok(None) };
         if self.rows.get(&layout::header(local, tip(id)))?.is_none() {
@@ -80,7 +83,7 @@ impl<R: Rows> EntryStore<R> {
         Ok(Some(on))
     }
 
-    /// Whether a retained entry counts.
+    /// Whether a retained entry has an effect.
     pub(super) fn counts(&self, local: u32, tip: Tip) -> Result<bool, R::Error> {
         match self.at(local).feed().shape() {
             Shape::Open(_) => Ok(true),
@@ -88,7 +91,7 @@ impl<R: Rows> EntryStore<R> {
         }
     }
 
-    /// Drops a feed, except for its fork evidence and its credential. Reads the whole feed.
+    /// Drops a feed, except for its fork evidence and its first header. Reads the whole feed.
     pub fn void(&mut self, feed: &FeedId) -> Result<Vec<EntryId>, R::Error> {
         let Some(local) = self.local(feed) else { return Ok(Vec::new()) };
         let kept = self.nodes(local, 0, u64::MAX)?;
@@ -145,7 +148,7 @@ impl<R: Rows> EntryStore<R> {
         Ok((gone, is_forked_anew))
     }
 
-    /// Stores the credential of a feed that is about to lose all its entries.
+    /// Stores the first header of a feed that is about to lose all its entries.
     fn save_credential(&mut self, local: u32, kept: &Nodes) -> Result<(), R::Error> {
         let Some(first) = kept.iter().next() else { return Ok(()) };
         let Some(value) = self.rows.get(&layout::header(local, first.tip()))? else {
@@ -156,7 +159,7 @@ impl<R: Rows> EntryStore<R> {
         self.rows.put(row, layout::read_header(&value).1.to_vec())
     }
 
-    /// Reapplies the fork rules to a feed that no longer has a removal in force. Costs the same as
+    /// Reapplies the fork rules to a feed to which no removal applies any more. Costs the same as
     /// [`pin`](Self::pin).
     pub fn open_again(&mut self, feed: &FeedId) -> Result<Vec<EntryId>, R::Error> {
         let Some(local) = self.local(feed) else { return Ok(Vec::new()) };
@@ -191,7 +194,7 @@ impl<R: Rows> EntryStore<R> {
         Ok(gone)
     }
 
-    /// Marks exactly these entries of a feed as not counting.
+    /// Marks exactly these entries of a feed as having no effect.
     fn set_uncounted(&mut self, local: u32, uncounted: &Nodes) -> Result<(), R::Error> {
         let mut before = Nodes::default();
         for row in scan_prefix(&self.rows, &layout::uncounted_of(local)) {
@@ -209,7 +212,7 @@ impl<R: Rows> EntryStore<R> {
         Ok(())
     }
 
-    /// Sets whether an entry counts, and marks the collections that it changes as stale.
+    /// Sets whether an entry has an effect, and marks the collections that it changes as stale.
     fn set_counted(&mut self, local: u32, tip: Tip, counts: bool) -> Result<(), R::Error> {
         let Some(entry) = self.entry(local, tip)? else { return Ok(()) };
         let Some(at) = self.position(&entry.header().id())? else { return Ok(()) };
@@ -266,7 +269,8 @@ impl<R: Rows> EntryStore<R> {
         Ok(Some(Entry::new(header, payload).expect("rows written by this store are well-formed")))
     }
 
-    /// Returns how far the chain to a pin is staged. Reads the staged entries.
+    /// Returns how much of the chain that ends at a pinned entry is staged. Reads the staged
+    /// entries.
     pub fn staged_to(&self, pin: EntryId) -> Result<Staged, R::Error> {
         let (mut next, mut above) = (pin, None);
         loop {
@@ -281,10 +285,10 @@ impl<R: Rows> EntryStore<R> {
         }
     }
 
-    /// Adds the fully staged chain to a pin to the feed's retained entries. The caller must
-    /// [pin](Self::pin), [open](Self::open_again) or [drop](Self::void) the feed next. `authority`
-    /// applies if the feed has no retained entries. Returns the added headers with access
-    /// operations, ascending.
+    /// Moves a completely staged chain, which ends at a pinned entry, into the feed's retained
+    /// entries. The caller must [pin](Self::pin), [open](Self::open_again) or [drop](Self::void)
+    /// the feed next. `authority` applies if the feed has no retained entries. Returns the added
+    /// headers with access operations, ascending.
     pub fn adopt(
         &mut self,
         pin: &EntryId,
@@ -311,7 +315,7 @@ impl<R: Rows> EntryStore<R> {
         Ok(operations)
     }
 
-    /// Returns the dropped entries of a local feed, parents before children.
+    /// Returns the entries of a local feed that access control dropped, parents before children.
     pub fn set_aside(&self, feed: &FeedId) -> Result<Vec<EntryId>, R::Error> {
         if !self.own.contains(&feed.author) {
             return Ok(Vec::new());
@@ -336,7 +340,7 @@ impl<R: Rows> EntryStore<R> {
     }
 }
 
-/// Returns the retained entries that don't lead to any of these tips.
+/// Returns the retained entries that are neither one of these tips nor an ancestor of one.
 fn off_chain(tips: &[Tip], kept: &Nodes) -> Nodes {
     let mut on: BTreeSet<Hash> = BTreeSet::new();
     for tip in tips {

@@ -30,7 +30,7 @@ pub enum Salvaged {
         /// The header's bytes.
         header: Vec<u8>,
     },
-    /// One of two headers that are evidence against the author of a feed.
+    /// One of two headers that prove a fork of a feed.
     Witness {
         /// The feed's local number.
         local: u32,
@@ -39,7 +39,8 @@ pub enum Salvaged {
     },
     /// The first header of a feed with no retained entries.
     Credential(Record),
-    /// An entry that waits for the rest of its chain, or that was set aside.
+    /// A staged entry: part of an incomplete pinned chain, or a local entry that access control
+    /// dropped.
     Staged {
         /// The entry's feed.
         feed: FeedId,

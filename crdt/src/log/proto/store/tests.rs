@@ -1,4 +1,5 @@
-//! Tests of the [module](super): rows against in-memory state, and against the definition.
+//! Tests of the [module](super), which compare the rows with the in-memory state and with a
+//! reference model.
 
 mod documents;
 mod scripts;
@@ -89,7 +90,7 @@ fn offer(
     }
 }
 
-/// The retained part of a feed's tree, by the definition.
+/// The part of a feed's tree that the fork rules retain, computed from scratch.
 fn defined(entries: &[Entry]) -> Nodes {
     let all: Nodes = entries.iter().map(|entry| node(entry.header())).collect();
     let (_, evicted) = Branches::gather(Tip::ROOT, &all);

@@ -1,4 +1,4 @@
-//! Walking up a feed, entry by entry, to send or export it.
+//! Iterating over a feed's entries in order, to send or export them.
 
 use std::collections::BTreeSet;
 
@@ -93,10 +93,10 @@ impl<R: Rows> EntryStore<R> {
         Ok(Some(Stored { position, id, header: header.to_vec(), payload }))
     }
 
-    /// Returns walkers over the retained entries that a peer with these tips (and their ancestors)
-    /// is missing. An unknown tip means that the peer is ahead or on another branch. Unless either
-    /// side knows of a fork, the side with the higher number is assumed to be ahead and sends. If
-    /// it is on another branch, that reveals the fork.
+    /// Returns walkers over the retained entries that a peer is missing, given the peer's tips. An
+    /// unknown tip means that the peer is ahead or on another branch. Unless either side knows of a
+    /// fork, the side with the higher entry number is assumed to be ahead, and sends its entries.
+    /// If they are on another branch, the receiver detects the fork.
     pub fn ways(
         &self,
         feed: &FeedId,
@@ -121,7 +121,8 @@ impl<R: Rows> EntryStore<R> {
         };
         let mut walkers = Vec::new();
         if !trunk {
-            // The trunk first, then the other branch from the fork.
+            // One walker covers the trunk and the first branch, and another covers the second
+            // branch.
             let from = shared.into_iter().max().unwrap_or(branches.base());
             walkers.push(Walker::new(local, from, 0));
             walkers.push(Walker::new(local, branches.trunk(), 1));
@@ -149,7 +150,8 @@ impl<R: Rows> EntryStore<R> {
         let shared = self.shared(local, theirs)?;
         let tips: Vec<Tip> = chains.pinned().collect();
         if let [tip] = tips[..] {
-            // A peer that is ahead has the chain, and doesn't know of the removal yet.
+            // A peer that is ahead already has the pinned chain, but hasn't received the removal
+            // yet.
             let is_ahead = theirs.iter().any(|theirs| theirs.number > tip.number);
             if shared.is_empty() && !is_forked && is_ahead {
                 return Ok(Vec::new());
@@ -187,7 +189,7 @@ impl<R: Rows> EntryStore<R> {
         Ok(parent.map(|id| super::tip(&id)))
     }
 
-    /// Returns the entry with this number on the chain to a tip.
+    /// Returns the entry with this number among a tip and its ancestors.
     fn ancestor(&self, local: u32, tip: Tip, number: u64) -> Result<Option<Tip>, R::Error> {
         let mut at = Some(tip);
         while let Some(tip) = at.filter(|tip| tip.number > number) {

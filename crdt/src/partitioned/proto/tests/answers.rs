@@ -76,7 +76,8 @@ fn pages_are_joined_up_to_where_the_shortest_ends() {
     let one = page(&[(1, 3)], &[("a", std::slice::from_ref(&a)), ("c", &[c])], true);
     let other = page(&[(1, 2)], &[("a", std::slice::from_ref(&a)), ("b", &[b])], true);
     let joined = join_pages(&[one.clone(), other]);
-    // The first page covers b's entry but omits its element; c is past the end of the second.
+    // Key b was removed: the first page's context covers its entry, but the page omits it. Key c
+    // lies past the end of the second page.
     assert_eq!(joined.keys, [(b"a".to_vec(), vec![a.clone()])]);
     assert_eq!(joined.next.as_deref(), Some(&b"b"[..]));
     assert_eq!(joined.stale.into_iter().collect::<Vec<_>>(), [1]);
@@ -86,8 +87,8 @@ fn pages_are_joined_up_to_where_the_shortest_ends() {
     assert_eq!(joined.next.as_deref(), Some(&b"c"[..]));
 }
 
-/// A history of three feeds, of which a replica holds a prefix each. Every entry puts a value at
-/// the same key and removes the values that it had observed.
+/// A history of three feeds. A replica holds a prefix of each feed. Every entry puts a value at the
+/// same key and removes the values that its author had observed.
 #[derive(Clone, Debug)]
 struct World {
     /// For each entry, by feed and number from 1: how much of each feed it had observed.

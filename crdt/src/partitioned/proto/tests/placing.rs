@@ -26,7 +26,8 @@ fn settings_round_trip_within_their_bounds() {
 
 #[test]
 fn owners_are_the_same_everywhere() {
-    // Pinned: two releases with different placement would store a key in two places.
+    // These values must never change: releases that disagree on placement would store a key in two
+    // places.
     let placement = placement(64, 3, joined(1..=5));
     let owners: Vec<String> =
         placement.owners(7).iter().map(|owner| owner.to_string()[..8].to_owned()).collect();

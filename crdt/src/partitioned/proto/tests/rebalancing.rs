@@ -222,7 +222,7 @@ fn frost_ends() {
     fixture.said(3, SAME);
     fixture.handle(Input::Frozen { partition: 0, digest: DIGEST });
     fixture.said(2, SAME);
-    // The other doesn't answer.
+    // The other owner doesn't respond.
     assert_eq!(fixture.wait(), [Output::Thaw { partition: 0 }]);
     assert_eq!(fixture.now, NOW + ms(5000));
     assert_eq!(fixture.wait(), asks(1, vec![2, 3]), "all begins anew");
@@ -262,7 +262,7 @@ fn a_change_of_the_list_voids_what_was_said() {
     fixture.said(3, SAME);
     assert_eq!(fixture.said(4, SAME), [Output::Freeze { partition: 0 }]);
 
-    // A node that owns the partition again retains its copy and fetches what it missed.
+    // A node that becomes an owner again keeps its copy and fetches the entries that it missed.
     let outputs = fixture.view(3, joined([ME, 2]));
     let expected = [vec![Output::Thaw { partition: 0 }], asks(3, vec![2])].concat();
     assert_eq!(outputs, expected);
@@ -279,7 +279,7 @@ fn who_owns_no_more_keeps_what_was_whole_until_then() {
     fixture.said(2, SAME);
     fixture.handle(Input::Frozen { partition: 0, digest: DIGEST });
     fixture.said(2, SAME);
-    // A partition owned again while it is being dropped is reopened.
+    // If the node becomes an owner again while its copy is being dropped, it reopens the partition.
     assert_eq!(fixture.view(3, joined([ME, 2])), []);
     let outputs = fixture.handle(Input::Dropped { partition: 0 });
     assert_eq!(outputs, [Output::Open { partition: 0 }]);

@@ -19,8 +19,8 @@ impl<B: Base> Replica<B> {
         is_own && self.sessions.get(peer).is_some_and(|session| session.has_confirmed(entry.number))
     }
 
-    /// Whether this replica has synced everything that a replica with these rows holds. For a feed
-    /// with more than two tips, this is known only if the rows are equal.
+    /// Whether this replica has synced every entry that another replica holds, given that replica's
+    /// rows. For a feed with more than two tips, this is known only if the rows are equal.
     ///
     /// # Errors
     /// The base can't be read.

@@ -17,8 +17,8 @@ use crate::{
 
 /// Operations visited per step, unless one entry has more: a few milliseconds of work.
 const BUDGET: usize = 1024;
-/// How long a live payload may wait for the entries that supersede it, and how often that is
-/// rechecked. Each check scans all entries.
+/// How long a discarded payload that is still live is kept while the entries that supersede it may
+/// arrive, and how often that is rechecked. Each check scans all entries.
 const GRACE: Duration = Duration::from_secs(600);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(150);
 
@@ -49,8 +49,9 @@ impl<B: Base> Replica<B> {
         Ok(())
     }
 
-    /// Whether this replica has synced everything in a peer's rows, and the peer knows the owners'
-    /// discards. If `differing`, omitted rows are equal.
+    /// Whether this replica has synced everything in a peer's rows, and the peer knows which
+    /// payloads the owners discarded. If `differing` is set, the peer omitted the rows that equal
+    /// ours.
     pub(super) fn has_all_of(
         &self,
         theirs: &BTreeMap<FeedId, Row>,

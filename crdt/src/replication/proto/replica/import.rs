@@ -45,7 +45,8 @@ impl<B: Base> Replica<B> {
                 match self.stage_or_offer(now, &header, payload)? {
                     Intake::Accepted(id, placed) if placed.is_kept() => {
                         self.batch.foreign = true;
-                        // If this is a local feed, the disk was missing one of its entries.
+                        // If this entry belongs to a local feed, the disk is an old copy, so stop
+                        // writing to that feed.
                         self.retire_stale(id.feed);
                         Ok(Some(true))
                     }
@@ -64,7 +65,8 @@ impl<B: Base> Replica<B> {
                 self.on_evidence(&first, &second)?;
                 Ok(before.map(|before| known(self) != Some(before)))
             }
-            // The credential is stored with the next entry, if that needs it.
+            // The credential is only cached here. It is stored with the next entry, if that entry
+            // needs it.
             Record::Credential { header } => self.on_credential(&header).map(|()| Some(false)),
         }
     }
@@ -81,7 +83,7 @@ impl<B: Base> Replica<B> {
         }
     }
 
-    /// Reports the outcomes of offers.
+    /// Reports the outcomes of imports to the local user.
     pub(super) fn emit_offered(&mut self, offered: Vec<(u64, Offered)>) {
         let offered = offered.into_iter();
         self.outputs.extend(offered.map(|(token, offered)| Output::Offered { token, offered }));

@@ -13,7 +13,7 @@ use crate::log::proto::{
     rows::Base,
 };
 
-/// An error that aborts processing an entry: a disk failure, or the sender's fault.
+/// An error that aborts processing an entry: a disk failure, or a protocol violation by the sender.
 pub(super) enum IngestError<E> {
     Rows(E),
     Fault(Fault),
@@ -44,7 +44,7 @@ impl<B: Base> Replica<B> {
             return Ok(Intake::Early);
         }
         let Some(authority) = self.authority(&header)? else {
-            // Entries that cite this one need not wait for it.
+            // Keep the header, so that entries that cite this rejected entry need not wait for it.
             self.cache_credential(header);
             return Ok(Intake::Rejected);
         };
@@ -79,8 +79,8 @@ impl<B: Base> Replica<B> {
         Ok(Intake::Accepted(entry.header().id(), placed))
     }
 
-    /// Whether an entry arrived without its payload, and no known discard covers it. The sender may
-    /// know of one.
+    /// Whether an entry arrived without its payload although this replica knows of no discard for
+    /// it. The sender may know of one.
     pub(super) fn is_payload_missing(&self, header: &Header, payload: &[u8]) -> bool {
         payload.is_empty()
             && !header.content().is_empty()
@@ -102,7 +102,8 @@ impl<B: Base> Replica<B> {
         Ok(entry)
     }
 
-    /// Returns the authority that admits a header, if its proof is stored here.
+    /// Returns the authority under which a header is written, or `None` if the access operations
+    /// stored here don't admit it.
     fn authority(&self, header: &Header) -> Result<Option<Authority>, IngestError<B::Error>> {
         let Some(authority) = self.authority_of(header) else { return Ok(None) };
         header.fits(&self.genesis, authority).map_err(|_| Fault::Malformed)?;
@@ -122,8 +123,8 @@ impl<B: Base> Replica<B> {
         self.store.catalog().feeds().len() >= self.config.max_feeds
     }
 
-    /// Returns the extra credentials that settle a header's citations, or `None` if one is
-    /// unsettled.
+    /// Checks a header's dependencies. Returns `None` if one is still missing, or else the verified
+    /// credentials that were needed to rule out waiting for a cited entry.
     fn check_citations(
         &self,
         header: &Header,
@@ -151,7 +152,7 @@ impl<B: Base> Replica<B> {
         Ok(Intake::Rejected)
     }
 
-    /// Ingests an entry that is valid, settled and authentic.
+    /// Ingests an entry that is valid and authentic, and whose dependencies are satisfied.
     pub(super) fn ingest(
         &mut self,
         now: Time,

@@ -54,7 +54,8 @@ impl<B: Base> Replica<B> {
         for header in headers {
             let Some(known) = self.store.known(&header.feed()) else { continue };
             let authority = known.authority();
-            // All of them were within capacity when they were stored.
+            // These operations were within the limits when they were stored, so inserting them
+            // can't fail.
             members.extend(self.access.insert(&header, authority).unwrap_or_default());
         }
         for known in self.store.catalog().feeds() {
@@ -96,13 +97,14 @@ impl<B: Base> Replica<B> {
         Ok(())
     }
 
-    /// Updates the awaited chains of a member's feeds, and unstages those no longer awaited.
+    /// Recomputes which pinned chains of a member's feeds are still missing, and drops the staged
+    /// entries of chains that are no longer needed.
     fn await_pins(&mut self, member: &PublicKey) -> Result<(), B::Error> {
         let is_members = |pin: &&EntryId| pin.feed.author == *member;
         let before: BTreeSet<EntryId> = self.awaited.iter().filter(is_members).copied().collect();
         self.awaited.retain(|pin| pin.feed.author != *member);
         let mut pending = self.access.pending(member);
-        // A removal doesn't affect retention in a feed that it doesn't apply to.
+        // Don't fetch a chain for a removal that doesn't apply to the chain's feed.
         pending.retain(|of| {
             let known = self.store.known(&of.pin.feed);
             known.is_none_or(|known| {
@@ -168,7 +170,7 @@ impl<B: Base> Replica<B> {
         let mut members: BTreeSet<PublicKey> =
             gone.iter().flat_map(|id| self.access.remove(id)).collect();
         if let Some(operation) = header.access() {
-            // The admission check confirmed the capacity.
+            // The admission check already confirmed that the operation is within the limits.
             members.extend(self.access.insert(header, authority).unwrap_or_default());
             if let AccessOp::Discard { feed, runs } = operation {
                 self.discard(now, *feed, runs)?;
@@ -202,8 +204,8 @@ impl<B: Base> Replica<B> {
             || self.incarnations.judge(header.feed(), authority) != FeedAdmission::Surplus
     }
 
-    /// Returns a feed's authority, given a header that may state a different one from the known
-    /// one: rule 12.
+    /// Returns a feed's authority. If the header states a different one than the stored feed, rule
+    /// 12 decides.
     pub(super) fn authority_of(&self, header: &Header) -> Option<Authority> {
         // An empty feed may start under any authority: peers may never have seen its old header.
         let known = self.store.known(&header.feed());
@@ -228,13 +230,14 @@ impl<B: Base> Replica<B> {
         let gone = self.store.void(&feed)?;
         self.store.write_by(&feed, authority)?;
         self.batch.feeds.insert(feed);
-        // The feed's held chains are gone.
+        // Dropping the feed also dropped its pinned chains, so re-evaluate its author.
         let mut members = BTreeSet::from([feed.author]);
         members.extend(gone.iter().flat_map(|id| self.access.remove(id)));
         self.enforce_access(members)
     }
 
-    /// Returns whether a citation is settled, and the credential that proves it, if one does.
+    /// Returns whether a cited entry need not be waited for, and the credential that proves this,
+    /// if one was needed.
     pub(super) fn is_settled(&self, cited: &EntryId) -> Result<(bool, Option<Header>), B::Error> {
         let is_held = self.store.position(cited)?.is_some();
         if frontier::is_settled(cited, is_held, self.store.evidence(&cited.feed)) {
@@ -344,7 +347,8 @@ impl<B: Base> Replica<B> {
             return Ok(());
         }
         if change == Change::Remove && self.owns() && member == self.own.key.public() {
-            // Without a role this node would receive nothing, and only it could grant one again.
+            // Refuse self-removal: without a role this node would receive nothing, and only this
+            // node could grant the role again.
             self.refuse(token, ChangeError::Owner.into());
             return Ok(());
         }

@@ -25,8 +25,8 @@ use crate::{
     },
 };
 
-/// Delay before announcing other authors' entries, plus up to as much jitter. Most peers have them
-/// from the author by then.
+/// Delay before announcing other authors' entries. A random jitter of up to the same length is
+/// added. By then, most peers have received the entries from the author.
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(1);
 /// Interval between comparisons in an idle session, plus up to half as much jitter.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
@@ -45,7 +45,7 @@ enum Awaiting {
     Nothing,
     /// The peer's hello, in reply to ours with this digest.
     Hello(Hash),
-    /// All of the peer's rows, which follow its hello because the digests differed.
+    /// The peer's full set of rows, which follows its hello because the digests differed.
     Rows,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Session {
     awaiting: Awaiting,
     /// The peer's full set of rows, as received so far.
     all_rows: RowBuffer,
-    /// Whether the peer was sent all rows, and must reply with those that differ.
+    /// Whether the peer was sent all our rows, and has yet to reply with its own rows that differ.
     awaits_diff: bool,
     /// The tip of the local feed when those rows were sent.
     advertised: Option<PushCursor>,
@@ -72,10 +72,11 @@ pub(super) struct Session {
     sending: SendState,
     /// Whether the peer may read the space.
     may_read: bool,
-    /// The peer's wall clock and when it was reported, if the peer rejected an early entry. Cleared
-    /// at each comparison, since the clock may be set.
+    /// The peer's wall clock and when it was reported, if the peer rejected an entry as too early.
+    /// Cleared at each comparison, since the clock may have been corrected.
     pub(super) clock: Option<(Time, Wall)>,
-    /// The earliest time at which another early entry may be reported to the peer.
+    /// The earliest time at which the peer may be told again that an entry's timestamp is too far
+    /// ahead.
     pub(super) next_clock_report: Time,
 }
 
@@ -333,7 +334,7 @@ impl<B: Base> Replica<B> {
     }
 
     /// Returns the rows that differ from a peer's full set, with empty rows for feeds that only the
-    /// peer has. A peer without read access learns of no feed that it didn't name.
+    /// peer has. A peer without read access gets rows only for feeds that it mentioned itself.
     fn differing(&self, theirs: &BTreeMap<FeedId, Row>, may_read: bool) -> Vec<Row> {
         let ours = self.rows.keys().filter(|_| may_read);
         let feeds: BTreeSet<&FeedId> = ours.chain(theirs.keys()).collect();
@@ -342,7 +343,8 @@ impl<B: Base> Replica<B> {
         all.map(row).collect()
     }
 
-    /// Starts sending the entries that a peer is missing. If `differing`, omitted rows are equal.
+    /// Starts sending the entries that a peer is missing. If `differing` is set, the peer omitted
+    /// the rows that equal ours.
     fn compare(
         &mut self,
         now: Time,
@@ -355,8 +357,8 @@ impl<B: Base> Replica<B> {
         let may_read = self.may_read(&peer);
         let mut sending = SendState::default();
         let mut evidence = Vec::new();
-        // The peer compared the advertised tip, and more may have been written since. If its row
-        // differs, the loop below handles that.
+        // The peer compared against the tip that we advertised, and more entries may have been
+        // written since. If the peer's row differs, the loop below handles that.
         let advertised = self.sessions.get(&peer).and_then(|session| session.advertised);
         let advertised = advertised.filter(|_| differing).unwrap_or(self.own_tip());
         sending.own = Some(advertised);
@@ -399,7 +401,8 @@ impl<B: Base> Replica<B> {
         self.pump(now, peer)
     }
 
-    /// Returns the local feeds in which a peer is ahead, if this run hasn't written to them yet.
+    /// Returns the local feeds of which a peer has more entries than this node. Skips feeds that
+    /// were written since the replica was opened.
     fn outrun_by(&self, theirs: &BTreeMap<FeedId, Row>) -> Vec<FeedId> {
         let signers = self.owner.iter().chain([&self.own]).filter(|signer| !signer.has_written);
         let is_ahead = |feed: &FeedId| {

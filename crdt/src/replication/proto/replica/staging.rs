@@ -24,7 +24,7 @@ use crate::{
 /// Maximum number of chains requested from one peer at a time.
 const MAX_REQUESTS: usize = 16;
 
-/// The context of the next entry expected for a chain.
+/// The state of fetching a pinned chain, stored under the next expected entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ChainFetch {
     /// The chain's tip.
@@ -64,9 +64,9 @@ impl<B: Base> Replica<B> {
         Ok(())
     }
 
-    /// Returns the number up to which all chains of a feed match the retained entries. Returns
-    /// `None` if normal sync will deliver the chain, because the feed is neither forked nor cut by
-    /// another removal.
+    /// Returns the entry number up to which all branches of a feed match the retained entries.
+    /// Returns `None` if normal sync will deliver the pinned chain, because the feed is neither
+    /// forked nor truncated by another removal.
     fn floor(&self, feed: &FeedId) -> Option<u64> {
         let known = self.store.known(feed)?.feed();
         let fork = known.evidence().map(|evidence| evidence.number().saturating_sub(1));
@@ -105,7 +105,8 @@ impl<B: Base> Replica<B> {
         let entry = self.assemble(header, payload)?;
         self.store.stage(&entry).map_err(IngestError::Rows)?;
         self.staging.remove(&id);
-        // All entries above this one are staged.
+        // The entries from here up to the pinned one are already staged, so check only the
+        // ancestors.
         match self.store.staged_to(id).map_err(IngestError::Rows)? {
             Staged::Awaits { next, above } => {
                 self.staging.insert(next, ChainFetch { pin, above });
@@ -124,7 +125,8 @@ impl<B: Base> Replica<B> {
         self.staging.contains_key(&header.id()).then_some(header)
     }
 
-    /// Retains a complete chain, once all chains that its removal pins in the feed are complete.
+    /// Retains a completely fetched chain, once all chains that the same removal pins in this feed
+    /// are complete.
     fn adopt(&mut self, pin: EntryId) -> Result<(), B::Error> {
         let (feed, pending) = (pin.feed, self.access.pending(&pin.feed.author));
         let Some(known) = self.store.known(&feed) else { return Ok(()) };
@@ -157,7 +159,7 @@ impl<B: Base> Replica<B> {
         let mut members = BTreeSet::from([feed.author]);
         for pin in pins {
             for header in self.store.adopt(&pin, authority)? {
-                // The admission check confirmed the capacity.
+                // The admission check already confirmed that the operation is within the limits.
                 members.extend(self.access.insert(&header, authority).unwrap_or_default());
             }
         }
@@ -165,8 +167,8 @@ impl<B: Base> Replica<B> {
         self.notify_stored(before)
     }
 
-    /// Restores the set-aside entries of a local feed that is valid again. Returns the affected
-    /// members.
+    /// Restores the entries of a local feed that access control dropped, now that the feed is valid
+    /// again. Returns the affected members.
     pub(super) fn restore_set_aside(
         &mut self,
         feed: FeedId,
@@ -192,7 +194,7 @@ impl<B: Base> Replica<B> {
                 members.insert(feed.author);
             }
             members.extend(taken.gone.iter().flat_map(|id| self.access.remove(id)));
-            // The operation was within capacity before.
+            // The operation was within the limits when it was first accepted.
             let inserted = self.access.insert(entry.header(), authority);
             members.extend(inserted.unwrap_or_default());
         }

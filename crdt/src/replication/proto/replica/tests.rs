@@ -56,7 +56,7 @@ fn seconds(seconds: u64) -> Duration {
 struct Node {
     replica: Replica<Memory>,
     unsynced: VecDeque<(u64, Written)>,
-    /// The log of local tips.
+    /// The last local entry, as the driver would record it at shutdown.
     own: Option<EntryId>,
 }
 

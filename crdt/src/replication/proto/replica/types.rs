@@ -157,7 +157,8 @@ pub enum Output {
     /// Collections were rebuilt, because entries that changed them were evicted or live values were
     /// discarded. Their state may differ from the per-entry notifications.
     Rebuilt,
-    /// Discarded payloads were dropped and that is synced: files may be merged.
+    /// Discarded payloads were dropped and the deletion is synced, so the store may compact its
+    /// files.
     Dropped,
     /// The user's write is synced.
     Written {
@@ -181,7 +182,8 @@ pub enum Output {
         /// The reason.
         why: WriteError,
     },
-    /// There is new evidence that an author forked a feed, at the same or a lower number.
+    /// There is new evidence that an author forked a feed, at an entry number no higher than in any
+    /// earlier evidence.
     Forked {
         /// The forked feed.
         feed: FeedId,
@@ -190,8 +192,8 @@ pub enum Output {
     },
     /// A problem needs attention. The warning is new, or had expired.
     Warned(Warning),
-    /// Another node has more of the local feed than this node, whose disk must be an old copy. The
-    /// next write starts a new incarnation.
+    /// Another node has more of the local feed than this node, so the local disk must be an old
+    /// copy. The next write starts a new incarnation.
     Outrun {
         /// The feed that has ended.
         feed: FeedId,
@@ -222,7 +224,8 @@ pub enum Warning {
         /// The clock difference.
         by: Duration,
     },
-    /// Entries written while this node's clock was ahead will be accepted by peers only later.
+    /// Some entries were written while this node's clock was ahead, and peers won't accept them
+    /// yet.
     Waiting {
         /// The time at which all of them are accepted.
         until: Wall,
@@ -234,7 +237,7 @@ pub enum Warning {
         /// The time at which the last such entry seen is accepted.
         until: Wall,
     },
-    /// Another node writes with this node's key, or did after this one was started.
+    /// Another node has written with this node's key since this node started.
     Twin,
 }
 
@@ -245,15 +248,15 @@ pub struct Offered {
     pub taken: u64,
     /// Records that were already stored.
     pub known: u64,
-    /// Records rejected through nobody's fault: a dependency is missing, another entry has their
-    /// place, or they aren't due yet. They may be offered again.
+    /// Valid records that were rejected: a dependency is missing, another branch of a fork won, or
+    /// their timestamps are too far ahead. They may be offered again.
     pub left: u64,
-    /// The index and fault of a record that no honest node writes. Later records were skipped.
+    /// The index of an invalid record, and what is wrong with it. Later records were skipped.
     pub fault: Option<(usize, Fault)>,
 }
 
-/// A protocol violation that no honest peer commits. Matters on which honest nodes may disagree
-/// (the time, the retained branches of a fork) aren't faults.
+/// A protocol violation that no honest peer commits. Disagreeing about the time, or about which
+/// branches of a fork to retain, isn't a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// A message can't be decoded or breaks a rule.
@@ -270,7 +273,7 @@ pub enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// Too many writes aren't synced.
+    /// Too many writes are waiting to be synced.
     #[error("too many writes are waiting to be synced to disk; wait for some to complete")]
     Busy,
     /// A disk read or write failed, now or earlier.
@@ -310,9 +313,9 @@ pub(super) enum Intake {
     Known(Position),
     /// The entry was staged, and is retained once its chain is complete.
     Staged,
-    /// The entry was rejected through nobody's fault: another entry has its place, or its parent or
-    /// a cited entry is missing.
+    /// The entry was rejected without a protocol violation: another branch of a fork won, or its
+    /// parent or a cited entry is missing.
     Rejected,
-    /// The entry isn't due yet.
+    /// The entry's timestamp is too far ahead of the local clock.
     Early,
 }

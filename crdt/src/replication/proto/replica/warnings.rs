@@ -78,8 +78,8 @@ impl<B: Base> Replica<B> {
         self.warn_until(now + until.since(wall), now, Warning::Waiting { until });
     }
 
-    /// Whether an entry isn't due yet. Warns about its author, if the signature is valid and the
-    /// author may write.
+    /// Whether an entry's timestamp is too far ahead of the local clock. If so, warns about its
+    /// author, provided that the signature is valid and the author may write.
     pub(super) fn is_early(
         &mut self,
         now: Time,
@@ -97,8 +97,8 @@ impl<B: Base> Replica<B> {
         Ok(true)
     }
 
-    /// Reports the local clock to a peer that sent an early entry. Rate-limited, as it may have
-    /// sent many.
+    /// Reports the local clock to a peer that sent an entry dated too far ahead. Rate-limited, as
+    /// the peer may have sent many.
     pub(super) fn report_clock(&mut self, now: Time, peer: PublicKey) {
         let clock = self.wall(now).as_millis();
         let session =
@@ -120,14 +120,15 @@ impl<B: Base> Replica<B> {
         }
     }
 
-    /// Warns if a received entry has this node's key and is newer than this run, since another node
-    /// must have written it.
+    /// Warns if a received entry is signed with this node's key and was written after this node
+    /// started, since another node must have written it.
     pub(super) fn detect_key_reuse(&mut self, now: Time, id: &EntryId) -> Result<(), B::Error> {
         if id.feed.author != self.own.key.public() {
             return Ok(());
         }
         let written = self.store.header(id)?.map(|header| header.time());
-        // A time derived from others' clocks may be from an earlier incarnation on a lost disk.
+        // Trust only timestamps taken from the wall clock. One derived from other authors' clocks
+        // may belong to this node's earlier incarnation, on a lost disk.
         if written.is_some_and(|time| time.is_by_wall() && Some(time.wall()) > self.started_at) {
             self.warn(now, Warning::Twin);
         }

@@ -15,8 +15,8 @@ use crate::log::proto::{
 };
 
 impl<B: Base> Replica<B> {
-    /// Returns the feed that the next local entry extends or starts. It stays the same, except in
-    /// the second case of rule 2.
+    /// Returns the feed that the next local entry extends or starts. The feed stays the same unless
+    /// it is retired, for example because the disk turns out to be an old copy (rule 2).
     pub fn own_feed(&mut self, now: Time) -> FeedId {
         self.own.feed.unwrap_or_else(|| self.start_feed(now))
     }
@@ -156,7 +156,8 @@ impl<B: Base> Replica<B> {
         let Some(owner) = &mut self.owner else { return Ok(Err(WriteError::NotGranted)) };
         owner.has_written = true;
         let key = owner.key.clone();
-        // Unlike the local feed, this feed isn't pushed: it is announced like other authors'.
+        // Unlike the local feed, the owner's feed isn't pushed. It is announced like the feeds of
+        // other authors.
         self.batch.foreign = true;
         self.sign(now, &key, feed, Authority::Genesis, draft)
     }
@@ -190,9 +191,10 @@ impl<B: Base> Replica<B> {
         Ok(Ok(id))
     }
 
-    /// Cites the retained tips of a feed. Skips tips that aren't due, which exist if this node's
-    /// clock was ahead, since no peer would accept an entry citing them. An operation that removes
-    /// such an entry's values names them, and may arrive before it.
+    /// Cites the retained tips of a feed. Skips tips dated too far ahead, since no peer would
+    /// accept an entry that cites them. Such tips exist if this node's clock was ahead. An
+    /// operation that removes a skipped entry's values still lists their dots, and may reach a peer
+    /// before that entry.
     fn cite(
         &self,
         now: Time,
@@ -236,13 +238,13 @@ impl<B: Base> Replica<B> {
             .expect("a u32 shifted right by 16 fits in a u16");
         let mut feed = FeedId::begin(author, self.wall(now), random);
         while self.store.known(&feed).is_some() {
-            // This takes a clock that was set back, and a 1 in 65,536 collision.
+            // This happens only if the clock was set back and the 16 random bits collide.
             feed.incarnation = feed.incarnation.wrapping_add(1);
         }
         feed
     }
 
-    /// Returns the place of a feed's next entry, or `None` if the numbers are exhausted.
+    /// Returns the position of a feed's next entry, or `None` if the entry numbers are exhausted.
     fn place(&self, feed: FeedId, authority: Authority) -> Result<Option<Place>, B::Error> {
         let tip = self.store.known(&feed).and_then(|known| known.feed().tips().first().copied());
         let Some(tip) = tip else {

@@ -97,7 +97,8 @@ pub enum Message {
         /// All entries up to this sequence number are synced, except those in `not`.
         #[n(0)]
         upto: u64,
-        /// Entries rejected through nobody's fault: at most [`MAX_NOT`], ascending.
+        /// The sequence numbers of entries that were rejected without a protocol violation: at most
+        /// [`MAX_NOT`], ascending.
         #[n(1)]
         not: Vec<u64>,
     },
@@ -128,7 +129,8 @@ pub enum Message {
         #[n(0)]
         header: ByteVec,
     },
-    /// A report that an entry was rejected because it isn't due by the reporter's wall clock.
+    /// A report that an entry was rejected because its timestamp is too far ahead of the reporter's
+    /// wall clock.
     #[n(10)]
     Early {
         /// The reporter's clock, in milliseconds since the Unix epoch.

@@ -3,15 +3,15 @@
 use super::*;
 use crate::log::proto::feed::{Feed, Nodes};
 
-/// A replica that recomputes its retained entries from all headers seen, feed by feed, up to a
-/// fixed point. It reports only the changes to the access state.
+/// A replica that recomputes its retained entries from all headers seen, feed by feed, until
+/// nothing changes. The access state is updated incrementally, with only the differences.
 #[derive(Clone, Debug)]
 pub(super) struct Replica {
     pub(super) access: Access,
     seen: Vec<Signed>,
     kept: BTreeMap<FeedId, BTreeMap<Tip, Signed>>,
     held: BTreeSet<EntryId>,
-    /// The largest number of rounds over all feeds that it needed.
+    /// The largest number of rounds over all feeds that any recomputation needed.
     pub(super) rounds: usize,
 }
 
@@ -56,7 +56,7 @@ impl Replica {
         let mut changed = true;
         while changed {
             changed = false;
-            // Backwards in half of the rounds.
+            // Visit the feeds in reverse order in every other round.
             let mut feeds: Vec<_> = feeds.iter().collect();
             if rounds % 2 == 1 {
                 feeds.reverse();
@@ -115,7 +115,7 @@ impl Replica {
         tree
     }
 
-    /// Reports which pinned chains are held, and which no longer are.
+    /// Tells the access state which pinned chains this replica has, and which it has lost.
     fn hold(&mut self, feed: FeedId, tree: &BTreeMap<Tip, Signed>) -> bool {
         let mut changed = false;
         for pending in self.access.pending(&feed.author) {
@@ -141,7 +141,7 @@ impl Replica {
         self.kept.get(&feed).into_iter().flat_map(|kept| kept.keys().copied()).collect()
     }
 
-    /// The entries of a feed that count.
+    /// The entries of a feed that take effect.
     pub(super) fn counted(&self, of: &Signed) -> BTreeSet<Tip> {
         let FeedStatus::Pinned(pinned) = self.access.standing(of.feed(), of.authority) else {
             return self.kept(of.feed());

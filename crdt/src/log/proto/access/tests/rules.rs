@@ -103,7 +103,7 @@ fn a_grant_counts_for_its_member_and_no_other_entry_is_one() {
     for signed in grants.iter().chain([&removal]) {
         access.insert(&signed.header, signed.authority).unwrap();
     }
-    // A writer's grant of the writer role doesn't count, even if retained by mistake.
+    // A grant issued by a writer has no effect, even if it is retained by mistake.
     let forged = scene.begin(6, 1, granted(&grants[0]), to(8, Role::Writer, &[]));
     assert_eq!(access.insert(&forged.header, forged.authority), Ok(BTreeSet::new()));
     let unknown = EntryId { number: 99, ..grants[0].id() };
@@ -153,7 +153,7 @@ fn admission_knows_strangers_and_what_a_rank_may_not_do() {
             let expected = if at < allowed { Ok(()) } else { Err(Refusal::Beyond { rank }) };
             let (admitted, violation) = admit(seed, authority, Some(change));
             assert_eq!(admitted, expected, "a {rank}'s {change:?}");
-            // A header that doesn't fit the space always fails admission too.
+            // A header that violates the space's rules always fails admission too.
             let is_beyond = matches!(change, AccessOp::Discard { .. }) && rank != Role::Owner;
             assert_eq!(violation, is_beyond.then_some(SpaceRuleError::Discard));
         }
@@ -210,8 +210,8 @@ fn a_removal_that_pins_nothing_of_a_feed_voids_it_whatever_others_pin() {
         let status = access.standing(feed(6, 1), granted(&grants[1]));
         assert_eq!(status, FeedStatus::Void(void));
         assert_eq!(access.admit(&chain[1].header, chain[1].authority), Err(Refusal::Void(void)));
-        // A branch that states the grant which overrides that removal isn't displaced by one that
-        // states the other, whichever of them is held.
+        // The branch under the new grant, which overrides the removal, wins over the branch under
+        // the old grant, whether or not the pinned chain is stored.
         let stated = [granted(&grants[1]), granted(&again)];
         assert_eq!(access.authority_of(feed(6, 1), stated), Some(granted(&again)));
         access.hold(&chain[1].id(), []);
@@ -239,7 +239,7 @@ fn a_feed_whose_first_headers_disagree_is_written_under_the_highest_rank() {
     let unknown = Authority::Grant(EntryId { number: 99, ..grants[0].id() });
     assert_eq!(access_of(&[unknown]), None);
     assert_eq!(access_of(&[unknown, low]), Some(low));
-    // The feed is void under the higher authority.
+    // The higher-ranked grant is revoked, so the lower-ranked one applies.
     let removal = scene.after(&grants[2], from(3, &[]));
     let again = scene.after(&removal, to(3, Role::Writer, &[&removal]));
     for signed in [&removal, &again] {

@@ -17,8 +17,8 @@ fn orders<T: Clone>(things: &[T]) -> Vec<Vec<T>> {
     all
 }
 
-/// Replicas that received `before`, and then the groups in every order. Each is checked against the
-/// specification after every entry.
+/// Returns one replica per permutation of the groups. Each receives `before` and then the groups,
+/// and is checked against the specification after every entry.
 fn ends(scene: &Scene, before: &[Signed], groups: &[&[Signed]]) -> Vec<Replica> {
     let end = |order: Vec<&[Signed]>| {
         let mut replica = Replica::of(&scene.genesis, before);
@@ -68,7 +68,7 @@ fn late_forks_below_a_removals_pin_change_nothing_whenever_the_removal_arrives()
         assert_eq!(replica.kept(chain[0].feed()), all(&chain[..5]));
         assert_eq!(replica.counted(&chain[0]), all(&chain[..5]));
     }
-    // The same if the pinned branch is the one that hashes would have evicted.
+    // The pinned branch is also retained if the smallest-hash rule would have evicted it.
     for fork in &forks {
         let removal = [scene.after(&grants[0], from(6, &[&fork[1]]))];
         for replica in ends(&scene, &before, &[&removal, &forks[0], &forks[1]]) {
@@ -122,7 +122,7 @@ fn of_branches_that_two_admins_pin_the_common_prefix_counts_and_both_chains_are_
         assert_eq!(replica.kept(trunk[0].feed()), all(&member));
         assert_eq!(replica.counted(&trunk[0]), all(&trunk));
     }
-    // The first admin was removed before it issued its removal.
+    // The owner removes the first admin, which voids the removal that this admin issued.
     let owners = [scene.after(&grants[2], from(3, &[&starts[0]]))];
     for replica in ends(&scene, &before, &[&member, &removals[0], &removals[1], &owners]) {
         let chain = [&trunk[..], &branches[1]].concat();
@@ -177,7 +177,7 @@ fn a_pin_that_names_nothing_is_pending_everywhere_and_changes_nothing_of_its_fee
         for signed in &members {
             assert_eq!(replica.access.standing(signed.feed(), signed.authority), FeedStatus::Open);
         }
-        // The removal pins nothing in this feed, so it needs no chain.
+        // The removal pins nothing in this feed, so it applies without waiting for a pinned chain.
         let by = removal[0].id();
         assert_eq!(voided(&replica, &other[0]), Some(Void::Removed { by }));
         assert_eq!(replica.access.role_of(&public(6)), None);
@@ -195,7 +195,7 @@ fn a_removal_counts_in_a_feed_when_the_chains_it_pins_there_are_held() {
     replica.see(&removal);
     assert!(is_pending(&replica, &chain[2], &removal));
     assert_eq!(replica.kept(above.feed()), all(&chain[..2]));
-    // This entry is above the pin, but in transit while the removal is pending.
+    // This entry comes after the pinned one, but is in transit while the removal is pending.
     replica.see(&above);
     assert_eq!(replica.kept(above.feed()), all(&chain[..2]));
     replica.see(&chain[2]);
@@ -275,7 +275,8 @@ fn a_removal_that_is_cut_off_never_counts_and_one_of_parts_counts_with_all_its_p
         replica.access.standing(signed.feed(), signed.authority) == FeedStatus::Open
     };
 
-    // The first part is followed by nothing, a plain entry, or another member's removal.
+    // The first part of a multi-entry removal is followed by nothing, by a plain entry, or by the
+    // removal of another member.
     let other = [scene.after(&parts[0], None)];
     let others = [scene.after(&parts[0], from(7, &[]))];
     for group in [&parts[..], &[&parts[..], &other].concat(), &[&parts[..], &others].concat()] {
@@ -313,7 +314,7 @@ fn a_removal_that_is_cut_off_never_counts_and_one_of_parts_counts_with_all_its_p
 
 #[test]
 fn only_an_entry_on_the_way_to_a_tip_of_each_removal_counts() {
-    // A hand-built tree: a comb with teeth at numbers 1 to 3.
+    // An explicit tree: one main chain with side branches.
     let hash = |byte: u8| Hash::from_bytes([byte; 32]);
     let node =
         |number: u64, byte: u8, parent: u8| Node { number, hash: hash(byte), parent: hash(parent) };

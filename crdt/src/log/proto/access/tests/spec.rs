@@ -75,7 +75,7 @@ impl Spec {
         }
     }
 
-    /// The operations against which the feed is evaluated.
+    /// The access operations that decide whether the feed is valid.
     fn judged_by(&self, feed: FeedId) -> &BTreeSet<EntryId> {
         if self.rank(feed) == 1 { &self.a1 } else { &self.a0 }
     }
@@ -91,7 +91,8 @@ impl Spec {
         }
     }
 
-    /// The feed's tree, cut before operations that its rank doesn't allow.
+    /// The feed's tree, with each branch truncated before the first operation that the feed's rank
+    /// doesn't allow.
     fn cut(&self, feed: FeedId) -> Tree {
         let rank = self.rank(feed);
         let mut cut = Tree::new();
@@ -110,7 +111,7 @@ impl Spec {
         cut
     }
 
-    /// The complete removals that count in `a`, each with all its pins.
+    /// The complete removals of member `of` among the operations `a`, each with all its pins.
     fn removals(&self, a: &BTreeSet<EntryId>, of: PublicKey) -> Vec<(EntryId, Vec<FeedPin>)> {
         let mut removals = Vec::new();
         for id in a {
@@ -138,8 +139,8 @@ impl Spec {
         self.rank(removal.feed) > rank
     }
 
-    /// The entries that each non-pending removal in force preserves. `None` if one preserves
-    /// nothing.
+    /// For each removal that applies to the feed and isn't pending, the entries that it preserves.
+    /// `None` if a removal preserves nothing.
     fn left(&self, feed: FeedId, tree: &Tree) -> Option<Vec<BTreeSet<Tip>>> {
         let over = match self.authority(feed) {
             Authority::Grant(id) => self.grant(&id).map(|(_, _, over)| over).unwrap_or_default(),
@@ -175,7 +176,7 @@ impl Spec {
         }
     }
 
-    /// The retained entries that count.
+    /// The retained entries that take effect.
     pub(super) fn effective(&self, feed: FeedId) -> BTreeSet<Tip> {
         if self.is_void(feed) {
             return BTreeSet::new();
@@ -186,7 +187,7 @@ impl Spec {
         all.unwrap_or_else(|| two_branches(&tree))
     }
 
-    /// The number of removals in force against a feed.
+    /// The number of removals that apply to a feed.
     pub(super) fn removals_in_force(&self, feed: FeedId) -> usize {
         if self.is_void(feed) {
             return 0;

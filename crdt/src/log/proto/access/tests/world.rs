@@ -53,7 +53,7 @@ impl World {
             let change = self.removal(rng, *member);
             return self.scene.after(&parent, change);
         }
-        // A second first entry: the feed forks at number 1.
+        // Sign another entry with number 1, which forks the feed at its start.
         if parent.header.number() == 1 && rng.random_bool(0.1) {
             let change = self.change(rng, parent.seed, parent.authority);
             let incarnation = parent.feed().incarnation;
@@ -91,7 +91,7 @@ impl World {
             0..10 => self.removal(rng, member),
             _ => {
                 let role = [Role::Reader, Role::Writer, Role::Writer, Role::Admin];
-                // An admin rarely exceeds its rank.
+                // Only occasionally does an admin grant a role that it isn't allowed to grant.
                 let role = *role[..if owners || rng.random_bool(0.1) { 4 } else { 3 }]
                     .choose(rng)
                     .unwrap();

@@ -179,7 +179,8 @@ proptest! {
     #[test]
     fn bytes_that_are_read_as_booleans_are_their_only_encoding(bytes in column_bytes()) {
         if let Ok(Some(values)) = read_booleans(&bytes, 1_000) {
-            // A lone zero encodes no values, which needs no column; the operation count rejects it.
+            // A single zero byte encodes an empty column, which should be omitted. The check of the
+            // operation count rejects it later.
             prop_assert!(booleans(&values) == bytes || (values.is_empty() && bytes == [0]));
         }
     }

@@ -1,4 +1,5 @@
-//! The table of shapes (A7), and the bounds of increments (A8).
+//! Validation of each operation's combination of fields (rule A7), and of the bounds on increments
+//! (rule A8).
 
 use super::{Action, Key, Kind, ObjectId, Raw, Row, Value};
 use crate::log::proto::change::{DecodeError, MAX_KEY, MAX_MARK_NAME, MAX_MARK_VALUE};

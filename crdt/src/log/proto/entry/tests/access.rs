@@ -71,7 +71,7 @@ fn lists_are_strictly_ascending() {
     }
     let bytes = changed(&grant(vec![hash(1), hash(2)]), 35, 3);
     assert_eq!(AccessOp::decode(&bytes), Err(AccessError::Order));
-    // Pins are ordered by number, not by the bytes after it.
+    // Pins are ordered by entry number before hash.
     let bytes = changed(&remove(vec![pin(1, 1), pin(1, 2)]), 35 + 15, 3);
     assert_eq!(AccessOp::decode(&bytes), Err(AccessError::Order));
 }

@@ -19,7 +19,7 @@ fn drafts_make_a_chain() {
     assert_eq!(last.header().parent(), None);
     for step in 1..10u64 {
         let place = Place::after(last.header(), GRANTED).unwrap();
-        // The wall clock stands still, and once falls back.
+        // The wall clock goes backwards with every entry.
         let next = batch().sign(&key(3), place, wall(100 - step)).unwrap();
         assert_eq!(next.header().follows(last.header()), Ok(()));
         assert_eq!(next.header().parent(), Some(last.header().id()));

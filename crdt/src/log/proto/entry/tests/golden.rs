@@ -2,7 +2,7 @@ use data_encoding::HEXLOWER;
 
 use super::*;
 
-/// Every value of the file, in its order.
+/// All values of the golden file, in file order.
 fn found() -> Vec<(String, Vec<u8>)> {
     let granted = genesis();
     let group = Genesis::new(Mode::Group(hash(0x9d)), [0x5a; 16], "", []).unwrap();

@@ -78,7 +78,7 @@ fn an_authority_stands_in_the_first_header_only() {
     assert_eq!(Header::sign(without, &key(3)), Err(HeaderError::Authority));
     let extra = Body { authority: Some(GRANTED), ..after(&first) };
     assert_eq!(Header::sign(extra, &key(3)), Err(HeaderError::Authority));
-    // The same for a received header.
+    // The same rule applies to a received header.
     let [one, next] = [&first, &signed(after(&first))].map(|header| header.encode());
     let authority = ROW..ROW + EntryId::LEN;
     let none = [&patched(&one, FLAGS, &[0])[..ROW], &one[authority.end..]].concat();
@@ -179,7 +179,7 @@ fn a_signature_is_the_authors_over_this_header() {
     let header = signed(body());
     let bytes = header.encode();
     assert!(Header::decode(&bytes).unwrap().verify().is_ok());
-    // Another space, another author, another signature.
+    // Corrupt the space, the author and the signature in turn.
     for at in [SPACE, AUTHOR, bytes.len() - 64, bytes.len() - 1] {
         let forged = Header::decode(&patched(&bytes, at, &[bytes[at] ^ 1])).unwrap();
         assert!(forged.verify().is_err(), "at {at}");
@@ -253,7 +253,7 @@ fn an_owners_own_feed_is_headers_alone() {
     for breakage in breakages {
         let header = owned(breakage);
         assert_eq!(fits(&header, Authority::Genesis), Err(SpaceRuleError::OwnersFeed));
-        // The same key may write under a grant like any other.
+        // An owner's key may also write under a grant, like any other key.
         assert_eq!(fits(&header, GRANTED), Ok(()));
     }
     let others = signed(Body { frontier: vec![citation(7, 1, 1)], ..body() });

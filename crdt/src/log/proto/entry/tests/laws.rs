@@ -111,7 +111,7 @@ proptest! {
     fn random_bytes_are_harmless(mut bytes in vec(any::<u8>(), 0..700), flags in 0..8u8) {
         let _ = Header::decode(&bytes);
         if bytes.len() > 161 {
-            // Fix enough bytes for decoding to make progress.
+            // Make enough bytes valid for decoding to get past the first fields.
             bytes[0] = 1;
             bytes[1] = flags;
             bytes[160] %= 4;

@@ -49,7 +49,7 @@ fn forks_at_ten_thousand_numbers_from_high_to_low_keep_two_branches() {
         let fork = Node { hash: hash(BRANCHES + node.number, 0), ..*node };
         let counted = Counted(&kept, Cell::new(0));
         let placed = feed.insert(fork, &counted);
-        // One for the sibling, one for the evidence.
+        // One lookup for the sibling, and one for the evidence.
         assert!(counted.1.get() <= 2, "the fork at {}", node.number);
         placed.evicted().into_iter().for_each(|from| drop(kept.evict(from)));
         kept.insert(fork);

@@ -75,7 +75,8 @@ fn an_honest_feed_is_never_named_whatever_arrives_when() {
             let at = nodes[rng.random_range(0..nodes.len())].tip();
             replica.offer(node);
             match rng.random_range(0..40) {
-                // A base is the author's own checkpoint, whatever the replica's state.
+                // The base is always one of the author's entries, whether or not this replica has
+                // it.
                 0 => drop(replica.rebase(at)),
                 1 => {
                     let all = nodes.iter().copied().collect();

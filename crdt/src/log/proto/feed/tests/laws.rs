@@ -1,4 +1,4 @@
-//! The lemma of the [module](super::super), for the definition itself.
+//! Checks the lemma of the [module](super::super) on the reference model.
 
 use super::{oracle::*, *};
 
@@ -6,7 +6,7 @@ fn f(tree: &Nodes) -> Nodes {
     two_branches(Tip::ROOT, tree)
 }
 
-/// Part of a tree, closed under parents.
+/// A random subset of a tree that contains the parent of each of its entries.
 fn part(rng: &mut ChaCha12Rng, tree: &[Node]) -> Nodes {
     let share = rng.random_range(0.3..1.0);
     let some: Vec<Node> = tree.iter().filter(|_| rng.random_bool(share)).copied().collect();
@@ -50,7 +50,7 @@ fn kept_are_two_of_a_number_at_most_each_with_its_parent() {
     });
 }
 
-/// Rule 1 without links: the two smallest hashes at each number.
+/// A variant of rule 1 that ignores parent links and keeps the two smallest hashes at each number.
 fn two_smallest(nodes: &Nodes) -> Nodes {
     let mut kept = Nodes::default();
     for number in 1..=nodes.len() as u64 {

@@ -1,4 +1,4 @@
-//! Rule 1 as it is written, over whole trees.
+//! A reference model: rule 1, computed directly over whole trees.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Entry by entry, in every order, against the definition.
+//! Inserts entries one by one, in every order, and compares the result with the reference model.
 
 use super::{oracle::*, *};
 
@@ -12,7 +12,7 @@ fn any_order_ends_with_what_the_definition_keeps() {
         let nodes = tree(rng, 24);
         let mut replica = Replica::default();
         let mut offered = Vec::new();
-        // Some are never offered, some several times.
+        // Some entries are never offered, and some several times.
         for _ in 0..rng.random_range(0..2 * nodes.len()) {
             let node = nodes[rng.random_range(0..nodes.len())];
             offered.push(node);
@@ -20,7 +20,8 @@ fn any_order_ends_with_what_the_definition_keeps() {
             assert_eq!(replica.kept, kept_of(&offered), "after each step");
             let known = evidence(&closed(Tip::ROOT, &offered));
             if replica.feed.evidence() != known {
-                // A waiting entry is fork evidence too, and can only lower it.
+                // An entry that waits for its parent also counts as fork evidence, and can only
+                // lower the evidence's number.
                 let all = evidence(&offered.iter().copied().collect());
                 let seen = replica.feed.evidence().expect("evidence is never lost");
                 assert!(all.is_some_and(|all| all.number() <= seen.number()));

@@ -1,4 +1,4 @@
-//! Bases and pins: rules 3 and 4, against the definition.
+//! Tests of bases and pins (rules 3 and 4) against the reference model.
 
 use super::{oracle::*, *};
 
@@ -18,7 +18,7 @@ fn a_base_that_rises_at_any_time_ends_with_two_branches_above_it() {
     for_seeds(1_500, |rng| {
         let nodes = tree(rng, 30);
         let mut bases = vec![nodes[rng.random_range(0..nodes.len())].tip()];
-        // The second descends from the first, as only such a pin counts.
+        // The second base descends from the first, since only such a checkpoint is valid.
         let above: Vec<Node> = closed(bases[0], &nodes).iter().collect();
         if !above.is_empty() {
             bases.push(above[rng.random_range(0..above.len())].tip());
@@ -95,7 +95,7 @@ fn pinned_are_the_chains_and_nothing_else() {
         }
         assert_eq!(replica.feed.tips(), tips);
 
-        // No removal is in force any more.
+        // No removal applies to the feed any more.
         let above = closed(base, &nodes);
         let evicted = replica.feed.open(base, &above);
         replica.kept = above.iter().filter(|node| !evicted.contains(node)).collect();
@@ -149,7 +149,7 @@ fn a_pinned_branch_that_was_evicted_is_kept_and_the_divergence_is_evidence() {
     let gone = replica.feed.pin(Tip::ROOT, &[c[1].tip()], &staged).unwrap();
     assert_eq!(gone.into_iter().collect::<Nodes>(), [&a[..], &b].concat().into_iter().collect());
     replica.kept = [trunk].into_iter().chain(c.clone()).collect();
-    // Smaller hashes and forks below change nothing now.
+    // Neither entries with smaller hashes nor lower forks change the entries of a pinned feed.
     for node in [entry(0, trunk.tip()), entry(0, Tip::ROOT), entry(0, c[1].tip())] {
         assert_eq!(replica.insert(node), Placed::Pinned);
     }

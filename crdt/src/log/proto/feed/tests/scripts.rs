@@ -30,7 +30,7 @@ fn two_pairs_at_one_number_end_with_the_two_smallest_of_all() {
     let trunk = chain(Tip::ROOT, &[7, 7]);
     let [a, b, c, d] = [1, 2, 3, 4].map(|rank| entry(rank, trunk[1].tip()));
     every_order_ends_with(&trunk, &[a, b, c, d], &[trunk[0], trunk[1], a, b]);
-    // The same by merging replicas.
+    // Merging replicas gives the same result.
     let replica = |nodes: &[Node]| {
         let mut replica = Replica::default();
         trunk.iter().chain(nodes).for_each(|node| replica.offer(*node));
@@ -95,7 +95,7 @@ fn a_smaller_child_inside_a_branch_replaces_what_is_above_and_leaves_the_other_b
     assert_eq!(replica.insert(smaller), Placed::Replaced { evicted: a[2].tip() });
     assert_eq!(replica.feed.tips(), [smaller.tip(), b[4].tip()]);
     assert_eq!(replica.kept.len(), 3 + 5);
-    // Also in the longer branch, where the walk up passes the other's tip.
+    // The same holds in the longer branch, beyond the length of the shorter one.
     let smaller_b = entry(3, b[2].tip());
     assert_eq!(replica.insert(smaller_b), Placed::Replaced { evicted: b[3].tip() });
     assert_eq!(replica.feed.tips(), [smaller.tip(), smaller_b.tip()]);
@@ -193,7 +193,7 @@ fn an_evicted_branch_that_comes_back_is_lost_at_its_head_and_has_a_gap_above() {
     assert_eq!(replica.insert(c[2]), Placed::Gap);
     assert_eq!(replica.insert(c[1]), Placed::Gap);
     assert_eq!(replica.insert(c[0]), Placed::Lost { to: b[0].hash });
-    // A small new child of an evicted entry waits for a parent that is lost.
+    // A new child of an evicted entry waits for its parent, even though its hash is small.
     assert_eq!(replica.insert(entry(0, c[1].tip())), Placed::Gap);
     assert_eq!((&replica.kept, &replica.feed), (&before.kept, &before.feed));
 }

@@ -1,4 +1,5 @@
-//! Local writes: drafting, applying on several replicas and merging preserves the edits' meaning.
+//! Tests of local writes: edits keep their meaning when drafted, applied on several replicas and
+//! merged.
 
 use super::*;
 use crate::log::proto::map::edit::{Limits, draft_within};
@@ -113,7 +114,7 @@ fn to_remove_what_is_not_there_is_nothing_to_write() {
         edit(set, b"k", Action::Remove),
         edit(register, b"", Action::Remove),
         edit(counter, b"k", Action::Reset),
-        // No other replica observes these two.
+        // These two edits cancel out before any other replica could observe them.
         write(map, b"l", "1"),
         edit(map, b"l", Action::Remove),
     ];

@@ -47,8 +47,8 @@ prop_compose! {
     }
 }
 
-/// Authors 1 and 2 are honest; 1 has two incarnations. Author 3 forks after its first entry, and
-/// author 4 does so with twins.
+/// Generates a history. Authors 1 and 2 are honest, and author 1 has two incarnations. Authors 3
+/// and 4 fork after their first entry, and the branches of author 4 have colliding tags.
 pub(super) fn history() -> impl Strategy<Value = Vec<TestEntry>> {
     prop::collection::vec(step(), 1..24).prop_map(|steps| {
         let mut all: Vec<TestEntry> = Vec::new();

@@ -52,8 +52,9 @@ proptest! {
         for collection in collections() {
             replica.rebuild(&collection);
         }
-        // Only for twins does a rebuild know of an entry in advance. A dot referenced between them
-        // is then absent, even though neither touches its collection.
+        // With twins (colliding tags), a rebuild knows that the second twin is still to come. A dot
+        // referenced between the two then gets an absent-dot row, even though neither twin touches
+        // its collection.
         let twins = set.iter().any(|said| said.id.feed == feed(4, 1));
         let same = |(row, _): &(&Vec<u8>, &Vec<u8>)| row[0] != 2 || !twins;
         prop_assert!(replica.rows.iter().filter(same).eq(before.iter().filter(same)));
@@ -70,7 +71,7 @@ proptest! {
         let mut replica = applied(before, 0, &[]);
         let (evicted, mut left): (Vec<TestEntry>, Vec<TestEntry>) =
             before.iter().cloned().partition(|said| gone.contains(said));
-        // The limitation documented on `apply`.
+        // Exclude the case of twins that `apply` documents as not covered.
         let is_late = |twin: &TestEntry, of: &TestEntry| {
             twin.id != of.id && twin.id.dot(0) == of.id.dot(0) && !before.contains(twin)
         };
@@ -93,7 +94,8 @@ proptest! {
     fn the_merge_of_two_sets_is_commutative_associative_and_idempotent(
         set in history(), parts in prop::collection::vec(0..7u8, 24), seed in seeds(),
     ) {
-        // Three overlapping closed sets: each entry joins some of the sets that have its parent.
+        // Three overlapping sets, each closed under parents: an entry is added to some of the sets
+        // that have its parent.
         let mut sets: [Vec<TestEntry>; 3] = Default::default();
         for (said, part) in set.iter().zip(parts) {
             for (bit, closed) in sets.iter_mut().enumerate() {
@@ -123,7 +125,8 @@ proptest! {
         set in history(), seed in seeds(), root: prop::sample::Index,
     ) {
         let (stay, gone) = without(&set, &set[root.index(set.len())].id);
-        // An entry is still awaited if its twin arrives, since dots don't distinguish them.
+        // An entry can't be marked as never arriving if its twin arrives, since dots don't
+        // distinguish them.
         let name = |said: &TestEntry| said.id.dot(0);
         let comes = |said: &TestEntry| stay.iter().any(|other| name(other) == name(said));
         let never = Vec::from_iter(gone.into_iter().filter(|said| !comes(said)));

@@ -91,7 +91,7 @@ fn a_counter_is_the_sum_of_its_feeds_totals() {
         assert_eq!(replica.get(&counter, b"c").len(), 3, "a total for each feed");
     });
 
-    // A reset that hasn't seen the total of the new incarnation, nor the last of B.
+    // A reset that has observed neither the new incarnation's total nor B's latest total.
     let seen = [nth(A, 2).dot(0), nth(B, 1).dot(0)];
     set.push(by(3, 1, counter, remove(b"c", &seen)));
     set.push(by(B, 2, counter, count(b"c", -2, &[])));
@@ -181,11 +181,11 @@ fn look_ups_are_as_many_as_documented() {
     }
     let seen: Vec<Dot> = (2..=5).map(|author| nth(author, 1).dot(0)).collect();
     let (counted, asked) = cost_of(replica, &by(A, 2, map(), put(b"k", "v", &seen)));
-    // Plus a scan for each of the four referenced feeds, and one for its own.
+    // In addition, one scan for each of the four referenced feeds, and one for the author's feed.
     assert_eq!((counted.scans.get(), counted.gets.get()), (6, 1));
-    // The new value's row, and the key's row for the count.
+    // Two puts: the new value's row, and the key's row with the new slot count.
     assert_eq!((counted.puts, counted.deletes), (2, 5));
-    // Four dots and one value of its own.
+    // One query for each of the four referenced dots, and one for the author's previous value.
     assert_eq!(asked, 5);
 }
 

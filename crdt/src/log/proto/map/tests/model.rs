@@ -1,4 +1,5 @@
-//! A literal implementation of the definition over sets of entries. Shares only the encodings.
+//! A reference model that implements the definition directly, over sets of entries. It shares only
+//! the encodings with the real implementation.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The entries that count for documents, and the invalidation of document files.
+//! Tests of which entries are applied to documents, and of the invalidation of snapshot files.
 
 use super::{super::documents::of, *};
 
@@ -48,7 +48,7 @@ fn one_branch_of_a_forked_feed_counts_and_the_same_on_every_replica() {
             let mut store = EntryStore::open(Memory::new()).unwrap_or_else(|e| match e {});
             let mut counting = BranchFilter::default();
             offer(&mut store, &entries, |store| {
-                // Rebuild on notification, as readers do.
+                // Rebuild collections as soon as they are marked stale, as readers do.
                 if !store.stale().is_empty() {
                     let stale = store.stale().clone();
                     stale.iter().for_each(|of| {
@@ -99,7 +99,7 @@ fn a_file_goes_when_an_entry_that_it_may_hold_counts_no_more() {
     keep(&mut store);
     assert_eq!(take(&mut store, &third), Placed::Appended);
     assert_eq!(file(store.rows(), &document()), Ok(Some(b"file".to_vec())), "more came on top");
-    // Another second entry: one of the two branches no longer counts.
+    // A fork at entry 2: only one of the two branches applies to the document.
     let twin = entry(1, Some(&first), &document(), 9);
     assert!(matches!(take(&mut store, &twin), Placed::Forked { .. }));
     assert_eq!(file(store.rows(), &document()), Ok(None));

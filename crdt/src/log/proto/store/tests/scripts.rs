@@ -1,4 +1,4 @@
-//! Rules one by one.
+//! Scripted tests, one per rule.
 
 use super::*;
 

@@ -37,7 +37,8 @@ fn with_ancestors(tips: &[Tip], all: &Nodes) -> BTreeSet<Tip> {
     below
 }
 
-/// The entries that a peer with these tips should be sent, as `ways` documents.
+/// The entries that a peer with these tips should be sent, according to the documentation of
+/// `ways`.
 fn expected_missing(ours: &Nodes, theirs: &[Tip], is_forked: bool) -> BTreeSet<Tip> {
     let shared: Vec<Tip> = theirs.iter().filter(|tip| ours.get(**tip).is_some()).copied().collect();
     let top = ours.iter().map(|node| node.number).max().unwrap_or(0);
@@ -78,7 +79,7 @@ fn a_peer_is_given_exactly_what_it_lacks_in_the_order_of_intake() {
         let is_forked = [&ours, &theirs].iter().any(|store| store.evidence(&feed(1)).is_some());
         check_ways(&ours, &tips, is_forked);
         check_ways(&ours, &[], is_forked);
-        // Rows that no honest peer sends.
+        // Random tips, which no honest peer would send.
         let any = |rng: &mut ChaCha12Rng| {
             let header = entries[rng.random_range(0..entries.len())].header();
             Tip { number: header.number(), hash: header.hash() }

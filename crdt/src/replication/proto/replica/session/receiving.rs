@@ -72,7 +72,8 @@ impl<B: Base> Replica<B> {
             Intake::Accepted(id, placed) if placed.is_kept() => {
                 self.batch.acks.push((sender, n));
                 self.batch.foreign = true;
-                // If this is a local feed, the disk was missing one of its entries.
+                // If this entry belongs to a local feed, the disk is an old copy, so stop writing
+                // to that feed.
                 self.retire_stale(id.feed);
                 self.detect_key_reuse(now, &id).map_err(IngestError::Rows)?;
                 if placed.evicted().is_some() {

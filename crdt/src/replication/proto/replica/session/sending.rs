@@ -47,7 +47,7 @@ pub(super) struct SendState {
     /// The walkers, keyed by the position of their current entry, which is the next to send.
     pub(super) walkers: BTreeMap<Position, Walker>,
     /// Set if the peer is up to date with the local feed, so that new entries are pushed at once.
-    /// Holds the feed, if it has started, and the peer's last entry.
+    /// Holds the local feed, if there is one yet, and the last entry of it that the peer has.
     pub(super) own: Option<PushCursor>,
     /// The number up to which the peer has confirmed syncing the local feed.
     pub(super) confirmed: u64,
@@ -125,7 +125,8 @@ impl SendState {
                     self.chains.retain(|(next, _)| next.local() != sent.local);
                 }
                 true => self.stop(sent.local),
-                // A requested chain is sent tip first, so it confirms nothing below.
+                // A requested chain is sent tip first, so acknowledging one of its entries doesn't
+                // confirm the earlier ones.
                 false if own == Some(sent.local) && !sent.is_requested => {
                     self.confirmed = self.confirmed.max(sent.number);
                 }
@@ -175,14 +176,16 @@ impl<B: Base> Replica<B> {
                 && let Some(first) =
                     first_owner_walker(&sending.walkers, &self.store, &self.genesis)
             {
-                // The peer rejects the entry unless it first learns of the discard.
+                // Send the owner's feed first: the peer rejects an entry without payload unless it
+                // knows of the discard.
                 (position, walker) = first;
             }
             if position > self.synced || !sending.has_capacity(0) {
                 break;
             }
             let Some(stored) = self.store.stored(&walker)? else {
-                // The entry was evicted meanwhile. The next rows announce its replacement.
+                // The entry was evicted in the meantime. The next comparison announces its
+                // replacement.
                 sending.walkers.remove(&position);
                 continue;
             };
@@ -232,7 +235,7 @@ impl<B: Base> Replica<B> {
         Ok(())
     }
 
-    /// Handles a request for the chain to an entry, down to number `floor`.
+    /// Handles a request for an entry and its ancestors with numbers above `floor`.
     pub(super) fn on_ask(
         &mut self,
         now: Time,
@@ -321,7 +324,7 @@ fn first_owner_walker<R: Rows>(
         .map(|(position, walker)| (*position, *walker))
 }
 
-/// Returns the credentials of the cited feeds that have no retained entries.
+/// Returns the first headers (credentials) of the cited feeds that have no retained entries.
 fn credentials<R: Rows>(store: &EntryStore<R>, header: &[u8]) -> Result<Vec<Vec<u8>>, R::Error> {
     if !store.has_credentials() {
         return Ok(Vec::new());

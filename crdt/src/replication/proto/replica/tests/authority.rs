@@ -94,7 +94,8 @@ fn a_feed_of_two_authorities_is_that_of_the_higher_rank_whichever_came_first() {
     change(&mut founder, 3, Access::Grant(Role::Writer));
     change(&mut founder, 3, Access::Grant(Role::Admin));
     let [writer, admin] = grants(&founder)[..] else { panic!("there are two") };
-    // Hashes don't decide: across four pairs, each side is sometimes the smaller.
+    // The result must not depend on hashes, so try four pairs, in which either branch sometimes has
+    // the smaller hash.
     for salt in 0..4 {
         let branch = |by: Authority, salt| {
             let head = first(MODE, feed(3), 3, by, draft(salt));

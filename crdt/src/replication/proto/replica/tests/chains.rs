@@ -147,7 +147,7 @@ fn a_chain_that_was_held_and_is_lost_is_asked_for_as_well() {
 
 #[test]
 fn what_breaks_a_rule_is_not_staged_though_a_removal_pins_it() {
-    // A tip whose time isn't later than its parent's.
+    // The pinned tip is invalid: its timestamp isn't later than its parent's.
     let mut scene = Scene::new();
     let known = [scene.base.clone(), scene.heads[0].clone(), scene.heads[1].clone()];
     let head = scene.heads[2].clone();
@@ -160,7 +160,7 @@ fn what_breaks_a_rule_is_not_staged_though_a_removal_pins_it() {
     assert_eq!(replies_to(&mut node, 2, &head), [ack(2, &[2])]);
     assert!(!node.holds(&head) && node.holds(&known[1]));
 
-    // A change of access that its author may not make.
+    // An access change that its author isn't allowed to make.
     let grant = AccessOp::Grant { member: peer(7), role: Role::Writer, over: Vec::new() };
     let end = after(known[0].header(), LIAR, scene.by, op(grant));
     let mut node = scene.node(&known.each_ref());
@@ -187,7 +187,7 @@ fn what_is_staged_of_a_chain_goes_when_nobody_awaits_it() {
         staged.is_some()
     };
     assert!(is_staged(&node));
-    // The admin was removed before it removed anybody.
+    // The founder removes the admin, which voids any removal that the admin issued.
     change(&mut scene.founder, 4, Access::Remove);
     exchange([(1, &mut scene.founder), (2, &mut node)]);
     assert!(!is_staged(&node) && node.holds(&known[1]));
@@ -218,7 +218,7 @@ fn who_asks_is_sent_a_chain_from_its_end_down() {
     };
     assert_eq!(numbers(&node.say(NOW, 1, &ask(&chain[3], 1))), [4, 3, 2]);
     assert_eq!(numbers(&node.say(NOW, 1, &ask(&chain[1], 0))), [2, 1]);
-    // Entries that aren't retained, or aren't synced.
+    // Requests for entries that aren't retained, or aren't synced, return nothing.
     let next = entry(LIAR, chain.last(), 9);
     assert_eq!(numbers(&node.say(NOW, 1, &ask(&next, 0))), [0u64; 0]);
     node.connect(NOW, 8);
@@ -242,7 +242,7 @@ fn so_many_chains_wait_for_capacity_at_most() {
     let (mut node, chain) = node_with_chain(300);
     node.connect(NOW, 1);
     let last = chain.last().unwrap();
-    // The first chain doesn't fit into the window, so it stays queued too.
+    // The first chain doesn't fit into the send window, so it also stays queued.
     node.say(NOW, 1, &ask(last, 300 - MAX_UNACKED as u64 - 1));
     for entry in &chain[..100] {
         assert_eq!(node.say(NOW, 1, &ask(entry, id(entry).number - 1)), []);

@@ -17,7 +17,8 @@ fn warned(outputs: &[Output]) -> Vec<Warning> {
     outputs.iter().filter_map(warning).collect()
 }
 
-/// A node that wrote twice while its clock was two hours ahead, and whose clock is right now.
+/// A node that wrote twice while its clock was two hours ahead, and whose clock has since been
+/// corrected.
 fn corrected() -> (Node, EntryId) {
     let mut node = Node::new();
     assert_eq!(node.handle(NOW, Input::Wall(ahead(HOURS))), []);
@@ -46,7 +47,7 @@ fn what_is_written_once_the_clock_is_right_goes_its_own_way() {
     assert!(header.time().is_due(WALL) && header.frontier().is_empty());
     assert!(header.feed() != early.feed);
 
-    // The entries are sent once they are due.
+    // The entries are sent once the clock has caught up with their timestamps.
     node.handle(NOW, Input::Disconnected { peer: peer(1) });
     let later = NOW + HOURS;
     let all: Vec<EntryId> =

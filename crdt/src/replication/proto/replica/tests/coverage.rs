@@ -57,7 +57,7 @@ fn what_is_written_while_a_peer_compares_is_sent_and_not_taken_for_held() {
     let first = own(&node);
     node.handle(NOW, Input::Connected { peer: peer(1), opens: false });
     node.say(NOW, 1, &hello(true, Hash::from_bytes([9; 32])));
-    // The peer compares against the first entry, which was advertised.
+    // The peer compares against the first entry, which was advertised before this write.
     node.write(NOW, 2);
     node.sync(NOW);
     let second = own(&node);

@@ -47,7 +47,8 @@ fn run_timeouts(node: &mut Node, now: Time) {
     panic!("it doesn't come to an end");
 }
 
-/// Discards these runs, or by default the dead entries.
+/// Discards the payloads of these entry ranges, or by default of all entries that no longer have an
+/// effect.
 fn discard(node: &mut Node, now: Time, runs: Option<BTreeMap<FeedId, Vec<Run>>>) -> Vec<Output> {
     let Ok(found) = compact::find(node.replica.book(), |_, _| {});
     let runs = runs.unwrap_or(found.runs);
@@ -80,7 +81,7 @@ fn what_an_owner_discards_goes_everywhere_and_who_comes_later_is_sent_headers_al
     assert_eq!((payloads(&writer), get(&writer, "often")), (2, Some(vec![9; 100])));
     assert_eq!(writer.replica.digest(), founder.replica.digest());
 
-    // A new replica syncs from either, in one session and without rejections.
+    // A new replica can sync from either node, in one session and without rejections.
     for (seed, from) in [(FOUNDER, &mut founder), (WRITER, &mut writer)] {
         let mut late = member(Mode::Open, 50 + seed, false);
         let sent = exchange([(seed, from), (50 + seed, &mut late)]);
@@ -117,7 +118,7 @@ fn an_entry_without_its_payload_is_nobodys_fault_and_taken_once_that_is_discarde
     assert!(node.holds(&first));
     assert_eq!(payloads(&node), 0);
 
-    // An entry that arrives with its payload is accepted, without the payload.
+    // A discarded entry that arrives with its payload is accepted, but the payload isn't stored.
     let mut other = member(Mode::Open, 102, false);
     exchange([(FOUNDER, &mut founder), (102, &mut other)]);
     other.connect(NOW, 1);
@@ -173,7 +174,7 @@ fn what_is_alive_is_left_for_ten_minutes_and_goes_then_everywhere() {
     assert_eq!(payloads(&founder), 2, "what is dead goes at once");
     assert_eq!(get(&founder, "once"), Some(vec![1; 100]));
 
-    // A restart resets the ten minutes.
+    // A restart resets the ten-minute grace period.
     let disk = founder.replica.base_mut().clone();
     let keys = Keys { own: key(FOUNDER), owner: Some(key(200)) };
     let genesis = founder.replica.genesis().clone();

@@ -80,7 +80,7 @@ fn forks_are_exported_with_their_evidence_before_what_they_excuse() {
     let mut node = Node::new();
     node.connect(NOW, 1);
     let heads = siblings(3, None, 4);
-    // An entry cites the branch that the two smaller ones later evict.
+    // An entry cites a branch that is later evicted by two branches with smaller hashes.
     node.say(NOW, 1, &offer(1, &heads[3]));
     let mut citing = draft(9);
     citing.cite(heads[3].header().id(), heads[3].header().time()).unwrap();
@@ -106,7 +106,8 @@ fn forks_are_exported_with_their_evidence_before_what_they_excuse() {
     assert_eq!(other.replica.book().evidence(&feed(3)), node.replica.book().evidence(&feed(3)));
 }
 
-/// The archive records of a removal of author 3, by an owner that has these of its entries.
+/// Returns the archive records in which an owner removes author 3. The owner has the entries
+/// `known` of that author.
 fn removal(known: &[&Entry]) -> Vec<Record> {
     let keys = Keys { own: key(201), owner: Some(key(200)) };
     let replica = Replica::open(Config::default(), genesis(), keys, [1; 32], Memory::new(), None);
@@ -199,14 +200,15 @@ fn own_entries_that_come_back_end_the_feed_that_they_continue() {
     node.write(NOW, 2);
     node.sync(NOW);
     let (records, _) = export(&mut node);
-    // The old disk continues its feed until the archive shows more of it.
+    // A node restored from an old disk continues its feed, until the archive reveals later entries
+    // of that feed.
     let mut again = Node::open(100, Config::default(), old, own);
     assert_eq!(again.replica.own(), own.map(|own| own.feed));
     let found = offered(&mut again, 1, records.clone());
     assert_eq!(found, Offered { taken: 1, known: 1, ..Offered::default() });
     again.write(NOW, 3);
     assert_ne!(again.own.unwrap().feed, own.unwrap().feed);
-    // A new disk of the same author starts a new feed at once.
+    // A node with the same key and an empty disk starts a new feed at once.
     let mut new = Node::new();
     offered(&mut new, 1, records);
     new.write(NOW, 2);
@@ -219,7 +221,7 @@ fn an_offer_is_answered_once_it_is_synced_and_refused_if_that_fails() {
     let mut node = Node::new();
     let records = vec![record(&entry(3, None, 1))];
     assert_eq!(node.handle(NOW, Input::Offer { token: 1, records: records.clone() }), []);
-    // Known but unsynced records wait for the same sync.
+    // A second import of records that are stored but not yet synced waits for the same sync.
     assert_eq!(node.handle(NOW, Input::Offer { token: 2, records: records.clone() }), []);
     let refused = |token| Output::Refused { token, why: WriteError::Failed };
     assert_eq!(node.handle(NOW, Input::Failed), [refused(1), refused(2)]);

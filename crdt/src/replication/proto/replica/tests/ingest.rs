@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Offers an entry that is refused without effect or blame.
+/// Offers an entry and asserts that it is rejected, without any effect and without closing the
+/// session.
 fn refused(node: &mut Node, now: Time, n: u64, entry: &Entry) {
     let before = (node.last(), node.replica.digest());
     let mut said = sent(&node.say(now, 1, &offer(n, entry)));
@@ -89,7 +90,8 @@ fn an_entry_waits_for_what_it_cites_or_for_evidence() {
     taken(&mut node, NOW, 2, &cited);
     taken(&mut node, NOW, 3, &one);
 
-    // Evidence settles a citation of an entry that may be evicted everywhere.
+    // With fork evidence, a replica doesn't wait for a cited entry that all replicas may have
+    // evicted.
     let lost = entry(2, None, 2);
     let other = citing(3, &lost);
     refused(&mut node, NOW, 4, &other);

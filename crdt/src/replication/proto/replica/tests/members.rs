@@ -17,7 +17,7 @@ pub(super) fn space(mode: Mode) -> Genesis {
     Genesis::new(mode, [7; 16], "members", [peer(OWNER)]).unwrap()
 }
 
-/// A replica with the key `seed`. The founder's also has the owner's key.
+/// A replica with the key `seed`. The founder's replica also has the owner's key.
 pub(super) fn member(mode: Mode, seed: u8, is_founder: bool) -> Node {
     let keys = Keys { own: key(seed), owner: is_founder.then(|| key(OWNER)) };
     let config = Config::default();
@@ -214,12 +214,13 @@ fn own_entries_that_a_removal_drops_return_when_the_remover_is_removed() {
     exchange([(2, &mut admin), (3, &mut writer)]);
     let second = write(&mut writer).unwrap();
 
-    // Neither the admin nor any other peer has the second entry.
+    // The admin removes the writer before any peer has received the second entry.
     change(&mut admin, 3, Access::Remove);
     exchange([(2, &mut admin), (3, &mut writer)]);
     assert!(has(&writer, &first) && !has(&writer, &second));
 
-    // The founder hasn't received that removal, so removing its author voids it.
+    // The founder removes the admin without having received the admin's removal of the writer,
+    // which voids that removal.
     change(&mut founder, 2, Access::Remove);
     exchange([(1, &mut founder), (3, &mut writer)]);
     assert!(has(&writer, &first) && has(&writer, &second));
@@ -228,8 +229,8 @@ fn own_entries_that_a_removal_drops_return_when_the_remover_is_removed() {
     assert_eq!(founder.replica.digest(), writer.replica.digest());
 }
 
-/// The limit of rule 13: only a Byzantine author removes a member that it doesn't outrank, and pins
-/// entries that others no longer retain.
+/// An exception to rule 13: a chain isn't fetched if the removal that pins it comes from an author
+/// that doesn't outrank the removed member. Only a Byzantine author issues such a removal.
 #[test]
 fn a_chain_is_not_asked_for_that_only_a_removal_from_below_pins() {
     let mode = Mode::Readable;

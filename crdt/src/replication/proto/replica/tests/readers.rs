@@ -10,7 +10,7 @@ const MODE: Mode = Mode::Granted;
 const STRANGER: u8 = 2;
 const FORKER: u8 = 3;
 
-/// A founder's replica that holds something.
+/// A founder's replica that has written an entry.
 fn founder() -> (Node, EntryId) {
     let mut founder = member(MODE, 1, true);
     change(&mut founder, 1, Access::Grant(Role::Admin));
@@ -28,7 +28,7 @@ fn sent_rows(outputs: &[Output]) -> Vec<Row> {
     sent(outputs).into_iter().filter_map(read).flatten().collect()
 }
 
-/// Starts a session in which the stranger sends a hello and names no feed.
+/// Starts a session in which the peer without a role sends a hello and mentions no feed.
 fn connect_stranger(node: &mut Node) {
     node.handle(NOW, Input::Connected { peer: peer(STRANGER), opens: false });
     let outputs = node.say(NOW, STRANGER, &hello(true, Hash::from_bytes([9; 32])));
@@ -50,7 +50,7 @@ fn a_stranger_learns_of_no_feed_that_it_does_not_name() {
     connect_stranger(&mut node);
     assert_eq!(pushed(&mut node), []);
 
-    // The stranger names a feed, whichever side starts the comparison.
+    // The peer without a role mentions a feed itself, with either side starting the comparison.
     let named = row(secret.feed, &[(7, secret.hash)]);
     let own = node.replica.rows()[&secret.feed].clone();
     node.handle(NOW, Input::Connected { peer: peer(STRANGER), opens: true });

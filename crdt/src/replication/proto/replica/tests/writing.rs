@@ -72,7 +72,8 @@ fn a_feed_that_is_forked_or_another_s_doesn_t_go_on() {
     assert_eq!(reopened(disk(&mut node), log).replica.own(), None, "forked");
 }
 
-/// A replica with an old disk and an old log, in the middle of a comparison.
+/// A replica reopened from a backup of its disk and its recorded last entry, in the middle of a
+/// comparison.
 fn restored() -> (Node, EntryId) {
     let mut node = written(2);
     let own = node.own.unwrap();
@@ -142,7 +143,7 @@ fn evidence_against_the_own_feed_ends_it() {
     node.sync(NOW);
     let own = node.own.unwrap();
     node.connect(NOW, 1);
-    // Another copy of this node wrote something else there.
+    // Another copy of this node signed a different first entry for the same feed.
     let place = Place::first(genesis().space_id(), own.feed, Authority::Genesis);
     let other = draft(5).sign(&key(100), place, WALL).unwrap();
     let taken = node.say(NOW, 1, &offer(1, &other));

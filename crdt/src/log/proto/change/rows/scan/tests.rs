@@ -63,7 +63,8 @@ proptest! {
         columns in proptest::collection::vec(column(), ALL.len()),
         cut in 0..ALL.len(),
     ) {
-        // The required columns are scanned first, so valid ones let the scan get further.
+        // The required columns are scanned first. Make them valid so that the scan reaches the
+        // others.
         let mut columns = columns;
         columns[6] = vec![2, 1];
         if cut % 2 == 0 {

@@ -88,7 +88,7 @@ fn what_more_feeds_wrote_than_an_entry_names_is_removed_in_several() {
     commit(&mut replica, &found);
     assert_eq!(replica.values(&map(), b"all"), [b"mine"]);
 
-    // After another edit, this one is deferred to the next entry.
+    // If another edit precedes it, the edit with too many references is deferred to the next entry.
     let replica = crowded(70);
     let found = drafted(&replica, &[edits[1].clone(), edits[0].clone()]);
     assert_eq!((found.taken, found.named.len()), (1, 0));

@@ -119,7 +119,7 @@ fn values(events: &[Event], seen: &BTreeSet<usize>, like: &Edit) -> Vec<Vec<u8>>
     all.clone().filter(stands).filter_map(put).collect()
 }
 
-/// Sums what each feed has added since a reset observed its last addition.
+/// Returns a counter's value: the sum of each feed's additions, except those cleared by a reset.
 fn counted(events: &[Event], seen: &BTreeSet<usize>, like: &Edit) -> i128 {
     let feeds: BTreeSet<FeedId> = of(events, seen, like).map(|(_, event)| event.feed).collect();
     feeds.iter().map(|feed| added(events, seen, like, feed)).sum()
