@@ -293,8 +293,8 @@ pub(super) const fn all_discarded() -> ([u8; 1], [u8; 1]) {
     ([DISCARDED], [DISCARDED + 1])
 }
 
-/// Encodes a feed's discarded entries. The first byte is 1 if payloads may still be stored, or else
-/// 0. The first and last entry number of each run follow, 8 bytes each.
+/// Encodes a feed's discarded entries. The first byte is 1 if payloads may still be stored, and 0
+/// otherwise. The first and last entry number of each run follow, 8 bytes each.
 pub(super) fn discarded_value(discarded: &Discarded) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + 16 * discarded.runs.len());
     writer.u8(discarded.is_due.into());
