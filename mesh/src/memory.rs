@@ -30,7 +30,8 @@ pub const VARIABLE: &str = "AETHER_MEMORY_LIMIT";
 const MIB: usize = 1 << 20;
 /// The lowest limit that can be set.
 const MIN_LIMIT: usize = 64 * MIB;
-/// The memory set aside for the program, its storage engine, its logs and its peers.
+/// The memory assumed to be used by the program itself, its storage engine, its logs and its peer
+/// connections.
 const BASE: usize = 256 * MIB;
 
 /// Returns the bytes of memory that this process may use, as determined at the first call.
@@ -49,7 +50,7 @@ pub fn limit() -> usize {
 /// Parses a limit: a number of bytes, or a number followed by `MiB` or `GiB`.
 ///
 /// # Errors
-/// The text has another form, or the limit is below 64 MiB.
+/// Fails if the text has any other format, or if the limit is below 64 MiB.
 pub fn parse_limit(text: &str) -> Result<usize, InvalidLimit> {
     let with_unit = |(name, unit)| Some((text.strip_suffix(name)?, unit));
     let found = [("MiB", MIB), ("GiB", 1024 * MIB)].into_iter().find_map(with_unit);
@@ -95,8 +96,9 @@ pub enum Exhausted {
 
 /// A memory budget shared by reservations. Clones refer to the same budget.
 ///
-/// A reservation must leave as many bytes free as it holds, up to a quarter of the budget. So large
-/// reservations are refused first, while small ones still succeed.
+/// A reservation succeeds only if it leaves headroom: as many free bytes as its own size, or a
+/// quarter of the budget if that is less. Large reservations are thus refused first, while small
+/// ones still succeed.
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Shared>);
 
@@ -107,7 +109,7 @@ struct Shared {
 }
 
 impl Budget {
-    /// Creates a budget that is independent of the process's.
+    /// Creates a budget that is independent of the process-wide budget.
     pub fn new(capacity: usize) -> Self {
         Self(Arc::new(Shared { capacity, used: AtomicUsize::new(0) }))
     }
@@ -145,7 +147,8 @@ impl Budget {
     }
 }
 
-/// A part of a budget, released on drop. The default is an empty part of the process's budget.
+/// Memory reserved from a budget, released on drop. The default is an empty reservation in the
+/// process-wide budget.
 #[derive(Debug)]
 pub struct Reservation {
     budget: Budget,
@@ -213,8 +216,9 @@ impl Reservation {
         self.settle(self.bytes + other.bytes);
     }
 
-    /// [Settles](Self::settle) on the length of an encoded response, and holds the reservation
-    /// until the response's last clone is dropped, which happens once the server has sent it.
+    /// [Sets](Self::settle) the reservation to the length of an encoded response. The reservation
+    /// is held until the response's last clone is dropped, which happens once the server has sent
+    /// it.
     pub fn attach(mut self, response: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         self.settle(response.as_ref().len());
         Bytes::from_owner(Attached { response, _reservation: self })

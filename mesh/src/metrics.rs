@@ -1,6 +1,7 @@
-//! Metrics: one registry for Aether's own and libp2p's, in the OpenMetrics text format.
+//! Metrics: one registry for both Aether's and libp2p's metrics, in the OpenMetrics text format.
 //!
-//! Names are `aether_mesh_<what>_<unit>`, in base units; no peer, key or topic is a label.
+//! Names have the form `aether_mesh_<what>_<unit>`, in base units. Peers, keys and topics are never
+//! used as labels.
 
 use std::{
     any::{Any, TypeId},
@@ -17,7 +18,7 @@ use prometheus_client::{
 
 use crate::common::proto::budget::Fault;
 
-/// The node's registry: programs register their own metrics beside the node's.
+/// The node's metrics registry. Programs can register their own metrics in it too.
 #[derive(Clone, Debug)]
 pub struct MetricsRegistry {
     registry: Arc<Mutex<Registry>>,
@@ -34,8 +35,8 @@ impl MetricsRegistry {
         self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns metrics shared by several components, such as families with a label for each. They
-    /// are registered once, on first use, since names must be unique.
+    /// Returns metrics that several components share, such as a family with one label value per
+    /// component. They are registered only on first use, since names must be unique.
     pub fn shared<T: Any + Send + Sync>(
         &self,
         register: impl FnOnce(&mut Registry) -> T,
@@ -175,7 +176,7 @@ impl Registrar<'_> {
     ) -> Family<Reason, Counter> {
         let family = Family::<Reason, Counter>::default();
         for reason in reasons {
-            // Counters start at 0, so that a rate over them is never missing.
+            // Create each counter at 0, so that rate queries have data before the first increment.
             let _ = family.get_or_create(&Reason { reason });
         }
         self.0.register(name, help, family.clone());

@@ -43,15 +43,16 @@ use crate::{
 
 /// A member of a mesh.
 ///
-/// Cloning is cheap. The node stops on [`shutdown`](Self::shutdown), which describes the effect on
-/// its data folder, or when its last clone, topic and subscription are dropped. It needs a tokio
-/// runtime of either flavour.
+/// Cloning is cheap. The node stops on [`shutdown`](Self::shutdown), or when its last clone, topic
+/// and subscription are dropped. See that method for what happens to the data folder. The node
+/// needs a tokio runtime, either current-thread or multi-threaded.
 #[derive(Clone)]
 pub struct Node {
     /// Shared by the program's handles. Dropped first, since the shutdown needs `inner` alive.
     guard: Option<Arc<ShutdownGuard>>,
     inner: Arc<Inner>,
-    /// Set on a subsystem's handle. Dropped last, since it signals that all is released.
+    /// Set only on the handle given to a subsystem. Dropped last, since dropping it signals that
+    /// the handle's resources are released.
     _subsystem: Option<SubsystemGuard>,
 }
 
@@ -75,7 +76,8 @@ struct Inner {
     blobs: mpsc::Sender<blobs::Request>,
     blob_store: BlobStore,
     large: Arc<LargeMessages>,
-    /// Used only to resubscribe. The roster driver has the only sender, so streams end with it.
+    /// Used only to create more receivers. The membership driver has the only sender, so event
+    /// streams end when it stops.
     member_events: broadcast::Receiver<MemberEvent>,
     /// The handle to access control, in a closed mesh.
     access: Option<AccessHandle>,
@@ -116,8 +118,9 @@ impl Node {
         &self.inner.key
     }
 
-    /// Returns the node's store, for use by higher layers. It is in the data folder, or
-    /// [temporary](Store::temporary) without one. All users share the names of keyspaces and logs.
+    /// Returns the node's store, for use by higher layers. The store is in the data folder, or is
+    /// [temporary](Store::temporary) if there is none. All users share one namespace for keyspaces
+    /// and logs.
     pub fn store(&self) -> &Store {
         &self.inner.store
     }
@@ -146,8 +149,8 @@ impl Node {
         request(&self.inner.topics, |reply| pubsub::Request::Names { reply }).await
     }
 
-    /// Accepts streams that peers open under this name, until the result is dropped. The
-    /// application defines the protocol on them.
+    /// Accepts streams that peers open with this protocol name, until the returned listener is
+    /// dropped. The application defines what is sent on them.
     ///
     /// Each peer may have 128 streams open to this node, and 64 streams can wait to be accepted.
     /// Any more are closed immediately and counted in the metrics.

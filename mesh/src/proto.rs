@@ -13,7 +13,8 @@
 //! | [`blob`] | blob transfer and provider discovery |
 //! | [`service`] | service discovery and the lifecycle of calls |
 //!
-//! Gossip spreads envelopes quickly, and the link repairs its losses. Both feed the inbox.
+//! Gossip spreads envelopes quickly, and envelopes that gossip loses are requested over the link
+//! protocol. Both paths deliver to the inbox.
 
 #[doc(inline)]
 pub use crate::{

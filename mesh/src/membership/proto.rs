@@ -7,32 +7,35 @@
 //! 1. **Cards.** A member is described by its self-signed *card*: its addresses, agent and roles. A
 //!    later card, by (incarnation, revision), replaces an earlier one. So no node can forge
 //!    another's profile or addresses.
-//! 2. **Probes.** Every `probe_interval` the next member of a shuffled round is pinged. Without an
-//!    ack within `probe_timeout`, `indirect` other members are requested to ping it.
-//! 3. **Suspicion.** A member that none of our probes reached is suspected, and the suspicion is
-//!    gossiped. The suspect refutes it with a card of a higher revision. Other receivers soon probe
-//!    the member themselves; the report alone changes nothing. Every `probe_interval` one suspect
-//!    is probed again, in addition to the round.
-//! 4. **Death.** A member is removed once our own probes have kept it suspected for `suspicion`
-//!    intervals, scaled by the logarithm of the roster's size and our worst local health in that
-//!    time. A tombstone with its last (incarnation, revision) keeps old gossip from reviving it. If
-//!    it sends a message, it gets a suspicion back and refutes it with a higher revision. An
-//!    unknown sender gets one too, and replies with its card.
-//! 5. **Local health** (Lifeguard): a timer that fires late, or a probe that fails while nothing at
-//!    all is received, lengthens our timeouts, up to ninefold; a successful probe shortens them. A
-//!    late timer also extends each pending probe once by the lost time, from now and by at most
-//!    `probe_timeout`, since its ack may be waiting unread. So a node that is CPU-starved or
-//!    partitioned suspects itself before others.
+//! 2. **Probes.** Members are pinged in shuffled round-robin order, one every `probe_interval`. If
+//!    no ack arrives within `probe_timeout`, `indirect` other members are asked to ping the target.
+//! 3. **Suspicion.** A member that answered none of our probes is suspected, and the suspicion is
+//!    gossiped. The suspect refutes it with a card of a higher revision. Other nodes that receive
+//!    the suspicion soon probe the member themselves, but don't act on the report alone. Every
+//!    `probe_interval` one suspect is probed again, in addition to the regular probe.
+//! 4. **Death.** A member is removed once it has failed our own probes for `suspicion` probe
+//!    intervals. That timeout is scaled by the logarithm of the member count, and by our worst
+//!    local health during the suspicion. A tombstone with the member's last (incarnation, revision)
+//!    keeps old gossip from reviving it. If a removed member sends a message, we reply with a
+//!    suspicion, which it refutes with a higher revision. An unknown sender is also sent a
+//!    suspicion, and replies with its card.
+//! 5. **Local health** (Lifeguard): our timeouts grow, up to ninefold, when a timer fires late or a
+//!    probe fails while nothing at all is received. A successful probe shortens them. After a late
+//!    timer, acks may be waiting unread, so each pending probe gets one extension: as long as the
+//!    timer was late, counted from now, and at most `probe_timeout`. A node that is CPU-starved or
+//!    partitioned is thus slow to suspect others.
 //! 6. **Piggyback.** Updates are piggybacked on pings and acks, least transmitted first, each at
 //!    most `retransmit · log2(n + 1)` times. Each of our pings also carries one random card, new or
 //!    not, so that lost updates are eventually recovered.
-//! 7. **Leaving.** A node that leaves gracefully signs a final card marked as leaving. Connected
-//!    peers receive it first, even unlisted ones, since they may already know the node.
+//! 7. **Leaving.** A node that leaves gracefully signs a final card marked as leaving. It sends the
+//!    card to connected peers first, including those not in its member list, since they may already
+//!    know the node.
 //! 8. **Bounds.** Members, tombstones, updates per message and card size are bounded. Beyond
 //!    `max_members` a new member can still communicate but isn't listed.
 //!
-//! Cost: a node sends about one ping and one ack per `probe_interval`, regardless of the roster's
-//! size, plus one ping while it has suspects. A failure is detected within two rounds.
+//! Cost: a node sends about one ping and one ack per `probe_interval`, regardless of the number of
+//! members, plus one ping while it has suspects. A failure is detected within two passes over the
+//! member list.
 
 mod card;
 mod merging;
@@ -128,7 +131,7 @@ impl Roster {
         }
     }
 
-    /// Returns this node's card.
+    /// Returns this node's card: its signed description of itself.
     pub fn card(&self) -> &Card {
         &self.card
     }
@@ -138,7 +141,7 @@ impl Roster {
         &self.members
     }
 
-    /// Returns Lifeguard's local health multiplier: 0 is healthy, 8 is starved.
+    /// Returns Lifeguard's local health multiplier, from 0 (healthy) to 8 (least healthy).
     pub fn doubt(&self) -> u32 {
         self.local_health
     }
@@ -204,7 +207,8 @@ impl Roster {
         let others: Vec<PublicKey> = others.copied().collect();
         let mut peers = self.rotated(connected);
         peers.extend(self.rotated(others));
-        // Notify as many peers as one gossip round would; they spread it to the rest.
+        // Notify as many peers as one gossip round would. They pass the news on to the other
+        // members.
         for to in peers.into_iter().take(16) {
             let message = Message::Hello { updates: vec![farewell.clone()] };
             self.outputs.push_back(Output::Send { to, message });
@@ -225,7 +229,7 @@ impl Roster {
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// Sends a peer our card and a few random members' cards.
+    /// Sends a peer our membership card and those of a few random members.
     fn send_hello(&mut self, to: PublicKey, mut updates: Vec<Update>) {
         updates.push(Update::Card(self.card.clone()));
         let keys: Vec<PublicKey> = self.members.keys().copied().filter(|key| *key != to).collect();

@@ -19,7 +19,7 @@ use crate::{
     services::ServicesEvent,
 };
 
-/// The role advertised on the card of a node that renews members.
+/// The role advertised by an admin node, which renews other nodes' memberships.
 pub(crate) const ADMIN_ROLE: &str = "admin";
 
 /// An event for the roster driver.

@@ -34,8 +34,9 @@ fn process_limit(root: &Path) -> Option<u64> {
     of_cgroups.chain(read("limits").lines().filter_map(soft_limit)).min()
 }
 
-/// Returns the folders of the process's cgroup and its ancestors under the mount in one `mountinfo`
-/// line, if that hierarchy can limit memory. A container sees only a part of the hierarchy.
+/// Returns the directories of the process's cgroup and its ancestors, for the mount described by
+/// one `mountinfo` line. Returns `None` if that hierarchy can't limit memory. A container sees only
+/// a part of the hierarchy.
 fn cgroup_folders(root: &Path, mount: &str, cgroups: &str) -> Option<Vec<PathBuf>> {
     let (place, kind) = mount.split_once(" - ")?;
     let has = |list: &str, name: &str| list.split(',').any(|item| item == name);

@@ -25,8 +25,8 @@ use crate::{config::Config, discovery::mdns::MeshMdns, link::codec::Codec, strea
 #[derive(NetworkBehaviour)]
 pub(crate) struct Behaviour {
     // Limits come first, so that no other behaviour sees a refused connection. The rest are ordered
-    // by protocol count, fewest first: a connection lists all protocols on every poll, and each
-    // protocol passes through all behaviours below its own.
+    // by their number of protocols, fewest first, for speed: a connection lists all protocols on
+    // every poll, and each protocol passes through all behaviours declared after its own.
     pub(crate) limits: connection_limits::Behaviour,
     pub(crate) memory: Toggle<memory_connection_limits::Behaviour>,
     pub(crate) blocked: allow_block_list::Behaviour<BlockedPeers>,
@@ -84,9 +84,10 @@ impl Behaviour {
                 .into(),
             blocked: allow_block_list::Behaviour::default(),
             identify: identify::Behaviour::new(
-                // Identify's cache would offer all of a peer's listen addresses for dialing,
-                // including loopback. The first responder ends a dial, and on loopback that is this
-                // node. The dialer tracks the usable addresses instead.
+                // Disable identify's cache, which would offer all of a peer's listen addresses for
+                // dialing, including loopback. A dial ends when any node answers, and on a loopback
+                // address this node would answer itself. The dialer tracks the usable addresses
+                // instead.
                 identify::Config::new(identify_protocol(&mesh), key.public())
                     .with_cache_size(0)
                     .with_agent_version(config.agent.clone())
@@ -146,13 +147,15 @@ fn kademlia(local: PeerId, mesh: &MeshId, internet: bool) -> kad::Behaviour<Memo
     config.set_query_timeout(Duration::from_secs(20));
     config.set_periodic_bootstrap_interval(Some(Duration::from_secs(60)));
     config.set_record_filtering(kad::StoreInserts::FilterBoth);
-    // Remote records are bounded where they are received, and local ones where they are created.
+    // No limit here: remote records are limited when they are received, and local ones when they
+    // are created.
     let store = MemoryStoreConfig { max_provided_keys: usize::MAX, ..Default::default() };
     let mut kad =
         kad::Behaviour::with_config(local, MemoryStore::with_config(local, store), config);
     if !internet {
-        // Clients appear in no routing table. Private addresses are never confirmed externally, so
-        // in client mode the mesh would remain a star around its seed.
+        // Force server mode. Private addresses are never confirmed as external, so nodes would stay
+        // in client mode and appear in no routing table. The mesh would then remain a star around
+        // its seed.
         kad.set_mode(Some(kad::Mode::Server));
     }
     kad
@@ -164,13 +167,13 @@ fn ping() -> ping::Config {
 }
 
 /// Burst of circuit and reservation requests allowed per peer, refilled at one per second. Each
-/// dial opens one circuit per relay address. Upstream allows 30 plus one every two minutes, and 60
-/// per IP address, which an office would soon exhaust.
+/// dial opens one circuit per relay address. libp2p's default is 30 plus one every two minutes, and
+/// 60 per IP address, which an office behind one address would soon exhaust.
 const RELAY_BURST: NonZeroU32 = NonZeroU32::new(60).expect("the constant is not zero");
 
-/// Builds the relay server, unless this node never relays. It carries whole connections, not just
-/// hole punching, so it allows longer, larger and more circuits than upstream: members probe each
-/// other, so three sites of ten nodes need 300.
+/// Builds the relay server, unless this node never relays. The relay carries long-lived
+/// connections, not just hole punching, so its limits on circuit duration, bytes and count exceed
+/// libp2p's defaults. All members probe each other, so three sites of ten nodes need 300 circuits.
 fn relay_server(local: PeerId, config: &Config) -> Option<relay::Behaviour> {
     let is_asked = config.roles.relay;
     if !is_asked && (!config.relay_when_public || !config.preset.is_internet()) {

@@ -16,7 +16,8 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct BacklogSender<T> {
     queue: mpsc::Sender<T>,
-    /// Events that must survive a full queue: one per state change of a connected peer.
+    /// Events that must not be dropped when the queue is full: one per state change of a connected
+    /// peer.
     backlog: VecDeque<T>,
 }
 

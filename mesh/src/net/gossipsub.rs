@@ -1,12 +1,13 @@
 //! Gossipsub configuration and its rationale.
 //!
-//! - `Anonymous` with `validate_messages`: Aether's envelope is signed, and the inbox gives the
-//!   verdict. The message id is [`gossip_id`](crate::proto::envelope::gossip_id).
-//! - `max_transmit_size` is far above the largest envelope. Gossipsub compares it with the whole
-//!   read buffer, which grows in steps of 8 KiB, so a burst just under the limit breaks the stream,
-//!   and it rejects silently. Instead, the inbox rejects oversized envelopes and records a fault. A
-//!   frame above even this limit ends its sender's gossip on that connection: gossipsub closes the
-//!   stream, and a sender using the same implementation never reopens it.
+//! - `Anonymous` with `validate_messages`: Aether's envelope has its own signature, and the inbox
+//!   validates each message. The message id is [`gossip_id`](crate::proto::envelope::gossip_id).
+//! - `max_transmit_size` is far above the largest envelope, for two reasons. Gossipsub compares the
+//!   limit with its whole read buffer, which grows in steps of 8 KiB, so a burst of messages just
+//!   under the limit breaks the stream. And gossipsub rejects messages silently, whereas the inbox
+//!   records a fault for an oversized envelope. After a frame above even this limit, its sender
+//!   can't gossip on that connection any more: gossipsub closes the stream, and a sender using the
+//!   same implementation never reopens it.
 //! - IHAVE is limited to 700 ids: gossipsub rejects control messages above 16 KiB, which its
 //!   default of 5000 ids exceeds.
 //! - The per-peer queue is bounded in messages: 256, or at most 16 MiB.
@@ -31,7 +32,8 @@ use crate::{
     pubsub::proto::envelope::{MAX_PAYLOAD, OVERHEAD, gossip_id},
 };
 
-/// Maximum gossipsub message size (see the module docs). Any peer can make it buffer this much.
+/// Maximum gossipsub message size (see the module docs). Any peer can make gossipsub buffer this
+/// much.
 const MAX_TRANSMIT: usize = 256 * 1024;
 const _: () = assert!(MAX_TRANSMIT >= MAX_PAYLOAD + OVERHEAD + 9 * 1024);
 
@@ -48,8 +50,9 @@ pub(crate) fn behaviour(
     registry: &mut Registry,
 ) -> Result<gossipsub::Behaviour, String> {
     let timing = match preset {
-        // The in-memory history must span at least two seconds, since a verdict has to arrive while
-        // its message is cached. A node that left gracefully must be able to rejoin at once.
+        // Gossipsub's message cache must span at least two seconds, since a message has to be
+        // validated while it is cached. The backoff is short so that a node that left gracefully
+        // can rejoin at once.
         Preset::Local => {
             Timing { heartbeat: 200, initial_delay: 50, history: (10, 5), backoff: (5, 1) }
         }

@@ -81,7 +81,7 @@ const TICK: Duration = Duration::from_millis(500);
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 /// Grace period before one of two connections to the same peer is closed.
 const SETTLE: Duration = Duration::from_secs(3);
-/// Minimum interval between resets of a peer that announces no subscriptions.
+/// Minimum interval between forced reconnects of a peer that announces no subscriptions.
 const RESET_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum DNS names queried for nodes.
 const MAX_NAMES: usize = 64;
@@ -110,12 +110,13 @@ pub(crate) struct Network {
     peers: BTreeMap<PeerId, Peer>,
     /// The latest known incarnation of each peer, at most `MAX_INCARNATIONS`.
     incarnations: BTreeMap<PeerId, u64>,
-    /// Peers whose connections were recently reset, and when.
+    /// The peers that were recently forced to reconnect, and when.
     resets: BTreeMap<PeerId, Time>,
     /// Peers with a large clock skew, in milliseconds ahead of our clock.
     clocks: BTreeMap<PeerId, i64>,
     topics: BTreeMap<TopicHash, TopicId>,
-    /// Verdicts not yet reported to gossipsub; a few loop iterations' worth.
+    /// Validation results not yet reported to gossipsub. They accumulate for only a few loop
+    /// iterations.
     verdicts: Vec<([u8; 20], PublicKey, Verdict)>,
     to_topics: BacklogSender<TopicsEvent>,
     to_roster: BacklogSender<RosterEvent>,
@@ -160,9 +161,10 @@ struct Link {
     relay: Option<PeerId>,
     /// Whether hole punching created the connection.
     punched: bool,
-    /// Whether this is a TCP connection that beat a QUIC dial.
+    /// Whether this is a TCP connection that was established before a concurrent QUIC dial.
     beat_quic: bool,
-    /// Whether the peer connected although this node can't have opened a NAT mapping for it.
+    /// Whether the peer connected without this node having sent it anything that could open a NAT
+    /// mapping.
     unsolicited: bool,
     since: Time,
     /// The time of the outstanding probe, if any.
@@ -173,7 +175,7 @@ struct Link {
     observed_ip: Option<IpAddr>,
     /// This node's UDP port as observed by the peer.
     observed_port: Option<u16>,
-    /// Whether the peer can be asked on this connection to test this node's addresses.
+    /// Whether the peer offers AutoNAT on this connection, to test this node's addresses.
     tests_addresses: bool,
 }
 
@@ -259,8 +261,8 @@ impl Network {
                 }
                 Some(reply) = status.recv() => drop(reply.send(self.status())),
                 Some(resolved) = self.resolved.1.recv() => self.on_resolved(resolved),
-                // Yield before forwarding. The task resumes after the runtime has polled its
-                // sockets, so pending input is received before the copies go out.
+                // Yield before forwarding gossip. The task resumes after the runtime has polled its
+                // sockets, so pending input is received before messages are forwarded.
                 () = &mut yielded, if !self.verdicts.is_empty() => {
                     yielded.set(tokio::task::yield_now());
                     for (id, from, verdict) in std::mem::take(&mut self.verdicts) {
@@ -293,8 +295,8 @@ impl Network {
             self.dialer.add_address(peer, address);
         }
         let points = self.config.rendezvous.clone();
-        // For a relay's DNS name, libp2p tries only the first host that answers, unless the relay
-        // is already connected.
+        // Treat relays with a DNS name as seeds. Unless the relay is already connected, libp2p
+        // would try only the first host that answers for the name.
         let relays = self.config.relays.clone().into_iter().filter(dns::has_name);
         for address in self.config.seeds.clone().into_iter().chain(points).chain(relays) {
             self.add_seed(address);
@@ -379,7 +381,7 @@ impl Network {
         self.peers.get(peer).map(|peer| peer.key)
     }
 
-    /// Sends an event to the access driver without loss. Does nothing in an open mesh.
+    /// Sends an event to the access driver, and never drops it. Does nothing in an open mesh.
     fn notify_access(&mut self, event: AccessEvent) {
         if let Some(access) = &mut self.to_access {
             access.send(event);

@@ -1,12 +1,13 @@
 //! The transport stack.
 //!
 //! TCP and WebSocket use multistream-select, Noise and Yamux; QUIC has its own equivalents. A
-//! relayed connection is a stream through a relay, upgraded like TCP. Names are resolved before
-//! dialing, but below WebSocket, because TLS needs the host name for the certificate.
+//! relayed connection is a stream through a relay, upgraded like TCP. DNS names are resolved before
+//! dialing. The DNS layer sits below the WebSocket layer, because TLS needs the host name to check
+//! the certificate.
 //!
 //! The stack is assembled without libp2p's builder, so that a step can run between authentication
-//! and the first protocol. After [`authenticate`](libp2p::core::transport::upgrade::Builder) a
-//! connection knows its peer. In a closed mesh the capability [exchange] follows on every
+//! and the first protocol. After [`authenticate`](libp2p::core::transport::upgrade::Builder), the
+//! remote peer id is known. In a closed mesh, the capability [exchange] runs next on every
 //! transport, and admits or refuses the peer before any protocol sees it.
 
 mod close_timeout;
@@ -84,7 +85,8 @@ pub(crate) fn build(
         Either::Left((peer, muxer)) => (peer, StreamMuxerBox::new(muxer)),
         Either::Right((peer, muxer)) => (peer, StreamMuxerBox::new(muxer)),
     });
-    // DNS comes last: it accepts any address and fails too late for another transport to be tried.
+    // The DNS transport comes last, because it accepts any address and fails too late for another
+    // transport to be tried.
     let all = OrTransport::new(wrapped, named).map(|either, _| either.into_inner()).boxed();
     #[cfg(feature = "bench")]
     let all = if config.is_plain {

@@ -178,7 +178,7 @@ impl Builder {
         })
     }
 
-    /// Sets the supported link protocol versions, for tests of nodes a release apart.
+    /// Sets the supported link protocol versions, for testing compatibility between releases.
     #[doc(hidden)]
     #[must_use]
     pub fn link_versions(self, versions: Vec<u32>) -> Self {

@@ -41,7 +41,8 @@ pub enum AccessError {
     /// The capability is invalid.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The change is in force, but the disk is full, busy or has failed. The node keeps trying.
+    /// The change has taken effect but isn't saved, because the disk is full, busy or has failed.
+    /// The node keeps retrying the write.
     #[error(
         "the change is in effect but not saved, and may be lost on restart: check the disk, then \
          try again"
@@ -68,8 +69,8 @@ impl Node {
         self.inner.access.as_ref()?.admission.peer(&public_key(peer)?)
     }
 
-    /// Whether a connected peer, or this node, has the role writer or a wider one. In an open mesh
-    /// every node may write. Cheap enough to call on every request.
+    /// Whether a connected peer, or this node, has at least the writer role. In an open mesh every
+    /// node may write. Cheap enough to call on every request.
     pub fn may_write(&self, peer: &PeerId) -> bool {
         let Some(access) = &self.inner.access else { return true };
         let role = public_key(peer).and_then(|key| access.admission.role(&key));
@@ -81,7 +82,7 @@ impl Node {
         self.inner.access.as_ref().map_or_else(Vec::new, |access| access.admission.members())
     }
 
-    /// Returns the revocations in force on this node.
+    /// Returns the revocations that this node currently enforces.
     pub fn revocations(&self) -> Vec<Revocation> {
         self.inner.access.as_ref().map_or_else(Vec::new, |access| access.admission.revocations())
     }
@@ -90,8 +91,8 @@ impl Node {
     /// authenticate a caller outside the mesh, such as on an HTTP interface. Fails if the invite
     /// has expired or this node knows it to be revoked.
     ///
-    /// The invite's key stands in for the peer, and no member is added. Costs at most about ten
-    /// signature operations of 60 µs each.
+    /// The invite's key is used in place of a peer's key, and no member is added. Costs at most
+    /// about ten signature operations of 60 µs each.
     pub fn access_by(&self, invite: &Invite) -> Result<PeerAccess, AccessError> {
         let access = self.inner.access.as_ref().ok_or(AccessError::Open)?;
         if invite.genesis() != &self.inner.config.genesis {
@@ -151,8 +152,8 @@ impl Builder {
         self
     }
 
-    /// Makes this an admin node: it holds an admin key of the genesis, issues its own membership
-    /// and renews the members connected to it.
+    /// Makes this an admin node. It holds one of the admin keys listed in the genesis, issues its
+    /// own membership, and renews the memberships of connected peers.
     #[must_use]
     pub fn admin_key(mut self, key: SecretKey) -> Self {
         self.join.admin = Some(key);

@@ -14,7 +14,7 @@ use crate::{
     identity::peer_id,
 };
 
-/// Term of the membership that a node with an admin key issues to itself and renews.
+/// Validity period of the membership that an admin node issues to itself and renews.
 const OWN_TERM: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The builder's options for joining a closed mesh.
@@ -28,9 +28,9 @@ pub(crate) struct JoinOptions {
 /// Selects the node's credentials and updates the configured mesh and seeds to match. Returns
 /// `None` in an open mesh.
 ///
-/// A valid membership is preferred to an invite, and a longer one to a shorter one, so a node can
-/// be restarted with the same invite. The last resort is a membership that has expired or, by the
-/// local clock, is not yet valid.
+/// A valid membership is preferred to an invite, so a node can be restarted with the same invite.
+/// Among valid memberships, the one that lasts longest is preferred. The last resort is a
+/// membership that has expired or, by the local clock, is not yet valid.
 pub(crate) fn select_credentials(
     config: &mut Config,
     options: JoinOptions,
@@ -80,7 +80,8 @@ pub(crate) fn select_credentials(
     Ok(Some(Credentials { membership, root }))
 }
 
-/// Uses the configured mesh or, if none is set, that of the supplied or stored credentials.
+/// Selects the configured mesh. If none is configured, selects the mesh of the supplied or stored
+/// credentials.
 fn choose_mesh(
     config: &mut Config,
     options: &JoinOptions,
@@ -90,7 +91,8 @@ fn choose_mesh(
     let membership = options.membership.as_ref().map(|own| ("the membership", &own.genesis));
     let stored = stored.map(|own| ("the data folder", &own.genesis));
     for (what, genesis) in [invite, membership, stored].into_iter().flatten() {
-        // A mesh name plus credentials for a closed mesh of that name selects the closed mesh.
+        // If the credentials are for a closed mesh with the configured name, select that closed
+        // mesh.
         let same = config.genesis.mode() == Mode::Open && config.genesis.name() == genesis.name();
         if config.genesis == default_genesis() || same {
             config.genesis = genesis.clone();
@@ -121,7 +123,7 @@ fn lapsed(
 
 /// Warns if the invite grants a different role than the membership, which takes precedence.
 fn warn_unused_invite(invite: Option<&Invite>, membership: &Membership, key: &PublicKey) {
-    // An expired invite is just a leftover in the settings.
+    // Don't warn about an expired invite, which is just left over in the settings.
     let invite = invite.filter(|invite| wall_now() < invite.grant().expires);
     let Some(role) = invite.map(|invite| invite.grant().role) else { return };
     let Some(own) = membership.capability.grants().last().map(|grant| grant.role) else { return };
@@ -135,8 +137,8 @@ fn warn_unused_invite(invite: Option<&Invite>, membership: &Membership, key: &Pu
     }
 }
 
-/// Returns the longest-lasting valid membership with at least the role `least`, or else the last
-/// refusal.
+/// Returns the longest-lasting valid membership whose role is at least `least`. If there is none,
+/// returns the reason why the last one was rejected.
 fn best(
     memberships: Vec<Membership>,
     least: Role,

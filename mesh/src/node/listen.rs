@@ -23,13 +23,14 @@ use socket2::{Domain, Socket, Type};
 use super::SpawnError;
 use crate::net::behaviour::{Behaviour, BehaviourEvent};
 
-/// Timeouts for a draining QUIC port: for a port remembered from the last run, and for a configured
-/// one.
+/// Time to wait for QUIC to release a port: first for a port remembered from the last run, then for
+/// a configured port.
 const RELEASE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
 /// Time that startup waits for the listeners to be ready.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum swarm events buffered meanwhile; beyond it, startup stops waiting.
+/// Maximum swarm events buffered while waiting for the listeners. At this limit, startup stops
+/// waiting.
 const MAX_EARLY: usize = 1024;
 
 /// The previous run's ports, by configured listen address. Stored as one record of the log `ports`:
@@ -79,8 +80,9 @@ fn port(address: &Multiaddr) -> Option<u16> {
     }
 }
 
-/// Test-binds a port without `SO_REUSEPORT`. libp2p's TCP listeners set that option for hole
-/// punching, so they would silently share a port in use and lose half of the connections.
+/// Checks that a port is free by binding it without `SO_REUSEPORT`. libp2p's TCP listeners set that
+/// option for hole punching, so they would silently share a port in use and lose half of the
+/// connections.
 fn check_port_free(address: &Multiaddr) -> io::Result<()> {
     let mut parts = address.iter();
     let ip = match parts.next() {

@@ -1,7 +1,7 @@
 //! Graceful shutdown, on request or when the program drops its last handle.
 //!
 //! 1. Services stop accepting calls and finish those in progress.
-//! 2. Subsystems, such as the spaces' thread, are notified and stop.
+//! 2. Subsystems, such as the thread that runs CRDT spaces, are notified and stop.
 //! 3. Outboxes are flushed and readers fetch announced large messages. Then the node announces that
 //!    it is leaving and closes its connections.
 //!
@@ -97,8 +97,8 @@ impl Drop for ShutdownGuard {
     }
 }
 
-/// Whether blocking this thread leaves the node's tasks running. True outside the workers of a
-/// multi-threaded runtime, such as in `main`.
+/// Whether this thread can block without stalling the node's tasks. True if the runtime is
+/// multi-threaded and the caller isn't inside a task, as in `main`.
 fn can_block(runtime: &Handle) -> bool {
     let has_threads = runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
     has_threads && tokio::task::try_id().is_none() && !std::thread::panicking()
@@ -160,19 +160,19 @@ impl Node {
     /// [`Closed`](super::Closed), on any clone. A second call waits for the same shutdown, and
     /// cancelling doesn't abort it.
     ///
-    /// **The data folder.** Spaces and groups have also stopped when this returns. Once the program
-    /// drops its handles (to the node, its [store](Self::store), topics, spaces and their
-    /// contents), the folder is free for another node, or deleted if temporary. While any handle
-    /// remains, the folder stays locked. The node itself writes nothing more, but the store and
-    /// the local operations on [blobs](Self::blobs) keep working.
+    /// **The data folder.** CRDT spaces and consensus groups have also stopped when this returns.
+    /// Once the program drops its handles (to the node, its [store](Self::store), topics, spaces
+    /// and their contents), the folder is free for another node, or deleted if temporary. While any
+    /// handle remains, the folder stays locked. The node itself writes nothing more, but the store
+    /// and the local operations on [blobs](Self::blobs) keep working.
     ///
     /// **Shutdown on drop.** Dropping the last handle shuts the node down in the same way. The drop
-    /// blocks for up to 3 seconds if the shutdown doesn't need its thread, as at the end of `main`
-    /// with a multi-threaded runtime. In a task or on a single-threaded runtime it can't block, so
-    /// a program that exits right away may lose published messages.
+    /// blocks for up to 3 seconds if other threads can run the shutdown, as at the end of `main`
+    /// with a multi-threaded runtime. Inside a task or on a single-threaded runtime the drop can't
+    /// block, so a program that exits right away may lose published messages.
     pub async fn shutdown(&self) {
         let mut stage = self.inner.start_shutdown();
-        // The sender lives until it has sent this stage.
+        // This can't fail: the sender isn't dropped before it has sent `Stopped`.
         let _ = stage.wait_for(|stage| *stage == Stage::Stopped).await;
     }
 
@@ -182,8 +182,8 @@ impl Node {
         self.inner.shutdown.unsent.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns a guard that keeps the node running, for users of a subsystem that runs
-    /// [beside](Self::beside) it.
+    /// Returns a guard that keeps the node running. It is meant for users of a
+    /// [subsystem](Self::beside), whose own handle doesn't keep the node running.
     pub fn running(&self) -> Running {
         Running { _guard: self.guard.clone() }
     }
@@ -203,7 +203,7 @@ impl Node {
         &self.inner.shutdown.runtime
     }
 
-    /// Waits until the subsystems running [beside](Self::beside) the node must stop.
+    /// Waits until shutdown asks the node's [subsystems](Self::beside) to stop.
     pub async fn stopping(&self) {
         let mut stage = self.inner.shutdown.stage.subscribe();
         let _ = stage.wait_for(|stage| *stage >= Stage::Stopping).await;

@@ -18,8 +18,8 @@ use crate::{
     memory, pubsub,
 };
 
-/// Retry count and delay for a locked folder, 5 seconds in total. A stopped node may not have
-/// released it yet.
+/// Retry count and delay for opening a locked folder, 5 seconds in total. A node that has just
+/// stopped may still hold the lock.
 const LOCK_RETRIES: u32 = 250;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -62,8 +62,8 @@ impl Storage {
     }
 }
 
-/// Returns the store's options for a process with this much memory. A keyspace can hold sixteen
-/// write buffers while compaction lags, which is then an eighth of the memory.
+/// Returns the store's options for a process with this much memory. While compaction lags, a
+/// keyspace can hold sixteen write buffers, which together use at most an eighth of the memory.
 fn store_options(memory: usize) -> Options {
     let defaults = Options::default();
     let memory = memory as u64;

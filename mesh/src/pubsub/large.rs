@@ -101,7 +101,7 @@ impl LargeMessages {
         let id = BlobId::of(&encoded);
         let reference = Reference { id, size: encoded.len() as u64 };
         let is_user_blob = self.is_user_blob(blobs, &id);
-        // Pin first, so that the quota can't evict the blob in between.
+        // Pin before adding, so that the blob can't be evicted between the two steps.
         self.retain(blobs, reference, is_user_blob).await.map_err(|error| error.to_string())?;
         if let Err(error) = blobs.add_bytes(encoded).await {
             self.release(blobs, &id).await;
@@ -143,8 +143,8 @@ impl LargeMessages {
         pulled
     }
 
-    /// Whether the complete blob is already stored for another purpose. A partial blob is more
-    /// likely left over from an interrupted pull.
+    /// Whether the complete blob is already stored for some purpose other than this cache. A
+    /// partial blob doesn't count, since it is probably left over from an interrupted download.
     fn is_user_blob(&self, blobs: &Blobs, id: &BlobId) -> bool {
         matches!(blobs.status(id), BlobStatus::Complete { .. }) && !self.retained().contains(id)
     }
@@ -179,8 +179,8 @@ impl LargeMessages {
     }
 }
 
-/// Removes the messages retained by an earlier run, which this run hasn't announced. Blocks for two
-/// syncs per message.
+/// Removes the large messages retained by an earlier run of the node, since the current run hasn't
+/// announced them. Blocks for two disk syncs per message.
 pub(crate) fn remove_leftovers(store: &BlobStore) {
     for pin in store.pins() {
         if pin.name == PIN {
@@ -216,7 +216,7 @@ mod tests {
         assert_eq!(retained.insert(reference(3, 50), 100), [reference(2, 60)]);
         assert!(retained.contains(&reference(1, 0).id) && !retained.contains(&reference(2, 0).id));
         assert_eq!(retained.insert(reference(4, 60), 100), [reference(1, 40), reference(3, 50)]);
-        // The newest stays whatever its size: it's about to be announced.
+        // The newest message is retained whatever its size, since it is about to be announced.
         assert_eq!(retained.insert(reference(5, 500), 100), [reference(4, 60)]);
         assert_eq!((retained.bytes, retained.messages.len()), (500, 1));
     }

@@ -34,7 +34,8 @@ pub struct Message<T> {
     pub life: u64,
     /// The sequence number per author, topic and incarnation, starting at 1.
     pub number: u64,
-    /// Time of sealing by the author's clock; for this node's own messages, the time of publishing.
+    /// The signing time by the author's clock. For this node's own messages, the time of
+    /// publishing.
     pub time: SystemTime,
 }
 
@@ -137,18 +138,18 @@ impl<T> Subscription<T> {
         Self { topic, deliveries, bytes, missed, echo, current, max_pulled, pulling }
     }
 
-    /// Also yields the messages that this node publishes from now on, numbered and in order, except
-    /// those published under this subscription's [client id](Topic::client_id). By default a node
-    /// doesn't receive its own messages.
+    /// Also yields the messages that this node publishes from now on, numbered and in order.
+    /// Messages published with this subscription's [client id](Topic::client_id) are excluded. By
+    /// default a node doesn't receive its own messages.
     #[must_use]
     pub fn with_echo(self) -> Self {
         self.echo.enable();
         self
     }
 
-    /// Sets the size limit for pulled messages; the default and maximum is 16 MiB. A larger message
-    /// costs only its reference and is reported as [`Event::Unpulled`]. A pull delays later
-    /// messages, by at most a minute.
+    /// Sets the size limit for downloading large messages. The default and maximum is 16 MiB. A
+    /// larger message isn't downloaded, and is reported as [`Event::Unpulled`]. A download delays
+    /// later messages by at most a minute.
     #[must_use]
     pub fn pull_up_to(mut self, bytes: u64) -> Self {
         self.max_pulled = bytes.min(MAX_MESSAGE as u64);

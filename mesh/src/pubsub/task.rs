@@ -40,8 +40,8 @@ use crate::{
 
 /// Interval at which unused topics are left and gauges are updated.
 const TICK: Duration = Duration::from_millis(500);
-/// Time for which an unused topic stays joined after a publish, so that neighbours can request
-/// repairs and envelopes that found no reader can be retried.
+/// Time for which an unused topic stays joined after a publish. This lets neighbours request
+/// repairs, and lets envelopes that had no subscriber be retried.
 const REPAIR_WINDOW: Duration = Duration::from_secs(5);
 
 /// The node's settings that concern the topics driver.
@@ -67,7 +67,7 @@ pub(crate) enum Request {
     Names {
         reply: oneshot::Sender<Vec<String>>,
     },
-    /// Flushes queued messages until the deadline, and replies with the remainder.
+    /// Sends queued messages until the deadline, and replies with those that remain undelivered.
     Flush {
         until: Time,
         reply: oneshot::Sender<Undelivered>,
@@ -157,9 +157,10 @@ struct OpenTopic {
     handing: BTreeMap<u64, Vec<PendingMessage>>,
     /// Large messages recently announced to neighbours.
     pulls: VecDeque<Pull>,
-    /// Envelopes that found no reader and will be retried.
+    /// Envelopes that will be retried, because no neighbour was subscribed when they were sent.
     unsent: VecDeque<(u64, Bytes)>,
-    /// Their numbers, until handed over. The outbox no longer counts these envelopes.
+    /// The sequence numbers of the envelopes being retried, until gossipsub accepts them. The
+    /// outbox no longer counts these envelopes.
     retrying: BTreeSet<u64>,
     /// End of the period in which neighbours may request repairs of local messages.
     repair_until: Time,
@@ -385,7 +386,7 @@ impl TopicsDriver {
         self.drive_outbox(outbox::Input::Readers { topic, count });
     }
 
-    /// Retries the envelopes that found no reader, on topics that have one now.
+    /// Retries the envelopes that had no subscriber, on topics that have one now.
     fn retry_unsent(&mut self) {
         for (topic, open) in self.open.iter_mut().filter(|(_, open)| open.readers > 0) {
             for (number, envelope) in open.unsent.drain(..) {
@@ -401,10 +402,11 @@ impl TopicsDriver {
         let counted = !open.retrying.remove(&number);
         let neighbours = match outcome {
             Outcome::Handed { neighbours } => Some(neighbours),
-            // The next exchange of tips repairs it for the neighbours that missed it.
+            // Neighbours that missed the envelope will request it after the next exchange of stream
+            // positions.
             Outcome::Full => Some(0),
-            // The last reader left between sealing and publishing. The envelope is resent unchanged
-            // when the next reader arrives.
+            // The last subscriber left between signing and publishing. The envelope is resent
+            // unchanged when the next subscriber arrives.
             Outcome::NoReaders => {
                 let envelope = self.inbox.recent(&topic, &self.key.public(), number);
                 match envelope {
@@ -442,7 +444,8 @@ impl TopicsDriver {
         if now >= self.next_tick {
             self.next_tick = now + TICK;
             self.leave_unused(now);
-            // When a reader's connection is replaced, only gossipsub sees it as absent.
+            // Retry on every tick: while a subscriber's connection is being replaced, gossipsub
+            // briefly sees no subscriber, but this driver gets no event.
             self.retry_unsent();
             for topic in self.open.keys().copied().collect::<Vec<_>>() {
                 self.trim_outbox(&topic);
@@ -468,7 +471,7 @@ impl TopicsDriver {
 
     fn check_flush(&mut self) {
         let Some((until, _)) = &self.flush else { return };
-        // Internal topics needn't wait for future readers.
+        // Don't wait to flush an internal topic that has no subscribers.
         let is_of_use = |open: &OpenTopic| open.readers > 0 || !open.name.starts_with(OWN_TOPICS);
         let has_some = |open: &OpenTopic| !open.waiting.is_empty() || !open.handing.is_empty();
         let busy = |open: &OpenTopic| has_some(open) && is_of_use(open);

@@ -60,10 +60,10 @@ const MAX_UNREAD_ENVELOPES: usize = 8192;
 /// pulls and verifies the blob, from the author or from other readers. The author and the readers
 /// retain the last 256 MiB of such messages on disk for later readers.
 ///
-/// **Bounds.** An encoded message is at most 16 MiB. The outbox queues 4 MiB of messages and
-/// references; beyond that, [`publish`](Self::publish) waits for other nodes to read them. It
-/// doesn't wait while only local subscriptions receive them; the last 4 MiB are then retained for
-/// other nodes.
+/// **Bounds.** An encoded message is at most 16 MiB. The outbox queues 4 MiB of messages and of
+/// references to large messages. When it is full, [`publish`](Self::publish) waits for other nodes
+/// to read them. If the topic has only local subscribers, publishing doesn't wait, and the last 4
+/// MiB are retained for other nodes.
 ///
 /// Cloning is cheap. The topic is left when its last handle and subscription are dropped.
 ///
@@ -73,7 +73,8 @@ pub struct Topic<T> {
     shared: Arc<Shared>,
     /// Maximum unread bytes per subscription.
     max_unread: usize,
-    /// Stores large messages and keeps the node running. `None` for the node's internal topics.
+    /// The storage for large messages, which also keeps the node running. `None` for the node's
+    /// internal topics.
     pub(super) owner: Option<(Blobs, Arc<LargeMessages>)>,
     express: bool,
     /// The client that uses this handle, if several share the node.
@@ -120,7 +121,7 @@ impl<T: Serialize> Topic<T> {
     ///
     /// The [`Receipt`] reports the outcome; dropping it doesn't cancel the message.
     pub async fn publish(&self, message: &T) -> Result<Receipt, PublishError> {
-        // Internal topics, which have no owner, don't support large messages.
+        // Internal topics have no blob storage (`owner`), so they don't support large messages.
         let max = if self.owner.is_some() { MAX_MESSAGE } else { MAX_INLINE };
         let (mut message, mut large) = (encode(message, max)?, None);
         if message.len() > MAX_INLINE
@@ -169,7 +170,7 @@ impl<T: Serialize> Topic<T> {
 }
 
 impl<T> Topic<T> {
-    /// Joins a topic. Without an owner the handle doesn't keep the node running.
+    /// Joins a topic. If `owner` is `None`, the handle doesn't keep the node running.
     pub(crate) async fn open(
         requests: mpsc::Sender<Request>,
         name: &str,
@@ -198,7 +199,7 @@ impl<T> Topic<T> {
         self
     }
 
-    /// Sets a client id, for programs that share a node. Messages published under this id aren't
+    /// Sets a client id, for programs that share a node. Messages published with this id aren't
     /// echoed to subscriptions with the same id. The id is never sent to other nodes. See
     /// [`Subscription::with_echo`].
     #[must_use]
@@ -253,9 +254,10 @@ impl<T> Topic<T> {
 pub struct Receipt(oneshot::Receiver<usize>);
 
 impl Receipt {
-    /// Waits until the message is signed and handed to the subscribed neighbours, and returns their
-    /// number. Returns zero if all their queues were full (they will request it through repair), or
-    /// if only local subscriptions received it before newer messages displaced it.
+    /// Waits until the message is signed and queued for the subscribed neighbours, and returns the
+    /// number of those neighbours. Returns zero if all their queues were full, in which case they
+    /// will request the message later. Also returns zero if only local subscriptions received the
+    /// message before it was dropped from the outbox.
     ///
     /// This doesn't confirm delivery: a gossip publisher can't know its readers.
     pub async fn handed(self) -> Result<usize, Closed> {
@@ -267,7 +269,8 @@ impl Receipt {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
-    /// The message exceeds the general size limit, or [that of `try_publish`](Topic::try_publish).
+    /// The message exceeds the general size limit, or the lower [limit of
+    /// `try_publish`](Topic::try_publish).
     #[error("message too large: {len} bytes encoded, the limit is {max}")]
     TooLarge {
         /// Its length in bytes.

@@ -45,7 +45,8 @@ use crate::{
 /// The deadline of a call that doesn't set one.
 pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Capacity of a streamed reply's item queue: more items than its window can hold.
+/// Capacity of a streamed reply's item queue. It exceeds the number of items that flow control
+/// allows in flight.
 const MAX_UNREAD: usize = 8192;
 
 /// A client of one service, wherever in the mesh it is served.
@@ -190,22 +191,23 @@ impl<R> CallBuilder<R> {
         self
     }
 
-    /// Calls a second instance if the first is slow, and uses the first reply. Only
+    /// Calls a second instance if the first is slow, and uses whichever reply arrives first. Only
     /// [`idempotent`](Self::idempotent) calls with a single reply are hedged.
     pub fn hedge(mut self, hedge: Hedge) -> Self {
         self.hedge = hedge;
         self
     }
 
-    /// Calls the instance that owns `key` by rendezvous hashing over the live instances, or the
-    /// next in rank if the owner is unavailable. Clients that know the same instances agree.
+    /// Calls the instance that owns `key`, by rendezvous hashing over the live instances. If the
+    /// owner is unavailable, calls the next instance in rank. Clients that know the same instances
+    /// choose the same owner.
     pub fn owner(mut self, key: impl AsRef<[u8]>) -> Self {
         self.target = Target::Owner(OwnerKey::new(key.as_ref()));
         self
     }
 
-    /// Calls only the instance on `peer`, once, leaving any failure to the caller. Fails at once if
-    /// that instance is busy, or if the service has known instances but none on that node.
+    /// Calls only the instance on `peer`, without retries. Fails at once if that instance is busy,
+    /// or if the service has known instances but none on that node.
     pub fn peer(mut self, peer: &PeerId) -> Self {
         match public_key(peer) {
             Some(peer) => self.target = Target::Peer(peer),
@@ -326,7 +328,7 @@ struct CancelGuard {
 impl CancelGuard {
     fn disarm(self) {
         let mut guard = self;
-        // No call has this id.
+        // No call has this id, so dropping the guard cancels nothing.
         guard.id = u64::MAX;
     }
 }
@@ -353,7 +355,8 @@ pub struct InstanceReply<R> {
 pub struct Replies<R> {
     items: mpsc::Receiver<Item>,
     ended: Option<oneshot::Receiver<Result<(), CallFailed>>>,
-    /// Credit not yet returned because the request queue was full, by session and attempt.
+    /// Flow control credit not yet returned because the request queue was full, by session and
+    /// attempt.
     pending: PendingCredit,
     guard: Option<CancelGuard>,
     kind: PhantomData<fn() -> R>,
@@ -397,7 +400,8 @@ impl<R: DeserializeOwned> Replies<R> {
         }
     }
 
-    /// Returns a consumed item's credit to its session as soon as the queue has capacity.
+    /// Returns a consumed item's flow control credit to its session, as soon as the request queue
+    /// has capacity.
     fn return_credit(&mut self, session: u64, attempt: AttemptId, credit: usize) {
         *self.pending.entry((session, attempt)).or_default() += credit;
         if let Some(guard) = &self.guard
@@ -409,18 +413,18 @@ impl<R: DeserializeOwned> Replies<R> {
     }
 }
 
-/// Consumed credit not yet reported to its session. There is one entry, unless the call has moved
-/// to another instance.
+/// Flow control credit for consumed items that hasn't been returned to its session yet. There is
+/// one entry, unless the call has moved to another instance.
 type PendingCredit = BTreeMap<(u64, AttemptId), usize>;
 
-/// Takes the pending credit of one session, as a request.
+/// Removes one session's pending flow control credit, and returns the request that reports it.
 fn pop_credit(pending: &mut PendingCredit) -> Option<Request> {
     let ((session, attempt), credit) = pending.pop_first()?;
     Some(Request::Consumed { session, attempt, credit })
 }
 
-/// Releases the session quota held by a finished reply, whether or not it was read. An unfinished
-/// reply is cancelled, which has the same effect.
+/// Returns the flow control credit that a finished reply still holds, whether or not its items were
+/// read. An unfinished reply is cancelled, which also frees its credit.
 impl<R> Drop for Replies<R> {
     fn drop(&mut self) {
         let Some(CancelGuard { requests, .. }) = &self.guard else { return };

@@ -56,7 +56,8 @@ pub(super) struct NewCall {
     pub(super) endpoint: Arc<str>,
     pub(super) body: Bytes,
     pub(super) deadline: Time,
-    /// The deadline for an instance to accept the call: `deadline`, except for a long stream.
+    /// The deadline for an instance to accept the call. Equal to `deadline`, except for a
+    /// long-running stream.
     pub(super) start_by: Time,
     pub(super) idempotent: bool,
     pub(super) fails_fast: bool,
@@ -238,7 +239,7 @@ impl ClientTask {
         }
     }
 
-    /// Whether the balancer, which lags behind the directory, knows a usable instance.
+    /// Whether the balancer knows a usable instance. Its list may lag behind the service directory.
     fn has_instance(&self) -> bool {
         self.balancer.instances().any(|instance| !instance.draining)
     }

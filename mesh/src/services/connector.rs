@@ -17,7 +17,8 @@ use crate::{
     },
 };
 
-/// Timeout for opening a stream, including dialing. It leaves a call time to be retried elsewhere.
+/// Timeout for opening a stream, including dialing. It is short enough to leave time for retrying
+/// the call on another instance.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Buffer size of the in-memory pipe, in bytes.
@@ -35,7 +36,8 @@ pub(super) struct Connector {
     pub(super) me: PeerId,
     pub(super) protocol: StreamProtocol,
     pub(super) network: mpsc::Sender<Command>,
-    /// The channel for calls to this node, which take the normal path except for the network.
+    /// The channel for calls to this node's own services. They bypass the network, but are
+    /// otherwise handled like remote calls.
     pub(super) loopback: mpsc::Sender<Inbound>,
 }
 

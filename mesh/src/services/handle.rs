@@ -23,7 +23,7 @@ pub struct ServiceHandle {
 }
 
 impl ServiceHandle {
-    /// Creates a handle that does nothing on drop until the driver has started its service.
+    /// Creates a handle. Dropping it has no effect until the driver has started the service.
     pub(crate) fn new(
         name: String,
         requests: mpsc::Sender<Request>,

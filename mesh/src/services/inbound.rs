@@ -180,8 +180,9 @@ impl ServerSession {
                             return is_faulty;
                         }
                     }
-                    // Drain after each frame: the outputs of a thousand short frames would use far
-                    // more memory than the frames, in every session.
+                    // Process the protocol's outputs after each frame. Otherwise each session could
+                    // accumulate the outputs of a thousand short frames, which use far more memory
+                    // than the frames.
                     is_faulty |= self.drive();
                 }
                 return is_faulty;
@@ -323,7 +324,7 @@ impl ServerSession {
     }
 
     fn on_ended(&mut self, call: u64, ending: Ending) {
-        // A call that was never admitted has been counted as refused.
+        // A call that was never admitted has already been counted as refused.
         let Some(active) = self.calls.remove(&call) else { return };
         if let Some(handler) = active.handler {
             handler.abort();

@@ -1,9 +1,9 @@
 //! The policy for polling a handler inline, in its session's task.
 //!
-//! A handler that completes on its first poll costs less than spawning a task for it. But a long
-//! computation blocks the caller's other calls, which separate tasks would run in parallel. After a
-//! slow inline poll the session therefore spawns its next calls, twice as many each time, until an
-//! inline poll is fast again.
+//! Polling a handler inline is cheaper than spawning a task, if it completes on the first poll. But
+//! a long computation would block the caller's other calls, which separate tasks would run in
+//! parallel. After a slow inline poll, the session therefore spawns tasks for a number of calls.
+//! That number doubles after each slow poll, until an inline poll is fast again.
 
 use std::time::Duration;
 

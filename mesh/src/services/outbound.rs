@@ -41,7 +41,7 @@ pub(super) struct OutboundCall {
     pub(super) items: Option<mpsc::Sender<Item>>,
 }
 
-/// An item of a streamed reply, with the ids that its consumer needs to return the credit.
+/// An item of a streamed reply, with the ids that its consumer needs to return flow control credit.
 #[derive(Debug)]
 pub(super) struct Item {
     pub(super) bytes: Bytes,
@@ -153,7 +153,7 @@ impl Sessions {
         }
     }
 
-    /// Returns the credit of a consumed item to its session.
+    /// Returns a consumed item's flow control credit to its session.
     pub(super) fn consumed(&mut self, number: u64, attempt: AttemptId, credit: usize) {
         self.handle(number, Input::Consumed { call: attempt.0, credit });
     }
@@ -374,7 +374,7 @@ impl OpenSession {
         let item = Item { bytes, session: self.number, attempt: AttemptId(call), credit };
         let is_taken = self.items.get(&call).is_some_and(|items| items.try_send(item).is_ok());
         if !is_taken {
-            // The reader is gone, or the server exceeded the window.
+            // The item's receiver was dropped, or the server exceeded the flow control window.
             self.caller.handle(now, Input::Cancel { call });
         }
     }

@@ -124,7 +124,7 @@ impl Serve {
     /// Creates the serving state, with no streams.
     ///
     /// # Panics
-    /// If a bound is zero.
+    /// Panics if a limit in `config` is zero.
     pub fn new(config: Config) -> Self {
         assert!(
             config.max_streams > 0 && config.max_peer_streams > 0,

@@ -48,12 +48,13 @@ impl Profile {
     }
 }
 
-/// A profile with its owner's key, version and signature.
+/// A member's signed description of itself: its profile, key, version and signature.
 ///
 /// Encoded as a CBOR array of two byte strings: a body and a 64-byte Ed25519 signature. The
-/// signature is over BLAKE3, context `aether 2026-11 roster card v1`, of the mesh id and the body
-/// as received, so that a later release's card with unknown keys still verifies and is forwarded
-/// intact. The body is a CBOR map: 0 key, 1 incarnation, 2 revision, 3 leaving, 4 profile.
+/// signature covers the BLAKE3 hash, with context `aether 2026-11 roster card v1`, of the mesh id
+/// and the body. The body is hashed as received, so a later release's card with unknown keys still
+/// verifies and is forwarded intact. The body is a CBOR map: 0 key, 1 incarnation, 2 revision, 3
+/// leaving, 4 profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Card {
     /// The node's incarnation, which increases with each start.

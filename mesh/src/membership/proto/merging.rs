@@ -26,7 +26,7 @@ impl Roster {
         // Only newer cards are verified, so a repeated card costs no signature check.
         match card.verify(&self.mesh) {
             Ok(()) => {}
-            // Not a fault: a later release may have higher limits.
+            // Don't penalize the sender: a later release may have higher limits.
             Err(CardError::TooLarge) => return,
             Err(CardError::Forged(_)) => {
                 self.outputs.push_back(Output::Forged { from });
@@ -55,7 +55,8 @@ impl Roster {
             suspicion_timeout: Duration::ZERO,
         };
         if self.members.is_empty() {
-            // There was no member to probe until now, so the timer isn't late.
+            // There was no member to probe until now, so an overdue probe doesn't mean that the
+            // timer fired late.
             self.next_probe = self.next_probe.max(self.now);
         }
         self.members.insert(peer, member);

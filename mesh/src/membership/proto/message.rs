@@ -33,7 +33,7 @@ pub enum Message {
         #[cbor(with = "news")]
         updates: Vec<Update>,
     },
-    /// A request to ping `target` and relay its ack under this number.
+    /// A request to ping `target` and to relay its ack, using this request's sequence number.
     #[n(2)]
     PingFor {
         /// A sequence number chosen by the sender.
@@ -47,7 +47,8 @@ pub enum Message {
         #[cbor(with = "news")]
         updates: Vec<Update>,
     },
-    /// The sender's card, followed by some members' cards. Sent on connecting.
+    /// The sender's signed membership card, followed by those of some other members. Sent on
+    /// connecting.
     #[n(3)]
     Hello {
         /// Cards.

@@ -57,8 +57,8 @@ impl Roster {
         }
     }
 
-    /// Picks a random suspect that isn't being probed. Suspects are scheduled separately, so that
-    /// many of them don't delay the round's detection of other failures.
+    /// Picks a random suspect that isn't being probed. Suspects are probed on a separate schedule,
+    /// so that a large number of them doesn't delay the detection of other failures.
     pub(super) fn next_suspect(&mut self) -> Option<PublicKey> {
         let probed = |peer| self.probes.values().any(|probe| probe.target == peer);
         let waits = |(peer, member): (&PublicKey, &Member)| {

@@ -32,8 +32,8 @@ impl Roster {
         let mut gone = Vec::new();
         for (peer, member) in &mut self.members {
             let Some(since) = member.suspect_since else { continue };
-            // Local health recovers as soon as a partitioned node reaches some peers again. That
-            // must not shorten the timeout for the peers that it hasn't reached yet.
+            // Our local health recovers as soon as we reach some peers again after a partition.
+            // That must not shorten the timeout for the peers that we haven't reached yet.
             member.suspicion_timeout = member.suspicion_timeout.max(timeout);
             if now >= since + member.suspicion_timeout {
                 gone.push(*peer);
@@ -70,8 +70,8 @@ impl Roster {
         }
     }
 
-    /// Refutes a suspicion of this node. One that names a version later than our card is bogus and
-    /// ignored; refuting it would let an attacker exhaust our revisions.
+    /// Refutes a suspicion of this node. A suspicion of a version later than our own card is bogus
+    /// and is ignored, since refuting it would let an attacker exhaust our revision numbers.
     fn on_suspected(&mut self, incarnation: u64, revision: u64) {
         let ours = (self.card.life, self.card.revision);
         if (incarnation, revision) == ours && !self.card.is_leaving() {
@@ -81,14 +81,16 @@ impl Roster {
         }
     }
 
-    /// Marks the sender alive. A removed or unknown sender is sent a suspicion to refute.
+    /// Marks the sender as alive. A removed or unknown sender is told that it is suspected, so that
+    /// it replies with a current card.
     pub(super) fn mark_alive(&mut self, from: PublicKey) {
         self.last_received = self.now;
         if let Some(member) = self.members.get_mut(&from) {
             member.last_seen = self.now;
             member.suspect_since = None;
         } else if self.members.len() < self.config.max_members {
-            // An unknown sender is suspected at incarnation 0, which any card refutes.
+            // An unknown sender is suspected at incarnation 0, so that any card it sends counts as
+            // a refutation.
             let (incarnation, revision, _) = self.dead.get(&from).copied().unwrap_or_default();
             let peer = (*from.as_bytes()).into();
             self.send_hello(from, vec![Update::Suspect { peer, life: incarnation, revision }]);

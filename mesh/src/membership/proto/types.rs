@@ -15,9 +15,10 @@ pub struct Config {
     pub probe_timeout: Duration,
     /// Number of members requested to probe indirectly.
     pub indirect: usize,
-    /// Minimum suspicion timeout, in probe intervals; longer in a large roster.
+    /// Minimum suspicion timeout, in probe intervals. The timeout grows with the number of members.
     pub suspicion: u32,
-    /// Transmissions of each update, per doubling of the roster.
+    /// Retransmission multiplier: an update is sent this many times for each doubling of the member
+    /// count.
     pub retransmit: u32,
     /// Maximum members listed.
     pub max_members: usize,
@@ -49,7 +50,7 @@ pub enum Input {
         /// The message.
         message: Message,
     },
-    /// A peer that supports the link connected.
+    /// A peer that supports the link protocol has connected.
     Connected {
         /// The peer.
         peer: PublicKey,
@@ -100,9 +101,9 @@ pub enum Output {
 pub struct Member {
     /// Its latest card.
     pub card: Card,
-    /// Smoothed time from ping to ack, if it was ever pinged.
+    /// Smoothed time from ping to ack, if the member was ever pinged.
     pub latency: Option<Duration>,
-    /// Time of its last message, or of its last new card relayed by others.
+    /// The last time the member sent a message, or another node relayed a new card of the member.
     pub last_seen: Time,
     /// The time since which our probes of the member have failed.
     pub suspect_since: Option<Time>,

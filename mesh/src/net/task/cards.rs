@@ -1,4 +1,5 @@
-//! Roster cards: what this node advertises, and how it reacts to its peers' cards.
+//! Membership cards: what this node advertises about itself, and how it reacts to what peers
+//! advertise.
 
 use libp2p::PeerId;
 
@@ -7,11 +8,12 @@ use super::*;
 /// Maximum peers whose incarnation is tracked.
 const MAX_INCARNATIONS: usize = 4096;
 
-/// Time that a peer has to reconnect after a reset before it is dialed.
+/// After this node closes all connections to a peer, it waits this long for the peer to reconnect
+/// before dialing it.
 const REDIAL_DELAY: Duration = Duration::from_secs(3);
 
 impl Network {
-    /// Sends the roster the current profile for our card.
+    /// Sends this node's current profile to the membership driver, which advertises it.
     pub(super) fn announce(&mut self) {
         let addresses = self.own_addresses();
         let admits = self.admission.as_ref().is_some_and(|admission| admission.status().admits);
@@ -69,8 +71,8 @@ impl Network {
         self.dial();
     }
 
-    /// Resets a restarted peer. After a crash it reconnects before QUIC times out its old
-    /// connection, and would otherwise never receive our subscriptions.
+    /// Forces a restarted peer to reconnect. After a crash, the peer reconnects before QUIC times
+    /// out its old connection, and would otherwise never receive our subscriptions.
     fn on_incarnation(&mut self, peer: PeerId, incarnation: u64) {
         let before = self.incarnations.insert(peer, incarnation);
         if self.incarnations.len() > MAX_INCARNATIONS {
@@ -83,10 +85,10 @@ impl Network {
         }
     }
 
-    /// Closes all connections to a peer. Gossipsub sends subscriptions only on a peer's first
-    /// connection, so a stale one at either end suppresses them. The next connection must be the
-    /// first for the peer too, so the peer redials: our dial could arrive before it has noticed the
-    /// close.
+    /// Closes all connections to a peer and lets the peer redial. Gossipsub sends subscriptions
+    /// only on the first connection to a peer, so a stale connection at either end suppresses them.
+    /// If this node redialed, the dial could arrive before the peer has noticed the close, and
+    /// wouldn't count as the first connection there.
     pub(super) fn reset_peer(&mut self, peer: PeerId, why: &str) {
         tracing::debug!(%peer, why, "closing all connections to reset the peer's state");
         let _ = self.swarm.disconnect_peer_id(peer);

@@ -112,7 +112,8 @@ impl Network {
     }
 
     /// Closes a connection whose pings fail, since an unplugged or suspended peer never closes it.
-    /// That can't happen on a single machine, where a busy peer is tolerated instead.
+    /// With the `Local` preset all peers are on one machine, where a failed ping only means a busy
+    /// peer, so the connection stays open.
     fn on_ping(&mut self, event: &ping::Event) {
         let state = self.peers.get_mut(&event.peer);
         if let Some(link) = state.and_then(|state| state.connections.get_mut(&event.connection)) {
@@ -191,7 +192,8 @@ impl Network {
         state.connections.insert(id, link);
         match endpoint {
             ConnectedPoint::Dialer { address, .. } => self.dialer.on_dial_succeeded(address, peer),
-            // A direct connection next to a relayed one is normal.
+            // Check that the older connections are still alive. Skip relayed ones if the new
+            // connection is direct, since that is a normal upgrade.
             ConnectedPoint::Listener { .. } => {
                 self.probe(peer, |old| now >= old.since + SETTLE && (is_relayed || !old.relayed));
             }
@@ -237,7 +239,8 @@ impl Network {
         }
     }
 
-    /// Warns if a different node answers at a seed's address, as the seed won't come back.
+    /// Warns if a different node answers at a seed's address, since the configured seed won't be
+    /// reachable there again.
     fn warn_wrong_peer(
         &mut self,
         peer: Option<PeerId>,

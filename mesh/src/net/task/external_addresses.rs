@@ -8,8 +8,8 @@
 //! | relayed address | while the reservation lasts |
 //! | configured address | always |
 //!
-//! An address behind a [firewall](crate::discovery::inbound) doesn't make the node public, unless
-//! it is configured.
+//! An address behind a [firewall](crate::discovery::inbound) doesn't make the node count as
+//! publicly reachable, unless the address was configured explicitly.
 
 use std::net::IpAddr;
 
@@ -23,9 +23,10 @@ use crate::discovery::{
 };
 
 /// Time after which an address test counts as failed if the testing peer hasn't dialed back.
-/// AutoNAT reports nothing if a firewall drops TCP: the request times out with the dial.
+/// AutoNAT reports no result if a firewall drops TCP packets, because its request times out
+/// together with the dial-back.
 const TEST_TIMEOUT: Duration = Duration::from_secs(45);
-/// Number of advertised addresses beyond which peer observations add no more.
+/// Addresses observed by peers are added only while fewer than this many addresses are advertised.
 const MAX_ADVERTISED: usize = 8;
 
 /// The known state of this node's external addresses.
@@ -97,7 +98,7 @@ impl Network {
     }
 
     /// Whether a peer has connected from the Internet. A connection from an address that this node
-    /// knows doesn't count, since simultaneous dials get through a firewall.
+    /// may have dialed doesn't count, since simultaneous dials get through a firewall.
     fn has_inbound_link(&self) -> bool {
         self.peers.iter().any(|(peer, state)| {
             state.connections.values().any(|link| {
@@ -129,9 +130,9 @@ impl Network {
         self.is_routable(address) && !discovery::is_relayed(address) && !is_blocked
     }
 
-    /// Handles the address that an unsolicited inbound peer reports having dialed. AutoNAT only
-    /// queries peers that this node dialed, so a mesh's first node has no other way to learn the
-    /// address that a cloud or a router forwards to it.
+    /// Handles a report from a peer that connected unsolicited, of the address that it dialed.
+    /// AutoNAT only queries peers that this node dialed, so a mesh's first node has no other way to
+    /// learn the public address that a cloud provider or a router forwards to it.
     pub(super) fn on_reached_at(&mut self, address: Multiaddr) {
         let address = discovery::split_peer(address).0;
         let Some(seen) = ip(&address) else { return };
@@ -155,10 +156,12 @@ impl Network {
         }
     }
 
-    /// Withdraws addresses that no peer observes any more, if peers observe different ones.
+    /// Withdraws the advertised addresses that no peer observes any more, provided that peers
+    /// observe other addresses instead.
     pub(super) fn withdraw_outdated(&mut self) {
         let links = self.peers.values().flat_map(|peer| peer.connections.values());
-        // A peer on the same network observes a private address, which is no evidence here.
+        // Ignore private addresses: they are observed by peers on the same network, and say nothing
+        // about the public address.
         let seen: BTreeSet<IpAddr> = links
             .filter_map(|link| link.observed_ip)
             .filter(|ip| discovery::scope(&(*ip).into()) == Scope::Global)
@@ -240,7 +243,8 @@ impl Network {
         let is_tcp = matches!(PathKind::of(&address), Some(PathKind::Tcp | PathKind::Https));
         let known = self.dialer.addresses(peer).iter();
         let has_quic = known.map(PathKind::of).any(|kind| kind == Some(PathKind::Udp));
-        // Behind NAT only hole punches get in. DCUtR reports those that this node dialed.
+        // Behind NAT, a direct inbound connection can only be a hole punch. DCUtR reports only the
+        // hole punches that this node dialed, so inbound ones are inferred here.
         let is_replaced = |state: &Peer| state.connections.values().any(|link| link.relayed);
         let was_relayed = self.peers.get(peer).is_some_and(is_replaced);
         let is_inward = !endpoint.is_dialer() && !endpoint.is_relayed();
@@ -348,8 +352,9 @@ impl Network {
         }
     }
 
-    /// Whether all peers can reach this node directly. That requires IPv4, since many hosts have no
-    /// IPv6, and no peer behind the same router, since few routers support hairpinning.
+    /// Whether all peers can reach this node directly. The node needs an IPv4 address, since many
+    /// hosts have no IPv6. Also, no peer may be behind the same router, since few routers support
+    /// hairpinning.
     fn is_reached_by_all(&self) -> bool {
         let is_partial = |ip: IpAddr| ip.is_ipv6() || Some(ip) == self.external.shared;
         let mut addresses = self.swarm.external_addresses();

@@ -1,4 +1,4 @@
-//! Direct connections to peers on the local network that were discovered elsewhere.
+//! Direct connections to peers that are on the local network but weren't discovered there.
 //!
 //! Two hosts behind one router may first connect through a relay. Hole punching fails between them,
 //! since few routers support hairpinning. But they can reach each other at the private addresses

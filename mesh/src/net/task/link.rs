@@ -48,7 +48,7 @@ impl Network {
             }
             request_response::Event::InboundFailure { peer, error, .. } => {
                 tracing::debug!(%peer, %error, "failed to receive frame");
-                // The codec returns this kind for an oversized frame.
+                // The codec returns `InvalidData` for an oversized frame.
                 if let request_response::InboundFailure::Io(error) = error
                     && error.kind() == io::ErrorKind::InvalidData
                     && let Some(key) = self.key_of(&peer)

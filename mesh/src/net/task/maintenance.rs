@@ -8,7 +8,8 @@ use super::*;
 impl Network {
     #[tracing::instrument(level = "trace", skip(self))]
     pub(super) fn dial(&mut self) {
-        // Kademlia may be dialing constantly, using only dead addresses.
+        // When isolated, dial even if a dial is already pending: Kademlia may be dialing the peer
+        // constantly, using only dead addresses.
         self.dial_if(match self.dialer.needs_seeds() {
             true => PeerCondition::Disconnected,
             false => PeerCondition::DisconnectedAndNotDialing,
@@ -75,7 +76,7 @@ impl Network {
         self.metrics.peers.set(i64::try_from(self.peers.len()).unwrap_or(i64::MAX));
     }
 
-    /// Whether this node has seeds on the Internet but no direct connection there.
+    /// Whether this node has seeds on the Internet but no direct connection to any Internet peer.
     fn is_cut_off(&self) -> bool {
         let is_global = |address: &Multiaddr| discovery::scope(address) == Scope::Global;
         let mut links = self.peers.values().flat_map(|peer| peer.connections.values());
@@ -108,8 +109,9 @@ impl Network {
         });
     }
 
-    /// Feeds address book entries back to the dialer, which drops long-absent peers that may
-    /// return: all entries while isolated, and admin nodes while a renewal is needed.
+    /// Adds address book entries to the dialer again, since the dialer forgets long-absent peers
+    /// that may still return. Adds all entries while this node has no connections, and admin nodes
+    /// while its membership needs renewal.
     fn restore_candidates(&mut self) {
         let wanted = self.admission.as_ref().map(Admission::wanted_admins).unwrap_or_default();
         let wanted: BTreeSet<PeerId> = wanted.iter().map(peer_id).collect();
@@ -157,8 +159,9 @@ impl Network {
         }
     }
 
-    /// Resets members that announced no topic, though every member has one. Such a peer kept a
-    /// connection that this end lost, as after a network change, and assumes we have its topics.
+    /// Forces a reconnect of members that announced no topic, since every member subscribes to at
+    /// least one. Such a peer still has a connection that this node lost, for example after a
+    /// network change, and assumes that this node knows its subscriptions.
     fn reset_unsubscribed(&mut self, now: Time) {
         self.resets.retain(|_, at| now < *at + RESET_INTERVAL);
         let gossip = &self.swarm.behaviour().gossip;

@@ -1,8 +1,9 @@
-//! Liveness probes for connections whose path may be gone.
+//! Liveness probes for connections whose network path may be broken.
 //!
 //! Pings take 40 seconds to detect a dead connection. Two events trigger an immediate probe: this
-//! host loses an address, or a connected peer connects again. Neither is proof, as container
-//! bridges come and go, so a connection is closed only if the probe times out.
+//! host loses an address, or a connected peer connects again. Neither event proves that a
+//! connection is dead (container bridges come and go), so a connection is closed only if the probe
+//! times out.
 
 use super::*;
 use crate::link::proto::PROBE;
@@ -23,7 +24,7 @@ impl Network {
             }
         }
         if is_due {
-            // Requests rotate among a peer's connections.
+            // libp2p spreads requests across a peer's connections, so send one per connection.
             for _ in &state.connections {
                 self.swarm.behaviour_mut().link.send_request(&peer, PROBE.to_vec());
             }
@@ -46,8 +47,8 @@ impl Network {
                 continue;
             };
             tracing::info!(%peer, "closing connection: no response since a network change");
-            // If no old connection survives, the peer has started over. Close the new ones too, or
-            // gossipsub won't resend our subscriptions.
+            // If no old connection survives, the peer has lost its state for this node. Close the
+            // new connections too, or gossipsub won't resend our subscriptions.
             let is_lost =
                 links.values().all(|link| link.probed.is_some() || link.since + SETTLE > probed);
             for (connection, link) in links {

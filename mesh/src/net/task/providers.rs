@@ -101,7 +101,7 @@ impl Network {
         let rest = self.records.to_republish.len().saturating_sub(REPUBLISH_BATCH);
         for key in self.records.to_republish.split_off(rest) {
             let kad = &mut self.swarm.behaviour_mut().kad;
-            // The key may no longer be provided.
+            // This node may have stopped providing the key.
             if kad.store_mut().provided().any(|record| record.key == key) {
                 let _ = kad.start_providing(key);
             }

@@ -50,7 +50,7 @@ pub struct Connection {
     pub agent: String,
     /// Whether the peer is a member that supports the link protocol, not just gossip.
     pub member: bool,
-    /// Number of our topics' gossip meshes that include the peer.
+    /// The number of this node's topics for which the peer is in the gossipsub mesh.
     pub meshes: usize,
     /// The peer's gossipsub score.
     pub score: f64,
@@ -77,8 +77,9 @@ pub struct NetworkStatus {
     /// This node's reachability. `None` for the presets `Local` and `Lan`, which expect no NAT.
     #[serde(default)]
     pub reachability: Option<Reachability>,
-    /// This node's addresses that a peer failed to reach, on hosts that no peer has reached. They
-    /// don't make the node public unless they are configured explicitly.
+    /// This node's addresses that a peer failed to reach, limited to IP addresses that no peer has
+    /// reached on any port. They don't count towards public reachability unless they are configured
+    /// explicitly.
     #[serde(default)]
     pub doubtful: Vec<Multiaddr>,
     /// The outbound traffic that this node's network permits.
@@ -90,8 +91,8 @@ pub struct NetworkStatus {
     /// The status of the DNS server.
     #[serde(default)]
     pub name_server: NameServer,
-    /// Peers with a large clock skew, listed until their first message after it is corrected. Such
-    /// nodes receive each other's messages only if directly connected.
+    /// Peers with a large clock skew. A peer stays listed until it sends a message with a correct
+    /// time. Nodes with such a skew receive each other's messages only if directly connected.
     #[serde(default)]
     pub wrong_clocks: Vec<WrongClock>,
 }

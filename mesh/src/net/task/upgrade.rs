@@ -12,8 +12,9 @@ use super::*;
 const MIN_BACKOFF: Duration = Duration::from_secs(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
-/// The round-trip time above which a relayed connection counts as congested. The peer would answer
-/// another circuit with a [probe](super::probes), and close the connection if that took too long.
+/// The round-trip time above which a relayed connection counts as congested, and no second circuit
+/// is opened. A second circuit makes the peer [probe](super::probes) the first, and close it if the
+/// probe takes too long.
 const CONGESTED: Duration = Duration::from_secs(1);
 
 /// The time of the next attempt, and the current backoff.
@@ -46,8 +47,9 @@ impl Network {
             let known = self.dialer.addresses(peer).iter();
             let direct: Vec<Multiaddr> =
                 known.filter(|address| !discovery::is_relayed(address)).cloned().collect();
-            // Another circuit starts DCUtR again. Only the end that dialed the first one opens it,
-            // so that it ranks lower at both ends, and is closed as a duplicate.
+            // Opening a second circuit restarts DCUtR. Only the side that dialed the first circuit
+            // opens the second, so that both sides rank the second lower and close it as a
+            // duplicate.
             let is_idle = |link: &Link| link.rtt.is_some_and(|rtt| rtt < CONGESTED);
             let mut links = state.connections.values();
             let circuit = links.find(|link| can_punch && link.dialed && is_idle(link));

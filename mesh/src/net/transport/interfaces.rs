@@ -1,9 +1,9 @@
 //! A limit on the addresses that a listener reports.
 //!
-//! A container host has hundreds of addresses. They would exceed identify's 4,096 bytes and push
-//! the working one out of every peer's list. They come in ranges, and systems list physical
-//! interfaces first, so a listener reports the first few of each range. It accepts connections on
-//! all.
+//! A container host has hundreds of addresses. They would exceed identify's limit of 4,096 bytes,
+//! and displace the working address from every peer's list. These addresses are clustered in IP
+//! ranges, and systems list physical interfaces first, so a listener reports only the first few
+//! addresses of each range. It still accepts connections on all of them.
 
 use std::collections::BTreeMap;
 

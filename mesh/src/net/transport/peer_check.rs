@@ -1,9 +1,10 @@
 //! A transport wrapper that fails a dial if the wrong peer answers.
 //!
 //! Peers advertise addresses that are only valid on their own machine or network: loopback, a
-//! container bridge, `192.168.1.2`. Here such an address may reach another node, often this one,
-//! since all nodes use the same default ports. The swarm abandons a peer's other addresses once any
-//! node answers at one, so the peer id is checked here, while the other dials are still running.
+//! container bridge, `192.168.1.2`. Dialed from this node, such an address may reach a different
+//! node, often this node itself, since all nodes use the same default ports. The swarm abandons a
+//! peer's other addresses once any node answers at one. This wrapper therefore checks the peer id
+//! earlier, while the other dials are still running.
 
 use std::{
     io,

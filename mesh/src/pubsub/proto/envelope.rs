@@ -14,13 +14,13 @@
 //! | 65 | n | payload: a CBOR sequence (RFC 8742) of one or more messages, at most 65,536 bytes |
 //! | 65 + n | 64 | Ed25519 signature |
 //!
-//! The signature is over 32 bytes: BLAKE3 in its key derivation mode with the context
-//! `aether 2026-11 envelope v1`, of the mesh id (32 bytes), the topic id (32 bytes) and all bytes
-//! of the envelope before the signature. The topic id is BLAKE3 in the same mode with the context
-//! `aether 2026-11 topic v1`, of the mesh id and the topic's name in UTF-8. Gossipsub carries the
-//! topic under the first 20 bytes of its id in lower-case hexadecimal, and an envelope under a
-//! message id of the first 20 bytes of BLAKE3, context `aether 2026-11 gossip id v1`, of that
-//! topic string and the whole envelope.
+//! The signature covers a 32-byte hash: BLAKE3 in key derivation mode, with the context `aether
+//! 2026-11 envelope v1`. The hash input is the mesh id (32 bytes), the topic id (32 bytes) and all
+//! bytes of the envelope before the signature. The topic id is a BLAKE3 hash in the same mode, with
+//! the context `aether 2026-11 topic v1`, of the mesh id and the topic's name in UTF-8. The
+//! gossipsub topic string is the first 20 bytes of the topic id in lower-case hexadecimal. The
+//! gossipsub message id is the first 20 bytes of the BLAKE3 hash, with the context `aether 2026-11
+//! gossip id v1`, of that topic string and the whole envelope.
 //!
 //! The encoding is canonical and verification is strict, so only the author can create a second
 //! envelope with the same content.
@@ -64,7 +64,7 @@ pub struct Envelope {
     pub number: u64,
     /// The sequence number of its first message.
     pub first: u64,
-    /// Time of sealing by the author's clock, in milliseconds since the Unix epoch.
+    /// The signing time by the author's clock, in milliseconds since the Unix epoch.
     pub time: u64,
     /// Number of messages in the envelope.
     pub count: u64,
@@ -88,7 +88,7 @@ impl Envelope {
     /// Signs messages, already encoded as a CBOR sequence.
     ///
     /// # Panics
-    /// If the payload is empty, over [`MAX_PAYLOAD`] or malformed. The outbox prevents this.
+    /// Panics if the payload is empty, over [`MAX_PAYLOAD`] or malformed. The outbox prevents this.
     pub fn seal(
         key: &SecretKey,
         mesh: &MeshId,
@@ -114,7 +114,8 @@ impl Envelope {
 
     /// Decodes an envelope without authenticating it; see [`verify`](Self::verify).
     pub fn decode(bytes: Bytes) -> Result<Self, EnvelopeError> {
-        // Checked before the version: no release may send more under this topic name.
+        // Check the size before the version, since the limit applies to every release that uses
+        // this topic name.
         if bytes.len() > OVERHEAD + MAX_PAYLOAD {
             return Err(EnvelopeError::TooLarge { len: bytes.len() - OVERHEAD });
         }
@@ -129,7 +130,8 @@ impl Envelope {
         let rest = reader.rest();
         let payload_len = rest.len().checked_sub(Signature::LEN).ok_or(WireError::TooShort)?;
         let count = count_cbor_sequence(&rest[..payload_len])? as u64;
-        // The following numbers must not overflow either, since a stream advances to them.
+        // The next envelope number and message number must not overflow either, since the receiver
+        // advances to them.
         let followed = number.checked_add(1).and_then(|_| first.checked_add(count));
         if count == 0 || number == 0 || first == 0 || followed.is_none() {
             return Err(EnvelopeError::Empty);

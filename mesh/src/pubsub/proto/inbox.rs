@@ -1,42 +1,49 @@
 //! The inbox: deduplication, ordered delivery and gap repair.
 //!
-//! A *stream* is one author's envelopes of one incarnation on one topic, numbered from 1. Rules:
+//! A *stream* is the sequence of envelopes, numbered from 1, that one incarnation of an author
+//! publishes on one topic. An envelope is *settled* once it has been delivered or skipped as lost.
+//! Rules:
 //!
-//! 1. **Deduplicate, then verify.** An already settled envelope is *ignored* unverified, so a
-//!    replay costs no penalty and no signature check. A malformed or wrongly signed one is
-//!    *rejected* and its forwarder penalized. A number counts as seen only after an envelope with
-//!    it has verified, so an early forgery can't suppress the original.
+//! 1. **Deduplicate, then verify.** An envelope that was already delivered or skipped is *ignored*
+//!    without verification, so a replay causes no penalty and no signature check. A malformed or
+//!    wrongly signed envelope is *rejected* and its forwarder penalized. A sequence number counts
+//!    as seen only after an envelope with that number has been verified, so a forgery that arrives
+//!    first can't suppress the original.
 //! 2. **Once, in order.** A stream's envelopes are delivered at most once, in sequence order. An
 //!    early envelope is buffered until its predecessors are delivered or skipped.
-//! 3. **Gaps.** Reordering is tolerated for `reorder`. After that the missing numbers are requested
-//!    from a neighbour's recent cache, trying another neighbour every `ask_interval`. Each response
-//!    immediately triggers a request for the next range. If a gap exceeds one response and the
-//!    neighbour has evicted its start, it replies with the first envelope that it still has. After
-//!    `give_up` without progress the gap is skipped, and the reader is notified how many messages
-//!    it missed.
-//! 4. **Tips.** Every `tips_interval` a random neighbour is sent the position of each recent stream
-//!    as of one interval ago, and requests what it is missing. A new neighbour gets tips
-//!    immediately. So a lost last envelope or a partition costs latency, not data, as long as some
-//!    cache has the envelopes. Tips are unverified: they trigger requests, never state changes.
-//! 5. **Progress.** An author that is a neighbour gets reports of how far its stream is settled,
-//!    which pace its outbox. A report is sent once `report_bytes` more have been settled, at most
-//!    every `report_interval`, or after `report_after` for smaller amounts.
-//! 6. **Incarnations.** A later incarnation replaces an earlier one, which becomes stale. An
-//!    envelope dated more than `max_age` before or after our clock is also stale, as it may be a
-//!    replay of an evicted stream. Two kinds are exempt: envelopes of an incarnation whose position
-//!    we know, and those gossiped directly by their author. An author with such a clock skew is
-//!    reported once, given a valid signature, and again when its clock is corrected.
+//! 3. **Gaps.** Reordering is tolerated for the duration `reorder`. After that, the missing
+//!    envelopes are requested from a neighbour's cache, trying another neighbour every
+//!    `ask_interval`. Each response immediately triggers a request for the next range. If a gap is
+//!    too long for one response and the neighbour has evicted the requested envelopes, the
+//!    neighbour replies with the first envelope that it still has. After `give_up` without progress
+//!    the gap is skipped, and the subscriber is told how many messages it missed.
+//! 4. **Tips.** A *tip* is a node's position in a stream. Every `tips_interval`, a random neighbour
+//!    is sent the tips of all recently active streams as of one interval ago, and requests the
+//!    envelopes that it is missing. A new neighbour is sent the tips immediately. A lost last
+//!    envelope or a partition therefore only delays delivery, as long as some cache has the
+//!    envelopes. Tips are unverified, so they trigger requests but never state changes.
+//! 5. **Progress.** If an author is a neighbour, this node reports its position in the author's
+//!    stream to the author, which uses it for flow control. A report is sent once `report_bytes`
+//!    more bytes have been processed, at most every `report_interval`. Smaller amounts are reported
+//!    after `report_after`.
+//! 6. **Incarnations.** A later incarnation replaces an earlier one, whose envelopes become stale.
+//!    An envelope dated more than `max_age` before or after our clock is also stale, as it may be a
+//!    replay of an evicted stream. The age limit doesn't apply if we know our position in the
+//!    envelope's stream, or if the author gossiped the envelope directly to us. An author with such
+//!    a clock skew is reported once, if the signature is valid, and again when its clock is
+//!    corrected.
 //! 7. **Forwarding.** An envelope of `hold_above` bytes or more is delivered immediately but
-//!    forwarded after a delay. By then neighbours that already have it have sent IDONTWANT
+//!    forwarded after a delay. By then, neighbours that already have it have sent IDONTWANT
 //!    (gossipsub 1.2) and get no copy. The delay is random between `least_hold` and `most_hold`, so
-//!    that one of a node's potential forwarders goes first and the others are suppressed in time
-//!    (the random assessment delay of Ni et al. 1999, "The broadcast storm problem").
-//! 8. **Bounds.** Streams, buffered bytes and cached bytes are bounded per topic. At the respective
-//!    bound, the least recently active stream is evicted except for its position, the gap with the
-//!    most buffered bytes is skipped, or the oldest envelope is dropped.
+//!    that one neighbour of a node forwards first and the others receive the node's IDONTWANT in
+//!    time (the random assessment delay of Ni et al. 1999, "The broadcast storm problem").
+//! 8. **Bounds.** Streams, buffered bytes and cached bytes are bounded per topic. With too many
+//!    streams, the least recently active one is evicted, and only its position is retained. With
+//!    too many buffered bytes, the gap that holds up the most bytes is skipped. With too many
+//!    cached bytes, the oldest envelope is dropped.
 //!
-//! Invariant, per stream: every number below `next` is delivered or skipped; no number at or above
-//! `next` is delivered; `held` is above `next`.
+//! Invariant, per stream: every envelope numbered below `next` is delivered or skipped, no later
+//! envelope is delivered, and all envelopes buffered in `held` are numbered above `next`.
 
 mod clocks;
 mod evicted;
@@ -85,7 +92,7 @@ pub struct Inbox {
     delayed: ForwardQueue,
     clocks: SkewedClocks,
     now: Time,
-    /// Our wall-clock time at the last arrival.
+    /// Our wall-clock time when the last envelope arrived.
     wall: u64,
     outputs: VecDeque<Output>,
     stats: Stats,
@@ -119,7 +126,8 @@ impl Inbox {
         self.topics.values().map(|topic| topic.held_bytes + topic.recent.bytes()).sum()
     }
 
-    /// Returns a stream's incarnation and first unsettled number, if the stream is known.
+    /// Returns an author's incarnation and the sequence number of its next envelope to deliver, if
+    /// the author's stream is known.
     pub fn next(&self, topic: &TopicId, author: &PublicKey) -> Option<(u64, u64)> {
         let stream = self.topics.get(topic)?.streams.get(author)?;
         Some((stream.incarnation, stream.next))
@@ -151,7 +159,8 @@ impl Inbox {
         if self.is_settled(&topic_id, &envelope) {
             return self.emit_verdict(origin, Verdict::Ignore);
         }
-        // Reporting a new clock skew requires a valid signature, so verify even if stale.
+        // Verify even a stale envelope if it could reveal a new clock skew, since reporting a skew
+        // requires a valid signature.
         let may_report =
             matches!(origin, Origin::Gossip { .. }) && self.clocks.can_report(&envelope.author);
         if !may_report && self.is_stale(&topic_id, &envelope, origin) {
@@ -161,7 +170,7 @@ impl Inbox {
         self.outputs.push_back(Output::Verify { topic: topic_id, envelope, origin });
     }
 
-    /// Whether an envelope is a duplicate or obsolete. Counts the reason.
+    /// Whether an envelope is a duplicate or obsolete. If so, increments the matching counter.
     fn is_settled(&mut self, topic: &TopicId, envelope: &Envelope) -> bool {
         let Some(topic) = self.topics.get(topic) else { return true };
         let Some(stream) = topic.streams.get(&envelope.author) else {
@@ -192,8 +201,9 @@ impl Inbox {
         topic.is_some_and(|topic| topic.has_position(&envelope.author, envelope.incarnation))
     }
 
-    /// Checks an author's clock against ours, using a gossiped envelope. One from an incarnation
-    /// whose position we know is no evidence of skew: it may just have been delayed.
+    /// Checks an author's clock against ours, using a gossiped envelope. If we already know our
+    /// position in the envelope's stream, its timestamp is no evidence of skew: the envelope may
+    /// just have been delayed.
     fn check_clock(&mut self, topic: &TopicId, envelope: &Envelope) {
         let author = envelope.author;
         if !self.is_skewed(envelope) {
@@ -263,8 +273,8 @@ impl Inbox {
         topic.held_bytes += envelope.bytes().len();
         let since = topic.since;
         let stream = topic.stream_of(&envelope, self.config.lookback, &self.config, now);
-        // Only repair can yield envelopes that predate our subscription. Clocks differ, so one
-        // numbered after a live gossiped envelope counts as newer, whatever its timestamp.
+        // Only repair can yield envelopes that predate our subscription. Timestamps are unreliable,
+        // so an envelope doesn't count as predating it if a lower-numbered one arrived by gossip.
         let early = match origin {
             Origin::Gossip { .. } => {
                 stream.on_gossip(envelope.number, ahead);

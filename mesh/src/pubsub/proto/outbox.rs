@@ -3,21 +3,22 @@
 //! Rules:
 //!
 //! 1. **Coalescing** (Nagle's algorithm with a timer): messages of one topic share an envelope
-//!    until it holds `max_batch` bytes or its oldest message has waited `linger`. An express
-//!    message is sealed immediately, together with those queued before it.
+//!    until it holds `max_batch` bytes or its oldest message has waited `linger`. The envelope is
+//!    then *sealed*: signed and sent. An express message is sealed immediately, together with those
+//!    queued before it.
 //! 2. **Order**: a topic's messages are sent in publication order. Envelopes and messages are each
 //!    numbered from 1, without gaps.
-//! 3. **Readers**: nothing is sealed while no neighbour subscribes to the topic.
+//! 3. **Readers**: no envelope is sent while no neighbour subscribes to the topic.
 //! 4. **Fairness**: ready topics are scheduled by bytes (deficit round robin, Shreedhar and
 //!    Varghese 1995), and at most `max_handing` envelopes are pending in the driver.
 //! 5. **Pacing**: a topic has at most `window` bytes in flight that its slowest active reader
-//!    hasn't settled. A reader that settles nothing for `stall` while data is in flight is excluded
-//!    until it makes progress again. If all readers stall, they get one `window` per `stall`, so
-//!    that a busy machine loses nothing.
+//!    hasn't acknowledged. A reader that acknowledges nothing for the duration `stall` while data
+//!    is in flight is ignored until it makes progress again. If all readers stall, one `window` is
+//!    sent per `stall` period, so that readers on a busy machine lose nothing.
 //! 6. **Numbering**: a reopened topic continues its sequence numbers, since readers would treat a
 //!    reused number as a duplicate.
-//! 7. **Bounds**: the driver admits messages against a per-topic byte budget, which it releases on
-//!    [`Output::Seal`]. The outbox retains nothing longer than the window requires.
+//! 7. **Bounds**: the driver charges messages to a per-topic byte budget, and releases them on
+//!    [`Output::Seal`]. The outbox retains nothing longer than flow control requires.
 //!
 //! Invariant: for every topic, `sealed + dropped + waiting = published`, and waiting messages come
 //! after all sealed or dropped ones.
@@ -39,11 +40,11 @@ pub struct Config {
     /// Maximum time that a message waits for others to share its envelope. A longer time saves
     /// signatures and frames but adds latency.
     pub linger: Duration,
-    /// Payload size in bytes at which an envelope is sealed, at most 65,536.
+    /// Payload size in bytes at which an envelope is signed and sent, at most 65,536.
     pub max_batch: usize,
-    /// Maximum bytes in flight per topic that the slowest active reader hasn't settled. Doubling it
-    /// doubles throughput over long round trips, but also doubles the last reader's latency if the
-    /// author's uplink is the bottleneck.
+    /// Maximum bytes in flight per topic that the slowest active reader hasn't acknowledged.
+    /// Doubling it doubles throughput over long round trips, but also doubles the last reader's
+    /// latency if the author's uplink is the bottleneck.
     pub window: usize,
     /// Time without progress after which a reader no longer limits the sending rate.
     pub stall: Duration,
@@ -82,7 +83,7 @@ pub enum Input {
         topic: TopicId,
         /// The encoded message.
         message: Bytes,
-        /// Whether to seal the message immediately.
+        /// Whether to send the message immediately, without waiting to batch it.
         express: bool,
     },
     /// The number of subscribed neighbours changed.
@@ -92,13 +93,13 @@ pub enum Input {
         /// The new number.
         count: usize,
     },
-    /// A neighbour has settled our stream below `next`.
+    /// A neighbour has received or skipped all our envelopes below `next`.
     Progress {
         /// The topic.
         topic: TopicId,
         /// The neighbour.
         peer: PublicKey,
-        /// The first number that it hasn't settled.
+        /// The first sequence number that the neighbour has neither received nor skipped.
         next: u64,
     },
     /// A neighbour disconnected.
@@ -118,7 +119,7 @@ pub enum Input {
 /// An action that the outbox requests from the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Seal these messages, hand the envelope to gossip, and reply with [`Input::Handed`].
+    /// Sign these messages as one envelope, pass it to gossipsub, and reply with [`Input::Handed`].
     Seal {
         /// The topic.
         topic: TopicId,
@@ -190,7 +191,8 @@ struct Topic {
     deficit: usize,
     next_number: u64,
     next_message: u64,
-    /// Number and size of each sealed envelope that the slowest active reader hasn't settled.
+    /// Sequence number and size of each sent envelope that the slowest active reader hasn't
+    /// acknowledged.
     in_flight: VecDeque<(u64, usize)>,
     in_flight_bytes: usize,
     progress: BTreeMap<PublicKey, ReaderProgress>,
@@ -209,7 +211,7 @@ impl Outbox {
     /// Creates an outbox without topics.
     ///
     /// # Panics
-    /// If `max_batch` is over the largest payload of an envelope, or a bound is zero.
+    /// Panics if `max_batch` exceeds the maximum payload of an envelope, or if a limit is zero.
     pub fn new(config: Config) -> Self {
         assert!(config.max_batch > 0 && config.max_batch <= MAX_PAYLOAD, "max_batch out of range");
         assert!(
@@ -235,7 +237,7 @@ impl Outbox {
         self.topics.get(topic).map_or(0, |topic| topic.waiting_bytes)
     }
 
-    /// Returns a topic's bytes in flight that its slowest active reader hasn't settled.
+    /// Returns a topic's bytes in flight that its slowest active reader hasn't acknowledged.
     pub fn on_the_way_bytes(&self, topic: &TopicId) -> usize {
         self.topics.get(topic).map_or(0, |topic| topic.in_flight_bytes)
     }
@@ -247,7 +249,7 @@ impl Outbox {
     }
 
     /// Drops a topic's oldest queued messages until at most `max_bytes` remain, and returns how
-    /// many were dropped. Their numbers aren't reused.
+    /// many were dropped. Their sequence numbers aren't reused.
     pub fn forget_oldest(&mut self, topic_id: &TopicId, max_bytes: usize) -> usize {
         let Some(topic) = self.topics.get_mut(topic_id) else { return 0 };
         let mut gone = 0;
@@ -277,7 +279,7 @@ impl Outbox {
         }
     }
 
-    /// Seals envelopes round-robin across topics until none is ready.
+    /// Emits envelopes for signing, round-robin across topics, until no topic is ready.
     fn seal(&mut self) {
         let mut idle = 0;
         while idle < self.turns.len() && self.handing < self.config.max_handing {
@@ -302,7 +304,7 @@ impl Outbox {
     fn on_progress(&mut self, topic_id: &TopicId, peer: PublicKey, next: u64) {
         let now = self.now;
         let Some(topic) = self.topics.get_mut(topic_id) else { return };
-        // A reader can't have settled an envelope that isn't sealed yet.
+        // A reader can't acknowledge an envelope that hasn't been sent yet.
         let next = next.min(topic.next_number);
         let reader = topic.progress.entry(peer).or_insert(ReaderProgress {
             next: 0,
@@ -357,7 +359,8 @@ impl Topic {
         !self.progress.is_empty() && self.progress.values().all(|reader| reader.stalled)
     }
 
-    /// Whether rules 1, 3 and 5 allow sealing an envelope now.
+    /// Whether the rules on coalescing, readers and pacing (1, 3 and 5) allow sending an envelope
+    /// now.
     fn is_ready(&self, now: Time, config: &Config) -> bool {
         let Some((oldest, _)) = self.waiting.front() else { return false };
         let full = self.waiting_bytes >= config.max_batch;
@@ -403,7 +406,8 @@ impl Topic {
         Some(Output::Seal { topic, number, first, count, payload })
     }
 
-    /// Releases the envelopes settled by the slowest active reader, or all if none is tracked.
+    /// Removes from the window the envelopes that the slowest active reader has acknowledged, or
+    /// all envelopes if no reader is tracked.
     fn settle(&mut self) {
         if self.all_stalled() {
             return;

@@ -43,7 +43,7 @@ impl Reference {
     /// Encodes the reference as an envelope item.
     ///
     /// # Panics
-    /// If the message would fit an envelope.
+    /// Panics if the message is small enough to fit in an envelope.
     pub fn encode(&self) -> Vec<u8> {
         assert!(self.size > MAX_PAYLOAD as u64, "only large messages are sent by reference");
         let mut encoder = Encoder::new(Vec::new());

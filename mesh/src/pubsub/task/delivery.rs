@@ -96,7 +96,7 @@ impl Subscriber {
         let fits = self.bytes.load(Ordering::Relaxed) + batch.size <= self.max_bytes;
         let before = self.missed.swap(0, Ordering::Relaxed) + missed;
         if fits {
-            // Count first, since the reader may decrement immediately.
+            // Add the bytes before sending, since the reader may subtract them immediately.
             self.bytes.fetch_add(batch.size, Ordering::Relaxed);
             match self.queue.try_send(Delivery { batch: batch.clone(), missed: before }) {
                 Ok(()) => return true,
@@ -137,7 +137,7 @@ impl EchoBuffer {
         self.messages.push(message);
     }
 
-    /// Delivers the buffered messages under this node's key and incarnation.
+    /// Delivers the buffered messages, with this node as their author.
     pub(super) fn deliver(
         &mut self,
         (author, incarnation): (PublicKey, u64),

@@ -10,7 +10,7 @@ use crate::{
     pubsub::{OWN_TOPICS, TopicsDriver},
 };
 
-/// Maximum large messages per topic whose pulls shutdown waits for.
+/// Maximum number of large messages per topic that shutdown waits for peers to download.
 const MAX_PULLS: usize = 256;
 
 /// Counts of one topic's messages that hadn't reached all readers when the node stopped.

@@ -4,11 +4,12 @@
 //!
 //! 1. **Two choices.** A call goes to the cheaper of two random instances (Mitzenmacher, "The Power
 //!    of Two Choices in Randomized Load Balancing", 2001). The cost is the instance's peak-EWMA
-//!    latency (Finagle, linkerd) times one more than this client's attempts in flight there. If the
-//!    costs are within 10%, the lower announced load wins.
-//! 2. **No starvation.** An unmeasured instance is free while idle and expensive while its first
-//!    call runs. An idle instance that loses on cost gets cheaper by the fraction `forgiveness`, so
-//!    it is eventually tried again; one slow reply restores its cost.
+//!    latency (Finagle, linkerd) times `n + 1`, where `n` is the number of this client's attempts
+//!    in flight at the instance. If the costs are within 10%, the lower announced load wins.
+//! 2. **No starvation.** An instance without a latency sample has zero cost while idle, and a very
+//!    high cost while its first call runs. Each time an idle instance loses the comparison, its
+//!    cost drops by the fraction `forgiveness`, so it is eventually tried again. One slow reply
+//!    restores its cost.
 //! 3. **Retries** apply to idempotent calls, and to attempts that certainly didn't start. They wait
 //!    a random fraction of `backoff · 2^n` ("full jitter", AWS Architecture Blog, "Exponential
 //!    Backoff and Jitter", 2015), avoid the instances that failed if possible, and never wait past
@@ -16,18 +17,19 @@
 //! 4. **Budget.** A client's retries and hedges are limited to a fraction of its calls plus a small
 //!    minimum per second (Finagle's `RetryBudget`), which prevents retry storms.
 //! 5. **Overload.** An instance that replies `Overloaded` gets no calls until its `retry_after` has
-//!    elapsed. If no instance is left, a `Patient` call is queued until its deadline, and any other
-//!    fails with the shortest of those delays. Queued calls are released in order: one when the
-//!    delay elapses or a reply frees a handler, then one per quarter of the delay until one is
-//!    refused. One in 16 freed handlers is left to other clients. Such a refusal counts neither as
-//!    a retry nor against the budget.
+//!    elapsed. If all instances are overloaded, a `Patient` call is queued until its deadline, and
+//!    any other call fails with the shortest `retry_after`. Queued calls are sent in order. The
+//!    first is sent when `retry_after` elapses or a reply frees a handler. Then one is sent every
+//!    quarter of `retry_after`, until one is refused. One in 16 freed handlers is left for other
+//!    clients to use. An attempt refused for overload counts neither as a retry nor against the
+//!    retry budget.
 //! 6. **Breaker.** An instance's breaker opens on consecutive failures, or on the failure rate
 //!    within a window (Nygard, "Release It!", 2007, section 5.2). It stays open for a jittered time
 //!    that doubles with each failed probe. Then one call is let through, and its success closes the
 //!    breaker. Application errors count as successes, and overload as neither. An attempt that hits
 //!    the deadline is a failure if it had as much time as the instance usually needs.
-//! 7. **All open.** If rule 6 excludes every instance, one call at a time goes to the instance
-//!    whose probe is due next. Other calls fail at once.
+//! 7. **All breakers open.** If every instance's breaker is open, one call at a time goes to the
+//!    instance whose probe is due next. Other calls fail at once.
 //! 8. **Hedging** (Dean and Barroso, "The Tail at Scale", 2013, section "Hedged requests"): an
 //!    idempotent call that opts in gets a second attempt on another instance after a fixed delay or
 //!    the 95th percentile of recent latencies. The first reply wins and the other attempt is
@@ -36,17 +38,19 @@
 //!    dead. A probe fails if its hedge replies first.
 //! 9. **Owner.** A call with a key goes to the currently eligible instance with the highest
 //!    rendezvous hash weight (Thaler and Ravishankar 1998).
-//! 10. **Every.** A call to every instance makes one attempt on each that isn't draining, ignoring
-//!     breakers, and is never retried.
-//! 11. **Peer.** A call to a specific node makes one attempt on its instance unless that is
-//!     draining, ignoring the breaker. It isn't retried: the caller knows the alternatives.
+//! 10. **Broadcast.** A call to every instance makes one attempt on each instance that isn't
+//!     draining. It ignores circuit breakers and is never retried.
+//! 11. **Peer.** A call to a specific node makes one attempt on that node's instance, unless the
+//!     instance is draining. It ignores the circuit breaker and isn't retried, since only the
+//!     caller knows the alternatives.
 //! 12. **Termination.** Each call ends exactly once, by its deadline at the latest, and leaves no
 //!     attempt in flight.
 //! 13. **Bounds.** Calls in flight, instances and samples are bounded.
 //!
-//! An instance that is ten times slower gets less than a tenth of the calls. It wins a choice only
-//! while the other has ten times as much in flight, or after losing `ln 10 / forgiveness` choices
-//! since its last call, regardless of the time between calls.
+//! An instance that is ten times slower than another gets less than a tenth of the calls. It is
+//! chosen only while the faster instance has ten times as many calls in flight, or after it has
+//! lost `ln 10 / forgiveness` comparisons since its last call. The time between calls doesn't
+//! matter.
 //!
 //! Invariant: an instance's `in_flight` is the number of attempts emitted for it that have neither
 //! ended nor been cancelled.
@@ -104,7 +108,7 @@ impl Balancer {
     /// Creates a balancer with no instances.
     ///
     /// # Panics
-    /// If a bound is zero, or fewer calls are allowed than instances.
+    /// Panics if a limit is zero, or if `max_calls` is less than `max_instances`.
     pub fn new(config: Config, seed: u64) -> Self {
         assert!(config.max_instances > 0, "max_instances must be positive");
         assert!(
@@ -209,7 +213,8 @@ impl Balancer {
             Hedge::P95 => p95,
             Hedge::Never => None,
         };
-        // A probe may have to connect first, which the other latencies don't reflect.
+        // A probe may have to connect first, so allow it more time than the measured latencies
+        // suggest.
         let probe_delay = self.config.probe_patience.max(p95.unwrap_or_default() * 2);
         let delay = if why == PickReason::Probe { delay.max(Some(probe_delay)) } else { delay };
         if call.idempotent
@@ -224,7 +229,8 @@ impl Balancer {
     fn enqueue(&mut self, id: CallId) {
         let Some(active) = self.calls.get_mut(&id) else { return };
         (active.retry_at, active.hedge_at) = (None, None);
-        // The next free instance may be one that already refused the call.
+        // Forget the instances tried: the next free instance may be one that already refused the
+        // call.
         active.tried.clear();
         self.waiting.insert(id);
         self.rearm(id);
@@ -318,7 +324,7 @@ impl Balancer {
         let Some(active) = self.calls.get_mut(&id) else { return };
         let mut outcome = Outcome::Attempted { attempt, ended };
         active.last = Some(outcome);
-        // The retry replaces the hedge.
+        // Cancel the pending hedge, since the call is being retried.
         active.hedge_at = None;
         let (retries, deadline, can_queue) =
             (active.retries, active.call.deadline, active.can_queue);
@@ -477,7 +483,8 @@ impl Protocol for Balancer {
             Input::BeginNow(call) => self.on_begin_now(call),
             Input::Timeout => {}
         }
-        // Timers run after the input, so a reply that has arrived preempts another attempt.
+        // Fire timers after handling the input, so that a reply that has already arrived prevents
+        // another attempt.
         while let Some((at, call)) = self.timers.first().copied()
             && at <= self.now
         {

@@ -4,24 +4,26 @@
 //! Announcements are soft state (Clark 1988, section 4; Raman and McCanne 1999) and expire unless
 //! refreshed. Rules:
 //!
-//! 1. **Announcements.** A node's [`Announcement`] lists its instances. A newer one, by
-//!    (incarnation, revision), replaces the node's entry; any other is ignored without a signature
-//!    check. Each is thus verified once, and no node can announce for another. A timestamp more
-//!    than `max_age` behind or ahead of the local clock is ignored, as in the
+//! 1. **Announcements.** A node's [`Announcement`] lists its instances. A newer announcement, by
+//!    (incarnation, revision), replaces the node's entry. Any other is ignored without a signature
+//!    check. Each announcement is thus verified once, and no node can announce for another. An
+//!    announcement dated more than `max_age` before or after the local clock is ignored, as in the
 //!    [inbox](crate::proto::inbox).
-//! 2. **Timing.** A node announces at once when anything but the load of its instances changes; at
-//!    most once per `load_interval` when a load differs from the announced one by more than a
-//!    quarter; and otherwise every `refresh`, with jitter, while it serves anything.
-//! 3. **Expiry.** An announcement expires `ttl` after it was signed, as far as that is known: a
-//!    forwarding neighbour reports its age. It is removed at once when the roster reports that its
-//!    node left, died or has a later incarnation. Its (incarnation, revision) remains as a
-//!    tombstone, so that neither gossip nor neighbours revive it. Only a newer announcement does,
-//!    since it proves the node alive, unless that incarnation left gracefully.
-//! 4. **Leaving.** A draining node announces that first. A stopping node announces an empty list,
-//!    and nothing after that.
-//! 5. **Sync.** A node requests the table of each new neighbour, which sends it in pages: its own
-//!    announcement first, then the most recently learnt. Unanswered requests are retried.
-//!    Unsolicited replies and excessive requests are ignored.
+//! 2. **Timing.** A node announces at once when its instances change in anything but load. If a
+//!    load differs from the announced one by more than a quarter, the node announces at most once
+//!    per `load_interval`. Otherwise it announces every `refresh`, with jitter, as long as it has
+//!    any instance.
+//! 3. **Expiry.** An announcement expires `ttl` after it was signed. For a forwarded announcement,
+//!    the signing time is estimated from the age that the neighbour reports. An announcement is
+//!    removed at once when the membership protocol reports that its node left, died or restarted.
+//!    Its (incarnation, revision) remains as a tombstone, so that neither gossip nor neighbours
+//!    revive it. A newer announcement proves the node alive and is accepted, unless that
+//!    incarnation left gracefully.
+//! 4. **Leaving.** A node that starts draining announces the change first. A node that stops
+//!    announces an empty list of instances, and nothing after that.
+//! 5. **Sync.** A node requests the table of each new neighbour. The neighbour sends it in pages:
+//!    first its own announcement, then the others, most recently received first. Unanswered
+//!    requests are retried. Unsolicited replies and excessive requests are ignored.
 //! 6. **Penalties.** A peer that publishes or forwards a malformed or forged announcement is
 //!    penalized, because honest nodes forward only verified ones. The rest of its reply is ignored.
 //!    A stale announcement is not a fault.
@@ -29,10 +31,11 @@
 //!    searches are bounded. At a limit, a new entry is dropped and counted. A known node whose
 //!    newer announcement doesn't fit is removed and counted, because the old one is outdated.
 //! 8. **Discovery.** Each service with a local instance has a provider record (Kademlia; Maymounkov
-//!    and Mazières 2002). While a wanted service has no known live instance, its records are looked
-//!    up with exponential backoff, and some of the nodes they name are queried.
-//! 9. **Results.** [`instances`](Directory::instances) returns only live instances: serving,
-//!    according to an unexpired announcement. Each change is reported once.
+//!    and Mazières 2002). While a client needs a service that has no known live instance, the
+//!    service's provider records are looked up with exponential backoff, and some of the providers
+//!    are queried.
+//! 9. **Results.** [`instances`](Directory::instances) returns only live instances: those that an
+//!    unexpired announcement lists as serving. Each change is reported once.
 //!
 //! Invariant: a remote node's entry is its latest announcement received here, and is no older than
 //! `ttl` plus the gossip delay.
@@ -106,8 +109,8 @@ impl Directory {
     /// Creates an empty directory for the node with this key and incarnation.
     ///
     /// # Panics
-    /// If a page can't hold an announcement, `ttl` is less than twice `refresh`, or `max_instances`
-    /// is zero.
+    /// Panics if a sync page is too small for an announcement, `ttl` is less than twice `refresh`,
+    /// or `max_instances` is zero.
     pub fn new(config: Config, mesh: MeshId, key: SecretKey, incarnation: u64, seed: u64) -> Self {
         assert!(config.page >= MAX_ANNOUNCEMENT, "page must be large enough for one announcement");
         assert!(config.ttl >= config.refresh * 2, "ttl must be at least twice refresh");

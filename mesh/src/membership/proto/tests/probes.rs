@@ -70,7 +70,8 @@ fn a_favour_is_done_and_its_answer_passed_on() {
     fixture.says(3, Message::Ack { number, updates: vec![] });
     let sent = fixture.sent();
     assert!(matches!(&sent[..], [(to, Message::Ack { number: 77, .. })] if *to == peer(2)));
-    // The ack is relayed once, and neither unknown targets nor we ourselves are pinged.
+    // A repeated ack isn't relayed again. Requests to ping an unknown member or this node are
+    // ignored.
     fixture.says(3, Message::Ack { number, updates: vec![] });
     fixture.says(2, ask(target(9)));
     fixture.says(2, ask(target(ME)));

@@ -191,7 +191,8 @@ fn time_to_die(n: u8) -> Duration {
 #[test]
 fn who_stays_suspected_is_removed_later_in_a_larger_roster() {
     let (small, large) = (time_to_die(4), time_to_die(60));
-    // 1.5 s of probing and 4 s of suspicion, or 12 s; noticed at the next timeout.
+    // Probing takes 1.5 s, and suspicion 4 s in the small roster or 12 s in the large one. The
+    // member is removed at the next timeout after that.
     assert!(small >= Duration::from_millis(5500) && small <= Duration::from_millis(6600));
     assert!(large >= Duration::from_millis(13_500) && large <= Duration::from_millis(14_600));
 }

@@ -94,7 +94,8 @@ fn a_farewell_removes_at_once_and_is_passed_on() {
     assert!(fixture.updates_for(2).contains(&Update::Card(farewell(3, 2))));
     fixture.says(2, hello([Update::Card(card(3, 1)), Update::Card(card(3, 2))]));
     assert!(!fixture.knows(3));
-    // An unknown peer that leaves gets a tombstone, so its delayed earlier card is ignored.
+    // An unknown peer that leaves gets a tombstone, so an older card of that peer is ignored if it
+    // arrives late.
     fixture.says(2, hello([Update::Card(farewell(4, 2)), Update::Card(card(4, 1))]));
     assert!(!fixture.knows(4));
     assert_eq!(fixture.left(), []);

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use aether_core::{PublicKey, Time};
 
-/// The message id and sender of accepted envelopes, ordered by forwarding time. Bounded by the
-/// number that gossip delivers within two delays.
+/// The message id and sender of accepted envelopes, ordered by forwarding time. The queue holds at
+/// most the envelopes that gossip delivers within twice the forwarding delay.
 #[derive(Debug, Default)]
 pub(super) struct ForwardQueue(BTreeSet<(Time, [u8; 20], PublicKey)>);
 

@@ -20,7 +20,7 @@ impl RecentCache {
         let key = (envelope.author, envelope.incarnation, envelope.number);
         let len = envelope.bytes().len();
         self.bytes += len;
-        // An author may sign one number twice, with different contents.
+        // An author may sign two different envelopes with the same sequence number.
         match self.envelopes.insert(key, envelope) {
             Some(replaced) => self.bytes -= replaced.bytes().len(),
             None => self.order.push_back(key),

@@ -1,4 +1,4 @@
-//! Rules 3 to 5: repair requests, responses from the cache, tips and progress reports.
+//! Rules 3 to 5: repair requests, responses from the cache, and the exchange of stream positions.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,8 @@ impl Inbox {
                     stream.claim(tip.next);
                     stream.missing(tip.next, MAX_ENTRIES)
                 }
-                // Unknown stream: request its tail. The response is verified before use.
+                // The stream is unknown, so request its latest envelopes. The response is verified
+                // before use.
                 _ => {
                     let reach = self.config.lookback.min(MAX_ENTRIES as u64);
                     let first = topic.evicted.next(&tip.author, tip.incarnation);
@@ -68,7 +69,8 @@ impl Inbox {
             remaining -= len;
             envelopes.push(envelope.bytes().to_vec());
         }
-        // A full request implies a longer gap. Our first envelope shows that we have none earlier.
+        // A request of the maximum size implies a longer gap. Reply with our oldest cached
+        // envelope, which tells the requester that we have no earlier ones.
         if envelopes.is_empty() && want.numbers.len() == MAX_ENTRIES {
             let last = want.numbers.last().copied().unwrap_or_default();
             let first = topic.recent.first_from(&want.author, want.incarnation, last);
@@ -137,7 +139,8 @@ impl Inbox {
         }
     }
 
-    /// Sends tips, or a random contiguous subset if they don't all fit.
+    /// Sends stream positions, or a random contiguous subset of them if they don't all fit in a
+    /// frame.
     fn send_tips(&mut self, topic: TopicId, to: PublicKey, mut tips: Vec<Tip>) {
         if tips.is_empty() {
             return;

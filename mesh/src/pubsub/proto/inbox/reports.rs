@@ -9,7 +9,7 @@ use super::types::Config;
 /// The pending progress reports to neighbouring authors on one topic.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
-    /// Bytes settled since the last report, by author.
+    /// Bytes processed since the last progress report, by author.
     waiting: BTreeMap<PublicKey, usize>,
     /// Time at which the pending reports are sent.
     due: Time,
@@ -18,7 +18,7 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    /// Records that `bytes` more of this author's stream were settled.
+    /// Records that `bytes` more bytes of this author's stream were processed.
     pub(super) fn record(&mut self, author: PublicKey, bytes: usize, now: Time, config: &Config) {
         if self.waiting.is_empty() {
             self.due = now + config.report_after;

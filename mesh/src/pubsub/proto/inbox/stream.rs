@@ -1,4 +1,4 @@
-//! One author's envelopes of one incarnation on one topic.
+//! The sequence of envelopes that one incarnation of an author publishes on one topic.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,19 +9,22 @@ use crate::{link::proto::Tip, pubsub::proto::envelope::Envelope};
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) incarnation: u64,
-    /// The first number seen. Losses below it aren't reported to the reader.
+    /// The sequence number of the first envelope seen. Earlier losses aren't reported to the
+    /// subscriber.
     pub(super) floor: u64,
-    /// The next number to deliver. All lower ones are delivered or skipped.
+    /// The sequence number of the next envelope to deliver. All lower ones are delivered or
+    /// skipped.
     pub(super) next: u64,
-    /// `next` as of the last tips round. Older envelopes are no longer just in flight to peers.
+    /// The value of `next` when positions were last sent to a neighbour. Gossip has had time to
+    /// deliver the earlier envelopes, so a peer that lacks them has lost them.
     pub(super) aged: u64,
     /// Time of the stream's last activity.
     pub(super) active: Time,
-    /// The lowest number received by gossip.
+    /// The lowest sequence number received by gossip, as opposed to repair.
     live: Option<u64>,
     /// Milliseconds by which the author's clock is ahead of ours, if it is skewed.
     ahead: i64,
-    /// The message number after the last delivered one, if any.
+    /// The sequence number expected of the next message, once an envelope has been delivered.
     next_message: Option<u64>,
     held: BTreeMap<u64, Buffered>,
     held_bytes: usize,
@@ -34,24 +37,26 @@ pub(super) struct Stream {
 #[derive(Debug)]
 pub(super) struct Buffered {
     pub(super) envelope: Envelope,
-    /// Whether it predates our subscription. If so, it advances the stream but isn't delivered.
+    /// Whether the envelope predates our subscription. If so, it advances the stream but isn't
+    /// delivered.
     pub(super) early: bool,
 }
 
-/// Repair state for the numbers from `next` to the first buffered envelope.
+/// Repair state for the missing envelopes, from `next` up to the first buffered envelope.
 #[derive(Debug)]
 struct Gap {
     since: Time,
     request_at: Time,
     /// The sender of the out-of-order envelope, which likely has the earlier ones.
     source: Option<PublicKey>,
-    /// The number after a response received since the last request; the next one resumes there.
+    /// The sequence number at which the next repair request resumes. Set if a response has arrived
+    /// since the last request.
     resume: Option<u64>,
 }
 
 impl Stream {
-    /// Creates a stream from its first envelope seen. A young stream is read from the start, since
-    /// its first envelopes are probably still in flight.
+    /// Creates a stream from the first envelope seen. If its number is at most `lookback`, the
+    /// stream is read from the start, since the earlier envelopes are probably still in flight.
     pub(super) fn first_contact(envelope: &Envelope, lookback: u64, now: Time) -> Self {
         let young = envelope.number <= lookback;
         Self {
@@ -70,23 +75,24 @@ impl Stream {
         }
     }
 
-    /// Whether this number is settled or buffered.
+    /// Whether the envelope with this number was delivered, skipped or buffered.
     pub(super) fn has(&self, number: u64) -> bool {
         number < self.next || self.held.contains_key(&number)
     }
 
-    /// Returns an envelope's time of sealing, corrected for known clock skew.
+    /// Returns an envelope's timestamp, corrected for the author's known clock skew.
     pub(super) fn time_of(&self, envelope: &Envelope) -> u64 {
         envelope.time.saturating_add_signed(self.ahead.saturating_neg())
     }
 
-    /// Records that this number arrived by gossip, and the author's clock skew.
+    /// Records that the envelope with this number arrived by gossip, and updates the author's clock
+    /// skew.
     pub(super) fn on_gossip(&mut self, number: u64, ahead: i64) {
         self.ahead = ahead;
         self.live = Some(self.live.map_or(number, |live| live.min(number)));
     }
 
-    /// Whether an earlier number than this one arrived by gossip.
+    /// Whether an envelope with a lower sequence number arrived by gossip.
     pub(super) fn is_live(&self, number: u64) -> bool {
         self.live.is_some_and(|live| live < number)
     }
@@ -100,19 +106,20 @@ impl Stream {
         self.held.insert(number, held);
     }
 
-    /// Records a repair response with this number, and schedules the next request for `retry_at`.
+    /// Records that the envelope with this number arrived in a repair response, and schedules the
+    /// next request for `retry_at`.
     pub(super) fn on_response(&mut self, number: u64, retry_at: Time) {
         self.gap.resume = Some(number.saturating_add(1));
         self.gap.request_at = retry_at;
     }
 
-    /// Records a neighbour's claim of the stream's end. It is trusted for one request after each
-    /// response.
+    /// Records where a neighbour claims that the stream ends. The claim is unverified, so it
+    /// justifies only one more repair request after each response.
     pub(super) fn claim(&mut self, next: u64) {
         self.claimed = next;
     }
 
-    /// Settles an envelope that this node has just sealed.
+    /// Advances the stream past an envelope that this node has just published.
     pub(super) fn publish(&mut self, envelope: &Envelope, now: Time) {
         self.active = now;
         self.next = envelope.number + 1;
@@ -159,9 +166,9 @@ impl Stream {
         self.gap.request_at
     }
 
-    /// Builds the next repair request: at most `max` missing numbers, and the preferred peer, if
-    /// any. It resumes after the last response. Without one, or if nothing is missing there, it
-    /// starts from the first missing number.
+    /// Builds the next repair request: at most `max` missing sequence numbers, and the preferred
+    /// peer to ask, if any. The request resumes after the last response. If there was no response,
+    /// or nothing after it is missing, the request starts from the first missing number.
     pub(super) fn next_request(
         &mut self,
         retry_at: Time,
@@ -175,7 +182,7 @@ impl Stream {
             if !rest.is_empty() {
                 return (rest, source);
             }
-            // The peer that sent the rest doesn't have these.
+            // Ask a different peer: the one that sent the later envelopes doesn't have these.
             return (self.missing(held, max), None);
         }
         (self.missing(held, max), source)

@@ -42,7 +42,7 @@ fn seal(author: u8, header: Header, payload: &[u8]) -> Envelope {
     Envelope::seal(&key(author), &mesh(), &topic(), header, payload)
 }
 
-/// One message of one byte, numbered like its envelope.
+/// Returns an envelope with a single one-byte message, whose sequence number equals the envelope's.
 fn envelope(author: u8, number: u64) -> Envelope {
     let header = Header { incarnation: INCARNATION, number, first: number, time: WALL };
     seal(author, header, &[0])

@@ -23,7 +23,8 @@ pub struct Config {
     pub max_held: usize,
     /// Maximum bytes of recent envelopes cached per topic to repair neighbours' gaps.
     pub max_recent: usize,
-    /// Number of envelopes before a stream's first seen one that a new reader tries to fetch.
+    /// How many envelopes a new subscriber tries to fetch from before the first one that it sees in
+    /// a stream.
     pub lookback: u64,
     /// Time for which reordering is tolerated before repair starts.
     pub reorder: Duration,
@@ -31,28 +32,31 @@ pub struct Config {
     pub ask_interval: Duration,
     /// Time without progress after which a gap is skipped.
     pub give_up: Duration,
-    /// Interval between tips on one topic.
+    /// Interval at which a topic's stream positions are sent to a neighbour.
     pub tips_interval: Duration,
-    /// Time after its last envelope for which a stream is included in tips.
+    /// A stream's position is sent to neighbours until this long after its last envelope.
     pub tips_idle: Duration,
-    /// Settled bytes that trigger a report to their author. Should be at most a quarter of the
-    /// outbox's window, so that a full window never waits for `report_after`.
+    /// Number of processed bytes that triggers a progress report to their author. Should be at most
+    /// a quarter of the outbox's `window`, so that an author with a full window never waits for
+    /// `report_after`.
     pub report_bytes: usize,
     /// Minimum interval between reports on one topic.
     pub report_interval: Duration,
-    /// Maximum time that settled bytes go unreported. Well below the outbox's `stall`.
+    /// Maximum delay before processed bytes are reported to their author. Should be well below the
+    /// outbox's `stall` timeout.
     pub report_after: Duration,
     /// Envelope size in bytes from which forwarding is delayed.
     pub hold_above: usize,
-    /// Minimum forwarding delay. A longer one saves duplicates but adds latency to large messages
-    /// on every hop after the author's. It pays off if it exceeds the time that an author's
-    /// in-flight data takes to reach the last reader.
+    /// Minimum forwarding delay. A longer delay avoids duplicates, but adds latency to large
+    /// messages on every hop after the first. It is effective if it exceeds the time that an
+    /// author's in-flight data takes to reach the last subscriber.
     pub least_hold: Duration,
     /// Maximum forwarding delay. On average, the first of a node's `n` neighbours forwards at `1 /
     /// (n + 1)` of the way from the minimum to the maximum.
     pub most_hold: Duration,
-    /// Maximum difference between an envelope's time and our clock, in milliseconds. Doesn't apply
-    /// if we know our position in that incarnation, or the author sends the envelope directly.
+    /// Maximum difference between an envelope's timestamp and our clock, in milliseconds. Doesn't
+    /// apply if we know our position in the envelope's stream, or if the author sends the envelope
+    /// directly.
     pub max_age: u64,
 }
 
@@ -82,7 +86,7 @@ impl Default for Config {
 /// The source of an envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Gossip, which awaits a verdict for this message id.
+    /// Gossipsub, which awaits the validation result for this message id.
     Gossip {
         /// The message id.
         id: [u8; 20],
@@ -120,7 +124,7 @@ pub enum Input {
         /// The topic.
         topic: TopicId,
     },
-    /// A connected peer that supports the link also subscribes to this topic.
+    /// A connected peer that supports the link protocol also subscribes to this topic.
     Neighbour {
         /// The topic.
         topic: TopicId,
@@ -139,7 +143,7 @@ pub enum Input {
         /// The neighbour.
         peer: PublicKey,
     },
-    /// A gossiped message arrived and awaits a verdict.
+    /// A gossiped message arrived and awaits validation.
     Gossip {
         /// The topic.
         topic: TopicId,
@@ -163,7 +167,7 @@ pub enum Input {
         /// Whether the signature is valid.
         valid: bool,
     },
-    /// This node sealed an envelope.
+    /// This node signed and published an envelope.
     Published {
         /// The topic.
         topic: TopicId,
@@ -200,7 +204,7 @@ pub enum Input {
 /// An action that the inbox requests from the driver.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// Verify the signature off the swarm's task, and reply with [`Input::Verified`].
+    /// Verify the signature outside the swarm's task, and reply with [`Input::Verified`].
     Verify {
         /// The topic.
         topic: TopicId,
@@ -209,7 +213,7 @@ pub enum Output {
         /// The envelope's source.
         origin: Origin,
     },
-    /// Report a verdict to gossipsub.
+    /// Report a validation result to gossipsub.
     Verdict {
         /// Gossip's message id.
         id: [u8; 20],
@@ -234,13 +238,13 @@ pub enum Output {
         /// The frame.
         frame: Frame,
     },
-    /// Notify the outbox that a reader has settled our stream below `next`.
+    /// Notify the outbox that a subscriber has received or skipped all our envelopes below `next`.
     Progress {
         /// The topic.
         topic: TopicId,
         /// The reader.
         peer: PublicKey,
-        /// The first number that it hasn't settled.
+        /// The first sequence number that the subscriber has neither received nor skipped.
         next: u64,
     },
     /// Notify the user that an author's clock is skewed, or correct again.
@@ -266,7 +270,7 @@ pub struct Stats {
     pub delivered: u64,
     /// Messages delivered.
     pub messages: u64,
-    /// Envelopes that were already settled.
+    /// Envelopes that were ignored as duplicates.
     pub duplicate: u64,
     /// Envelopes of an earlier incarnation, or too old or too new by our clock.
     pub stale: u64,

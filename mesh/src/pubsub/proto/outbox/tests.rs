@@ -81,7 +81,7 @@ fn a_full_envelope_does_not_wait() {
     for _ in 0..33 {
         fixture.publish(1, 1024);
     }
-    // 32 KiB close the first envelope; the rest lingers.
+    // The first envelope is full at 32 KiB. The remaining message waits for the next one.
     assert_eq!(fixture.take(), [(topic(1), 1, 1, 32)]);
     assert_eq!(fixture.outbox.waiting_bytes(&topic(1)), 1024);
 }
@@ -102,7 +102,8 @@ fn express_messages_leave_at_once() {
     fixture.publish(1, 10);
     fixture.publish(1, 10);
     assert_eq!(fixture.take(), [(topic(1), 1, 1, 1), (topic(1), 2, 2, 1)]);
-    // Messages queued before an express one are sealed with it; later ones linger again.
+    // Messages queued before an express message share its envelope. Later messages are batched as
+    // usual.
     fixture.express = false;
     fixture.publish(1, 10);
     fixture.express = true;
@@ -131,8 +132,8 @@ fn topics_take_turns_by_bytes() {
         fixture.handle(Input::Open { topic: topic(n) });
         fixture.handle(Input::Readers { topic: topic(n), count: 1 });
     }
-    // Topic 1 floods before topic 2 has its one message. The flood's first envelope is sent
-    // immediately, and the second is already scheduled.
+    // Topic 1 queues many messages before topic 2 queues a single one. Topic 1's first envelope is
+    // sent immediately, and its second is already scheduled.
     for _ in 0..100 {
         fixture.publish(1, 32 * 1024);
     }

@@ -201,7 +201,8 @@ impl Breaker {
     }
 
     fn open(&mut self, now: Time, config: &BreakerConfig, rng: &mut ChaCha12Rng) -> Transition {
-        // Don't count early probes, which would keep extending the open duration.
+        // Don't count probes that were sent before they were due. Their failures would keep
+        // extending the time that the breaker stays open.
         let again = !self.is_closed() && !self.early;
         self.openings = if again { self.openings.saturating_add(1) } else { self.openings };
         let whole = doubled(config.open, self.openings).min(config.max_open);
@@ -230,7 +231,7 @@ struct Window([Slice; SLICES]);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Slice {
-    /// The slice's number since the clock's origin.
+    /// The index of this time slice, counted from the clock's origin.
     number: u64,
     calls: u32,
     failures: u32,

@@ -6,8 +6,8 @@ use aether_core::Time;
 
 /// Limits on a client's retries and hedges, modelled on Finagle's `RetryBudget`.
 ///
-/// In any period a client makes at most `fraction · calls + min_per_second · (seconds + memory)` of
-/// them.
+/// In any period, a client makes at most `fraction · calls + min_per_second · (seconds + memory)`
+/// retries and hedges.
 #[derive(Clone, Debug)]
 pub struct BudgetConfig {
     /// Retries and hedges earned per call. 0.2 adds at most 20% to the load of a service that fails
@@ -87,7 +87,7 @@ mod tests {
         for _ in 0..1000 {
             budget.deposit(Time::ZERO, &config);
         }
-        // Adding 0.2 a thousand times misses 200 by a rounding error.
+        // Because of rounding, adding 0.2 a thousand times doesn't give exactly 200.
         assert!((199..=200).contains(&spend_all(&mut budget, Time::ZERO, &config)));
     }
 

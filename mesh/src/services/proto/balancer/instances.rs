@@ -11,10 +11,12 @@ use super::{
     types::{AttemptId, Config, InstanceId, Listed, Outcome, OwnerKey, PickReason},
 };
 
-/// One in this many freed handlers is left to other clients. They can't see a handler become free,
-/// so a client that reused each one at once would monopolize the instance.
+/// When replies free handlers on an overloaded instance, one in this many is left for other clients
+/// to use. Other clients can't see a handler become free, so a client that reused every handler at
+/// once would monopolize the instance.
 const YIELD_EVERY: u32 = 16;
-/// Number of queued calls released to an instance per `retry_after` period, until it refuses one.
+/// Number of queued calls sent to an instance per `retry_after` period, until the instance refuses
+/// one.
 const RELEASES_PER_PERIOD: u32 = 4;
 
 /// A client's view of an instance.
@@ -104,8 +106,9 @@ pub(super) struct Instances {
 }
 
 impl Instances {
-    /// Replaces the instance list, and returns how many exceeded `max`. Known instances stay; new
-    /// ones are admitted in id order. `in_flight` counts an instance's attempts in flight.
+    /// Replaces the instance list, and returns the number of instances omitted because of `max`.
+    /// Known instances are retained, and new ones are added in id order. `in_flight` returns the
+    /// number of attempts in flight at an instance.
     pub(super) fn update(
         &mut self,
         now: Time,
@@ -178,8 +181,8 @@ impl Instances {
         Ok((self.best_of_two(&eligible, config, rng), PickReason::Cheaper))
     }
 
-    /// Picks the instance for a retry. Prefers untried instances, then any but the one that just
-    /// failed, and uses one that needs probing only if there is no other.
+    /// Picks the instance for a retry. Prefers untried instances, then any except the one that just
+    /// failed. An instance whose breaker is waiting for a probe is used only if there is no other.
     pub(super) fn pick_retry(
         &mut self,
         now: Time,
@@ -231,8 +234,8 @@ impl Instances {
         }
     }
 
-    /// Returns a call's outcome when no instance is eligible, or an instance to probe anyway if all
-    /// breakers are open and no probe is in flight.
+    /// Handles a call for which no instance is eligible. Returns an instance to probe early if all
+    /// breakers are open and no probe is in flight, and otherwise the call's outcome.
     pub(super) fn last_resort(
         &self,
         now: Time,
@@ -274,8 +277,8 @@ impl Instances {
         rng: &mut ChaCha12Rng,
     ) -> Option<Transition> {
         let ran = now.since(sent.at);
-        // Count losing attempts too. Otherwise hedging would hide slow replies and lower the
-        // percentile that triggers it.
+        // Also sample attempts that another attempt outran. Otherwise hedging would hide slow
+        // replies, and lower the percentile that triggers hedging.
         if matches!(feedback, Feedback::Answered | Feedback::LostRace) {
             self.recent.add(ran, config.max_samples);
         }
@@ -285,9 +288,11 @@ impl Instances {
         let verdict = match feedback {
             Feedback::Answered => Verdict::Success,
             Feedback::Failed => Verdict::Failure,
-            // The hedge delay gave the probe enough time.
+            // A probe that its hedge outran counts as failed, since the hedge delay gave it enough
+            // time.
             Feedback::LostRace if instance.breaker.is_probed_by(sent.attempt) => Verdict::Failure,
-            // An attempt with too short a deadline, or retried too late, proves nothing.
+            // A timeout counts as a failure only if the attempt had as much time as the instance
+            // usually needs.
             Feedback::TimedOut if instance.latency.is_at_most(ran) => Verdict::Failure,
             _ => Verdict::Ignored,
         };
@@ -315,7 +320,8 @@ impl Instances {
         change
     }
 
-    /// Records that a reply freed a handler on an overloaded instance, for a queued call.
+    /// Records that a reply freed a handler on an overloaded instance, so that a queued call can
+    /// use it.
     pub(super) fn on_handler_freed(&mut self, now: Time, id: &InstanceId) {
         let Some(instance) = self.table.get_mut(id).filter(|one| one.is_overloaded(now)) else {
             return;
@@ -342,8 +348,8 @@ impl Instances {
         self.table.iter().filter(|(_, one)| one.is_eligible(now)).map(|(id, _)| *id).collect()
     }
 
-    /// Picks the better of two random instances. The loser gets slightly cheaper if it is idle, so
-    /// no instance is excluded forever for once being slow.
+    /// Picks the better of two random instances. If the other one is idle, its cost is lowered
+    /// slightly, so that one slow reply doesn't exclude an instance forever.
     fn best_of_two(
         &mut self,
         among: &[InstanceId],

@@ -72,7 +72,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// Whether the target fixes the instances, each of which gets one attempt.
+    /// Whether the target specifies exact instances. Each of them then gets a single attempt.
     pub(crate) const fn is_fixed(&self) -> bool {
         matches!(self, Self::Every | Self::Peer(_))
     }
@@ -155,7 +155,7 @@ pub enum Outcome {
     /// Not sent, or not retried: all usable instances are overloaded. For a queued call, they
     /// remained so until the deadline.
     Overloaded {
-        /// The time until the first of them may be called again.
+        /// The time until the first overloaded instance may be called again.
         retry_after: Duration,
     },
     /// Not sent, or not retried: all instances failed recently, and another call is already probing
@@ -175,9 +175,10 @@ pub enum Input {
     Instances(Vec<Listed>),
     /// A call that fails if all instances are overloaded.
     Call(Call),
-    /// A call that is queued while all instances are overloaded, unless its target is fixed.
+    /// A call that is queued while all instances are overloaded, unless it targets a specific node
+    /// or every instance.
     Patient(Call),
-    /// An attempt has ended by itself.
+    /// An attempt has ended without being cancelled.
     Ended {
         /// The attempt.
         attempt: AttemptId,
@@ -186,7 +187,8 @@ pub enum Input {
     },
     /// The caller no longer wants the reply.
     Cancel(CallId),
-    /// A call's queueing timeout has elapsed before its deadline, so it may no longer be queued.
+    /// The time allowed for a call to start has elapsed. The call may no longer be queued, even
+    /// though its deadline hasn't passed.
     BeginNow(CallId),
     /// The requested timeout has elapsed.
     Timeout,
@@ -311,8 +313,9 @@ pub struct Config {
     /// The time constant with which a latency estimate decays towards lower samples. Larger values
     /// remember a slow reply for longer.
     pub decay: Duration,
-    /// The fraction by which an idle instance's latency estimate drops each time it loses on cost.
-    /// With 0.02, an instance that is ten times slower is tried once in 115 choices.
+    /// The fraction by which an idle instance's latency estimate drops each time a cheaper instance
+    /// is chosen over it. With 0.02, an instance that is ten times slower is tried once in 115
+    /// choices.
     pub forgiveness: f64,
     /// Maximum number of retries per call.
     pub max_retries: u32,

@@ -127,8 +127,8 @@ pub struct Load {
 }
 
 impl Load {
-    /// Whether the load differs from `announced` by more than a quarter of the announced capacity
-    /// or, if there is none, of the announced requests.
+    /// Whether the load differs from `announced` by more than a quarter of the announced capacity.
+    /// Without a capacity, the threshold is a quarter of the announced requests in flight.
     pub(super) fn is_far_from(&self, announced: &Self) -> bool {
         let far = |a: u32, b: u32, whole: u32| u64::from(a.abs_diff(b)) * 4 > u64::from(whole);
         let whole = if announced.capacity > 0 { announced.capacity } else { announced.in_flight };

@@ -47,7 +47,8 @@ impl LocalInstances {
     /// Whether any load differs from the announced one by more than a quarter.
     fn has_load_drifted(&self) -> bool {
         let announced = self.announced.iter().flat_map(|(announced, _)| &announced.instances);
-        // Both are in order of service and id, and hold the same instances.
+        // The local and the announced list contain the same instances, both sorted by service and
+        // id.
         self.instances()
             .zip(announced)
             .any(|(own, announced)| own.load.is_far_from(&announced.load))

@@ -1,4 +1,5 @@
-//! Sync messages, by which a node learns earlier announcements from a neighbour.
+//! Sync messages, by which a node fetches from a neighbour the announcements published before it
+//! connected.
 
 use minicbor::{Decode, Encode, bytes::ByteVec};
 

@@ -25,7 +25,8 @@ pub(super) struct Table {
     /// Nodes in the order in which their announcements were learnt.
     learnt: BTreeMap<u64, PublicKey>,
     next_number: u64,
-    /// For nodes not in `nodes`: the version an announcement must exceed, and when it was set.
+    /// For each removed node, the version that a new announcement must exceed, and the time that
+    /// this tombstone was written.
     tombstones: BTreeMap<PublicKey, (Version, Time)>,
     /// Services that changed since the last `take_changed`.
     changed: BTreeSet<String>,
@@ -92,7 +93,8 @@ impl Table {
         left_out
     }
 
-    /// Removes a node. Only a version newer than both `floor` and its last one can restore it.
+    /// Removes a node and leaves a tombstone. The node is added again only by an announcement whose
+    /// version exceeds both `floor` and the node's last known version.
     pub(super) fn remove(&mut self, now: Time, peer: &PublicKey, floor: Version, max_gone: usize) {
         let removed = self.take(peer);
         let version = removed.as_ref().map_or((0, 0), |node| node.announcement.version());
@@ -163,8 +165,8 @@ impl Table {
         self.services.keys().map(String::as_str)
     }
 
-    /// Returns the number, announcement and expiry of each entry learnt before the number `below`,
-    /// newest first.
+    /// Returns the entries whose insertion number is less than `below`, newest first, as (insertion
+    /// number, announcement, expiry).
     pub(super) fn learnt_before(
         &self,
         below: u64,

@@ -54,7 +54,8 @@ struct Fixture {
 impl Fixture {
     fn new(config: Config) -> Self {
         let directory = Directory::new(config, mesh(), key(ME), INCARNATION, 7);
-        // Start near the clock's origin, where earlier times can't be represented.
+        // Start near the clock's origin, to exercise the case where earlier times can't be
+        // represented.
         Self { directory, now: Time::from_millis(10), outputs: Vec::new() }
     }
 
@@ -267,7 +268,7 @@ fn a_member_that_left_serves_nothing_until_it_says_something_new() {
 fn after_a_farewell_nothing_of_that_incarnation_counts() {
     let mut f = Fixture::new(Config::default());
     f.announces(2, 5, &[instance("store", 1)]);
-    // The other node is only known from the roster so far.
+    // Node 3 is known as a member, but hasn't announced any service yet.
     f.handle(Event::Member { peer: peer(3), life: 1 });
     for n in [2, 3] {
         f.handle(Event::MemberLeft { peer: peer(n), farewell: true });

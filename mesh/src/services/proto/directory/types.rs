@@ -11,8 +11,8 @@ use crate::common::proto::budget::Fault;
 /// Timing and limits of a directory.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Maximum interval between a serving node's announcements; jitter subtracts up to 20%. Shorter
-    /// costs all nodes more, but recovers from loss sooner.
+    /// Maximum interval between a serving node's announcements; jitter subtracts up to 20%. A
+    /// shorter interval puts more load on all nodes, but recovers from a lost announcement sooner.
     pub refresh: Duration,
     /// The lifetime of an announcement. At least twice `refresh`, or a single loss would make live
     /// instances vanish.
@@ -139,14 +139,14 @@ pub enum Event {
         /// The peer.
         peer: PublicKey,
     },
-    /// The roster received a node's first card, or a new one.
+    /// The membership protocol learned of a node, or received an updated description of it.
     Member {
         /// The peer.
         peer: PublicKey,
         /// The card's incarnation.
         life: u64,
     },
-    /// The roster reports that a node is gone.
+    /// The membership protocol reports that a node has left or failed.
     MemberLeft {
         /// The peer.
         peer: PublicKey,
@@ -211,7 +211,7 @@ pub enum Output {
         /// The service.
         service: String,
     },
-    /// Penalize a peer that sent an announcement it can't have verified.
+    /// Penalize a peer that sent a malformed or forged announcement.
     Fault {
         /// The peer.
         peer: PublicKey,
@@ -224,7 +224,7 @@ pub enum Output {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The announcement would violate a limit with this instance.
+    /// Adding this instance would make the announcement exceed a limit.
     #[error("failed to announce the service instance")]
     Limit(#[from] AnnouncementError),
     /// The node has stopped serving.

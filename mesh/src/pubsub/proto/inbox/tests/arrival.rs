@@ -98,7 +98,8 @@ fn our_own_envelopes_come_back_unread() {
     let mut fixture = Fixture::new(Config::default());
     fixture.handle(Input::Published { topic: topic(), envelope: envelope(ME, 1) });
     fixture.gossip(ALICE, &envelope(ME, 1));
-    // Envelopes in our name that this incarnation didn't publish are ignored too.
+    // Envelopes with this node as their author are ignored too, if this incarnation didn't publish
+    // them.
     fixture.gossip(ALICE, &envelope(ME, 2));
     let header = Header { incarnation: INCARNATION + 1, number: 1, first: 1, time: WALL };
     fixture.gossip(ALICE, &seal(ME, header, &[0]));
@@ -186,7 +187,7 @@ fn what_is_sealed_too_long_ago_or_ahead_is_stale() {
     let mut fixture = Fixture::new(Config::default());
     fixture.gossip(ALICE, &sealed_at(1, WALL - age - 1));
     fixture.gossip(ALICE, &sealed_at(1, WALL + age + 1));
-    // The first is verified, in order to report the author's clock.
+    // Only the first envelope is verified, in order to report the author's clock skew.
     assert_eq!((fixture.verified(), fixture.verdicts()), (1, vec![Verdict::Ignore; 2]));
     assert_eq!((fixture.faults(), fixture.inbox.stats().stale), (vec![], 2));
     fixture.gossip(ALICE, &sealed_at(1, WALL - age));

@@ -33,7 +33,7 @@ fn nothing_of_a_forgotten_stream_is_delivered_or_asked_for_twice() {
     assert_eq!(fixture.delivered(), []);
     fixture.tips(ALICE, vec![tip(AUTHOR, INCARNATION, 6)]);
     assert_eq!(fixture.wants(), [(peer(ALICE), vec![4, 5])]);
-    // Seen again out of order, the stream resumes at its old position.
+    // The evicted stream resumes at its old position, even if its envelopes arrive out of order.
     fixture.gossip(ALICE, &envelope(AUTHOR, 5));
     fixture.gossip(ALICE, &envelope(AUTHOR, 4));
     assert_eq!(fixture.delivered(), [(4, 0), (5, 0)]);
@@ -86,7 +86,8 @@ fn an_author_that_signs_one_number_twice_confuses_no_count() {
     let config = Config { max_streams: 1, max_recent: 10_000, ..Config::default() };
     let mut fixture = Fixture::new(config);
     fixture.gossip(ALICE, &sized(AUTHOR, 1, 10));
-    // Enough other streams evict its position, so the second version counts as new.
+    // Add enough other streams to evict the author's position, so that a different envelope with
+    // the same number counts as new.
     for author in 10..20 {
         fixture.gossip(ALICE, &envelope(author, 1));
     }

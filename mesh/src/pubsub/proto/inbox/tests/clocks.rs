@@ -10,7 +10,8 @@ fn what_an_author_brings_itself_is_no_replay_whatever_its_clock_says() {
         let mut fixture = Fixture::with_neighbours(Config::default());
         fixture.gossip(AUTHOR, &sealed_at(3, time));
         assert_eq!(fixture.clocks(), [(peer(AUTHOR), ahead)]);
-        // From then on its numbers count, and other peers may relay them, including lost ones.
+        // From then on, the author's envelopes are accepted by sequence number, even if other peers
+        // relay or repair them.
         fixture.gossip(ALICE, &sealed_at(4, time));
         fixture.have(ALICE, &[sealed_at(1, time + 1), sealed_at(2, time + 2)]);
         assert_eq!(fixture.delivered(), [(1, 0), (2, 0), (3, 0), (4, 0)]);
@@ -49,7 +50,8 @@ fn nobody_puts_a_wrong_clock_in_anothers_mouth() {
     let mut fixture = Fixture::with_neighbours(Config::default());
     fixture.gossip(ALICE, &forged(&sealed_at(1, WALL - HOUR)));
     assert_eq!((fixture.clocks(), fixture.faults()), (vec![], vec![(peer(ALICE), Fault::Forged)]));
-    // An old message over the link is no evidence either, since it was requested.
+    // An old envelope in a repair response is no evidence of clock skew either, since it was
+    // requested.
     fixture.have(ALICE, &[sealed_at(1, WALL - HOUR)]);
     assert_eq!((fixture.clocks(), fixture.verified()), (vec![], 1));
 }

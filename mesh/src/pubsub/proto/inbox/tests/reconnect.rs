@@ -75,7 +75,8 @@ impl Reconnect {
 #[test]
 fn all_that_is_held_arrives_however_long_the_reader_was_away() {
     let mut back = Reconnect::after(30, usize::MAX);
-    // The author has stopped writing, so only its tips to a new neighbour can trigger repair.
+    // The author has stopped publishing, so only the positions that it sends to a new neighbour can
+    // trigger repair.
     back.connect(Duration::from_secs(4));
     let expected: Vec<(u64, u64)> = (1..=back.written).map(|number| (number, 0)).collect();
     assert_eq!(back.reader.delivered(), expected[1..]);
@@ -109,7 +110,8 @@ fn a_full_question_for_what_is_gone_is_answered_with_the_first_that_is_left() {
         Frame::Have(Have { topic: topic(), envelopes: vec![envelope.bytes().to_vec()] })
     };
     assert_eq!(fixture.served(), [(peer(BOB), frame(envelope(AUTHOR, 91)))]);
-    // A peer that requests fewer already has the rest.
+    // A request below the maximum size implies that the peer has the later envelopes, so nothing is
+    // sent.
     fixture.handle(Input::Want { from: peer(BOB), want: want(1..=63) });
     assert_eq!(fixture.served(), []);
 }
@@ -120,7 +122,8 @@ fn a_replay_of_a_stream_that_is_not_known_stays_stale() {
     fixture.gossip(ALICE, &sealed_at(1, WALL - 11 * MINUTE));
     fixture.have(ALICE, &[sealed_at(2, WALL - 11 * MINUTE)]);
     assert_eq!((fixture.delivered(), fixture.inbox.stats().stale), (vec![], 2));
-    // Once the author's stream is known, the number alone decides whether an envelope is new.
+    // Once the author's stream is known, the sequence number alone decides whether an envelope is
+    // new.
     fixture.gossip(ALICE, &sealed_at(3, WALL));
     fixture.gossip(ALICE, &sealed_at(4, WALL - 11 * MINUTE));
     fixture.have(ALICE, &[sealed_at(1, WALL), sealed_at(2, WALL)]);

@@ -1,10 +1,10 @@
-//! Rules 3 and 4: gaps and tips.
+//! Rules 3 and 4: gap repair and the exchange of stream positions.
 
 use super::*;
 
 // Rule 3: gaps.
 
-/// Returns a fixture in which number 2 of 3 has just gone missing.
+/// Returns a fixture that has just received envelopes 1 and 3, but not 2.
 fn with_gap() -> Fixture {
     let mut fixture = Fixture::with_neighbours(Config::default());
     fixture.gossip(ALICE, &envelope(AUTHOR, 1));
@@ -114,7 +114,8 @@ fn the_missing_beginning_of_a_young_stream_is_not_reported() {
     fixture.gossip(ALICE, &envelope(AUTHOR, 5));
     fixture.gossip(ALICE, &envelope(AUTHOR, 2));
     fixture.pass_ms(10_000);
-    // 1, 3 and 4 may never have been meant for us; losses after 5 are reported.
+    // Envelopes 1, 3 and 4 may predate our subscription, so only losses after envelope 5 are
+    // reported.
     assert_eq!(fixture.delivered(), [(2, 0), (5, 0)]);
     fixture.gossip(ALICE, &envelope(AUTHOR, 8));
     fixture.pass_ms(5000);
@@ -143,7 +144,8 @@ fn a_repair_from_before_the_subscription_moves_the_stream_undelivered() {
 #[test]
 fn a_repair_by_an_author_whose_clock_is_behind_is_delivered() {
     let mut fixture = Fixture::with_neighbours(Config::default());
-    // All after the subscription, by a clock a minute behind ours.
+    // All envelopes are published after we subscribed, but the author's clock is a minute behind
+    // ours.
     fixture.gossip(ALICE, &sealed_at(40, WALL - 60_000));
     fixture.gossip(ALICE, &sealed_at(42, WALL - 60_000));
     fixture.have(ALICE, &[sealed_at(41, WALL - 60_000)]);

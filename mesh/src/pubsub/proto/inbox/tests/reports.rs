@@ -32,7 +32,8 @@ fn reports_keep_their_distance_and_the_last_state_is_reported_in_the_end() {
     let sent_tips = fixture.sent_tips();
     let nexts: Vec<u64> = sent_tips.iter().map(|(_, tips)| tips[0].next).collect();
     assert!(sent_tips.iter().all(|(to, tips)| *to == peer(AUTHOR) && tips.len() == 1));
-    // The first after three, at 8 ms; the next 20 ms later, though six were settled before that.
+    // The first report is sent after three envelopes, at 8 ms. The second is due after six, but has
+    // to wait until 20 ms after the first.
     assert_eq!(nexts, [4, 8, 12]);
 }
 

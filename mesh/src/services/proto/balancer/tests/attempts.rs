@@ -82,7 +82,7 @@ fn retries_avoid_the_broken() {
     for _ in 0..20 {
         let out = fixture.any();
         fixture.now = fixture.now + ms(2000);
-        // The broken instance is due for a probe, but a retry isn't used for that.
+        // The failed instance is due for a probe, but retries aren't used as probes.
         fixture.end(out, Ended::NotStarted);
         let retry = next(&mut fixture).expect("a retry");
         if out.instance != instance(1) {
@@ -110,7 +110,7 @@ fn retries_wait_a_random_part_of_a_doubling_time() {
     for _ in 0..12 {
         let call = fixture.plain();
         fail_all(&mut fixture, call, Ended::NotStarted);
-        // An instance that returns gets a new breaker.
+        // An instance that is removed and listed again gets a new circuit breaker.
         fixture.list([]);
         fixture.list((1..=20).map(listed));
     }
@@ -295,7 +295,7 @@ fn a_call_ends_at_its_deadline_and_its_attempts_with_it() {
     assert_eq!(fixture.now, Time::from_millis(11_000));
     assert_eq!(fixture.cancelled, [out.attempt]);
     assert_eq!(fixture.outcomes(), [Outcome::DeadlineExceeded]);
-    // A late timer doesn't make a late reply or cancellation count as timely.
+    // A reply or cancellation after the deadline is too late, even if the timer hasn't fired yet.
     let late = fixture.any();
     fixture.now = fixture.now + ms(10_000);
     fixture.end(late, Ended::Ok);
@@ -334,7 +334,7 @@ fn a_cancelled_call_ends_and_blames_nobody() {
         assert_eq!(fixture.outcomes(), []);
     }
     assert_eq!(fixture.view(1).breaker, BreakerState::Closed);
-    // The same holds while the call waits for a retry.
+    // A call can also be cancelled while it waits for a retry.
     let out = fixture.any();
     fixture.end(out, Ended::NotStarted);
     fixture.handle(Input::Cancel(out.call));

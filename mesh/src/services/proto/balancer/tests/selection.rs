@@ -57,7 +57,7 @@ fn one_that_was_slow_is_tried_again_but_seldom() {
     let mut fixture = Fixture::new(Config::default(), 2);
     let slow = |id: InstanceId| if id.number == 1 { ms(100) } else { ms(10) };
     fixture.traffic(20, slow);
-    // The share is one in 115, however rare calls are.
+    // The slow instance gets one call in 115, however rare calls are.
     let mut got = 0;
     for _ in 0..1150 {
         fixture.now = fixture.now + Duration::from_secs(60);
@@ -245,7 +245,7 @@ fn a_key_has_one_owner_and_moves_only_when_it_must() {
     for (before, after) in before.iter().zip(&gone) {
         assert_eq!(before != after, *before == instance(3));
     }
-    // The ranks are the same if the third instance is broken or draining.
+    // Keys get the same owners whether the third instance is removed, failing or draining.
     fixture.list((1..=10).map(|n| Listed { draining: n == 3, ..listed(n) }));
     let drained: Vec<InstanceId> = (0..200).map(|key| owner(&mut fixture, key)).collect();
     assert_eq!(drained, gone);
@@ -257,7 +257,7 @@ fn a_key_has_one_owner_and_moves_only_when_it_must() {
 
 #[test]
 fn ranks_are_the_same_on_every_node() {
-    // A golden value: releases with different weights would send a key to two owners.
+    // A golden value. If releases computed different weights, they would disagree on a key's owner.
     let weight = instance(1).weight(&OwnerKey::new(b"key")).to_string();
     assert_eq!(weight, "951142412532bfa0a77d08238261382d853bf71211549b8e1a09c82cd84e72b8");
 }
@@ -299,7 +299,8 @@ fn a_call_to_one_node_is_tried_there_once() {
         let attempt = out.attempt;
         assert_eq!(fixture.outcomes(), [Outcome::Attempted { attempt, ended }], "no retry");
     }
-    // No other instance is used instead.
+    // If the node's instance is draining or missing, the call doesn't fall back to another
+    // instance.
     fixture.list((1..=4).map(|n| Listed { draining: n == 3, ..listed(n) }));
     for n in [3, 9] {
         let call = to(&mut fixture, n);

@@ -86,7 +86,7 @@ fn of_sixteen_free_handlers_one_is_left_to_others() {
             fixture.wait();
         }
         runs = fixture.sent.pop().expect("the next one");
-        // There is only one handler.
+        // The instance has only one handler, so it refuses the next queued call.
         fixture.wait();
         let refused = fixture.sent.pop().expect("the one behind it");
         fixture.end(refused, busy(400));

@@ -157,7 +157,7 @@ fn an_announcement_has_at_most_four_kibibytes() {
     assert_eq!(decoded, Err(AnnouncementError::TooLarge));
 }
 
-/// Accepted instances can still be signed after their numbers have grown.
+/// Instances that were accepted still fit in an announcement when their load figures grow.
 #[test]
 fn an_offer_that_fits_goes_on_fitting() {
     let quiet = |id| Instance { load: Load::default(), ..instance("store", id) };
@@ -191,7 +191,7 @@ proptest! {
     #[test]
     fn hostile_bytes_are_harmless(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = Announcement::decode(bytes.clone().into());
-        // Again with a valid outer layout.
+        // Decode the same bytes again, as the body of a well-formed announcement.
         let _ = Announcement::decode(wrap(&bytes));
     }
 
