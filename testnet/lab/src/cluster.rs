@@ -34,11 +34,11 @@ pub struct Node {
     pub name: String,
     /// The node's data folder, which persists across restarts.
     pub data: PathBuf,
-    /// The log file, shared by all incarnations.
+    /// The log file, which is kept across restarts.
     pub log: PathBuf,
     /// The node's peer id.
     pub peer: String,
-    /// The listen addresses of the current incarnation, each including the peer id.
+    /// The listen addresses of the running process, each including the peer id.
     pub addresses: Vec<String>,
     settings: Vec<(String, String)>,
     api: Option<Api>,
@@ -50,7 +50,7 @@ impl Node {
         let name = format!("node{index}");
         let data = folder.join(&name);
         let log = folder.join(format!("{name}.log"));
-        fs::create_dir_all(&data).with_context(|| format!("can't make {}", data.display()))?;
+        fs::create_dir_all(&data).with_context(|| format!("can't create {}", data.display()))?;
         let (peer, addresses, settings) = (String::new(), Vec::new(), Vec::new());
         Ok(Self { name, data, log, peer, addresses, settings, api: None, child: None })
     }
@@ -115,8 +115,9 @@ impl Drop for Cluster {
 impl Cluster {
     /// Creates folders for `count` nodes: in `data`, where they persist, or in a temporary folder.
     ///
-    /// `aether` is the node executable and `leash` the lab's own (see [`leash`](mod@leash)). `mesh`
-    /// is the mesh name, which must be unique.
+    /// `aether` is the node executable. `leash` is the lab executable, which wraps each node so
+    /// that it dies with the lab (see [`leash`](mod@leash)). `mesh` is the mesh name, which must be
+    /// unique.
     pub fn new(
         count: usize,
         mesh: &str,
@@ -133,7 +134,7 @@ impl Cluster {
             Some(_) => None,
             None => Some(tempfile::Builder::new().prefix("aether-lab-").tempdir()?),
         };
-        let folder = data.or(temporary.as_ref().map(TempDir::path)).context("there is a folder")?;
+        let folder = data.or(temporary.as_ref().map(TempDir::path)).context("no data folder")?;
         let folder = std::path::absolute(folder)?;
         let nodes = (0..count).map(|index| Node::new(&folder, index)).collect::<Result<_>>()?;
         let (http, mesh) = (Api::client()?, mesh.to_owned());
@@ -221,7 +222,7 @@ impl Cluster {
     /// Sends a signal with the `kill` tool, since the standard library only offers SIGKILL.
     fn signal(&self, index: usize, name: &str) -> Result<()> {
         let node = &self.nodes[index];
-        let pid = node.pid().with_context(|| format!("{} doesn't run", node.name))?;
+        let pid = node.pid().with_context(|| format!("{} isn't running", node.name))?;
         let status = Command::new("kill").args(["-s", name, &pid.to_string()]).status()?;
         anyhow::ensure!(status.success(), "failed to signal {}", node.name);
         Ok(())
@@ -281,7 +282,7 @@ impl Cluster {
         let file = node.data.join("api.json");
         let url = loop {
             node.check()?;
-            // A file left by an earlier incarnation has a different pid.
+            // A file left over from before a restart has a different pid.
             let found = fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
             match found {
                 Some(ApiFile { api, pid }) if Some(pid) == node.pid() => break api,
@@ -289,7 +290,7 @@ impl Cluster {
             }
         };
         let api = Api::new(self.http.clone(), url);
-        let status = api.status().await.with_context(|| format!("{} says nothing", node.name))?;
+        let status = api.status().await.with_context(|| format!("no status from {}", node.name))?;
         (node.peer, node.addresses) = (status.peer, status.addresses);
         node.api = Some(api);
         Ok(())

@@ -30,7 +30,7 @@ pub struct LedgerAccount {
 }
 
 impl Api {
-    /// Founds a ledger with this many validators and these accounts, and returns its ticket.
+    /// Creates a ledger with this many validators and these accounts, and returns its ticket.
     pub async fn create_ledger(
         &self,
         name: &str,
@@ -53,7 +53,7 @@ impl Api {
             StatusCode::OK => Ok(Submitted::Final),
             StatusCode::ACCEPTED => Ok(Submitted::Waiting),
             StatusCode::UNPROCESSABLE_ENTITY => Ok(Submitted::Refused(response.text().await?)),
-            status => bail!("{} answers {status}", self.url),
+            status => bail!("{} returned {status}", self.url),
         }
     }
 

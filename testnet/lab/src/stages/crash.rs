@@ -15,7 +15,7 @@ const DOWNTIME: Duration = Duration::from_secs(1);
 pub(super) struct Writer {
     /// The index of the node to write through.
     pub(super) node: usize,
-    /// The client for the node's current incarnation.
+    /// The API client for the node's current process.
     pub(super) api: Api,
     restarted: Option<watch::Receiver<Option<Api>>>,
 }
@@ -27,8 +27,8 @@ impl Writer {
         let Some(mut back) = self.restarted.take() else {
             return Err(error.context(format!("node{} did not accept {what}", self.node)));
         };
-        let found = back.wait_for(Option::is_some).await.context("the node stays away")?;
-        self.api = found.clone().context("the node is back")?;
+        let found = back.wait_for(Option::is_some).await.context("the node was not restarted")?;
+        self.api = found.clone().context("no API client after the restart")?;
         Ok(())
     }
 }

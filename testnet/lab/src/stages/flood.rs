@@ -3,11 +3,11 @@
 //! nodes are served, some through that node, and afterwards a new node joins through it.
 //!
 //! The limit is not a hard cap. Above `network.max_memory` a node neither dials nor accepts
-//! connections, and it sizes QUIC's windows to fit the number of connections. Accepted connections
-//! are constrained only by per-connection bounds and by each protocol's global bounds, which are
-//! independent of the limit; and not all freed memory is returned to the OS. So the limit is no
-//! guarantee against every attack of any duration: this stage shows the cost of a few seconds of
-//! each. `AETHER_FLOOD_SECONDS` lengthens each attack.
+//! connections, and it sizes QUIC's windows to fit the number of connections. Existing connections
+//! are constrained only by per-connection and per-protocol bounds, which don't depend on the limit.
+//! Also, not all freed memory is returned to the OS. So this stage only shows the memory cost of a
+//! few seconds of each attack, not of attacks of any duration. `AETHER_FLOOD_SECONDS` lengthens
+//! each attack.
 
 use std::{
     cell::{Cell, RefCell},
@@ -128,7 +128,7 @@ async fn restart(lab: &mut Lab, settings: &[(&str, String)]) -> Result<()> {
 async fn prepare(lab: &mut Lab, workers: &mut Workers) -> Result<[Victim; 2]> {
     let node = &lab.cluster.nodes()[VICTIM];
     let api = node.api()?.clone();
-    let (addresses, node_pid) = (node.addresses.clone(), node.pid().context("it runs")?);
+    let (addresses, node_pid) = (node.addresses.clone(), node.pid().context("not running")?);
     let file = lab.cluster.folder().join("flood.bin");
     std::fs::write(&file, vec![7; BLOB])?;
     let blob = (api.add_blob(&file).await?.parse()?, BLOB as u64);
@@ -140,12 +140,12 @@ async fn prepare(lab: &mut Lab, workers: &mut Workers) -> Result<[Victim; 2]> {
     workers.start(&lab.cluster, WORKERS[1], 0)?;
     serve::wait_for_instances(lab, 2).await?;
     let both = api.servers(serve::SERVICE).await?;
-    let second = both.iter().find(|peer| !first.contains(peer)).context("there are two")?;
+    let second = both.iter().find(|peer| !first.contains(peer)).context("no second worker")?;
     let worker = addresses_of(&api, second, lab.timeout()).await?;
-    let worker_pid = workers.pid(WORKERS[1]).context("it runs")?;
+    let worker_pid = workers.pid(WORKERS[1]).context("not running")?;
 
     let id = api.status().await?.mesh.id;
-    let mesh = id.get(..16).context("a mesh's id is longer")?.to_owned();
+    let mesh = id.get(..16).context("the mesh id is too short")?.to_owned();
     let victim = |addresses: Vec<String>, pid| {
         let addresses: Result<Vec<Multiaddr>, _> = addresses.iter().map(|a| a.parse()).collect();
         let target = Target { addresses: addresses?, mesh: mesh.clone(), blob };
@@ -178,7 +178,8 @@ async fn run_attack(
     let is_forgotten = memory::forget_peak(victim.pid);
     let flood = Flood::start(attack, victim.target.clone())?;
     let (most, seen) = honest_load(lab, victim.pid, attack_time()?, honest).await?;
-    // If the kernel's peak can't be reset, it includes earlier attacks: use the sampled one.
+    // If the kernel's peak RSS can't be reset, it includes earlier attacks, so use the sampled
+    // peak.
     let peak = if is_forgotten { memory::peak(victim.pid)? } else { seen };
     let tally = flood.tally();
     let (connections, streams) = (&tally.connections, &tally.streams);

@@ -33,14 +33,14 @@ const LEDGER: &str = "coins";
 /// The number of nodes required: the validators and one follower.
 const NODES: usize = 5;
 const VALIDATORS: usize = 4;
-/// The validator to kill. Node 0 is spared, being the seed for the others.
+/// The validator to kill. Node 0 is excluded, because it is the seed node.
 const KILLED: usize = 1;
 
 const ACCOUNTS: usize = 100;
 /// The total number of payments, unless [`PAYMENTS_VARIABLE`] overrides it.
 const PAYMENTS: usize = 1000;
 const PAYMENTS_VARIABLE: &str = "AETHER_PAYMENTS";
-/// The transaction fee, and an account's initial coins per payment that it makes.
+/// The transaction fee, and an account's initial balance for each payment that it will make.
 const FEE: u64 = 1;
 const COINS: u64 = 4;
 
@@ -105,7 +105,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let all = try_join_all((0..ACCOUNTS).map(|account| pay(&load, account)));
     let both = async { futures::try_join!(all, crash_validator(lab, &load)) };
     let Some(done) = unless_stalled(timeout, || load.paid.get(), both).await else {
-        bail!("no payment has become final for {timeout:?}, after {}", load.paid.get());
+        bail!("no payment finalized for {timeout:?}; {} are final", load.paid.get());
     };
     done?;
     let rate = float(each * ACCOUNTS) / started.elapsed().as_secs_f64().max(0.001);
@@ -118,7 +118,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     prove(lab).await
 }
 
-/// Founds the ledger and returns the total coin supply.
+/// Creates the ledger and returns the total coin supply.
 async fn found(lab: &Lab, each: usize) -> Result<u64> {
     let has = COINS * u64::try_from(each)?;
     let accounts: BTreeMap<String, u64> =
@@ -200,7 +200,7 @@ async fn submit_invalid(load: &Workload, account: usize) -> Result<usize> {
         forged,
         payment(&other, account, next, 1)?,
     ];
-    let api = load.nodes.borrow()[account % NODES].clone().context("all nodes run")?;
+    let api = load.nodes.borrow()[account % NODES].clone().context("a node is down")?;
     let mut accepted = 0;
     for transaction in tries {
         let submitted = api.submit(LEDGER, transaction.encode()).await?;
@@ -218,14 +218,14 @@ async fn check_balances(lab: &mut Lab, load: &Workload, total: u64) -> Result<()
     }
     let (mut wrong, mut sum) = (0, 0);
     for (account, coins) in expected.into_iter().enumerate() {
-        let api = load.nodes.borrow()[account % NODES].clone().context("all nodes run")?;
+        let api = load.nodes.borrow()[account % NODES].clone().context("a node is down")?;
         let has = api.ledger_account(LEDGER, &address(account).to_string()).await?;
         wrong += usize::from((has.coins, has.nonce) != (coins, each));
         sum += has.coins;
     }
     let (api, mut fees) = (lab.cluster.nodes()[0].api()?, 0);
     for node in &lab.cluster.nodes()[..VALIDATORS] {
-        let key = public_key(&node.peer.parse()?).context("a node's id holds its key")?;
+        let key = public_key(&node.peer.parse()?).context("no key in the peer id")?;
         let proposer = Signers::one(key).address().to_string();
         fees += api.ledger_account(LEDGER, &proposer).await?.coins;
     }

@@ -22,7 +22,7 @@ fn rank(folder: &str) -> Option<usize> {
     match folder.split_once('/') {
         // The node program bundles the other applications.
         Some(("apps", "node")) => Some(LAYERS.len() + 1),
-        // The applications share these, which know nothing of the mesh.
+        // These crates are shared by the applications and don't depend on the mesh.
         Some(("apps", "listener" | "tables")) => Some(0),
         Some(("apps", _)) => Some(LAYERS.len()),
         Some(("testnet", _)) => Some(LAYERS.len() + 2),

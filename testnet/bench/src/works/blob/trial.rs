@@ -64,7 +64,8 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// Returns the name used in rows, which for `testnet/peers` is the program's name.
+    /// Returns the name used in the report. For a `testnet/peers` program, this is the program's
+    /// name.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Aether => "aether",
@@ -109,7 +110,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
         Subject::Stream => {
             stream(&nodes, &source, &folder.path().join("copy"), trial, warm).await?
         }
-        Subject::IrohBlobs | Subject::Tcp => anyhow::bail!("it runs in a program of its own"),
+        Subject::IrohBlobs | Subject::Tcp => anyhow::bail!("this subject needs a separate program"),
     };
     for node in nodes {
         node.shutdown().await;
@@ -124,8 +125,8 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     })
 }
 
-/// Writes and removes a file of `bytes` bytes, so that the OS need not request memory for the
-/// measured files from a hypervisor. On some machines that costs more than the whole transfer.
+/// Writes and removes a file of `bytes` bytes, to pre-fault memory for the page cache. In some VMs,
+/// getting that memory from the hypervisor takes longer than the whole transfer.
 fn warm(folder: &Path, bytes: u64) -> io::Result<()> {
     let path = folder.join("warm");
     let copied = io::copy(&mut io::repeat(0).take(bytes), &mut File::create_new(&path)?);
@@ -178,7 +179,7 @@ async fn blob(
     for provider in &nodes[1..] {
         id = Some(provider.blobs().add_path(source, |_| {}).await?.id());
     }
-    let id = id.context("there is a provider")?;
+    let id = id.context("no provider")?;
     let served = || nodes[1..].iter().map(served).sum::<u64>();
     warm()?;
     let (started, cpu, before) = (now(), cpu_time(), served());
@@ -262,7 +263,7 @@ async fn provide(mut incoming: Incoming, source: PathBuf) -> anyhow::Result<()> 
         while left > 0 {
             let length = usize::try_from(left).map_or(BLOCK, |left| left.min(BLOCK));
             let read = file.read(&mut block[..length]).await?;
-            anyhow::ensure!(read > 0, "the file is shorter than asked");
+            anyhow::ensure!(read > 0, "the range exceeds the file size");
             stream.write_all(&block[..read]).await?;
             left -= read as u64;
         }

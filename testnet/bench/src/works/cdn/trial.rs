@@ -137,7 +137,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     // Wait until the cache listens; the warm-up below then caches the first response.
     while TcpStream::connect(at).await.is_err() {
         tries += 1;
-        ensure!(tries < 100, "{} doesn't listen", trial.subject.name());
+        ensure!(tries < 100, "{} is not listening", trial.subject.name());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let script = folder.path().join("pages.lua");
@@ -237,8 +237,9 @@ fn start(
             return Ok(None);
         }
         Subject::Nginx => {
-            // nginx enforces `max_size` only every ten seconds, but its number of keys at once. A
-            // zone of 2 MiB has 16,000, which in pages of 16 KiB is the others' 256 MiB.
+            // nginx enforces `max_size` only every ten seconds, but enforces the key limit
+            // immediately. A 2 MiB zone holds 16,000 keys. With 16 KiB pages, that matches the 256
+            // MiB of the other caches.
             let (config, here) = (folder.join("nginx.conf"), folder.display());
             let text = format!(
                 "daemon off; worker_processes 1; user root; pid {here}/pid; error_log {here}/log;

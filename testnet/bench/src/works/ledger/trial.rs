@@ -45,7 +45,7 @@ pub struct Trial {
 pub struct Sample {
     /// Finalized payments per second.
     pub rate: f64,
-    /// Payments per second of a loop that does only the unavoidable work.
+    /// Payments per second of a loop that only verifies, applies and stores them.
     pub unavoidable: f64,
     /// Payments per second of signature verification alone.
     pub signatures: f64,
@@ -313,7 +313,7 @@ fn validate(
                 touched.insert(address, account);
             };
             change(payment.sender(), |it| Account { nonce: it.nonce + 1, coins: it.coins - 1 });
-            ensure!(to.len() == 1, "each pays one");
+            ensure!(to.len() == 1, "expected exactly one recipient");
             change(to[0].0, |it| Account { coins: it.coins + 1, ..it });
         }
         let mut batch = Batch::new();

@@ -14,7 +14,7 @@ use super::{SIZE, trial::Payloads};
 
 const CONNECTIONS: usize = 256;
 
-/// Sends a command, and returns its answer's line.
+/// Sends a command and returns the response line.
 async fn call(
     stream: &mut BufReader<TcpStream>,
     command: &[u8],
@@ -23,7 +23,7 @@ async fn call(
     let mut line = String::new();
     stream.write_all(command).await?;
     stream.read_line(&mut line).await?;
-    ensure!(line.starts_with(is), "{line:?} is not {is}");
+    ensure!(line.starts_with(is), "expected {is}, got {line:?}");
     Ok(line)
 }
 
