@@ -1,16 +1,16 @@
 //! The public HTTP server in front of a cache.
 //!
 //! - `connection.rs`: a connection, from its first byte until it is closed.
-//! - `fairness.rs`: makes high-throughput connections yield to others.
+//! - `write_timeout.rs`: disconnects clients that have stopped reading.
 //! - `proxy_protocol.rs`: the client's address, from a load balancer.
 //! - `tunnel.rs`: WebSockets and other upgrades.
 //! - `access_log.rs`: the access log entry for each request.
 
 mod access_log;
 mod connection;
-mod fairness;
 mod proxy_protocol;
 mod tunnel;
+mod write_timeout;
 
 use std::{collections::BTreeMap, future::pending, io, num::NonZeroU32, sync::Arc, time::Duration};
 

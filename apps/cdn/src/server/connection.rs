@@ -27,9 +27,8 @@ use tokio::{
     task::JoinSet,
     time::sleep,
 };
-use tokio_io_timeout::TimeoutStream;
 
-use super::{Server, fairness::Fair, proxy_protocol};
+use super::{Server, proxy_protocol, write_timeout::WriteTimeout};
 use crate::{
     body::{Body, Failure},
     interim::InterimQueue,
@@ -51,10 +50,6 @@ const MAX_STREAMS: u32 = 128;
 /// origin doesn't read must not block other streams.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
-/// Maximum unsent bytes in the kernel's socket buffer: enough to keep a slow client busy. More
-/// would cost memory per connection, and let some clients starve the others.
-#[cfg(target_os = "linux")]
-const MAX_UNSENT: u32 = 256 << 10;
 
 type Builder = auto::Builder<TokioExecutor>;
 
@@ -176,8 +171,6 @@ async fn shake_hands<O: Origin>(
     mut stream: TcpStream,
     accepted: Accepted,
 ) -> Result<(), Failure> {
-    #[cfg(target_os = "linux")]
-    let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT);
     let mut peer = accepted.peer().ip().to_canonical();
     if server.has_proxy_protocol && server.forwarding.is_proxy(peer) {
         peer = proxy_protocol::read(&mut stream).await?.unwrap_or(peer).to_canonical();
@@ -186,9 +179,7 @@ async fn shake_hands<O: Origin>(
     let slot =
         limiter.map(|limiter| limiter.admit(peer).ok_or("too many connections from this client"));
     let _slot = slot.transpose()?;
-    let mut stream = TimeoutStream::new(Fair::new(stream));
-    stream.set_write_timeout(Some(server.write_timeout));
-    let stream = Box::pin(stream);
+    let stream = WriteTimeout::new(stream, server.write_timeout);
     let tls = server.tls.as_ref().map(|tls| tls.borrow().clone());
     match tls {
         None => Box::pin(serve(server, builder, stream, accepted, peer)).await,
