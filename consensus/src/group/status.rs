@@ -75,8 +75,8 @@ impl Status {
         Ok(())
     }
 
-    /// Whether a member of the proposed validator set appears to be running. A new validator is
-    /// assumed to be, since it has to consent.
+    /// Whether a member of the proposed validator set appears to be running. A new validator
+    /// counts as running, since it has to consent.
     pub(super) fn is_up(&self, key: &PublicKey) -> bool {
         let is_linked = |place| self.place == Some(place) || self.linked.contains(&place);
         self.validators.index(key).is_none_or(is_linked)

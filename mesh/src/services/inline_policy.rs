@@ -21,7 +21,7 @@ const MAX_BACKOFF: u32 = 1 << 20;
 pub(super) struct InlinePolicy {
     /// Calls left to spawn before the next inline poll.
     left: u32,
-    /// Calls to spawn after the next slow inline poll.
+    /// How many calls to spawn after the next slow inline poll.
     next: u32,
 }
 

@@ -83,7 +83,7 @@ impl<S: Subject> World<S> {
     /// If the scenario has no node or more than [`Scenario::MAX_NODES`].
     pub fn new(run: Run, scenario: Scenario, subject: S) -> Self {
         let count = scenario.nodes;
-        assert!((1..=Scenario::MAX_NODES).contains(&count), "a world of {count} nodes");
+        assert!((1..=Scenario::MAX_NODES).contains(&count), "invalid node count {count}");
         let link = |a, b| scenario.links.get(&(a, b)).copied().unwrap_or(scenario.link);
         let mut world = Self {
             subject,

@@ -50,7 +50,7 @@ impl Driver {
         let mark = marker::make(self.store.path()).unwrap_or_else(|error| {
             tracing::warn!(
                 %error,
-                "failed to mark the data folder: new feeds will be started after a restart"
+                "failed to write the data folder's marker file: a restart will begin new feeds"
             );
             None
         });

@@ -130,7 +130,7 @@ impl Network {
         self.is_routable(address) && !discovery::is_relayed(address) && !is_blocked
     }
 
-    /// Handles a report from a peer that connected unsolicited, of the address that it dialed.
+    /// Handles the address at which a peer says it reached this node without being dialed.
     /// AutoNAT only queries peers that this node dialed, so a mesh's first node has no other way to
     /// learn the public address that a cloud provider or a router forwards to it.
     pub(super) fn on_reached_at(&mut self, address: Multiaddr) {

@@ -262,7 +262,7 @@ impl Groups {
         // Founding and joining both validate the genesis, so a genesis with an unknown application
         // must have been stored by another release.
         let Some(application) = self.application(&genesis.application) else {
-            let why = "the group is not a ledger, or was created by a newer release".to_owned();
+            let why = "the group runs an unknown application: upgrade the node".to_owned();
             return State::Failed { kind: &GROUP, why };
         };
         match application.open(&self.0.node, genesis, self.0.options).await {

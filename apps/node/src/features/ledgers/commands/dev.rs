@@ -123,7 +123,7 @@ impl Chain {
         features: &Features,
         file: &ApiFile,
     ) -> anyhow::Result<()> {
-        let groups = &features.get::<LedgersFeature>().expect("the program has ledgers").groups;
+        let groups = &features.get::<LedgersFeature>().expect("ledgers are registered").groups;
         let keys: Vec<(String, SecretKey)> = self.keys().collect();
         let address = |key: &SecretKey| Signers::one(key.public()).address();
         let accounts = keys.iter().map(|(_, key)| (address(key), self.coins)).collect();

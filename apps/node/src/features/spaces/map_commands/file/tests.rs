@@ -66,8 +66,8 @@ fn the_format_is_detected_in_every_encoding() {
 #[test]
 fn what_is_doubtful_is_refused_with_its_line_and_the_way_out() {
     for (text, line, why) in [
-        ("key;value\nada;1.234\n", "line 2", "--decimal comma or point"),
-        ("key,value\nada,\"1,234\"\n", "line 2", "--decimal comma or point"),
+        ("key;value\nada;1.234\n", "line 2", "`--decimal comma` or `--decimal point`"),
+        ("key,value\nada,\"1,234\"\n", "line 2", "`--decimal comma` or `--decimal point`"),
         ("key,value\nada,36,5\n", "line 2", "needs quotes"),
         ("key,value\r\nada,36\r\nsmith\r\n", "line 3", "only 1 of 2 columns"),
         ("key,value\nada,36\n\nsmith,\n", "line 4", "--text"),
