@@ -24,7 +24,7 @@ use aether_mesh::{
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
-use self::request::{Request, transact};
+use self::request::{Request, transact, unknown_if_repeated};
 use super::{
     cli::{Keys, LedgerCommand, SignArgs, StakingArgs, ValidatorArgs},
     types::{LedgerStanding, LedgerTransaction, NewLedger, NewStaking},
@@ -252,8 +252,9 @@ async fn stake(
     let peer = match voter.node {
         Some(peer) => peer,
         None => {
-            let node = Connected::new(common, &args.target.remote)?;
-            node.explain(node.client.status().await)?.peer
+            let unknown = |error| unknown_if_repeated(voter.signed.id.is_some(), error);
+            let node = Connected::new(common, &args.target.remote).map_err(unknown)?;
+            node.explain(node.client.status().await).map_err(unknown)?.peer
         }
     };
     let key = public_key(&peer).with_context(|| format!("invalid node id {peer}"))?;
@@ -306,8 +307,9 @@ async fn submit(
     SignArgs { from, signer, fee, id }: &SignArgs,
     call: &Call,
 ) -> anyhow::Result<()> {
-    let node = Connected::new(common, &args.target.remote)?;
     let once = id.is_some();
+    let node = Connected::new(common, &args.target.remote)
+        .map_err(|error| unknown_if_repeated(once, error))?;
     let id = id.clone().unwrap_or_else(RequestId::random);
     let request = Request { call, id: &id, once, fee: *fee };
     let work = async {

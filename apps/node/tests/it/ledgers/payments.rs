@@ -204,6 +204,26 @@ async fn each_payment_is_made_once_or_reported_as_failed() {
     assert!(lost > 0 && made.len() * 2 > payments, "{lost} answers lost, {} made", made.len());
 }
 
+/// A script that repeats a payment must not conclude from an outage that it was never made.
+#[test]
+fn a_payment_with_an_id_has_an_unknown_outcome_without_a_node() {
+    let home = tempfile::tempdir().unwrap();
+    for name in ["main", "ada"] {
+        key(home.path(), name);
+    }
+    for api in [&[][..], &["--api", "http://127.0.0.1:1"]] {
+        for command in [&["send", "coins", "ada", "1"][..], &["stake", "coins", "1"]] {
+            let status = |id: &[&str]| {
+                let mut program = aether(home.path());
+                program.env("AETHER_PASSWORD", "tea").arg("ledger");
+                output(program.args(command).args(api).args(id)).status.code()
+            };
+            assert_eq!(status(&[]), Some(3), "{command:?} {api:?}");
+            assert_eq!(status(&["--id", "INVOICE-17"]), Some(4), "{command:?} {api:?}");
+        }
+    }
+}
+
 /// Kills and restarts a node.
 async fn restarted([one, two]: [Node; 2], at: usize) -> [Node; 2] {
     let (mut killed, other) = if at == 0 { (one, two) } else { (two, one) };

@@ -8,6 +8,9 @@
 //! | 1, 2, 3 | it did not and never will: refused, invalid input, no node |
 //! | 4, 130 | unknown: the request timed out, or the user interrupted it |
 //!
+//! With an id, an earlier run may have submitted the request, so its outcome is also unknown if the
+//! node is unavailable.
+//!
 //! A transaction that may still take effect is never re-signed with another nonce. The identical
 //! transaction is resubmitted until it is final or another transaction has used its nonce.
 
@@ -38,6 +41,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(25);
 /// Extra time allowed for the response, beyond the group's deadline.
 const GRACE: Duration = Duration::from_secs(2);
 
+/// The advice after an unknown outcome of a request that has an id.
+const RUN_AGAIN: &str = "to retry safely, run the same command again";
+
 /// A call to submit, with its id and fee.
 #[derive(Clone, Copy)]
 pub(super) struct Request<'a> {
@@ -61,6 +67,7 @@ pub(super) async fn transact(
     request: &Request<'_>,
 ) -> anyhow::Result<LedgerTransaction> {
     let group = &args.target.group;
+    let not_submitted = |error| not_submitted(unknown_if_repeated(request.once, error));
     let ledger = node.explain(node.client.ledger(group).await).map_err(not_submitted)?;
     let chain =
         GroupId::from_hash(ledger.id.parse().context("the node returned an invalid ledger id")?);
@@ -101,7 +108,7 @@ impl Request<'_> {
     /// different fee would not be recognized as a duplicate.
     pub(super) fn retry_hint(&self) -> Option<String> {
         match (self.once, self.fee) {
-            (true, _) => Some("to retry safely, run the same command again".to_owned()),
+            (true, _) => Some(RUN_AGAIN.to_owned()),
             (false, None) => {
                 let id = self.id;
                 Some(format!("to retry safely, run the same command with `--id {id}`"))
@@ -109,6 +116,20 @@ impl Request<'_> {
             (false, Some(_)) => None,
         }
     }
+}
+
+/// Reports an unavailable node as an unknown outcome if the request has an id (`once`): only the
+/// node could tell whether an earlier run took effect.
+pub(super) fn unknown_if_repeated(once: bool, error: anyhow::Error) -> anyhow::Error {
+    let is_unavailable = match error.downcast_ref::<ClientError>() {
+        Some(ClientError::Refused(problem)) => problem.status >= 500,
+        Some(ClientError::Broken { .. } | ClientError::Foreign { .. }) => true,
+        _ => error.is::<NoNode>(),
+    };
+    if !(once && is_unavailable) {
+        return error;
+    }
+    TimedOut(format!("transaction outcome unknown: {error:#}; {RUN_AGAIN}")).into()
 }
 
 /// Converts an error that occurred before the transaction was submitted. If the error's type would
@@ -192,6 +213,10 @@ async fn submit(
         }
     };
     // On timeout, return the latest known outcome.
-    let _ = tokio::time::timeout(deadline + GRACE, submitting).await;
-    outcome
+    let has_timed_out = tokio::time::timeout(deadline + GRACE, submitting).await.is_err();
+    match outcome {
+        // The node was never available, so it hasn't looked for an earlier run's transaction.
+        Outcome::Refused(why) if once && has_timed_out => Outcome::Unknown(why),
+        outcome => outcome,
+    }
 }
