@@ -44,7 +44,7 @@ pub enum ClientError {
         url: String,
     },
     /// The name can't be sent; in a URL, for example, `.` and `..` are relative path segments.
-    #[error("invalid name {name:?}: it cannot be part of a URL")]
+    #[error("invalid name {name:?}: it cannot be sent over HTTP; choose another name")]
     Name {
         /// The name.
         name: String,

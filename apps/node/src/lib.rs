@@ -35,13 +35,13 @@
 //! |---|---|
 //! | `system` | signals, limits and folders of the operating system |
 //! | `errors` | an error with its causes, on one line |
-//! | `child` | child processes |
 //! | `json_cases` | generated JSON values for tests |
 //! | `tls` | certificates, and reloading them |
 //! | `settings` | the config file, variables and flags |
 //! | `server` | the HTTP server: roles, limits, errors, event streams, OpenAPI |
 //! | `client` | the transport of the client |
 //! | `terminal` | common flags, input, output and exit codes of commands |
+//! | `child` | child processes |
 //! | `replication` | the health of whatever consensus replicates |
 //! | `raft` | the lifecycle of Raft applications |
 //! | `feature` | the trait that features implement |

@@ -81,7 +81,9 @@ async fn a_form_is_taken_for_the_files_in_it() {
     };
     let space = node.client.create_space("forms").await.unwrap().id;
     let archive = format!("{}/v1/spaces/{space}/archive", node.client.url());
-    let archive = http.get(archive).send().await.unwrap().bytes().await.unwrap();
+    let archive = http.get(archive).send().await.unwrap();
+    assert_eq!(archive.headers()[header::CONTENT_TYPE], "application/octet-stream");
+    let archive = archive.bytes().await.unwrap();
     assert_eq!(import(&[("a", &archive)]).await.unwrap().status(), StatusCode::OK);
     let detail = refused(import(&[("a", &archive), ("b", b"")]).await.unwrap(), 400).await;
     assert!(detail.contains("several files"), "{detail}");

@@ -38,7 +38,7 @@ async fn what_a_disk_has_damaged_is_named_and_repaired_and_comes_from_another_no
     }
     until("equal states", || async { state(&first).await == state(&second).await }).await;
     let running = failure(&output(&mut second.aether(&["repair"])), 1);
-    assert!(running.contains("open already: stop the other process"), "{running}");
+    assert!(running.contains("already in use: stop the other process"), "{running}");
 
     // Corrupt the journal, then the engine's version file.
     for (round, damaged) in ["engine/0.jnl", "engine/version"].into_iter().enumerate() {

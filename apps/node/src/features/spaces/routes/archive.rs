@@ -75,10 +75,7 @@ pub(super) async fn archive(
         }
     });
     let body = Body::from_stream(stream::poll_fn(move |context| taken.poll_recv(context)));
-    let mut response = body.into_response();
-    let octets = "the media type is a valid header value".parse().expect("it is a header's value");
-    response.headers_mut().insert(header::CONTENT_TYPE, octets);
-    Ok(response)
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }
 
 /// A writer that sends chunks to a channel, for use on a blocking thread.

@@ -78,7 +78,8 @@ impl Authority {
         let directory: Value = get(&self.directory).await?.json().await?;
         let Some(url) = directory["renewalInfo"].as_str() else { return Ok(None) };
         let response = get(&format!("{}/{id}", url.trim_end_matches('/'))).await?;
-        let (again, info): (_, Value) = (retry_after(response.headers()), response.json().await?);
+        let again = retry_after(response.headers());
+        let info: Value = response.json().await?;
         let time = |name: &str| {
             let text = info["suggestedWindow"][name]
                 .as_str()
