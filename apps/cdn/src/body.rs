@@ -64,7 +64,8 @@ impl Body {
 
     /// Returns a byte range of this body. The body must not end before the range does.
     pub(crate) fn part(self, part: Range<u64>) -> Self {
-        let (start, end) = (part.start, part.end);
+        let start = part.start;
+        let end = part.end;
         let frames = stream::try_unfold((self, 0), move |(mut body, mut at)| async move {
             while at < end {
                 let frame =
@@ -434,7 +435,8 @@ impl Reader {
 
 /// Returns the `wanted` range of the chunk at `start`, if the chunk contains its first byte.
 fn slice_chunk(chunk: &Bytes, start: u64, wanted: Range<u64>) -> Option<Bytes> {
-    let (from, to) = (wanted.start - start, wanted.end.saturating_sub(start).min(len(chunk)));
+    let from = wanted.start - start;
+    let to = wanted.end.saturating_sub(start).min(len(chunk));
     let bounds = (usize::try_from(from).ok()?, usize::try_from(to).ok()?);
     (from < to).then(|| chunk.slice(bounds.0..bounds.1))
 }

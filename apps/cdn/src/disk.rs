@@ -233,7 +233,8 @@ impl DiskTier for Disk {
         if self.store.try_commit(batch, Durability::Buffered).is_err() {
             return self.remove_keys(std::slice::from_ref(key));
         }
-        let (known, mut evicted) = (RowMeta::new(&row, &records), Vec::new());
+        let known = RowMeta::new(&row, &records);
+        let mut evicted = Vec::new();
         self.bodies.acquire(&known.bodies);
         self.index.insert_with_lifecycle(key.clone(), known, &mut evicted);
         self.remove(evicted);

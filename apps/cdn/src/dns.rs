@@ -141,7 +141,8 @@ impl NameServer {
     }
 
     async fn serve_udp(&self, socket: UdpSocket) {
-        let (mut query, mut is_dropped) = (vec![0; MAX_QUERY], false);
+        let mut query = vec![0; MAX_QUERY];
+        let mut is_dropped = false;
         loop {
             // An error affects only one datagram.
             let Ok((len, from)) = socket.recv_from(&mut query).await else { continue };

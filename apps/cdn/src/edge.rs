@@ -192,7 +192,8 @@ impl Edge {
             edge.apply(own, Record::Edge);
         }
         let service = node.serve(&edge.inner.service, edge.service()).await?;
-        let (mut sharing, (is_stopping, stopping)) = (JoinSet::new(), watch::channel(false));
+        let mut sharing = JoinSet::new();
+        let (is_stopping, stopping) = watch::channel(false);
         match node.accept_streams_when_free(&edge.inner.service).await {
             Ok(streams) => drop(sharing.spawn(edge.clone().share(streams, stopping))),
             Err(error) => {

@@ -65,7 +65,8 @@ pub(crate) struct InterimSender {
 
 impl InterimSender {
     pub(crate) fn send(&self, status: StatusCode, fields: &HeaderMap) {
-        let (mut state, mut fields) = (self.queue.state(), fields.clone());
+        let mut state = self.queue.state();
+        let mut fields = fields.clone();
         if state.answered != self.request || state.bytes.len() > MAX_QUEUED {
             return;
         }

@@ -102,8 +102,8 @@ const MAX_TAGS: usize = 256;
 pub(crate) fn tags(fields: &HeaderMap) -> Vec<String> {
     let words = fields.get_all(HeaderName::from_static("surrogate-key")).into_iter();
     let words = words.flat_map(|line| line.as_bytes().split(u8::is_ascii_whitespace));
-    let (listed, groups) =
-        (HeaderName::from_static("cache-tag"), HeaderName::from_static("cache-groups"));
+    let listed = HeaderName::from_static("cache-tag");
+    let groups = HeaderName::from_static("cache-groups");
     // Groups are strings (RFC 9875, section 2).
     let groups = members(fields, &groups).map(|name| {
         name.strip_prefix(b"\"").and_then(|name| name.strip_suffix(b"\"")).unwrap_or(name)

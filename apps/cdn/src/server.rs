@@ -214,8 +214,10 @@ impl<O: Origin> Server<O> {
 
     async fn answer(&self, mut request: Request<Incoming>, from: &Connection) -> Response<Body> {
         let mut visitor = self.forwarding.identify(&mut request, from.peer, self.tls.is_some());
-        let (client, is_secure) = (visitor.address().unwrap_or(from.peer), visitor.is_secure);
-        let (method, path) = (request.method().clone(), request.uri().clone());
+        let client = visitor.address().unwrap_or(from.peer);
+        let is_secure = visitor.is_secure;
+        let method = request.method().clone();
+        let path = request.uri().clone();
         let access = self.access_log.as_ref().map(|log| log.begin(&request, client));
         let takes_interim = request.version() == Version::HTTP_11;
         visitor.interim = takes_interim.then(|| from.interim.sender());

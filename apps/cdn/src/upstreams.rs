@@ -149,7 +149,8 @@ impl Upstreams {
         };
         // Seed randomly, so that two processes don't make the same choices.
         let seed = RandomState::new().hash_one(timeout);
-        let (balancer, holders) = (Balancer::new(config, seed), LruCache::new(MAX_VERSIONS));
+        let balancer = Balancer::new(config, seed);
+        let holders = LruCache::new(MAX_VERSIONS);
         let state = State { balancer, requests: BTreeMap::new(), next: 0, holders };
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
             let mut checks = JoinSet::new();
@@ -191,7 +192,8 @@ impl Upstreams {
         let timeout = if is_bare { self.inner.timeout } else { UPLOAD_TIMEOUT };
         let mut body = Some(body);
         let mut pending = PendingCall::start(&self.inner, retryable, timeout);
-        let (mut attempts, mut answers) = (FuturesUnordered::new(), BTreeMap::new());
+        let mut attempts = FuturesUnordered::new();
+        let mut answers = BTreeMap::new();
         loop {
             tokio::select! {
                 Some(output) = pending.outputs.recv() => match output {

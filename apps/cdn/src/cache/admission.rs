@@ -121,7 +121,8 @@ impl EdgeCache {
 
     /// Decides whether to store a response whose whole body has `len` bytes.
     fn judge(&self, req: &KeyedRequest, parts: &Parts, len: Option<u64>, times: Times) -> Verdict {
-        let (mut status, mut fields) = (parts.status, parts.headers.clone());
+        let mut status = parts.status;
+        let mut fields = parts.headers.clone();
         if matches!(status, StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED) {
             status = StatusCode::OK;
             fields.remove(header::CONTENT_RANGE);
@@ -197,7 +198,8 @@ impl EdgeCache {
         new: &HeaderMap,
         times: Times,
     ) -> Option<(Response<Body>, bool)> {
-        let (before, mut stored) = (stored, stored.clone());
+        let before = stored;
+        let mut stored = stored.clone();
         conditions::freshen(&mut stored.fields, new);
         if stored.fields.contains_key(header::CONTENT_ENCODING) {
             vary_on_encoding(&mut stored.fields);
@@ -237,7 +239,8 @@ impl EdgeCache {
         content: Arc<SharedBody>,
         (body, is_for_disk): (Body, bool),
     ) {
-        let (store, largest) = (self.store.clone(), self.options.largest);
+        let store = self.store.clone();
+        let largest = self.options.largest;
         #[expect(
             clippy::disallowed_methods,
             reason = "the task ends with the body or its last reader"
@@ -292,7 +295,8 @@ async fn pump(
     content: &Arc<SharedBody>,
     (largest, gone): (u64, impl Fn()),
 ) -> bool {
-    let (mut is_retained, mut silence) = (true, Duration::ZERO);
+    let mut is_retained = true;
+    let mut silence = Duration::ZERO;
     let release = |is_retained: &mut bool| {
         if std::mem::take(is_retained) {
             gone();

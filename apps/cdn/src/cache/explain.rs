@@ -163,8 +163,8 @@ pub struct Variant {
 
 impl Variant {
     fn of(stored: &Stored) -> Self {
-        let (fields, has_lifetime) =
-            (&stored.fields, Control::effective(&stored.fields).lifetime().is_some());
+        let fields = &stored.fields;
+        let has_lifetime = Control::effective(&stored.fields).lifetime().is_some();
         let names: &[&str] = match Control::targeted(fields) {
             Some(_) if has_lifetime => &["cdn-cache-control", "surrogate-control"],
             None if has_lifetime => &["cache-control"],

@@ -49,7 +49,8 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let (Self { cache, origin, host }, mut request) = (self.clone(), request.map(Body::new));
+        let Self { cache, origin, host } = self.clone();
+        let mut request = request.map(Body::new);
         request.extensions_mut().insert(UnknownClient);
         if let Some(protocol) = wanted_upgrade(&request) {
             request.extensions_mut().insert(Upgrade(protocol));

@@ -135,8 +135,12 @@ impl EdgeCache {
         is_small: bool,
         origin: &O,
     ) -> Handover<Answer> {
-        let (store, key, id) = (self.store.clone(), req.key.clone(), flight.id());
-        let (cache, req, origin) = (self.clone(), req.clone(), origin.clone());
+        let store = self.store.clone();
+        let key = req.key.clone();
+        let id = flight.id();
+        let cache = self.clone();
+        let req = req.clone();
+        let origin = origin.clone();
         Handover::new(
             async move { cache.load_or_fetch(&flight, &req, known, is_small, &origin).await },
             move || id.is_some_and(|id| store.has_followers(&key, id)),
@@ -290,7 +294,9 @@ impl EdgeCache {
         let FlightRole::Leader(flight) = self.store.join_flight(&req.key, row.as_ref()) else {
             return;
         };
-        let (cache, origin, stored) = (self.clone(), origin.clone(), stored.clone());
+        let cache = self.clone();
+        let origin = origin.clone();
+        let stored = stored.clone();
         let mut req = req.clone();
         // The original request may have been a HEAD.
         req.parts.method = Method::GET;

@@ -62,7 +62,8 @@ fn encode_sites(
             ConstCounter::new(read(figures)).encode(family.encode_family(&labels(site))?)?;
         }
     }
-    let (name, help) = ("aether_cdn_site_responses", "Responses to clients");
+    let name = "aether_cdn_site_responses";
+    let help = "Responses to clients";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
     for (site, figures) in sites {
         for (status, count) in &figures.statuses {
@@ -99,11 +100,13 @@ impl Collector for CacheCollector {
                 counter.metric_type(),
             )?)?;
         }
-        let (addresses, bytes) = (gauge(addresses), gauge(bytes));
+        let addresses = gauge(addresses);
+        let bytes = gauge(bytes);
         let help = "URLs cached in memory";
         let kind = addresses.metric_type();
         addresses.encode(encoder.encode_descriptor("aether_cdn_addresses", help, None, kind)?)?;
-        let (help, unit) = ("Memory used by cached responses", Some(&Unit::Bytes));
+        let help = "Memory used by cached responses";
+        let unit = Some(&Unit::Bytes);
         bytes.encode(encoder.encode_descriptor("aether_cdn_stored", help, unit, kind)?)
     }
 }

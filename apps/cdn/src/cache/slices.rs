@@ -56,7 +56,8 @@ impl EdgeCache {
     ) -> Result<(Body, bool), Failure> {
         let shared = Arc::new((self.clone(), head, req.clone(), origin.clone()));
         let start = move |number| {
-            let (shared, slice) = (shared.clone(), slices.range(number));
+            let shared = shared.clone();
+            let slice = slices.range(number);
             let from = part.start.max(slice.start) - slice.start;
             let to = part.end.min(slice.end) - slice.start;
             // Other requests may be waiting for the slice, so the fetch must continue even if this
@@ -96,8 +97,8 @@ impl EdgeCache {
         origin: &O,
     ) -> Result<Body, Failure> {
         let mut request = shared_request(req, None, false);
-        let (fields, range) =
-            (request.headers_mut(), format!("bytes={}-{}", slice.start, slice.end - 1));
+        let fields = request.headers_mut();
+        let range = format!("bytes={}-{}", slice.start, slice.end - 1);
         fields.insert(header::RANGE, range.parse()?);
         fields.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         let version = FileVersion::of(&head.fields);
@@ -106,7 +107,8 @@ impl EdgeCache {
             request.extensions_mut().insert(req.lookup(flight, Some(slice.clone())));
         }
         let response = origin.fetch(request).await?;
-        let (status, fields) = (response.status(), response.headers());
+        let status = response.status();
+        let fields = response.headers();
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
             return Err(format!("the origin returned {status} for a range request").into());
         }
@@ -127,7 +129,9 @@ impl EdgeCache {
         req: &KeyedRequest,
         (body, mut at): (Body, u64),
     ) -> Body {
-        let (cache, req, mut buffer) = (self.clone(), req.clone(), Vec::new());
+        let cache = self.clone();
+        let req = req.clone();
+        let mut buffer = Vec::new();
         body.inspect(move |frame| {
             let mut rest = frame.data_ref().map_or(&[][..], |data| data);
             while !rest.is_empty() && at < slices.total {

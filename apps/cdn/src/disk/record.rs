@@ -47,7 +47,8 @@ enum RecordBody {
 impl Record {
     /// Returns `None` if the body can't be persisted.
     pub(super) fn from_stored(stored: &Stored) -> Option<Self> {
-        let (len, name) = (stored.content.len()?, stored.name.as_deref());
+        let len = stored.content.len()?;
+        let name = stored.name.as_deref();
         let body = match name {
             Some(name) => RecordBody::Blob(name.to_owned()),
             None if len <= MAX_INLINE => RecordBody::Here(Value::Bytes(stored.content.whole()?)),

@@ -92,7 +92,8 @@ fn answer(
     (sender, subnet): (IpAddr, Option<&mut ClientSubnet>),
     reply: &mut Message,
 ) -> ResponseCode {
-    let (name, kind) = (query.name(), query.query_type());
+    let name = query.name();
+    let kind = query.query_type();
     let is_served =
         query.query_class() == DNSClass::IN && !matches!(kind, RecordType::AXFR | RecordType::IXFR);
     let Some((zone, edges)) = find_zone(zones, name).filter(|_| is_served) else {
@@ -108,7 +109,8 @@ fn answer(
         RecordType::A | RecordType::AAAA => {
             let subnet = subnet.filter(|subnet| subnet.source_prefix() > 0);
             let address = subnet.as_ref().map_or(sender, |subnet| subnet.addr());
-            let (client, turn) = ((address, zones.place(address)), reply.metadata.id.into());
+            let client = (address, zones.place(address));
+            let turn = reply.metadata.id.into();
             let choose = |wants_v6| steering::choose(&edges, wants_v6, client, turn);
             let chosen = choose(kind == RecordType::AAAA);
             // Resolvers then try the next name server, which may know of a live edge.

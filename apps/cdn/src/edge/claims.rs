@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn an_edge_is_sent_to_those_before_it_and_never_to_itself() {
-        let ([a, b, c], mut claims) = ([(); 3].map(|()| PeerId::random()), Claims::default());
+        let [a, b, c] = [(); 3].map(|()| PeerId::random());
+        let mut claims = Claims::default();
         let mut claim = |asker, slice, flight| {
             let claim = Claim { url: 7, slice, flight };
             let holders = claims.holders(asker, claim);

@@ -138,7 +138,8 @@ impl Edge {
 
     /// Takes the response from another edge if one has it, and else from the origin.
     async fn route(&self, request: Request<Body>, address: &str) -> Fetched {
-        let (origin, (parts, body)) = (self.origin(address)?, request.into_parts());
+        let origin = self.origin(address)?;
+        let (parts, body) = request.into_parts();
         let counters = &self.inner.counters;
         // Files are fetched from any peer that has them.
         if !matches!(origin, SiteOrigin::Files(_))
@@ -194,7 +195,8 @@ impl Origin for Edge {
         {
             return Some(response);
         }
-        let (rules, address) = (self.rule_set(), address_of(&request.uri));
+        let rules = self.rule_set();
+        let address = address_of(&request.uri);
         if let Some(response) = rules.redirect(address) {
             return Some(response);
         }

@@ -199,7 +199,8 @@ impl Edge {
     }
 
     async fn put_partner(&self, name: &str, secret: Option<Secret>) -> Result<(), EdgeError> {
-        let (row, record) = (format!("{PARTNER}{name}"), Record::Partner(secret));
+        let row = format!("{PARTNER}{name}");
+        let record = Record::Partner(secret);
         self.inner.records.put(&row, &record).await?;
         self.apply(row, record);
         Ok(())

@@ -166,7 +166,8 @@ impl CompiledRule {
     }
 
     fn compile(rule: PathRule) -> Result<Self, String> {
-        let (pattern, stars) = (&rule.pattern, rule.pattern.matches('*').count());
+        let pattern = &rule.pattern;
+        let stars = rule.pattern.matches('*').count();
         if !pattern.starts_with(['/', '*']) || pattern.contains('#') {
             return Err("expected a prefix such as /static/, or a pattern such as *.css".to_owned());
         }

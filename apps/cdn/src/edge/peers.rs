@@ -181,7 +181,8 @@ impl Edge {
 
     /// Applies a report if it is from an edge of the site, and returns whether it was.
     fn take_report(&self, peer: PeerId, report: Report) -> bool {
-        let (mut state, now) = (self.state(), instant());
+        let mut state = self.state();
+        let now = instant();
         let partner = report.proof.and_then(|proof| self.check_proof(&mut state, &peer, &proof));
         if partner.is_none() && !state.is_member(&peer) {
             return false;
@@ -208,7 +209,8 @@ impl Edge {
         let call = self.inner.client.call::<Report>("report", &self.report(&peer, writes));
         let reply = call.peer(&peer).deadline(deadline).await;
         let reply = reply.inspect_err(|error| self.on_failure(&peer, error)).ok()?;
-        let (cursor, digest) = ((reply.incarnation, reply.last_write), reply.digest);
+        let cursor = (reply.incarnation, reply.last_write);
+        let digest = reply.digest;
         self.take_report(peer, reply).then_some(())?;
         self.state().roster.advance(&peer, cursor);
         Some(digest)
@@ -216,7 +218,8 @@ impl Edge {
 
     /// Polls each of the other edges once a second, for as long as this one runs.
     pub(super) async fn poll_peers(self) {
-        let (mut polls, mut asked) = (FuturesUnordered::new(), BTreeSet::new());
+        let mut polls = FuturesUnordered::new();
+        let mut asked = BTreeSet::new();
         let mut ticks = interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let poll = async |peer| {

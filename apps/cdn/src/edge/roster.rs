@@ -225,7 +225,9 @@ mod tests {
 
     #[test]
     fn a_late_message_undoes_nothing_and_a_restart_starts_over() {
-        let (mut roster, now, peer) = (Roster::default(), instant(), PeerId::random());
+        let mut roster = Roster::default();
+        let now = instant();
+        let peer = PeerId::random();
         let hear = |roster: &mut Roster, incarnation, version, is_draining| {
             let presence = Presence { version, is_draining, ..Presence::default() };
             roster.hear(now, peer, Some((incarnation, presence)));

@@ -279,7 +279,8 @@ impl Edge {
     /// author. Other edges' records are left alone, since only the clock that timestamped a purge
     /// can judge its age.
     async fn expire_purges(&self) -> Result<(), EdgeError> {
-        let (oldest, mark) = (millis(clock() - PURGE_RETENTION), self.author_mark());
+        let oldest = millis(clock() - PURGE_RETENTION);
+        let mark = self.author_mark();
         let is_own =
             |row: &str| row.ends_with(&mark) || row.ends_with(')') || row.ends_with(" All");
         let old: Vec<String> = {

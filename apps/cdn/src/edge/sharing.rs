@@ -122,7 +122,8 @@ impl Edge {
     /// is one.
     pub(super) async fn ask_peers(&self, request: &Parts) -> Option<Response<Body>> {
         let lookup: &Lookup = request.extensions.get()?;
-        let (url, slice) = (short_hash(lookup.key.as_bytes()), lookup.slice.as_ref());
+        let url = short_hash(lookup.key.as_bytes());
+        let slice = lookup.slice.as_ref();
         let claim = Claim { url, slice: slice.map(|slice| slice.start), flight: lookup.flight };
         let holders = self.claim(claim).await;
         if self.state().writes.is_settling(instant(), &lookup.key) {
@@ -206,7 +207,8 @@ impl Edge {
 
     /// Serves other edges until signalled to stop, and then finishes the bodies in flight.
     pub(super) async fn share(self, mut streams: Streams, mut is_stopping: watch::Receiver<bool>) {
-        let (mut connections, stopping) = (JoinSet::new(), is_stopping.clone());
+        let mut connections = JoinSet::new();
+        let stopping = is_stopping.clone();
         loop {
             let stream = tokio::select! {
                 Some(stream) = streams.next() => stream,
@@ -224,7 +226,8 @@ impl Edge {
     async fn serve_link(self, stream: Stream, mut is_stopping: watch::Receiver<bool>) {
         let peer = stream.peer();
         let answer = service_fn(move |request: Request<Incoming>| {
-            let (edge, (parts, _)) = (self.clone(), request.into_parts());
+            let edge = self.clone();
+            let (parts, _) = request.into_parts();
             async move {
                 let offer = edge.offer(peer, parts).await.unwrap_or(Offer::Other);
                 Ok::<_, Infallible>(encode(offer))

@@ -47,7 +47,9 @@ impl Edge {
             call.deadline(WARM_TIMEOUT).idempotent().into_future()
         });
         let (own, others) = tokio::join!(self.prefetch_all(forms.clone()), join_all(asked));
-        let (edges, mut done, mut missing) = (1 + others.len(), 0, BTreeSet::new());
+        let edges = 1 + others.len();
+        let mut done = 0;
+        let mut missing = BTreeSet::new();
         for some in others.into_iter().flatten().chain([own]) {
             done += 1;
             missing.extend(some);

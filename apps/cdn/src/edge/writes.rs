@@ -109,7 +109,9 @@ mod tests {
 
     #[test]
     fn a_write_replaces_only_its_authors_earlier_ones() {
-        let (mut own, mut other, now) = (Writes::default(), Writes::default(), instant());
+        let mut own = Writes::default();
+        let mut other = Writes::default();
+        let now = instant();
         let [older, newer] = [(); 2].map(|()| other.add(now, 2, "/a"));
         let mine = own.add(now, 1, "/a");
         assert!(own.note(now, &older) && own.note(now, &newer));

@@ -117,9 +117,11 @@ mod tests {
 
     #[test]
     fn pools_are_replaced_however_busy_they_are() {
-        let (server, name) = (Uri::from_static("http://app"), "app".try_into().unwrap());
+        let server = Uri::from_static("http://app");
+        let name = "app".try_into().unwrap();
         let tls = super::super::upstream::tls().unwrap();
-        let (connections, start) = (Connections::new(server, name, tls, MAX_AGE), instant());
+        let connections = Connections::new(server, name, tls, MAX_AGE);
+        let start = instant();
         let first = connections.pools_at(start);
         let is_first = |seconds| {
             Arc::ptr_eq(&first, &connections.pools_at(start + Duration::from_secs(seconds)))

@@ -90,7 +90,8 @@ impl Translation {
         if !(self.uses_own_host && is_checked) {
             return;
         }
-        let (fields, mut is_changed) = (request.headers_mut(), false);
+        let fields = request.headers_mut();
+        let mut is_changed = false;
         for name in [header::ORIGIN, header::REFERER, HeaderName::from_static("destination")] {
             let url = fields.get(&name).and_then(|url| url.to_str().ok());
             // A page loaded without TLS must not be mistaken for a page of the HTTPS site.
@@ -132,7 +133,8 @@ impl Translation {
 
     /// Returns the public host name with the server's port, which nginx uses in its redirects.
     fn public_at_own_port(&self) -> Base {
-        let ((name, _), (_, port)) = (split_port(&self.public.host), split_port(&self.own.host));
+        let (name, _) = split_port(&self.public.host);
+        let (_, port) = split_port(&self.own.host);
         let host = if port.is_empty() { self.own.host.clone() } else { format!("{name}{port}") };
         Base { scheme: self.own.scheme.clone(), host }
     }

@@ -11,7 +11,8 @@ pub fn normal(path: &str) -> Cow<'_, str> {
     if path.bytes().all(|byte| is_plain(byte) || is_delimiter(byte)) {
         return Cow::Borrowed(path);
     }
-    let (mut normal, mut rest) = (String::with_capacity(path.len()), path.as_bytes());
+    let mut normal = String::with_capacity(path.len());
+    let mut rest = path.as_bytes();
     while let Some((first, others)) = rest.split_first() {
         let encoded = others.first_chunk().filter(|_| *first == b'%').and_then(decode);
         let byte = encoded.unwrap_or(*first);

@@ -139,7 +139,8 @@ fn is_well_formed(member: &[u8]) -> bool {
     match member.iter().position(|byte| *byte == b'=') {
         None => member.iter().all(is_key),
         Some(at) => {
-            let (name, value) = (&member[..at], &member[at + 1..]);
+            let name = &member[..at];
+            let value = &member[at + 1..];
             let is_text = value.len() > 1 && value.starts_with(b"\"") && value.ends_with(b"\"");
             let is_number = !value.is_empty() && value.iter().all(u8::is_ascii_digit);
             name.iter().all(is_key) && (is_text || is_number)

@@ -12,7 +12,8 @@ pub fn members<'a>(fields: &'a HeaderMap, name: &HeaderName) -> impl Iterator<It
 
 /// Returns the list members of one header line.
 pub fn split(line: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let parts = line.split(move |byte| {
         let is_literal = std::mem::take(&mut is_escaped);
         match byte {
@@ -29,7 +30,8 @@ pub fn split(line: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// or invalid.
 pub fn date(fields: &HeaderMap, name: &HeaderName) -> Option<SystemTime> {
     let mut lines = fields.get_all(name).into_iter();
-    let (line, others) = (lines.next()?, lines.next());
+    let line = lines.next()?;
+    let others = lines.next();
     let text = line.to_str().ok().filter(|_| others.is_none())?;
     httpdate::parse_http_date(text.trim()).ok().or_else(|| parse_leniently(text.trim()))
 }

@@ -66,7 +66,8 @@ impl Policy {
         times: Times,
         defaults: Defaults,
     ) -> Self {
-        let (age, forbids) = (age(fields, times), control.forbids_stale());
+        let age = age(fields, times);
+        let forbids = control.forbids_stale();
         let unless = |time: Duration| if forbids { Duration::ZERO } else { time };
         let lifetime = match age < MAX_AGE {
             true => lifetime(status, fields, control, (times, defaults)),
@@ -228,7 +229,8 @@ mod tests {
     #[test]
     fn it_is_fresh_for_as_long_as_is_said_or_else_guessed() {
         let left = |status, lines: &[(&'static str, String)]| policy(status, lines).left(at(102));
-        let (date, expires) = (("date", on(102)), ("expires", on(152)));
+        let date = ("date", on(102));
+        let expires = ("expires", on(152));
         let unchanged = ("last-modified", on(2));
         assert_eq!(left(200, &[date.clone(), expires.clone()]), 48);
         let explicit = ("cache-control", "max-age=7".to_owned());

@@ -54,7 +54,8 @@ pub(crate) fn select(
 pub(crate) fn content_range(fields: &HeaderMap) -> Option<(Range<u64>, u64)> {
     let text = fields.get(header::CONTENT_RANGE)?.to_str().ok()?.strip_prefix("bytes ")?;
     let (part, len) = text.split_once('/')?;
-    let ((first, last), len) = (part.split_once('-')?, len.parse().ok()?);
+    let (first, last) = part.split_once('-')?;
+    let len = len.parse().ok()?;
     let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
     (first <= last && last < len).then(|| (first..last + 1, len))
 }
@@ -74,7 +75,8 @@ fn parse(range: &[u8], len: u64) -> Option<RequestedRange> {
         ("", last) => (len.saturating_sub(number(last)?), len),
         (first, "") => (number(first)?, len),
         (first, last) => {
-            let (first, last) = (number(first)?, number(last)?);
+            let first = number(first)?;
+            let last = number(last)?;
             if last < first {
                 return None;
             }
@@ -92,7 +94,8 @@ mod tests {
     use super::*;
 
     fn of(range: &'static str, if_range: Option<&'static str>) -> RequestedRange {
-        let (mut request, mut fields) = (HeaderMap::new(), HeaderMap::new());
+        let mut request = HeaderMap::new();
+        let mut fields = HeaderMap::new();
         request.insert(header::RANGE, range.parse().unwrap());
         if let Some(tag) = if_range {
             request.insert(header::IF_RANGE, tag.parse().unwrap());

@@ -151,9 +151,11 @@ mod tests {
     }
 
     fn of(method: Method, request: &str, status: u16, said: &str) -> Result<(), Uncacheable> {
-        let (request, said) = (fields(request), fields(said));
+        let request = fields(request);
+        let said = fields(said);
         let status = StatusCode::from_u16(status).unwrap();
-        let (control, now) = (Control::of(&said), SystemTime::UNIX_EPOCH);
+        let control = Control::of(&said);
+        let now = SystemTime::UNIX_EPOCH;
         let times = Times { asked: now, came: now };
         let policy = Policy::new(status, &said, &control, times, Defaults::default());
         check((&method, &request), (status, &said), &control, &policy)

@@ -141,7 +141,8 @@ pub(super) async fn accept_all<O: Origin>(
     }
     let builder = Arc::new(protocols());
     let serve = |stream, accepted: Accepted| {
-        let (server, builder) = (server.clone(), builder.clone());
+        let server = server.clone();
+        let builder = builder.clone();
         async move {
             let peer = accepted.peer();
             if let Err(error) = shake_hands(server, &builder, stream, accepted).await {
@@ -200,11 +201,13 @@ async fn serve<O: Origin>(
     let (interim, is_used, tunnels) = Default::default();
     let spare_file = Arc::new(Semaphore::new(1));
     let connection = Arc::new(Connection { peer, interim, accepted, spare_file, is_used, tunnels });
-    let (stream, shared) = (TokioIo::new(connection.interim.wrap(stream)), connection.clone());
+    let stream = TokioIo::new(connection.interim.wrap(stream));
+    let shared = connection.clone();
     let service = service_fn(move |request| {
         shared.accepted.set_established();
         shared.is_used.store(true, Ordering::Relaxed);
-        let (server, connection) = (server.clone(), shared.clone());
+        let server = server.clone();
+        let connection = shared.clone();
         async move { Ok::<_, Infallible>(server.answer(request, &connection).await) }
     });
     let http = builder.serve_connection_with_upgrades(stream, service);

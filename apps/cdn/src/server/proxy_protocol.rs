@@ -17,7 +17,8 @@ pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option
     stream.read_exact(&mut header).await?;
     if header.starts_with(v2::PROTOCOL_PREFIX) {
         header.push(stream.read_u8().await?);
-        let (start, len) = (header.len(), u16::from_be_bytes([header[14], header[15]]));
+        let start = header.len();
+        let len = u16::from_be_bytes([header[14], header[15]]);
         header.resize(start + usize::from(len), 0);
         stream.read_exact(&mut header[start..]).await?;
         let header = v2::Header::try_from(&header[..])?;

@@ -71,8 +71,8 @@ impl Tunnel {
             let Ok((client, origin)) = tokio::try_join!(self.client, origin) else { return };
             let (from_client, to_client) = split(TokioIo::new(client));
             let (from_origin, to_origin) = split(TokioIo::new(origin));
-            let (up, down) =
-                (pin!(pipe(from_client, to_origin)), pin!(pipe(from_origin, to_client)));
+            let up = pin!(pipe(from_client, to_origin));
+            let down = pin!(pipe(from_origin, to_client));
             let rest = match select(up, down).await {
                 Either::Left(((), down)) => Either::Left(down),
                 Either::Right(((), up)) => Either::Right(up),

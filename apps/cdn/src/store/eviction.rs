@@ -24,7 +24,8 @@ pub(crate) fn rows(eviction: Eviction, bytes: u64) -> Box<dyn Rows> {
                 .shards(4)
                 .build()
                 .expect("all required options are set");
-            let (hasher, lifecycle) = (RandomState::new(), Default::default());
+            let hasher = RandomState::new();
+            let lifecycle = Default::default();
             Box::new(S3Fifo::with_options(options, Weight, hasher, lifecycle))
         }
         Eviction::Lru => Box::new(Lru { bytes, order: Mutex::new((LruCache::unbounded(), 0)) }),

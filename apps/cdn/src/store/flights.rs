@@ -96,7 +96,8 @@ impl ResponseStore {
         }
         let id = generation();
         in_flight.flights.insert(key.clone(), (id, watch::Sender::new(FlightOutcome::Nothing)));
-        let (store, generation) = (self.clone(), in_flight.generation);
+        let store = self.clone();
+        let generation = in_flight.generation;
         FlightRole::Leader(Flight { store, key: key.clone(), generation, id: Some(id) })
     }
 
@@ -249,14 +250,15 @@ mod tests {
 
     #[test]
     fn nobody_asks_for_what_has_come_since_it_was_looked_for() {
-        let (store, key) = (
-            Arc::new(ResponseStore::new(rows(Eviction::default(), 1 << 20), 4, None)),
-            Arc::<str>::from("a/"),
-        );
-        let (status, fields, now) = (StatusCode::OK, HeaderMap::new(), SystemTime::UNIX_EPOCH);
+        let store = Arc::new(ResponseStore::new(rows(Eviction::default(), 1 << 20), 4, None));
+        let key = Arc::<str>::from("a/");
+        let status = StatusCode::OK;
+        let fields = HeaderMap::new();
+        let now = SystemTime::UNIX_EPOCH;
         let times = Times { asked: now, came: now };
         let policy = Policy::new(status, &fields, &Control::default(), times, Defaults::default());
-        let (selection, content) = (Selection::default(), SharedBody::new(true));
+        let selection = Selection::default();
+        let content = SharedBody::new(true);
         let stored = Stored {
             status,
             fields,

@@ -6,7 +6,8 @@ use crate::{MockOrigin, get, response};
 
 #[tokio::test]
 async fn a_purge_means_all_spellings_of_an_address() {
-    let (cache, origin) = (EdgeCache::default(), MockOrigin::of("cache-control: max-age=600", "a"));
+    let origin = MockOrigin::of("cache-control: max-age=600", "a");
+    let cache = EdgeCache::default();
     let purge = |scope| cache.purge(&Purge { scope, is_soft: false });
     let spellings = [
         ("/café?ü", "/café"),

@@ -26,9 +26,10 @@ struct World {
 impl World {
     async fn new() -> Self {
         let web = Web::new(echo).await;
-        let (listener, upstream) =
-            (TcpListener::bind("127.0.0.1:0").await.unwrap(), web.upstream());
-        let (at, mut edge) = (listener.local_addr().unwrap(), JoinSet::new());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let upstream = web.upstream();
+        let at = listener.local_addr().unwrap();
+        let mut edge = JoinSet::new();
         edge.spawn(async move {
             let host = upstream.host();
             let server = Server::new(EdgeCache::default(), upstream, host);

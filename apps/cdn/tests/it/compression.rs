@@ -104,10 +104,11 @@ async fn a_stream_is_flushed_when_the_origin_pauses() {
             let head = response(200, "content-type: application/x-ndjson", "");
             Ok(head.map(|_| body.lock().unwrap().take().unwrap()))
         });
-        let (cache, wanted) =
-            (EdgeCache::default().compressing(), format!("accept-encoding: {coding}"));
+        let cache = EdgeCache::default().compressing();
+        let wanted = format!("accept-encoding: {coding}");
         let mut body = cache.answer(request("GET", "/", &wanted), &origin).await.into_body();
-        let (mut sent, mut got) = (String::new(), Vec::new());
+        let mut sent = String::new();
+        let mut got = Vec::new();
         for line in ["{}\n", "[]\n"] {
             say.send(line.into()).await.unwrap();
             sent += line;

@@ -36,7 +36,8 @@ async fn one_limit_counts_large_bodies_and_a_purge_deletes_them() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_response_that_was_renewed_is_there_after_a_restart() {
-    let (folder, said) = (tempfile::tempdir().unwrap(), "cache-control: max-age=600\netag: \"1\"");
+    let folder = tempfile::tempdir().unwrap();
+    let said = "cache-control: max-age=600\netag: \"1\"";
     let origin = MockOrigin::new(move |request| {
         let status = if request.headers().contains_key("if-none-match") { 304 } else { 200 };
         Ok(response(status, said, if status == 200 { "page" } else { "" }))

@@ -28,7 +28,8 @@ fn places() -> Vec<u8> {
     let place = |north, east| {
         map(&[("location", map(&[("latitude", degrees(north)), ("longitude", degrees(east))]))])
     };
-    let (paris, seoul) = (place(48.9, 2.4), place(37.6, 127.0));
+    let paris = place(48.9, 2.4);
+    let seoul = place(37.6, 127.0);
     let metadata = map(&[
         ("binary_format_major_version", vec![0xa1, 2]),
         ("binary_format_minor_version", vec![0xa0]),
@@ -45,14 +46,16 @@ fn places() -> Vec<u8> {
 }
 
 fn query(subnet: &str) -> Vec<u8> {
-    let (mut query, mut edns) = (Message::query(), Edns::new());
+    let mut query = Message::query();
+    let mut edns = Edns::new();
     query.add_query(Query::query(Name::from_ascii("shop.example.").unwrap(), RecordType::A));
     edns.options_mut().insert(EdnsOption::Subnet(subnet.parse().unwrap()));
     query.set_edns(edns).to_vec().unwrap()
 }
 
 async fn by_tcp(server: SocketAddr, subnet: &str) -> Vec<String> {
-    let (mut stream, query) = (TcpStream::connect(server).await.unwrap(), query(subnet));
+    let mut stream = TcpStream::connect(server).await.unwrap();
+    let query = query(subnet);
     stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).await.unwrap();
     let mut reply = vec![0; stream.read_u16().await.unwrap().into()];
     stream.read_exact(&mut reply).await.unwrap();
@@ -74,12 +77,11 @@ async fn clients_get_the_nearest_edge_that_is_ready() {
     let server = NameServer::new(names).rate(NonZeroU32::MIN);
     assert!(server.clone().places(file.path()).is_err());
     std::fs::write(file.path(), places()).unwrap();
-    let (udp, tcp) = (
-        UdpSocket::bind("127.0.0.1:0").await.unwrap(),
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-    );
-    let (by_udp, address, mut running) =
-        (udp.local_addr().unwrap(), tcp.local_addr().unwrap(), JoinSet::new());
+    let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let by_udp = udp.local_addr().unwrap();
+    let address = tcp.local_addr().unwrap();
+    let mut running = JoinSet::new();
     running.spawn(server.places(file.path()).unwrap().run_until(udp, tcp, pending()));
 
     assert_eq!(by_tcp(address, "10.0.0.0/24").await, ["192.0.2.0"]);
@@ -92,7 +94,8 @@ async fn clients_get_the_nearest_edge_that_is_ready() {
     })
     .await;
 
-    let (client, mut reply) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), [0; 512]);
+    let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let mut reply = [0; 512];
     let mut is_truncated = async |queries| {
         for _ in 0..queries {
             client.send_to(&query("10.0.0.0/24"), by_udp).await.unwrap();

@@ -53,7 +53,8 @@ impl TestEdge {
         let response = self.edge.cache().answer(request, &self.edge).await;
         let outcome = response.headers().get_all("cache-status").iter();
         let outcome: Vec<&str> = outcome.map(|outcome| outcome.to_str().unwrap()).collect();
-        let (status, outcome) = (response.status().as_u16(), outcome.join(", "));
+        let status = response.status().as_u16();
+        let outcome = outcome.join(", ");
         let text = response.into_body().collect().await.unwrap().to_bytes();
         (status, String::from_utf8(text.to_vec()).unwrap(), outcome)
     }
@@ -110,7 +111,8 @@ async fn what_an_earlier_release_stored_for_one_user_goes_to_nobody() {
         };
         Response::builder().header(said.0, said.1).body("a".to_owned().into()).unwrap()
     });
-    let (web, data) = (web.await, tempfile::tempdir().unwrap());
+    let web = web.await;
+    let data = tempfile::tempdir().unwrap();
     let one = open("cdn earlier", data.path()).await;
     one.edge.set_source(Source::server(&web.address())).await.unwrap();
     let paths = ["/account", "/cookie", "/news"];
@@ -118,7 +120,8 @@ async fn what_an_earlier_release_stored_for_one_user_goes_to_nobody() {
         one.get(path).await;
         assert!(one.get(path).await.2.contains("; hit"));
     }
-    let (store, host) = (one.node.store().clone(), one.edge.host());
+    let store = one.node.store().clone();
+    let host = one.edge.host();
     let rows = store.keyspace("cdn").unwrap();
     for path in paths {
         let key = format!("{}{path}", host.to_str().unwrap());
@@ -136,7 +139,8 @@ async fn what_an_earlier_release_stored_for_one_user_goes_to_nobody() {
             let cookie = Value::Array(vec!["set-cookie".into(), Value::Bytes(b"a=b".to_vec())]);
             record.get_mut("fields").unwrap().as_array_mut().unwrap().push(cookie);
         }
-        let (mut row, mut batch) = (Vec::new(), Batch::new());
+        let mut row = Vec::new();
+        let mut batch = Batch::new();
         ciborium::into_writer(&records, &mut row).unwrap();
         batch.put(&rows, key.as_bytes(), &row);
         drop(store.commit(batch, Durability::Buffered));
@@ -154,7 +158,8 @@ async fn what_an_earlier_release_stored_for_one_user_goes_to_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_stored_is_there_after_a_restart() {
-    let (web, data) = (Web::new(page).await, tempfile::tempdir().unwrap());
+    let web = Web::new(page).await;
+    let data = tempfile::tempdir().unwrap();
     let one = open("cdn restart", data.path()).await;
     one.edge.set_source(Source::server(&web.address())).await.unwrap();
     let purge = Purge { scope: Scope::Prefix("/a".into()), is_soft: false };
@@ -249,7 +254,8 @@ async fn who_is_not_in_the_space_is_not_believed() {
         assert_eq!(edges[1].get(&path).await.1, format!("{path} "));
     }
     assert_eq!((asked.load(Ordering::Relaxed), edges[1].edge.edges().await), (0, 3));
-    let (client, before) = (stranger.client(&name), web.asked());
+    let client = stranger.client(&name);
+    let before = web.asked();
     loop {
         let call = client.call::<Vec<String>>("warm", &["/warm"]).peer(&edges[0].node.id());
         // The caller may not have discovered the service yet.

@@ -54,11 +54,13 @@ fn routes() -> Router {
 
 async fn check(routes: Router) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, mut server) = (listener.local_addr().unwrap(), JoinSet::new());
+    let address = listener.local_addr().unwrap();
+    let mut server = JoinSet::new();
     let service = routes.into_make_service_with_connect_info::<SocketAddr>();
     server.spawn(axum::serve(listener, service).into_future());
     let send = async |path: &str, fields: &str| {
-        let (mut stream, mut answer) = (TcpStream::connect(address).await.unwrap(), String::new());
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let mut answer = String::new();
         let head = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: {fields}\r\n\r\n");
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.read_to_string(&mut answer).await.unwrap();
@@ -115,8 +117,8 @@ impl Origin for Tenants {
 
 #[tokio::test]
 async fn hooks_see_hits_too_and_choose_the_key() {
-    let (cache, origin) =
-        (EdgeCache::default(), Tenants(MockOrigin::of("cache-control: max-age=60", "")));
+    let origin = Tenants(MockOrigin::of("cache-control: max-age=60", ""));
+    let cache = EdgeCache::default();
     for (path, said, status, asked) in [
         ("/a?1", "tenant: x", 200, 1),
         ("/a?2", "tenant: x", 200, 1),

@@ -59,7 +59,9 @@ async fn visit(cluster: &Cluster, plan: &Plan, number: usize, visit: &Visit) -> 
     }
     let patience =
         if let Action::Leave(after) = visit.action { after } else { Duration::from_secs(90) };
-    let (action, len, began) = (visit.action.clone(), plan.len, Instant::now());
+    let action = visit.action.clone();
+    let len = plan.len;
+    let began = Instant::now();
     let asking = cluster.ask(visit.edge, request, async move |response| {
         let read = async {
             let (head, body) = response.await.into_parts();
@@ -93,7 +95,8 @@ fn acknowledged(plan: &Plan, outcomes: &[Outcome], by: Instant, at: impl Fn(usiz
 /// Returns the violations: outcomes that a single edge could not have produced. `faulty` says which
 /// edges were frozen, down or partitioned at some time.
 fn judge(plan: &Plan, outcomes: &[Outcome], asked: &[usize], faulty: [bool; 3]) -> Vec<String> {
-    let (mut wrong, has_fault) = (Vec::new(), faulty.contains(&true));
+    let mut wrong = Vec::new();
+    let has_fault = faulty.contains(&true);
     let has_write = plan.visits.iter().any(|visit| visit.action == Action::Write);
     for (number, (visit, outcome)) in plan.visits.iter().zip(outcomes).enumerate() {
         let mut check = |holds: bool, what| {
@@ -144,9 +147,11 @@ async fn judge_afterwards(cluster: &Cluster, plan: &Plan, outcomes: &[Outcome]) 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_edges_do_nothing_that_one_would_not() {
     let number = |name, usual| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
-    let (first, count) = (number("AETHER_SEED", 0), number("AETHER_HISTORIES", 3 * ROUND));
+    let first = number("AETHER_SEED", 0);
+    let count = number("AETHER_HISTORIES", 3 * ROUND);
     let origin = Origin::start().await;
-    let (cluster, mut wrong) = (Cluster::start(&origin.url).await, Vec::new());
+    let cluster = Cluster::start(&origin.url).await;
+    let mut wrong = Vec::new();
     for round in first / ROUND..(first + count).div_ceil(ROUND) {
         let edge = (round / 3 % 3) as usize;
         let fault = [Fault::None, Fault::Freeze(edge), Fault::Restart(edge)][(round % 3) as usize];

@@ -52,7 +52,8 @@ const LONG: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn nobody_notices_a_server_that_is_down() {
-    let (one, two) = (web(200).await, web(200).await);
+    let one = web(200).await;
+    let two = web(200).await;
     let both = servers(&[one.address(), nowhere().await, two.address()], LONG, None);
     for _ in 0..10 {
         let all = join_all((0..20).map(|_| ask(&both, "GET"))).await;
@@ -66,7 +67,8 @@ async fn nobody_notices_a_server_that_is_down() {
 
 #[tokio::test]
 async fn a_server_that_says_503_may_be_alone_with_that() {
-    let (broken, well) = (web(503).await, web(200).await);
+    let broken = web(503).await;
+    let well = web(200).await;
     let both = servers(&[broken.address(), well.address()], LONG, None);
     for _ in 0..20 {
         assert_eq!(ask(&both, "GET").await.unwrap().0, 200);
@@ -86,7 +88,8 @@ async fn a_server_that_says_503_may_be_alone_with_that() {
 async fn what_may_have_been_done_is_not_done_again() {
     let rude = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", rude.local_addr().unwrap());
-    let (heard, mut tasks) = (Arc::new(AtomicUsize::default()), JoinSet::new());
+    let heard = Arc::new(AtomicUsize::default());
+    let mut tasks = JoinSet::new();
     let counted = heard.clone();
     tasks.spawn(async move {
         let mut connections = JoinSet::new();
@@ -173,7 +176,8 @@ async fn clients_hear_when_to_come_again_if_no_server_can_be_asked() {
 
 #[tokio::test]
 async fn another_is_asked_when_one_does_not_begin_to_answer() {
-    let (mute, well) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), web(200).await);
+    let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let well = web(200).await;
     let mute = format!("http://{}", mute.local_addr().unwrap());
     let both = servers(&[mute.clone(), well.address()], Duration::from_secs(4), None);
     let all = join_all((0..20).map(|_| ask(&both, "GET"))).await;
@@ -188,7 +192,8 @@ async fn who_is_not_well_gets_nothing() {
         let status = if request.uri().path() == "/health" { 500 } else { 200 };
         Response::builder().status(status).body("sick".to_owned().into()).unwrap()
     });
-    let (sick, well) = (sick.await, web(200).await);
+    let sick = sick.await;
+    let well = web(200).await;
     let both = servers(&[sick.address(), well.address()], LONG, Some("/health"));
     loop {
         let all = join_all((0..20).map(|_| ask(&both, "GET"))).await;
@@ -223,14 +228,16 @@ async fn two_sites(rate: Option<u32>) -> (std::net::SocketAddr, Vec<Web>, JoinSe
     let webs = vec![web(200).await, web(404).await];
     let upstreams = webs.iter().map(|web| Upstream::new(&web.address(), LONG).unwrap());
     let [first, second] = upstreams.collect::<Vec<_>>().try_into().unwrap();
-    let (host, other) = (first.host(), second.host());
+    let host = first.host();
+    let other = second.host();
     let mut server = Server::new(EdgeCache::default(), first, host);
     server = server.site("Other.example", second, other);
     if let Some(rate) = rate {
         server = server.rate(NonZeroU32::new(rate).unwrap());
     }
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (at, mut tasks) = (listener.local_addr().unwrap(), JoinSet::new());
+    let at = listener.local_addr().unwrap();
+    let mut tasks = JoinSet::new();
     tasks.spawn(async move { server.run(listener).await.unwrap() });
     (at, webs, tasks)
 }

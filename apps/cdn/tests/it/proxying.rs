@@ -32,7 +32,8 @@ impl World {
         let server = Server::new(EdgeCache::default(), upstream.clone(), upstream.host());
         let server = configure(server.forward_host(OriginHost::Auto));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (at, mut tasks) = (listener.local_addr().unwrap(), JoinSet::new());
+        let at = listener.local_addr().unwrap();
+        let mut tasks = JoinSet::new();
         tasks.spawn(async { server.run(listener).await.unwrap() });
         Self { at, origin, tasks }
     }
@@ -101,10 +102,8 @@ async fn the_origin_learns_who_asks_and_nobody_can_forge_it() {
 
 #[tokio::test]
 async fn a_response_is_for_the_host_that_the_origin_saw() {
-    let (world, public) = (
-        World::new(|server| server).await,
-        "HTTP/1.1 200 OK\nexpires: Fri, 01 Jan 2100 00:00:00 GMT",
-    );
+    let world = World::new(|server| server).await;
+    let public = "HTTP/1.1 200 OK\nexpires: Fri, 01 Jan 2100 00:00:00 GMT";
     for host in ["evil.example", "shop.example"] {
         world
             .exchange(&format!("GET / HTTP/1.1\nhost: {host}"), &format!("{public}\nlink: {host}"))
@@ -247,7 +246,8 @@ async fn trailers_pass_both_ways() {
 #[tokio::test]
 async fn grpc_streams_both_ways_and_ends_with_its_status() {
     let mut world = World::new(|server| server).await;
-    let (mut sender, (say, mut said)) = (world.http2().await, mpsc::channel::<Bytes>(1));
+    let mut sender = world.http2().await;
+    let (say, mut said) = mpsc::channel::<Bytes>(1);
     let World { origin, mut tasks, .. } = world;
     tasks.spawn(async move {
         let echo = service_fn(async |request: Request<hyper::body::Incoming>| {

@@ -18,7 +18,8 @@ fn purge(scope: Scope, is_soft: bool) -> Purge {
 
 #[tokio::test]
 async fn a_thousand_clients_are_one_to_the_origin() {
-    let (cache, origin) = (EdgeCache::default(), MockOrigin::of(FRESH, "hello"));
+    let cache = EdgeCache::default();
+    let origin = MockOrigin::of(FRESH, "hello");
     origin.pause();
     let all = join_all((0..1000).map(|_| get(&cache, &origin, "/a")));
     let (all, ()) = tokio::join!(all, origin.resume_after(1));
@@ -40,7 +41,8 @@ async fn who_comes_while_a_body_does_gets_it_from_the_beginning() {
         let frames = pieces.map(|piece| Ok::<_, aether_cdn::Failure>(Frame::data(piece)));
         Ok(response(200, FRESH, "").map(|_| Body::new(StreamBody::new(frames))))
     });
-    let (cache, mut send) = (EdgeCache::default(), send);
+    let cache = EdgeCache::default();
+    let mut send = send;
     send.try_send("one ".into()).unwrap();
     let mut first = cache.answer(request("GET", "/", ""), &origin).await.into_body();
     assert_eq!(first.frame().await.unwrap().unwrap().into_data().unwrap(), "one ");
@@ -53,7 +55,8 @@ async fn who_comes_while_a_body_does_gets_it_from_the_beginning() {
 
 #[tokio::test]
 async fn nobody_waits_for_what_is_for_one_user() {
-    let (cache, origin) = (EdgeCache::default(), MockOrigin::of("cache-control: private", "yours"));
+    let origin = MockOrigin::of("cache-control: private", "yours");
+    let cache = EdgeCache::default();
     get(&cache, &origin, "/a").await;
     origin.pause();
     // If the requests were collapsed, the origin would never reach this count.
@@ -65,7 +68,8 @@ async fn nobody_waits_for_what_is_for_one_user() {
 
 #[tokio::test]
 async fn an_origin_that_fails_is_asked_once_for_all_who_wait() {
-    let (cache, origin) = (EdgeCache::default(), MockOrigin::new(|_| Err("it is down".into())));
+    let cache = EdgeCache::default();
+    let origin = MockOrigin::new(|_| Err("it is down".into()));
     origin.pause();
     let all = join_all((0..100).map(|_| get(&cache, &origin, "/a")));
     let (all, ()) = tokio::join!(all, origin.resume_after(1));
@@ -131,7 +135,8 @@ async fn all_of_it_is_renewed_though_a_client_wants_the_head_alone() {
 #[tokio::test]
 async fn parts_come_from_the_whole() {
     let said = "cache-control: max-age=600\netag: \"1\"\ncontent-length: 10";
-    let (cache, origin) = (EdgeCache::default(), MockOrigin::of(said, "0123456789"));
+    let cache = EdgeCache::default();
+    let origin = MockOrigin::of(said, "0123456789");
     let of = async |range: &str| ask(&cache, &origin, request("GET", "/", range)).await;
     let (status, text, _) = of("range: bytes=2-4").await;
     assert_eq!((status, &text[..]), (206, "234"), "though nothing was stored yet");
@@ -145,7 +150,8 @@ async fn parts_come_from_the_whole() {
 #[tokio::test]
 async fn what_was_purged_is_not_used_again() {
     let said = "cache-control: max-age=600\nsurrogate-key: news front";
-    let (cache, origin) = (EdgeCache::default(), MockOrigin::of(said, "a"));
+    let cache = EdgeCache::default();
+    let origin = MockOrigin::of(said, "a");
     let is_hit = async |path: &str| get(&cache, &origin, path).await.2.contains("; hit");
     for path in ["/a/1", "/a/2", "/b"] {
         assert!(!is_hit(path).await && is_hit(path).await);
@@ -164,8 +170,8 @@ async fn what_was_purged_is_not_used_again() {
 
 #[tokio::test]
 async fn what_is_purged_on_its_way_is_not_stored() {
-    let (cache, origin) =
-        (EdgeCache::default(), MockOrigin::of("cache-control: max-age=600", "old"));
+    let origin = MockOrigin::of("cache-control: max-age=600", "old");
+    let cache = EdgeCache::default();
     origin.pause();
     let purged = async {
         while origin.asked() == 0 {
@@ -258,7 +264,8 @@ async fn a_change_is_seen_at_once() {
 async fn a_reload_asks_the_origin_unless_the_edge_is_told_otherwise() {
     for (said, asked) in [("cache-control: max-age=600", 4), ("cdn-cache-control: max-age=600", 1)]
     {
-        let (cache, origin) = (EdgeCache::default(), MockOrigin::of(said, "a"));
+        let cache = EdgeCache::default();
+        let origin = MockOrigin::of(said, "a");
         let reloads = ["cache-control: max-age=0", "cache-control: no-cache", "pragma: no-cache"];
         for said in ["", "cache-control: max-age=60"].into_iter().chain(reloads).chain([""]) {
             ask(&cache, &origin, request("GET", "/", said)).await;
@@ -269,7 +276,8 @@ async fn a_reload_asks_the_origin_unless_the_edge_is_told_otherwise() {
 
 #[tokio::test]
 async fn a_page_that_a_reload_finds_gone_is_gone_for_all() {
-    let (cache, before) = (EdgeCache::default(), MockOrigin::of("cache-control: max-age=600", "a"));
+    let before = MockOrigin::of("cache-control: max-age=600", "a");
+    let cache = EdgeCache::default();
     let after = MockOrigin::new(|_| Ok(response(404, "cache-control: no-store", "")));
     get(&cache, &before, "/").await;
     assert_eq!(ask(&cache, &after, request("GET", "/", "cache-control: no-cache")).await.0, 404);
@@ -300,7 +308,8 @@ async fn the_cache_says_why_it_stores_nothing() {
         ("", "cache-control: no-store", "no-store"),
         ("", "cache-control: max-age=60\nvary: *", "vary"),
     ] {
-        let (cache, origin) = (EdgeCache::default(), MockOrigin::of(said, "a"));
+        let cache = EdgeCache::default();
+        let origin = MockOrigin::of(said, "a");
         let (_, _, status) = ask(&cache, &origin, request("GET", "/a?secret", asked)).await;
         assert!(status.ends_with(&format!("; detail={reason}")), "{status}");
         let why = cache.explain("A.example/%61?secret").await.uncached.unwrap();

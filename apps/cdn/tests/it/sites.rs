@@ -27,8 +27,8 @@ fn purge(scope: Scope) -> Purge {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rules_redirect_change_headers_and_choose_the_origin_on_all_edges() {
-    let (web, api) =
-        (Web::new(page).await, Web::new(|_| response(200, "server: api", "api")).await);
+    let web = Web::new(page).await;
+    let api = Web::new(|_| response(200, "server: api", "api")).await;
     let edges = three("cdn patterns", Source::server(&web.address())).await;
     let set = async |pattern, change: &dyn Fn(&mut PathRule)| {
         let mut rule = PathRule::new(pattern);
@@ -123,7 +123,8 @@ async fn a_path_with_dot_segments_gets_no_lifetime_from_a_rule() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ignored_parameters_are_ignored_by_purges_and_writes_too() {
-    let (web, (one, _)) = (Web::new(page).await, TestEdge::new("cdn queries", None).await);
+    let web = Web::new(page).await;
+    let (one, _) = TestEdge::new("cdn queries", None).await;
     one.edge.set_source(Source::server(&web.address())).await.unwrap();
     let mut rule = PathRule::new("/");
     rule.ignored_parameters.push("utm".to_owned());

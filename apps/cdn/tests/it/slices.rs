@@ -30,7 +30,8 @@ fn film(version: u64) -> &'static str {
 
 /// Responds like a file server, with these extra headers.
 fn serve<B>(request: &Request<B>, version: u64, said: &str) -> Response<Body> {
-    let (said, film) = (format!("accept-ranges: bytes\n{said}"), film(version));
+    let said = format!("accept-ranges: bytes\n{said}");
+    let film = film(version);
     match wanted(request.headers(), response(200, &said, "").headers(), LEN as u64) {
         RequestedRange::All => response(200, &said, film),
         RequestedRange::Nothing => response(416, &said, ""),
@@ -67,7 +68,9 @@ async fn part(cache: &EdgeCache, origin: &MockOrigin, from: usize, to: usize) ->
 
 #[tokio::test]
 async fn a_seek_costs_one_slice_however_many_make_it() {
-    let (cache, (origin, _), film) = (small_cache(), origin(), film(1));
+    let cache = small_cache();
+    let (origin, _) = origin();
+    let film = film(1);
     assert_eq!(part(&cache, &origin, LEN - 5, LEN).await, film[LEN - 5..]);
     assert_eq!(origin.asked(), 1, "only what was wanted");
     let at = 20 * SLICE;
@@ -84,7 +87,8 @@ async fn a_seek_costs_one_slice_however_many_make_it() {
 
 #[tokio::test]
 async fn a_first_download_leaves_its_slices_until_a_purge() {
-    let (cache, (origin, _)) = (small_cache(), origin());
+    let cache = small_cache();
+    let (origin, _) = origin();
     for said in ["", "", "cache-control: no-cache"] {
         assert!(ask(&cache, &origin, request("GET", "/film", said)).await.1 == film(1));
     }
@@ -99,7 +103,8 @@ async fn a_first_download_leaves_its_slices_until_a_purge() {
 
 #[tokio::test]
 async fn versions_never_mix() {
-    let (cache, (origin, version)) = (small_cache(), origin());
+    let cache = small_cache();
+    let (origin, version) = origin();
     part(&cache, &origin, 0, SLICE).await;
     version.store(2, Relaxed);
     let torn = ask(&cache, &origin, request("GET", "/film", "")).await.1;
@@ -113,8 +118,8 @@ async fn versions_never_mix() {
 
 #[tokio::test]
 async fn a_film_larger_than_the_cache_is_served_within_its_memory() {
-    let (cache, (origin, _)) =
-        (EdgeCache::new(Options { memory: 1 << 20, ..Options::default() }), origin());
+    let cache = EdgeCache::new(Options { memory: 1 << 20, ..Options::default() });
+    let (origin, _) = origin();
     for _ in 0..2 {
         assert!(ask(&cache, &origin, request("GET", "/film", "")).await.1 == film(1));
         assert!(cache.stats().bytes <= 1 << 20);
@@ -124,7 +129,8 @@ async fn a_film_larger_than_the_cache_is_served_within_its_memory() {
 #[tokio::test]
 async fn ranges_of_what_cannot_be_stored_pass() {
     for said in ["cache-control: max-age=600", "cache-control: no-store\netag: \"1\""] {
-        let (cache, origin) = (small_cache(), MockOrigin::new(move |it| Ok(serve(it, 1, said))));
+        let cache = small_cache();
+        let origin = MockOrigin::new(move |it| Ok(serve(it, 1, said)));
         for asked in 1..4 {
             assert_eq!(part(&cache, &origin, 9, 20).await, film(1)[9..20]);
             assert_eq!(origin.asked(), asked);
@@ -134,7 +140,8 @@ async fn ranges_of_what_cannot_be_stored_pass() {
 
 #[tokio::test]
 async fn a_crowd_that_wants_parts_of_a_small_file_is_two_to_the_origin() {
-    let (cache, (origin, _)) = (EdgeCache::default(), origin());
+    let cache = EdgeCache::default();
+    let (origin, _) = origin();
     origin.pause();
     let all = join_all((1..50).map(|to| part(&cache, &origin, 0, to)));
     tokio::join!(all, origin.resume_after(1));
@@ -146,7 +153,8 @@ async fn a_crowd_that_wants_parts_of_a_small_file_is_two_to_the_origin() {
 async fn edges_take_a_large_file_from_each_other() {
     const LARGE: u64 = (32 << 20) + 7;
     let film = bytes::Bytes::from_iter((0..LARGE).map(|at| b'a' + (at % 23) as u8));
-    let (served, asked) = (film.clone(), Arc::new(std::sync::Mutex::new(Vec::new())));
+    let served = film.clone();
+    let asked = Arc::new(std::sync::Mutex::new(Vec::new()));
     let log = asked.clone();
     let web = crate::web::Web::new(move |request| {
         let said = "accept-ranges: bytes\ncache-control: max-age=600\netag: \"1\"";
@@ -180,7 +188,8 @@ async fn a_download_stays_with_a_server_that_has_its_version() {
     let servers = [server("a").await, server("b").await];
     let addresses = servers.each_ref().map(crate::web::Web::address);
     let origin = aether_cdn::Upstreams::new(&addresses, std::time::Duration::from_secs(60), None);
-    let (cache, origin) = (small_cache(), origin.unwrap());
+    let cache = small_cache();
+    let origin = origin.unwrap();
     for (said, len) in [("range: bytes=0-9", 10), ("", LEN)] {
         let body = cache.answer(request("GET", "/film", said), &origin).await.into_body();
         let body = http_body_util::BodyExt::collect(body).await.unwrap().to_bytes();

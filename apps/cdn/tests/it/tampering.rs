@@ -45,7 +45,8 @@ impl TamperingProxy {
         lying.spawn(async move {
             let (asking, _) = listener.accept().await.unwrap();
             let answering = TcpStream::connect(SocketAddr::from(([127, 0, 0, 1], port))).await;
-            let (from, to) = (asking.into_split(), answering.unwrap().into_split());
+            let from = asking.into_split();
+            let to = answering.unwrap().into_split();
             // Stop as soon as either side disconnects.
             tokio::select! {
                 _ = hand_on(from.0, to.1, |_| {}) => {}
@@ -98,7 +99,8 @@ async fn of_many_pages_from_a_liar_no_wrong_byte_reaches_a_client() {
     for number in 0..count {
         std::fs::write(folder.path().join(number.to_string()), page(number)).unwrap();
     }
-    let (behind, honest) = (plain().await, plain().await);
+    let behind = plain().await;
+    let honest = plain().await;
     let added = behind.blobs().add_path(folder.path(), |_| {}).await.unwrap();
     honest.blobs().add_path(folder.path(), |_| {}).await.unwrap();
     let TamperingProxy { address, lies, mut lying } = TamperingProxy::before(&behind).await;

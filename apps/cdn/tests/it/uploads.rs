@@ -31,8 +31,8 @@ impl World {
 
     /// Creates a world with this origin timeout.
     async fn with(timeout: Duration) -> Self {
-        let (backend, mut tasks) =
-            (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
+        let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut tasks = JoinSet::new();
         let url = format!("http://{}", backend.local_addr().unwrap());
         tasks.spawn(async move {
             let mut connections = JoinSet::new();

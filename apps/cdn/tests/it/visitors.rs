@@ -122,7 +122,8 @@ async fn what_is_still_good_may_come_with_a_cookie_or_be_for_one_user_from_now_o
 
 #[tokio::test]
 async fn who_is_known_to_an_application_waits_for_nobody() {
-    let (cache, origin) = (EdgeCache::default(), MockOrigin::new(|request| Ok(page("", request))));
+    let cache = EdgeCache::default();
+    let origin = MockOrigin::new(|request| Ok(page("", request)));
     origin.pause();
     let all = ["", ANN, BOB, "authorization: ann", ANN];
     let asked = join_all(all.map(|who| ask(&cache, &origin, request("GET", "/next", who))));
@@ -134,7 +135,8 @@ async fn who_is_known_to_an_application_waits_for_nobody() {
 async fn strangers_who_wait_for_news_all_get_them() {
     // As in long polling, a later request doesn't get the same response.
     for said in ["content-length: 4", "content-length: 4\netag: \"1\""] {
-        let (cache, origin) = (EdgeCache::default(), MockOrigin::of(said, "news"));
+        let cache = EdgeCache::default();
+        let origin = MockOrigin::of(said, "news");
         origin.pause();
         let all = join_all((0..10).map(|_| get(&cache, &origin, "/next")));
         let (all, ()) = tokio::join!(all, origin.resume_after(1));
@@ -147,8 +149,8 @@ async fn strangers_who_wait_for_news_all_get_them() {
 
 #[tokio::test]
 async fn visitors_are_one_to_the_origin_where_all_get_the_same() {
-    let (cache, origin) =
-        (EdgeCache::default(), MockOrigin::of("cache-control: max-age=600", "news"));
+    let origin = MockOrigin::of("cache-control: max-age=600", "news");
+    let cache = EdgeCache::default();
     ask(&cache, &origin, request("GET", "/", ANN)).await;
     assert!(get(&cache, &origin, "/").await.2.contains("; hit"));
     cache.purge(&Purge { scope: Scope::All, is_soft: true });

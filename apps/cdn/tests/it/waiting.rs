@@ -13,8 +13,8 @@ use crate::{MockOrigin, ask, get, request, response, until};
 
 #[tokio::test]
 async fn a_fetch_goes_on_for_the_others_when_its_client_leaves() {
-    let (cache, origin) =
-        (EdgeCache::default(), MockOrigin::of("cache-control: max-age=60", "news"));
+    let origin = MockOrigin::of("cache-control: max-age=60", "news");
+    let cache = EdgeCache::default();
     origin.pause();
     let mut first = Box::pin(get(&cache, &origin, "/"));
     assert!((&mut first).now_or_never().is_none());
@@ -54,8 +54,8 @@ async fn a_body_that_stalls_is_neither_renewed_nor_kept() {
 #[tokio::test]
 async fn a_range_of_what_turns_out_to_be_private_is_cut_from_the_one_response() {
     let said = "cache-control: max-age=60\ncontent-range: bytes 0-1/10";
-    let (cache, partial) =
-        (EdgeCache::default(), MockOrigin::new(move |_| Ok(response(206, said, "01"))));
+    let cache = EdgeCache::default();
+    let partial = MockOrigin::new(move |_| Ok(response(206, said, "01")));
     ask(&cache, &partial, request("GET", "/", "range: bytes=0-1")).await;
     let private = MockOrigin::of("cache-control: private", "0123456789");
     let (status, text, _) = ask(&cache, &private, request("GET", "/", "range: bytes=3-5")).await;

@@ -29,13 +29,15 @@ impl Web {
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let asked = Arc::<AtomicUsize>::default();
-        let (at, counted) = (listener.local_addr().unwrap(), asked.clone());
+        let at = listener.local_addr().unwrap();
+        let counted = asked.clone();
         let mut server = JoinSet::new();
         server.spawn(async move {
             let mut connections = JoinSet::new();
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (answer, counted) = (answer.clone(), counted.clone());
+                let answer = answer.clone();
+                let counted = counted.clone();
                 connections.spawn(async move {
                     let service = service_fn(|request| {
                         counted.fetch_add(1, Ordering::Relaxed);

@@ -37,7 +37,8 @@ async fn open(data: PathBuf, ticket: String) -> (TestEdge, String) {
     let spaces = Spaces::open(&node).await.unwrap();
     let space =
         if ticket.is_empty() { spaces.create("site").await } else { spaces.join(&ticket).await };
-    let (space, options) = (space.unwrap(), Options { largest: LARGEST, ..Options::default() });
+    let space = space.unwrap();
+    let options = Options { largest: LARGEST, ..Options::default() };
     let (edge, _guard) =
         Edge::open(&node, &space, EdgeCache::on(&node, options).unwrap()).await.unwrap();
     edge.wait_for_edges(Duration::from_secs(30)).await;
@@ -46,7 +47,8 @@ async fn open(data: PathBuf, ticket: String) -> (TestEdge, String) {
 
 impl Cluster {
     pub(super) async fn start(origin: &str) -> Self {
-        let (running, folder) = (Default::default(), tempfile::tempdir().unwrap());
+        let running = Default::default();
+        let folder = tempfile::tempdir().unwrap();
         let mut cluster = Self { running, folder, ticket: String::new() };
         for number in 0..3 {
             cluster.ticket = cluster.launch(number).await;

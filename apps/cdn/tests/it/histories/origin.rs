@@ -42,7 +42,8 @@ impl Origin {
     pub(super) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         socket2::SockRef::from(&listener).listen(4096).unwrap();
-        let (url, pages) = (format!("http://{}", listener.local_addr().unwrap()), Pages::default());
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let pages = Pages::default();
         let routes = Router::new().route("/{seed}", any(answer)).with_state(pages.clone());
         let mut server = JoinSet::new();
         server.spawn(axum::serve(listener, routes).into_future());
@@ -84,7 +85,8 @@ async fn answer(
     method: Method,
     fields: HeaderMap,
 ) -> Response<Body> {
-    let (plan, visit) = (Plan::new(seed), &fields["x-visit"]);
+    let plan = Plan::new(seed);
+    let visit = &fields["x-visit"];
     let range = if plan.has_length {
         wanted(&fields, &HeaderMap::new(), plan.len)
     } else {

@@ -66,7 +66,8 @@ impl Plan {
         };
         let troubles =
             [Trouble::Pauses, Trouble::Pauses, Trouble::Stalls, Trouble::Breaks, Trouble::Fails];
-        let (has_length, trouble) = (below(3) > 0, troubles.get(below(14) as usize));
+        let has_length = below(3) > 0;
+        let trouble = troubles.get(below(14) as usize);
         let delay = Duration::from_millis([6000, 600, 600, 100, 100, 10, 0, 0][below(8) as usize]);
         let visits = (0..2 + below(5)).map(|_| {
             let action = match below(10) {
@@ -81,8 +82,8 @@ impl Plan {
             let latest = [50, 500, 2500][below(3) as usize];
             Visit { edge: below(3) as usize, after: Duration::from_millis(below(latest)), action }
         });
-        let (control, trouble) =
-            (*control.unwrap_or(&"max-age=600"), *trouble.unwrap_or(&Trouble::None));
+        let control = *control.unwrap_or(&"max-age=600");
+        let trouble = *trouble.unwrap_or(&Trouble::None);
         Self { seed, control, len, has_length, delay, trouble, visits: visits.collect() }
     }
 
