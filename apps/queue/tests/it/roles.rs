@@ -72,7 +72,9 @@ struct Route(BufReader<Stream>);
 
 impl Route {
     async fn open(from: &Node, to: &Node) -> Self {
+        // A server closes a route when it learns of another role for its peer.
         eventually(async || from.access_of(&to.id()).is_some()).await;
+        eventually(async || to.access_of(&from.id()).is_some()).await;
         Self(BufReader::new(from.open_stream(to.id(), "nats/1").await.unwrap()))
     }
 
