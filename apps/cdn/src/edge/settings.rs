@@ -30,7 +30,7 @@ const PURGE_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// Interchangeable origin servers: see [`Upstreams::new`].
+    /// Interchangeable origin servers: see [`Upstreams::new`](crate::Upstreams::new).
     Servers {
         /// The servers' URLs, such as `https://example.org`.
         urls: Vec<String>,
