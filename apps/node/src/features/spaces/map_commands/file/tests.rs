@@ -82,7 +82,7 @@ fn what_is_doubtful_is_refused_with_its_line_and_the_way_out() {
         ("ada,36\nsmith,12\n", "", "no header row, add one"),
         ("{\"key\": \"ada\", \"value\": 36}\n{\"key\": \"smith\"}\n", "line 2", "`value`"),
         ("{\n  \"ada\": 36\n}\n", "line 1", "expected {\"key\""),
-        ("{\"key\": \"ada\", \"value\": 18446744073709551616}", "line 1", "in quotes it is text"),
+        ("{\"key\": \"ada\", \"value\": 18446744073709551616}", "line 1", "or a quoted string"),
     ] {
         match table(text) {
             Ok(found) => assert!(why == "--key-column", "{text:?}: {found:?}"),
