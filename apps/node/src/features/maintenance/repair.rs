@@ -288,7 +288,10 @@ fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
              this node's copies of all stores, sharded maps, brokers, groups and ledgers are lost",
         );
     } else if report.journals > 0 {
-        output::note("a journal is corrupt: the latest writes may be lost");
+        output::note(
+            "a journal is corrupt: the latest writes may be lost, including whole stores, sharded \
+             maps, brokers, groups and ledgers that are not named here",
+        );
     }
     let Some(damaged) = &report.damaged else {
         output::note("nothing was changed; without --dry-run this is what a repair keeps");
