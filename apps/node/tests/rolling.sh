@@ -78,16 +78,17 @@ CONFIG
 haproxy -db -f haproxy.cfg >haproxy.log 2>&1 &
 until_ok "the site" curl -fsS "http://127.0.0.1:$front/"
 
-# Each upload takes eight seconds: longer than an edge lingers.
+# Each upload takes eight seconds: longer than an edge lingers. Each uploader has its own file,
+# because curl writes an answer and its line break separately.
 head -c 800000 /dev/urandom >upload
 upload() {
     while [[ ! -e finished ]]; do
         curl -sS --limit-rate 100k -T upload -w '\n' "http://127.0.0.1:$front/upload" || true
-    done >>uploads 2>&1
+    done >"answers$1" 2>&1
 }
 uploaders=()
-for _ in 1 2 3 4; do
-    upload &
+for n in 1 2 3 4; do
+    upload "$n" &
     uploaders+=($!)
 done
 wrk --threads 1 --connections 16 --duration 10m --timeout 60s "http://127.0.0.1:$front/" >wrk.log &
@@ -103,6 +104,7 @@ sleep 1
 touch finished
 kill -INT "$reader"
 wait "$reader" "${uploaders[@]}"
+cat answers? >uploads
 
 grep -q 'requests in' wrk.log || fail "wrk did not finish"
 ! grep 'Socket errors\|Non-2xx' wrk.log || fail "requests failed"
