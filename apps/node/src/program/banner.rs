@@ -10,7 +10,7 @@ use crate::{
 /// The line break and indentation for a banner value that spans several lines.
 const CONTINUED: &str = "\n           ";
 
-/// Reports the node's addresses, and suggests next steps.
+/// Reports the node's addresses, and suggests next steps. Scripts look for the labels.
 pub(super) async fn print(running: &Running<'_>) -> anyhow::Result<()> {
     let Running { node, settings, features, api_file } = *running;
     let Report { endpoints, suggestions, .. } = features.report().await;
@@ -43,7 +43,7 @@ pub(super) async fn print(running: &Running<'_>) -> anyhow::Result<()> {
          peer       {peer}\n\
          mesh       {mesh}\n\
          addresses  {addresses}\n\
-         api        {api}\n\
+         interface  {api}\n\
          data       {data}\n\
          \n\
          try        {commands}\n\

@@ -22,7 +22,6 @@ const ALL_LISTENERS: &str = "
     queue.beanstalkd = '127.0.0.1:0'
     cdn.listen = '127.0.0.1:0'
 ";
-/// The names of the listeners, as printed in the startup banner.
 const LISTENERS: [&str; 6] = ["etcd", "nats", "faktory", "beanstalkd", "site", "api"];
 
 /// Starts a node with every listener and the additional `settings`, from a shell that first runs
@@ -46,8 +45,9 @@ fn create_store_and_broker(node: &Node) {
 
 /// Returns a listener's address, as printed in the startup banner.
 fn address(node: &Node, listener: &str) -> String {
-    let lines = node.logged(&format!("{listener:<10} "));
-    let line = lines.iter().find(|line| line.starts_with(listener)).expect("the banner has it");
+    let label = if listener == "api" { "interface" } else { listener };
+    let lines = node.logged(&format!("{label:<10} "));
+    let line = lines.iter().find(|line| line.starts_with(label)).expect("the banner has it");
     line.split("://").nth(1).and_then(|rest| rest.split(',').next()).expect("it is a URL").into()
 }
 

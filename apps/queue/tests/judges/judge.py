@@ -67,7 +67,7 @@ async def node(stack, name, *flags, **env):
     """Starts a node, and returns its process, its NATS URL and its address in the mesh."""
     command = [sys.argv[1], "--data", name, "run", "--preset", "local", "--api", "127.0.0.1:0"]
     command += ["--nats", "127.0.0.1:0", *flags]
-    process, banner = await launch(stack, name, command, r"(?s)\nnats +(.*)\napi ", **env)
+    process, banner = await launch(stack, name, command, r"(?s)\nnats +(.*)\ninterface ", **env)
     return process, banner.split()[0], re.search(r"/ip4/\S+", banner)[0]
 
 

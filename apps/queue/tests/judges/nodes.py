@@ -57,7 +57,7 @@ class Node:
         return self
 
     def ready(self) -> "Node":
-        banner = wait_for(self.log, r"(?s)\n(\n.*)\napi ")
+        banner = wait_for(self.log, r"(?s)\n(\n.*)\ninterface ")
         self.address = re.search(r"/ip4/\S+/p2p/\S+", banner)[0]
         self.ports = {d: int(re.search(rf"\n{d} +\S+:(\d+)", banner)[1]) for d in self.ports}
         return self

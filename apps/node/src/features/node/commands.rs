@@ -35,7 +35,7 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
         ("access", access(status.access.as_ref())),
         ("version", status.version),
         ("up for", output::duration(status.uptime_seconds)),
-        ("api", node.client.url().to_owned()),
+        ("interface", node.client.url().to_owned()),
         ("peers", format!("{} connected, {} members", status.connections, status.members)),
         ("roles", lines(status.roles)),
         ("topics", lines(status.topics)),

@@ -148,7 +148,7 @@ impl<'a> Member<'a> {
         command.args(PROTOCOLS.map(|name| format!("--{name}=127.0.0.1:0")));
         let program = Running::start(command.stderr(fs::File::create(&log).unwrap()));
         let banner = || fs::read_to_string(&log).unwrap();
-        until("the banner", || async { banner().contains("\napi ") }).await;
+        until("the banner", || async { banner().contains("\ninterface ") }).await;
         let url = |name: &str| {
             let line = banner().lines().find(|line| line.starts_with(name)).unwrap().to_owned();
             line[name.len()..].trim().split(',').next().unwrap().to_owned()
