@@ -69,7 +69,8 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     start.add(queues);
     let sites = Box::pin(sites::SitesFeature::open(start, &spaces)).await?;
     start.add(sites);
-    // The node feature is opened last, because it reports on the other features.
+    // These come last, because they report on the other features.
+    maintenance::inventory::keep(start);
     let node = node::NodeFeature::new(start);
     start.add(node);
     Ok(())

@@ -2,15 +2,16 @@
 
 use std::sync::{Arc, Weak};
 
-use aether_core::Hash;
+use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
 use aether_mesh::{Closed, Node, Running};
+use aether_store::Store;
 use tokio::sync::{Mutex, watch};
 
 use super::{
     charter::Charter,
     error::FoundingError,
-    membership::Membership,
+    membership::{self, Membership},
     table::{Records, Table},
     ticket::{Ticket, TicketError, TicketTarget},
 };
@@ -55,6 +56,14 @@ impl Memberships {
         };
         table.serve().await?;
         Ok(Self { _node: node.running(), table: slot.clone(), records: table.records.subscribe() })
+    }
+
+    /// Reads the list from the store of a node that isn't running. `me` is the node's key.
+    ///
+    /// # Errors
+    /// The list can't be read.
+    pub fn read(store: &Store, me: PublicKey) -> Result<Vec<Membership>, FoundingError> {
+        Ok(membership::open(store, me)?.1)
     }
 
     /// Starts founding a new group, even if one of that name exists. A group of one validator

@@ -6,7 +6,7 @@ use aether_core::{
 };
 use aether_light::Genesis;
 use aether_mesh::{BlobId, Closed, Node, access::wall_now};
-use aether_store::{Log, Opened};
+use aether_store::{Log, Opened, Store};
 
 use super::{
     error::FoundingError,
@@ -136,7 +136,7 @@ impl Membership {
         writer.finish()
     }
 
-    fn decode(bytes: &[u8], node: &Node) -> Option<Self> {
+    fn decode(bytes: &[u8], me: PublicKey) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         if reader.u8().ok()? != VERSION {
             return None;
@@ -148,7 +148,6 @@ impl Membership {
                 let draft = Draft::decode(reader.bytes16(long).ok()?).ok()?;
                 let len = usize::try_from(reader.u32().ok()?).ok()?;
                 let transcript = Transcript::decode(reader.slice(len).ok()?).ok()?;
-                let me = node.secret_key().public();
                 Some(Founding::restore(draft, me, wants_vote, transcript))
             }
         };
@@ -174,9 +173,9 @@ fn key_of(founding: Option<&Founding>, genesis: Option<&Genesis>) -> Option<Hash
 const INVARIANT: &str = "a membership has a founding in progress or a genesis";
 
 /// Opens the log and reads the group records.
-pub(super) fn open(node: &Node) -> Result<(Log, Vec<Membership>), FoundingError> {
-    let Opened { log, records, .. } = node.store().log(NAME)?;
-    let read = |record: &Vec<u8>| Membership::decode(record, node).ok_or(FoundingError::List);
+pub(super) fn open(store: &Store, me: PublicKey) -> Result<(Log, Vec<Membership>), FoundingError> {
+    let Opened { log, records, .. } = store.log(NAME)?;
+    let read = |record: &Vec<u8>| Membership::decode(record, me).ok_or(FoundingError::List);
     let listed = records.iter().map(read).collect::<Result<_, _>>()?;
     Ok((log, listed))
 }

@@ -33,7 +33,7 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn open(node: &Node) -> Result<Self, FoundingError> {
-        let (log, records) = membership::open(node)?;
+        let (log, records) = membership::open(node.store(), node.secret_key().public())?;
         let records = records.into_iter().map(|record| (record.key(), Arc::new(record)));
         Ok(Self {
             node: node.beside(),

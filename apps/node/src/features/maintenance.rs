@@ -4,6 +4,7 @@
 pub(crate) mod cli;
 pub(crate) mod config;
 pub(crate) mod doctor;
+pub(crate) mod inventory;
 pub(crate) mod key;
 pub(crate) mod repair;
 pub(crate) mod start;

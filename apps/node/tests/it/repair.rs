@@ -152,6 +152,39 @@ async fn a_repair_names_each_replica_that_it_drops() {
     assert_eq!(node.client.replication().await.unwrap(), []);
 }
 
+/// Runs a node with a store, a broker and a group, damages its files, and returns the kinds and
+/// names of what a repair drops.
+async fn dropped_after(damage: impl FnOnce(&Path)) -> Vec<String> {
+    let mut node = Node::start("inventory", &[]).await;
+    for line in ["kv create orders", "queue create", "group create club --validators 1"] {
+        ok(&node, line);
+    }
+    node.program.signal("TERM");
+    node.program.ended().await;
+    damage(&node.data().join("store"));
+    let report: Value = serde_json::from_str(&ok(&node, "repair -o json")).expect("it is JSON");
+    let dropped = report["dropped"].as_array().expect("it is a list").iter();
+    let mut dropped: Vec<_> =
+        dropped.map(|one| format!("{} {}", one["kind"], one["name"]).replace('"', "")).collect();
+    dropped.sort();
+    dropped
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_names_the_replicas_whose_records_are_lost_too() {
+    let journal = |store: &Path| {
+        let file = store.join("engine/0.jnl");
+        let mut bytes = fs::read(&file).unwrap();
+        bytes[..64].fill(0xff);
+        fs::write(file, bytes).unwrap();
+    };
+    assert_eq!(dropped_after(journal).await, ["broker default", "store orders"]);
+    let list = |store: &Path| flip(&store.join("logs/group-list.log"));
+    assert_eq!(dropped_after(list).await, ["group club"]);
+    let engine = |store: &Path| fs::remove_dir_all(store.join("engine")).unwrap();
+    assert_eq!(dropped_after(engine).await, ["broker default", "group club", "store orders"]);
+}
+
 /// Overwrites the row with the state that a group starts from, so that the group fails to open.
 async fn break_group(data: &Path, id: &str) {
     let store = Store::open(data.join("store"), Options::default()).expect("the node has stopped");

@@ -4,6 +4,8 @@
 //! is renamed away and the new one is renamed into place. Between these two renames there is no
 //! store: in that state a node refuses to start, and running the command again finishes the repair.
 
+mod dropped;
+
 use std::{
     fs,
     io::{self, IsTerminal as _},
@@ -18,8 +20,10 @@ use anyhow::{Context as _, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
+use self::dropped::Dropped;
+use super::inventory;
 use crate::{
-    replication::{Kind, ReplicationKind},
+    replication::Kind,
     terminal::{Common, Output, output},
 };
 
@@ -45,16 +49,9 @@ struct Report {
     spaces: Vec<Space>,
     /// The replicas that were omitted entirely from the new store.
     dropped: Vec<Dropped>,
-}
-
-/// A Raft replica that was omitted from the new store.
-#[derive(Debug, PartialEq, Serialize)]
-struct Dropped {
-    /// `None` if the record that holds the replica's name is unreadable, or if another program
-    /// created the replica.
-    kind: Option<ReplicationKind>,
-    name: Option<String>,
-    advice: String,
+    /// Whether the names of the node's replicas were known. If not, `dropped` may lack some.
+    #[serde(skip)]
+    has_inventory: bool,
 }
 
 /// Counts of the rows that were copied verbatim.
@@ -120,7 +117,7 @@ pub(crate) fn repair(common: &Common, kinds: &[&Kind], is_dry: bool) -> anyhow::
     for left in [&new, &whole] {
         remove(left)?;
     }
-    let made = rebuild(&damaged_store, &new, &key, kinds);
+    let made = rebuild(&damaged_store, &new, &key, &data, kinds);
     if is_dry || made.is_err() {
         let removed = remove(&new);
         let report = made?;
@@ -157,17 +154,13 @@ fn remove(folder: &Path) -> anyhow::Result<()> {
 
 /// Copies the rows that need no rebuilding. A Raft group's rows are copied completely or not at
 /// all, because a replica with missing rows would serve its incomplete state as if it were correct.
-/// Returns the names of the groups that were omitted.
-fn copy(
-    damaged_store: &DamagedStore,
-    new: &Path,
-) -> anyhow::Result<(Store, Vec<CopyStats>, Vec<Option<String>>)> {
+fn copy(damaged_store: &DamagedStore, new: &Path) -> anyhow::Result<(Store, Vec<CopyStats>)> {
     let store = Store::open(new, Options::default())?;
     let mut rows = damaged_store.copy(&store, &REPAIRED)?;
     let is_raft = |stats: &CopyStats| raft::KEYSPACES.contains(&stats.name.as_str());
     if !rows.iter().any(|stats| is_raft(stats) && (stats.lost > 0 || damaged_store.journals() > 0))
     {
-        return Ok((store, rows, Vec::new()));
+        return Ok((store, rows));
     }
     drop(store);
     remove(new)?;
@@ -176,46 +169,18 @@ fn copy(
     for stats in rows.iter_mut().filter(|stats| is_raft(stats)) {
         stats.lost += std::mem::take(&mut stats.copied);
     }
-    Ok((store, rows, damaged_store.store().map(raft::salvage_names).unwrap_or_default()))
-}
-
-/// Describes the replicas that consist of these Raft groups.
-fn dropped(groups: &[Option<String>], kinds: &[&Kind]) -> Vec<Dropped> {
-    let mut all = Vec::new();
-    for group in groups {
-        let owner =
-            kinds.iter().find_map(|kind| Some((kind, kind.namespace?.owner(group.as_ref()?)?)));
-        let replica = match owner {
-            Some((kind, name)) => Dropped {
-                kind: Some(kind.id),
-                name: Some(name.to_owned()),
-                advice: format!(
-                    "join it again with `{0} join`, or run `{0} restore`",
-                    kind.command
-                ),
-            },
-            None => Dropped {
-                kind: None,
-                name: group.clone(),
-                advice: "join it again, or restore a backup".to_owned(),
-            },
-        };
-        // A sharded map consists of many groups.
-        if replica.name.is_none() || !all.contains(&replica) {
-            all.push(replica);
-        }
-    }
-    all
+    Ok((store, rows))
 }
 
 fn rebuild(
     damaged_store: &DamagedStore,
     new: &Path,
     key: &SecretKey,
+    data: &Path,
     kinds: &[&Kind],
 ) -> anyhow::Result<Report> {
     let failed = || format!("failed to create the new store in {}", new.display());
-    let (store, rows, groups) = copy(damaged_store, new).with_context(failed)?;
+    let (store, rows) = copy(damaged_store, new).with_context(failed)?;
     let bar = bar();
     let spaces = repair_spaces(damaged_store.store(), &store, key, |progress| {
         if progress.done % 256 == 0 {
@@ -228,13 +193,16 @@ fn rebuild(
     let spaces = spaces.with_context(failed)?;
     let engine = damaged_store.store().is_some();
     let journals = damaged_store.journals();
+    let inventory = inventory::read(data);
+    let listed = inventory.as_deref().unwrap_or_default();
     Ok(Report {
         damaged: None,
         engine,
         journals,
         rows: rows.into_iter().map(Rows::from).collect(),
         spaces: spaces.into_iter().map(Space::from).collect(),
-        dropped: dropped(&groups, kinds),
+        dropped: dropped::find(damaged_store, &store, key.public(), listed, kinds),
+        has_inventory: inventory.is_some(),
     })
 }
 
@@ -288,9 +256,11 @@ fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
              this node's copies of all stores, sharded maps, brokers, groups and ledgers are lost",
         );
     } else if report.journals > 0 {
+        output::note("a journal is corrupt: the latest writes may be lost");
+    }
+    if !report.has_inventory {
         output::note(
-            "a journal is corrupt: the latest writes may be lost, including whole stores, sharded \
-             maps, brokers, groups and ledgers that are not named here",
+            "replicas.json is missing or unreadable: a dropped copy may not be named here",
         );
     }
     let Some(damaged) = &report.damaged else {
