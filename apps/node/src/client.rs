@@ -112,7 +112,7 @@ pub enum ClientError {
     #[error("failed to read the messages to publish")]
     Messages(#[source] Box<dyn Error + Send + Sync>),
     /// The node rejected the request.
-    #[error("the node refused: {} ({})", .0.detail, .0.status)]
+    #[error("the node {}: {} ({})", verb(.0), .0.detail, .0.status)]
     Refused(Problem),
     /// The server that responded isn't a node.
     #[error("unexpected response from {url}, which may not be an Aether node: {detail}")]
@@ -122,6 +122,11 @@ pub enum ClientError {
         /// A description of the unexpected response.
         detail: String,
     },
+}
+
+/// A request that timed out was not refused: it may have taken effect.
+const fn verb(problem: &Problem) -> &'static str {
+    if problem.status == 504 { "answered" } else { "refused" }
 }
 
 /// The parameters of a URL's query.

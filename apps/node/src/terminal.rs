@@ -11,7 +11,7 @@ mod waiting;
 pub(crate) use self::{
     connected::Connected,
     exit::{Interrupted, NetworkProblem, NoNode, TimedOut},
-    flags::{Common, Output, size, time},
+    flags::{Common, Output, peer, size, time},
     input::{read_stdin, read_ticket},
     remote::{Remote, Secret},
     waiting::{until_stopped, watch_for},

@@ -323,8 +323,8 @@ fn not_found(kind: &Kind, name: &str) -> Problem {
         _ => format!("{kind} {name:?}"),
     };
     let why = format!(
-        "{what} not found: this node never joined it, or was removed; see `{command} create` and \
-         `{command} join`"
+        "{what} not found: this node never joined it, was removed, or has lost its data; see \
+         `{command} create` and `{command} join`"
     );
     Problem::new(StatusCode::NOT_FOUND, why)
 }

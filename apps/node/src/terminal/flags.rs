@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use aether_mesh::PeerId;
 use clap::{Args, ValueEnum};
 
 use crate::settings::{Override, Schema, SettingsError, Sources};
@@ -56,4 +57,9 @@ impl Common {
         flags.extend(data.map(|data| Override::flag("--data", "data", data)));
         Sources::load(self.sections, self.config.as_deref(), std::env::vars_os(), flags)
     }
+}
+
+/// Parses a node's id.
+pub(crate) fn peer(text: &str) -> Result<PeerId, &'static str> {
+    text.parse().map_err(|_| "expected a whole peer id such as 12D3KooW…, as `aether peers` lists")
 }

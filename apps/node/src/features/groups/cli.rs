@@ -6,7 +6,7 @@ use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
 use super::{client::GroupCall, types::NewGroup};
-use crate::terminal::{Remote, time};
+use crate::terminal::{self, Remote, time};
 
 /// Arguments that select a group.
 #[derive(Debug, Args)]
@@ -42,7 +42,7 @@ pub(crate) struct NewGroupArgs {
     #[arg(long, value_name = "NODES", default_value_t = 4)]
     validators: u16,
     /// Peer that may join as a validator; may be repeated. Default: anyone with the ticket
-    #[arg(long, value_name = "PEER")]
+    #[arg(long, value_name = "PEER", value_parser = terminal::peer)]
     allow: Vec<PeerId>,
     #[command(flatten)]
     pub(crate) remote: Remote,
@@ -111,12 +111,13 @@ pub(crate) enum Group {
         #[command(flatten)]
         asked: GroupCallArgs,
         /// The node's peer id; the node must have joined the group
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
         /// The new validator's voting weight
         #[arg(long, default_value_t = 1)]
         stake: u64,
         /// A validator to remove in exchange, such as one that is permanently lost
-        #[arg(long, value_name = "PEER")]
+        #[arg(long, value_name = "PEER", value_parser = terminal::peer)]
         replace: Option<PeerId>,
     },
     /// Vote, as a validator, to remove a validator; takes effect once a quorum casts the same vote
@@ -124,6 +125,7 @@ pub(crate) enum Group {
         #[command(flatten)]
         asked: GroupCallArgs,
         /// The validator's peer id
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
     },
     /// Show a group's progress and which members are missing

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use super::{config::DEFAULT_STORE, maps::cli::KvMap};
 use crate::{
     settings::Flags,
-    terminal::{Remote, size, time},
+    terminal::{self, Remote, size, time},
 };
 
 /// Arguments that select a store.
@@ -53,7 +53,7 @@ pub(crate) enum Kv {
         /// The ticket that `aether kv create` or `aether kv ticket` printed; - is stdin
         ticket: String,
         /// After joining, remove this member; a learner is promoted to replace it
-        #[arg(long, value_name = "PEER")]
+        #[arg(long, value_name = "PEER", value_parser = terminal::peer)]
         replace: Option<PeerId>,
         /// How long to wait; exits with 4 on timeout, and the node keeps trying
         #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
@@ -97,6 +97,7 @@ pub(crate) enum Kv {
     /// Remove a member; if it was a voter, a learner is promoted to replace it
     Remove {
         /// The member's peer id
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
         #[command(flatten)]
         place: StoreArgs,
@@ -104,6 +105,7 @@ pub(crate) enum Kv {
     /// Transfer leadership to another voter
     MoveLeader {
         /// The voter's peer id
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
         #[command(flatten)]
         place: StoreArgs,

@@ -1,7 +1,7 @@
 //! Routes for key-value stores: their lifecycle and members. Programs read and write keys through
 //! the etcd-compatible API instead.
 
-mod keys;
+pub(super) mod keys;
 
 use aether_consensus::SubmitError;
 use aether_kv::{Backup, Error, Options, RestoreError, Store};
@@ -58,9 +58,11 @@ impl From<Error> for Problem {
             }
             Error::Memory(refusal) => return (*refusal).into(),
             Error::Group(SubmitError::Refused { reason }) => return Self::conflict(reason),
-            Error::Group(SubmitError::Store(_)) | Error::NoSpace => {
-                StatusCode::INSUFFICIENT_STORAGE
+            Error::NoSpace => {
+                let why = format!("{error}; for a store, see `aether kv status` and `kv quota`");
+                return Self::new(StatusCode::INSUFFICIENT_STORAGE, why);
             }
+            Error::Group(SubmitError::Store(_)) => StatusCode::INSUFFICIENT_STORAGE,
             Error::Unavailable { .. } => StatusCode::GATEWAY_TIMEOUT,
             Error::Group(_) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_REQUEST,

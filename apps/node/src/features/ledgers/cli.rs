@@ -7,7 +7,10 @@ use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
 use super::commands::history::month;
-use crate::features::groups::cli::{GroupArgs, GroupCallArgs, NewGroupArgs};
+use crate::{
+    features::groups::cli::{GroupArgs, GroupCallArgs, NewGroupArgs},
+    terminal,
+};
 
 /// Arguments for signing a transaction.
 #[derive(Debug, Args)]
@@ -51,7 +54,7 @@ pub(crate) struct StakingArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ValidatorArgs {
     /// The validator's peer id [default: the node that receives the request]
-    #[arg(long, value_name = "PEER")]
+    #[arg(long, value_name = "PEER", value_parser = terminal::peer)]
     pub(super) node: Option<PeerId>,
     #[command(flatten)]
     pub(super) signed: SignArgs,

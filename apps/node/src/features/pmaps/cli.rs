@@ -6,7 +6,7 @@ use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
 use super::{client::PmapCall, types::Level};
-use crate::terminal::{Remote, time};
+use crate::terminal::{self, Remote, time};
 
 /// Arguments that select a partitioned map.
 #[derive(Debug, Args)]
@@ -82,6 +82,7 @@ pub(crate) enum Pmap {
         #[command(flatten)]
         sheet: PmapArgs,
         /// The node's peer id
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
     },
     /// Print the value of a key, as JSON

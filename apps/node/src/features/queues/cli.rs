@@ -11,7 +11,7 @@ use self::streams::StreamCommand;
 use super::types::{TaskState, WorkerSignal};
 use crate::{
     settings::Flags,
-    terminal::{Remote, size, time},
+    terminal::{self, Remote, size, time},
 };
 
 /// Arguments of `aether queue`.
@@ -161,7 +161,7 @@ pub(crate) enum BrokerCommand {
         /// The ticket that `aether queue create` or `aether queue ticket` printed; - is stdin
         ticket: String,
         /// After joining, remove this member; a learner is promoted to replace it
-        #[arg(long, value_name = "PEER")]
+        #[arg(long, value_name = "PEER", value_parser = terminal::peer)]
         replace: Option<PeerId>,
         /// How long to wait; exits with 4 on timeout, and the node keeps trying
         #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
@@ -174,11 +174,13 @@ pub(crate) enum BrokerCommand {
     /// Remove a member; if it was a voter, a learner is promoted to replace it
     Remove {
         /// The member's peer id
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
     },
     /// Transfer leadership to another voter
     MoveLeader {
         /// The voter's peer id
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
     },
     /// Leave the broker, and delete this node's copy

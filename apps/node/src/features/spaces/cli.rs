@@ -9,7 +9,7 @@ use aether_mesh::PeerId;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::types::{SpaceAccess, SpaceRole};
-use crate::terminal::{Remote, time};
+use crate::terminal::{self, Remote, time};
 
 /// Commands of `aether space`.
 #[derive(Debug, Subcommand)]
@@ -59,6 +59,7 @@ pub(crate) enum Space {
         /// The space's id or name
         space: String,
         /// The node's peer id
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
         /// The role to grant
         #[arg(value_enum)]
@@ -72,6 +73,7 @@ pub(crate) enum Space {
         /// The space's id or name
         space: String,
         /// The node's peer id
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
         #[command(flatten)]
         remote: Remote,

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
-use crate::terminal::{Remote, size, time};
+use crate::terminal::{self, Remote, size, time};
 
 /// Arguments that select a sharded map.
 #[derive(Debug, Args)]
@@ -96,6 +96,7 @@ pub(crate) enum KvMap {
         #[command(flatten)]
         place: KvMapArgs,
         /// The node's peer id
+        #[arg(value_parser = terminal::peer)]
         peer: PeerId,
         #[command(flatten)]
         wait: WaitArgs,

@@ -13,8 +13,8 @@ use crate::{
     server::{Binary, Problem, binary, download},
 };
 
-fn no_key() -> Problem {
-    Problem::new(StatusCode::NOT_FOUND, "key not found")
+pub(in crate::features::kv) fn key_not_found(key: &str, name: &str) -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, format!("key {key:?} not found in {name:?}"))
 }
 
 /// Returns the value of a key.
@@ -28,9 +28,8 @@ pub(super) async fn value(
     State(api): State<Api>,
     Path((name, key)): Path<(String, String)>,
 ) -> Result<Binary<Bytes>, Problem> {
-    Ok(binary(
-        api.stores.get(&name)?.get(key).await.map_err(read_problem)?.ok_or_else(no_key)?.value,
-    ))
+    let found = api.stores.get(&name)?.get(key.clone()).await.map_err(read_problem)?;
+    Ok(binary(found.ok_or_else(|| key_not_found(&key, &name))?.value))
 }
 
 /// Sets a key. Responds once the write is synced on a majority of the voters.

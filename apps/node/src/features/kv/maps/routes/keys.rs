@@ -13,7 +13,11 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
-    features::kv::{Api, maps::types::ShardmapKeys, routes::read_problem},
+    features::kv::{
+        Api,
+        maps::types::ShardmapKeys,
+        routes::{keys::key_not_found, read_problem},
+    },
     server::{Binary, Problem, binary},
 };
 
@@ -71,10 +75,8 @@ pub(super) async fn value(
     State(api): State<Api>,
     Path((name, key)): Path<(String, String)>,
 ) -> Result<Binary<Bytes>, Problem> {
-    let missing = || Problem::new(StatusCode::NOT_FOUND, "key not found");
-    Ok(binary(
-        api.maps.get(&name)?.get(key).await.map_err(read_problem)?.ok_or_else(missing)?.value,
-    ))
+    let found = api.maps.get(&name)?.get(key.clone()).await.map_err(read_problem)?;
+    Ok(binary(found.ok_or_else(|| key_not_found(&key, &name))?.value))
 }
 
 /// Sets a key. Responds once the write is synced on a majority of the shard's replicas.
