@@ -127,7 +127,7 @@ pub use self::{
         handle::{Group, Sent},
         joining::PendingGroup,
         options::Options,
-        status::Status,
+        status::{Progress, Status},
         subscriptions::{AppliedCommands, Blocks},
     },
 };

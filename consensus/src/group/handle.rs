@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{
     exit::Exit,
     options::Options,
-    status::Status,
+    status::{Progress, Status},
     task::{self, requests::Request},
 };
 use crate::{
@@ -277,6 +277,14 @@ impl<S: StateMachine> Group<S> {
     /// The member stopped.
     pub async fn status(&self) -> Result<Status, SubmitError> {
         self.request(Request::Status).await
+    }
+
+    /// Returns whether the group makes progress. Involves no other node.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn progress(&self) -> Result<Progress, SubmitError> {
+        self.request(Request::Progress).await
     }
 
     /// Sends a request to the task, and waits for its reply.

@@ -1,5 +1,7 @@
 //! A member's view of its group.
 
+use std::time::Duration;
+
 use aether_core::{Hash, PublicKey};
 use aether_light::Validators;
 
@@ -40,6 +42,19 @@ pub struct Status {
     /// The epoch and index of each validator that the group agrees has equivocated. The application
     /// receives their keys in [`StateMachine::punish`](crate::StateMachine::punish).
     pub offenders: Vec<(u64, u16)>,
+}
+
+/// Whether a group makes progress, as seen by one member. [`Status::linked`] can't tell, because a
+/// linked validator may not be voting.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Progress {
+    /// How long this member has waited for a quorum's votes, if that is more than ten seconds and
+    /// more than twice the view timeout. An idle group waits for nothing.
+    pub stalled_for: Option<Duration>,
+    /// Whether this validator has lost votes, with its disk or by a restored backup. It votes again
+    /// once a quorum of the others has gone on for a few views.
+    pub is_abstaining: bool,
 }
 
 impl Status {

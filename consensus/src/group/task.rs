@@ -12,6 +12,7 @@ mod frames;
 mod outputs;
 mod persistence;
 mod probe;
+mod progress;
 mod proposal_pacing;
 mod proposals;
 mod readers;
@@ -357,6 +358,7 @@ impl<S: StateMachine> Driver<S> {
             let overdue = self.pool.resend_frames(RESEND_AFTER);
             self.send_commands(To::Validators, overdue);
             self.verify_pending();
+            self.request_views_while_abstaining();
             // Checking once per tick is enough: under load, blocks are produced anyway.
             self.wants_block = self.execution.wants_block();
             self.update_work();

@@ -290,6 +290,56 @@ async fn a_group_without_a_quorum_makes_its_node_unready() {
     assert_eq!(probe(&a, "/health/ready?local=true").await, 200);
 }
 
+/// Founds a group of `count` validators and writes to it. Then the last one loses its disk, and
+/// joins again with its old key.
+async fn group_with_a_wiped_validator(mesh: &str, count: usize) -> Vec<Node> {
+    let mut nodes = vec![Node::start(mesh, &[]).await];
+    let ticket = ok(&nodes[0], &format!("group create sales --validators {count}"));
+    for _ in 1..count {
+        let node = new_node(&nodes[0]).await;
+        ok(&node, &format!("group join {ticket}"));
+        nodes.push(node);
+    }
+    for node in &nodes {
+        until_state(node, ReplicationState::Healthy).await;
+    }
+    ok(&nodes[0], "group put sales tea 1");
+    let ticket = ok(&nodes[0], "group ticket sales");
+    let wiped = start(wipe(nodes.pop().expect("there are some")), &nodes[0]).await;
+    ok(&wiped, &format!("group join {ticket}"));
+    nodes.push(wiped);
+    nodes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_needs_a_wiped_validator_is_unavailable_though_all_are_connected() {
+    let nodes = group_with_a_wiped_validator("outages-stalled", 3).await;
+    for (node, says) in nodes.iter().zip(["no quorum has voted", "no quorum has", "lost its votes"])
+    {
+        until(says, || async { health(node).await.summary.contains(says) }).await;
+        assert_eq!(probe(node, "/health/ready").await, 503);
+        assert_eq!(run(node, "doctor").status.code(), Some(5));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_validator_of_an_idle_group_votes_again() {
+    let mut nodes = group_with_a_wiped_validator("outages-abstains", 4).await;
+    until_state(&nodes[3], ReplicationState::Healthy).await;
+    drop(nodes.remove(0));
+    until("a write", || async { run(&nodes[0], "group put sales tea 2").status.success() }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn founding_a_group_twice_is_refused_and_the_first_works_on() {
+    let node = Node::start("outages-twice", &[]).await;
+    ok(&node, "group create sales --validators 1");
+    let refusal = failure(&run(&node, "group create sales --validators 1"), 1);
+    assert!(refusal.contains("group \"sales\" already exists"), "{refusal}");
+    ok(&node, "group put sales tea 1");
+    assert_eq!(node.client.replication().await.unwrap().len(), 1);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_tells_of_leaders_and_members() {
     let a = Node::start("outages-log", &[]).await;

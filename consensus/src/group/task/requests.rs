@@ -16,7 +16,7 @@ use crate::{
         replies::{Answer, QueryFn, Reply},
         subscriber::Subscriber,
     },
-    group::status::Status,
+    group::status::{Progress, Status},
     simplex::proto::block::Block,
 };
 
@@ -34,6 +34,7 @@ pub(crate) enum Request<S: StateMachine> {
     ProveRow { key: Vec<u8>, reply: RowReply },
     Handovers(oneshot::Sender<Result<Vec<Handover>, SubmitError>>),
     Status(oneshot::Sender<Status>),
+    Progress(oneshot::Sender<Progress>),
     Shutdown(oneshot::Sender<()>),
 }
 
@@ -49,6 +50,7 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
             Self::ProveRow { .. } => "ProveRow",
             Self::Handovers(_) => "Handovers",
             Self::Status(_) => "Status",
+            Self::Progress(_) => "Progress",
             Self::Shutdown(_) => "Shutdown",
         })
     }
@@ -115,6 +117,7 @@ impl<S: StateMachine> Driver<S> {
             }
             // The caller may have dropped the receiver.
             Request::Status(reply) => drop(reply.send(self.status())),
+            Request::Progress(reply) => drop(reply.send(self.progress())),
             Request::Shutdown(_) => {}
         }
     }

@@ -298,7 +298,12 @@ impl LogState {
 
     /// Whether votes in this view may have been cast and lost, or have been pruned.
     pub(crate) fn is_closed(&self, view: u64) -> bool {
-        view <= self.floor || self.abstain.is_some_and(|through| (self.epoch, view) <= through)
+        view <= self.floor || self.abstains_in(view)
+    }
+
+    /// Whether votes in this view may have been cast and lost.
+    pub(crate) fn abstains_in(&self, view: u64) -> bool {
+        self.abstain.is_some_and(|through| (self.epoch, view) <= through)
     }
 
     /// Returns this validator's votes in a view.

@@ -465,6 +465,19 @@ impl<S: Scheme> Simplex<S> {
         self.config.me.is_some() && self.permit.is_accepted()
     }
 
+    /// Whether this validator abstains in the current view, because it has lost its log.
+    #[cfg(feature = "net")]
+    pub(crate) fn is_abstaining(&self) -> bool {
+        self.config.me.is_some() && self.log.abstains_in(self.view)
+    }
+
+    /// Returns how long there has been something to agree on in the current view, and the view's
+    /// timeout. Returns `None` if the group is idle.
+    #[cfg(feature = "net")]
+    pub(crate) fn view_timer(&self, now: Time) -> Option<(Duration, Duration)> {
+        Some((now.since(self.since?), self.timeout))
+    }
+
     /// Returns the state of the log, including records about to be written.
     pub const fn memory(&self) -> &LogState {
         &self.log

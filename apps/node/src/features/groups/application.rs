@@ -6,7 +6,7 @@
 use std::{any::Any, sync::Arc};
 
 use aether_consensus::{
-    Options, Status, SubmitError,
+    Options, Progress, Status, SubmitError,
     proto::ballots::{Election, Motion},
 };
 use aether_light::Genesis;
@@ -48,6 +48,9 @@ pub(crate) trait Application: Sync {
 pub(crate) trait Member: Any + Send + Sync {
     /// Returns the state of consensus.
     fn status(&self) -> BoxFuture<'_, Result<Status, SubmitError>>;
+
+    /// Returns whether the group makes progress.
+    fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>>;
 
     /// Casts this node's ballot for a change of the validator set.
     fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult>;

@@ -3,7 +3,7 @@
 use std::{any::Any, collections::BTreeMap, sync::Arc};
 
 use aether_consensus::{
-    Group, Membership, Status,
+    Group, Membership, Progress, Status,
     proto::founding::{Founding, Stage},
 };
 use aether_core::{Hash, PublicKey};
@@ -124,6 +124,19 @@ impl GroupEntry {
         self.member().ok()?.status().await.ok()
     }
 
+    /// Returns whether the group makes progress; the default if it is not open.
+    pub(super) async fn progress(&self) -> Progress {
+        let Ok(member) = self.member() else { return Progress::default() };
+        member.progress().await.unwrap_or_default()
+    }
+
+    /// Whether this node has joined a founding, and has not heard from any member yet.
+    pub(super) fn is_unanswered(&self) -> bool {
+        self.founding().is_some_and(|founding| {
+            matches!(founding.stage(), Stage::Gathering { .. }) && !founding.has_seen_founder()
+        })
+    }
+
     /// Describes what must happen for the group to start; `None` if it has started.
     pub(super) fn next_step(&self) -> Option<String> {
         let founding = self.founding()?;
@@ -134,7 +147,7 @@ impl GroupEntry {
         };
         let mut next = match founding.stage() {
             Stage::Sealed => return None,
-            Stage::Gathering { .. } if !founding.has_seen_founder() => {
+            Stage::Gathering { .. } if self.is_unanswered() => {
                 "no member has responded yet: the founder's node, or another member, must be \
                  running and connected"
                     .into()

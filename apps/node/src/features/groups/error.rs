@@ -11,6 +11,11 @@ pub(crate) enum GroupsError {
     Missing { name: String },
     #[error("group name {name:?} is ambiguous: use the id shown by `aether group list`")]
     Ambiguous { name: String },
+    #[error(
+        "{kind} {name:?} already exists on this node: `aether group ticket {name}` prints its \
+         ticket; choose another name for a new one"
+    )]
+    Exists { name: String, kind: &'static Kind },
     #[error("group {name:?} has not started: {next}")]
     NotStarted { name: String, next: String },
     #[error("failed to open group {name:?}: {why}")]

@@ -1,13 +1,16 @@
-//! The health of a group, based on the validators that this node is connected to.
+//! The health of a group, from its progress and the validators that this node is connected to.
 
-use aether_consensus::Status;
+use aether_consensus::{Progress, Status};
 use aether_mesh::identity::peer_id;
 use futures::future::{BoxFuture, FutureExt as _};
 
 use super::GroupEntry;
-use crate::replication::{
-    Cluster, Kind, Membership, Replicated, Replication, ReplicationKind, ReplicationState,
-    Selector, Subject, Verdict, spare_text,
+use crate::{
+    replication::{
+        Cluster, Kind, Membership, Replicated, Replication, ReplicationKind, ReplicationState,
+        Selector, Subject, Verdict, spare_text,
+    },
+    terminal::output,
 };
 
 /// The kind reported for registry groups, and for any group whose application is unknown.
@@ -19,6 +22,10 @@ pub(crate) const GROUP: Kind = Kind {
     membership: Membership::Voters,
     namespace: None,
 };
+
+/// The advice for a validator that has lost its votes, when all the others are too few to go on.
+const FOUND_ANEW: &str = "put this node's latest data folder back; if that is lost, the group \
+    can't go on: found a new one from another member's state, with four or more validators";
 
 impl Replicated for GroupEntry {
     fn cluster(&self) -> Cluster<'_> {
@@ -39,7 +46,7 @@ impl Replicated for GroupEntry {
     fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, Replication> {
         async move {
             match (self.status().await, self.next_step()) {
-                (Some(status), _) => describe(subject, &status),
+                (Some(status), _) => describe(subject, &status, self.progress().await),
                 (None, Some(next_step)) => founding(subject, next_step),
                 (None, None) => subject.stopped(self.failure().unwrap_or("see the node's log")),
             }
@@ -54,42 +61,59 @@ fn founding(subject: Subject<'_>, next_step: String) -> Replication {
 }
 
 /// Describes a running group.
-fn describe(subject: Subject<'_>, status: &Status) -> Replication {
+fn describe(subject: Subject<'_>, status: &Status, progress: Progress) -> Replication {
     let validators = &status.validators;
     let is_linked = |index: u16| status.place == Some(index) || status.linked.contains(&index);
     let (linked, absent): (Vec<_>, Vec<_>) =
         (0..).zip(validators.iter()).partition(|(index, _)| is_linked(*index));
-    let stakes: Vec<u64> = linked.iter().map(|(_, validator)| validator.stake).collect();
     let links = format!("connected to {} of {} validators", linked.len(), validators.len());
     let absent: Vec<_> =
         absent.iter().map(|(_, validator)| peer_id(&validator.key).to_string()).collect();
-    let start = format!(
-        "start these validators, or check the connection to them: {}",
-        absent.join(" and ")
-    );
+    let advice = match absent.is_empty() {
+        true if progress.is_abstaining => FOUND_ANEW.to_owned(),
+        true => "run `aether doctor` on each validator: a disk may be full or lost".to_owned(),
+        false => format!(
+            "start these validators, or check the connection to them: {}",
+            absent.join(" and ")
+        ),
+    };
+    let voters =
+        linked.iter().filter(|(index, _)| !progress.is_abstaining || status.place != Some(*index));
+    let stakes = voters.map(|(_, validator)| validator.stake).collect();
     let spare = spare(stakes, validators.quorum());
-    let verdict = match spare {
-        // A follower needs a connection to only one validator, and can't tell whether the others
-        // are healthy.
-        _ if status.place.is_none() && !linked.is_empty() => {
+    let unavailable =
+        |summary| Verdict::new(ReplicationState::Unavailable, summary).advise(&advice);
+    let verdict = match (spare, progress.stalled_for) {
+        (None, _) if progress.is_abstaining => {
+            unavailable(format!("no quorum without this validator, which lost its votes: {links}"))
+        }
+        // A follower needs a connection to only one validator, and the others may be behind NATs.
+        (None, None) if status.place.is_none() && !linked.is_empty() => {
+            let summary = format!("follower, {links}; too few to tell if they have a quorum");
+            Verdict::new(ReplicationState::Healthy, summary)
+        }
+        (None, _) => unavailable(format!("no quorum: {links}")),
+        (Some(_), Some(waited)) => {
+            let waited = output::duration(waited.as_secs_f64());
+            unavailable(format!("no quorum has voted for {waited}, though {links}"))
+        }
+        (Some(_), None) if status.place.is_none() => {
             Verdict::new(ReplicationState::Healthy, format!("follower, {links}"))
         }
-        None => {
-            Verdict::new(ReplicationState::Unavailable, format!("no quorum: {links}")).advise(start)
-        }
-        Some(_) if !status.is_voting => {
+        (Some(_), None) if !status.is_voting || progress.is_abstaining => {
             Verdict::new(ReplicationState::Degraded, format!("{links}, but not voting yet"))
         }
-        Some(spare) => {
+        (Some(spare), None) => {
             let summary = format!("works, {links}; {}", spare_text(spare));
             match absent.is_empty() {
                 true => Verdict::new(ReplicationState::Healthy, summary),
-                false => Verdict::new(ReplicationState::Degraded, summary).advise(start),
+                false => Verdict::new(ReplicationState::Degraded, summary).advise(&advice),
             }
         }
     };
-    let has_joined = status.place.is_none() || status.is_voting;
-    Replication { spare: spare.unwrap_or(0), has_joined, ..subject.report(verdict) }
+    let has_joined = status.place.is_none() || (status.is_voting && !progress.is_abstaining);
+    let spare = spare.filter(|_| progress.stalled_for.is_none()).unwrap_or(0);
+    Replication { spare, has_joined, ..subject.report(verdict) }
 }
 
 /// Returns how many validators can fail in the worst case, or `None` if there is no quorum.

@@ -28,6 +28,9 @@ use crate::errors::error_chain;
 /// The interval between rounds of background work.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long joining waits for a member to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The node's groups. Cloning is cheap.
 #[derive(Clone)]
 pub(crate) struct Groups(Arc<Inner>);
@@ -40,7 +43,7 @@ struct Inner {
     /// The groups that have started, by [key](Membership::key).
     states: Arc<Mutex<BTreeMap<Hash, State>>>,
     /// Held from pinning an archive until its group is recorded, so that the archive isn't unpinned
-    /// as unused in between.
+    /// as unused in between, and no other group takes the name.
     pinning: Mutex<()>,
 }
 
@@ -113,6 +116,9 @@ impl Groups {
         charter.allowed = allowed;
         charter.application = application;
         let pinning = self.0.pinning.lock().await;
+        if let Some(known) = self.list().await.into_iter().find(|known| known.name() == name) {
+            return Err(GroupsError::Exists { name: name.to_owned(), kind: known.kind() });
+        }
         if let Some(archive) = archive {
             charter.archive = Some(self.pin_archive(archive).await?);
         }
@@ -136,7 +142,18 @@ impl Groups {
         };
         let application = self.application(bytes).ok_or(GroupsError::UnknownApplication)?;
         application.validate(bytes).map_err(GroupsError::InvalidGenesis)?;
-        Ok(self.entry(self.0.memberships.join(&ticket, !follows).await?).await)
+        let mut memberships = self.0.memberships.clone();
+        let mut entry = self.entry(memberships.join(&ticket, !follows).await?).await;
+        let key = entry.record.key().to_string();
+        let answered = async {
+            while entry.is_unanswered() && memberships.changed().await.is_ok() {
+                let Ok(current) = self.get(&key).await else { break };
+                entry = current;
+            }
+        };
+        // Without an answer the node goes on trying, and the entry says so.
+        let _ = tokio::time::timeout(ANSWER_TIMEOUT, answered).await;
+        Ok(entry)
     }
 
     /// Leaves a group. The group's data, most importantly this node's votes, stays in the store and

@@ -251,6 +251,7 @@ pub(crate) fn group_problem(error: GroupsError) -> Problem {
     let status = match &error {
         GroupsError::Missing { .. } => StatusCode::NOT_FOUND,
         GroupsError::Ambiguous { .. }
+        | GroupsError::Exists { .. }
         | GroupsError::NotRegistry { .. }
         | GroupsError::NotStarted { .. }
         | GroupsError::Needed { .. }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use aether_consensus::{
-    Group, Options, Status, SubmitError,
+    Group, Options, Progress, Status, SubmitError,
     proto::ballots::{Ballot, BallotError, Election, Motion},
 };
 use aether_core::SecretKey;
@@ -74,6 +74,10 @@ pub(super) struct LedgerMember {
 impl Member for LedgerMember {
     fn status(&self) -> BoxFuture<'_, Result<Status, SubmitError>> {
         self.group().status().boxed()
+    }
+
+    fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>> {
+        self.group().progress().boxed()
     }
 
     fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult> {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use aether_consensus::{
-    Group, Options, Status, SubmitError,
+    Group, Options, Progress, Status, SubmitError,
     proto::ballots::{Election, Motion},
 };
 use aether_light::Genesis;
@@ -58,6 +58,10 @@ impl Application for RegistryApplication {
 impl Member for Group<Registry> {
     fn status(&self) -> BoxFuture<'_, Result<Status, SubmitError>> {
         self.status().boxed()
+    }
+
+    fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>> {
+        self.progress().boxed()
     }
 
     fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult> {
