@@ -5,6 +5,7 @@
 #
 #   seeds     20,000 seeds of every simulation, and    AETHER_SEEDS says another number
 #             a twentieth of that of those that play years; then seeds that are new
+#   model     every execution of two views in a group with a Byzantine validator
 #   values    100,000 values of each kind, written and read through each pair of APIs; and 5,000 payments
 #             while nodes are killed and answers lost; and 10,000 pages from an edge that lies;
 #             and 100,000 exchanges in which no visitor sees anything of another
@@ -22,8 +23,8 @@
 #   tour      the testnet with 25 nodes, and with 50
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
 #   systems   whether all compiles for macOS and Windows
-#   compat    programs written for an earlier release, built from a git URL; and that release's
-#             nodes in one mesh with today's            AETHER_OLD names its program
+#   compat    programs written for an earlier release, built from the packed libraries and from a
+#             git URL; and its nodes in one mesh with today's    AETHER_OLD names its program
 #   api       whether the libraries' public API still has all of the last release's
 #   soak      steady writing, 30 minutes in each way    AETHER_SOAK_MINUTES
 #   fuzz      each decoder, ten minutes                 AETHER_FUZZ_SECONDS
@@ -49,6 +50,10 @@ seeds() {
     AETHER_SEEDS=$((seeds / 20 + 1)) cargo test --locked --profile soak --workspace --test sim \
         --test years --no-fail-fast years || status=1
     return "$status"
+}
+
+model() {
+    cargo test --locked -p aether-mesh-consensus --test model
 }
 
 values() {
@@ -112,6 +117,7 @@ api() {
 
 compat() {
     local status=0
+    ./testnet/compat/packages.sh || status=1
     ./testnet/compat/git.sh || status=1
     AETHER_OLD=$old ./testnet/compat/mixed.sh || status=1
     return "$status"
@@ -141,11 +147,12 @@ bench() {
 
 parts=("$@")
 [[ ${#parts[@]} -gt 0 ]] ||
-    parts=(seeds values kills store queue web tour networks systems compat api soak fuzz mutants bench)
+    parts=(seeds model values kills store queue web tour networks systems compat api soak fuzz
+        mutants bench)
 for part in "${parts[@]}"; do
     case $part in
         seeds | values | kills | store | queue | web | tour | networks | systems | compat | api) ;;
-        soak | fuzz | mutants | bench) ;;
+        model | soak | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac
 done
