@@ -190,7 +190,9 @@ async fn a_download_stays_with_a_server_that_has_its_version() {
     let origin = aether_cdn::Upstreams::new(&addresses, std::time::Duration::from_secs(60), None);
     let cache = small_cache();
     let origin = origin.unwrap();
-    for (said, len) in [("range: bytes=0-9", 10), ("", LEN)] {
+    // Store the first slice: if that one fails, the origin's whole response is passed on instead.
+    let beginning = format!("range: bytes=0-{}", SLICE - 1);
+    for (said, len) in [(&beginning[..], SLICE), ("", LEN)] {
         let body = cache.answer(request("GET", "/film", said), &origin).await.into_body();
         let body = http_body_util::BodyExt::collect(body).await.unwrap().to_bytes();
         assert!(body == film(1)[..len]);

@@ -1,6 +1,6 @@
 //! Tests of TLS on every listener.
 
-use std::{fs, io, path::Path, sync::Arc};
+use std::{fs, io, path::Path, sync::Arc, time::Duration};
 
 use rustls::{
     ClientConfig, RootCertStore,
@@ -14,7 +14,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use super::{Connection, start};
 use crate::{
     secured::Authority,
-    support::{Node, output, stderr, until, within},
+    support::{DEADLINE, Node, output, stderr, until, within},
 };
 
 const WITH_TLS: [&str; 4] = ["etcd", "nats", "site", "api"];
@@ -76,6 +76,25 @@ async fn every_listener_shows_a_renewed_certificate_and_keeps_the_old_over_a_bad
     // Commands find the API's certificate in `api.json`.
     let status = output(&mut node.aether(&["status"]));
     assert!(status.status.success(), "{}", stderr(&status));
+}
+
+/// Takes a minute, which is the interval at which a node rereads its certificates.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_listener_shows_a_renewed_certificate_without_a_signal() {
+    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let (certificate, key) = old.issue("localhost");
+    let (new_certificate, new_key) = new.issue("localhost");
+    let node = start(":", &settings(&certificate, &key)).await;
+    fs::copy(new_certificate, &certificate).unwrap();
+    fs::copy(new_key, &key).unwrap();
+    let shown = async {
+        for listener in WITH_TLS {
+            while connect(&node, listener, &new, None).await.is_err() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        }
+    };
+    tokio::time::timeout(2 * DEADLINE, Box::pin(shown)).await.expect("the files are reread");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -44,6 +44,22 @@ fn a_firewall_that_lets_only_https_out_is_enough() {
 }
 
 #[test]
+fn a_public_host_behind_a_closed_firewall_gets_a_relay() {
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (_public, seed) = public(&mut world, folder.path());
+    let _others = ["second", "third"].map(|name| {
+        let (host, _) = world.public().unwrap();
+        Node::start(&host, folder.path(), name, Some(&seed))
+    });
+    let (host, _) = world.public().unwrap();
+    let rules = "chain to { type filter hook input priority 0; iifname eth0 ct state new drop; }";
+    sh(&host, &format!("nft 'table inet firewall {{ {rules}; }}'"));
+    let closed = Node::start(&host, folder.path(), "closed", Some(&seed));
+    until("a reservation", || closed.run(&["status"]).contains("p2p-circuit").then_some(()));
+}
+
+#[test]
 fn hosts_without_a_kind_of_address_in_common_talk_by_one_that_has_both() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
