@@ -103,7 +103,13 @@ async fn status_follows_the_copies_and_the_founders_ticket_outlives_the_founder(
     until("readiness", || async { probe(&a, "/health/ready").await == 200 }).await;
 
     drop((b, c));
-    until("unreadiness", || async { probe(&a, "/health/ready").await == 503 }).await;
+    // A node that has no peers is unready too, so the reason matters.
+    until("unreadiness", || async {
+        let reasons = a.client.health().await.unwrap().reasons;
+        reasons.iter().any(|reason| reason.contains("a store has no majority"))
+    })
+    .await;
+    assert_eq!(probe(&a, "/health/ready").await, 503);
     assert_eq!(probe(&a, "/health/live").await, 200);
     assert!(ok(&a, "kv status").contains("no leader: 1 of 3 voters are up"));
     assert!(!failure(&run(&a, "kv get tea"), 4).contains("unknown"));
