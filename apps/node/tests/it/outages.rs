@@ -91,6 +91,8 @@ async fn status_follows_the_copies_and_the_founders_ticket_outlives_the_founder(
     let store = b.client.store("default").await.unwrap();
     assert!(store.members.iter().all(|member| !member.is_up || member.peer.to_string() != founder));
     assert!(ok(&b, "status").contains("store default is degraded"));
+    let status: serde_json::Value = serde_json::from_str(&ok(&b, "status -o json")).unwrap();
+    assert_eq!(status["replication"][0]["state"], "degraded");
     assert_eq!(run(&b, "doctor").status.code(), Some(5));
     let refusal = failure(&run(&b, &format!("kv remove {other}")), 1);
     assert!(refusal.contains(&founder) && !refusal.contains("unknown"), "{refusal}");

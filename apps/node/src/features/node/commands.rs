@@ -2,23 +2,35 @@
 
 use aether_mesh::{Direction, access::Wall};
 use comfy_table::{Cell, Color};
+use serde::Serialize;
 
 use super::{
     doctor,
-    types::{Access, Peer, PeerPath, PeerState},
+    types::{Access, Peer, PeerPath, PeerState, Status},
 };
-use crate::terminal::{Common, Connected, Output, Remote, output};
+use crate::{
+    replication::Replication,
+    terminal::{Common, Connected, Output, Remote, output},
+};
+
+/// The output of `aether status -o json`.
+#[derive(Serialize)]
+struct StatusOutput {
+    #[serde(flatten)]
+    status: Status,
+    replication: Vec<Replication>,
+}
 
 pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<()> {
     let node = Connected::new(common, remote)?;
     let status = node.explain(node.client.status().await)?;
-    if common.output == Output::Json {
-        return Ok(output::json(&status)?);
-    }
     let (health, replicated) = tokio::join!(node.client.health(), node.client.replication());
-    let mut health = node.explain(health)?;
     // A node of an earlier release has no such route.
     let replicated = replicated.unwrap_or_default();
+    if common.output == Output::Json {
+        return Ok(output::json(&StatusOutput { status, replication: replicated })?);
+    }
+    let mut health = node.explain(health)?;
     let impaired = replicated.iter().filter(|one| doctor::replication_finding(one).hinders);
     health
         .reasons
