@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
-    replication::{Kind, Replicated},
+    replication::{Cluster, Kind, Replicated},
     server::{Listeners, Routes, Server},
     settings::Sources,
 };
@@ -33,6 +33,12 @@ pub(crate) trait Feature: Any + Send + Sync {
     /// feature's report.
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
         async { Vec::new() }.boxed()
+    }
+
+    /// Returns the resources that the feature stores, in addition to the replicas in its report, so
+    /// that `aether repair` can name those that are lost. `None` if that can't be told now.
+    fn stored(&self) -> BoxFuture<'_, Option<Vec<Stored>>> {
+        async { Some(Vec::new()) }.boxed()
     }
 
     /// Whether a change to this config key takes effect on [`reload`](Self::reload).
@@ -87,6 +93,17 @@ pub(crate) struct Endpoint {
     pub(crate) url: String,
     /// The kind and name of the resource that is served, if there can be several.
     pub(crate) resource: Option<(&'static Kind, String)>,
+}
+
+/// A resource that the node stores.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Stored {
+    /// The kind, as it is written in JSON.
+    pub(crate) kind: String,
+    pub(crate) name: String,
+    /// The id, if names of this kind need not be unique.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
 }
 
 /// One finding of a diagnosis.
@@ -150,6 +167,19 @@ impl Features {
             merged.suggestions.extend(report.suggestions);
         }
         merged
+    }
+
+    /// Collects the resources that all features store, with their replicas.
+    pub(crate) async fn stored(&self) -> Option<Vec<Stored>> {
+        let mut all = Vec::new();
+        for replica in self.report().await.replicas {
+            let Cluster { kind, name } = replica.cluster();
+            all.push(Stored { kind: kind.id.as_str().to_owned(), name: name.to_owned(), id: None });
+        }
+        for feature in self.iter() {
+            all.extend(feature.stored().await?);
+        }
+        Some(all)
     }
 
     /// Collects the findings of all features.

@@ -15,7 +15,7 @@ use anyhow::Context as _;
 use futures::future::{BoxFuture, FutureExt as _};
 
 use crate::{
-    feature::{Feature, Finding},
+    feature::{Feature, Finding, Stored},
     server::{self, Routes},
 };
 
@@ -34,6 +34,24 @@ impl SpacesFeature {
 impl Feature for SpacesFeature {
     fn routes(&self) -> Routes<Self> {
         routes::table()
+    }
+
+    fn stored(&self) -> BoxFuture<'_, Option<Vec<Stored>>> {
+        let stored = |id: String, name: &str| Stored {
+            kind: "space".to_owned(),
+            name: name.to_owned(),
+            id: Some(id),
+        };
+        async move {
+            let open = self.spaces.list().await.ok()?;
+            let closed = self.spaces.closed().await.ok()?;
+            let open = open.iter().map(|space| stored(space.id().to_string(), space.name()));
+            Some(
+                open.chain(closed.iter().map(|space| stored(space.id().to_string(), space.name())))
+                    .collect(),
+            )
+        }
+        .boxed()
     }
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {

@@ -152,37 +152,51 @@ async fn a_repair_names_each_replica_that_it_drops() {
     assert_eq!(node.client.replication().await.unwrap(), []);
 }
 
-/// Runs a node with a store, a broker and a group, damages its files, and returns the kinds and
-/// names of what a repair drops.
-async fn dropped_after(damage: impl FnOnce(&Path)) -> Vec<String> {
+/// Runs a node with one resource of several kinds, damages its store, and returns what a repair
+/// names as `dropped` and as `incomplete`.
+async fn named_after(damage: impl FnOnce(&Path)) -> [Vec<String>; 2] {
     let mut node = Node::start("inventory", &[]).await;
     for line in ["kv create orders", "queue create", "group create club --validators 1"] {
+        ok(&node, line);
+    }
+    for line in ["space create notes", "space create old", "space close old"] {
         ok(&node, line);
     }
     node.program.signal("TERM");
     node.program.ended().await;
     damage(&node.data().join("store"));
-    let report: Value = serde_json::from_str(&ok(&node, "repair -o json")).expect("it is JSON");
-    let dropped = report["dropped"].as_array().expect("it is a list").iter();
-    let mut dropped: Vec<_> =
-        dropped.map(|one| format!("{} {}", one["kind"], one["name"]).replace('"', "")).collect();
-    dropped.sort();
-    dropped
+    let repair = || {
+        let report: Value = serde_json::from_str(&ok(&node, "repair -o json")).expect("it is JSON");
+        ["dropped", "incomplete"].map(|list| {
+            let name = |one: &Value| format!("{} {}", one["kind"], one["name"]).replace('"', "");
+            let mut names: Vec<_> =
+                report[list].as_array().expect("it is a list").iter().map(name).collect();
+            names.sort();
+            names
+        })
+    };
+    let named = repair();
+    assert!(repair().iter().all(Vec::is_empty), "a second repair loses nothing");
+    named
+}
+
+/// Overwrites the beginning of a file.
+fn spoil(file: &Path) {
+    let mut bytes = fs::read(file).expect("it is there");
+    bytes[..64].fill(0xff);
+    fs::write(file, bytes).expect("there is room");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repair_names_the_replicas_whose_records_are_lost_too() {
-    let journal = |store: &Path| {
-        let file = store.join("engine/0.jnl");
-        let mut bytes = fs::read(&file).unwrap();
-        bytes[..64].fill(0xff);
-        fs::write(file, bytes).unwrap();
-    };
-    assert_eq!(dropped_after(journal).await, ["broker default", "store orders"]);
-    let list = |store: &Path| flip(&store.join("logs/group-list.log"));
-    assert_eq!(dropped_after(list).await, ["group club"]);
-    let engine = |store: &Path| fs::remove_dir_all(store.join("engine")).unwrap();
-    assert_eq!(dropped_after(engine).await, ["broker default", "group club", "store orders"]);
+    let raft_and_group = [vec!["broker default", "store orders"], vec!["group club"]];
+    assert_eq!(named_after(|store| spoil(&store.join("engine/0.jnl"))).await, raft_and_group);
+    let remove_engine = |store: &Path| fs::remove_dir_all(store.join("engine")).unwrap();
+    assert_eq!(named_after(remove_engine).await, raft_and_group);
+    let [dropped, _] = named_after(|store| flip(&store.join("logs/group-list.log"))).await;
+    assert_eq!(dropped, ["group club"]);
+    let [dropped, _] = named_after(|store| spoil(&store.join("logs/space-list.log"))).await;
+    assert_eq!(dropped, ["space notes", "space old"]);
 }
 
 /// Overwrites the row with the state that a group starts from, so that the group fails to open.

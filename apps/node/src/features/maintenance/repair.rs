@@ -4,7 +4,7 @@
 //! is renamed away and the new one is renamed into place. Between these two renames there is no
 //! store: in that state a node refuses to start, and running the command again finishes the repair.
 
-mod dropped;
+mod losses;
 
 use std::{
     fs,
@@ -20,7 +20,7 @@ use anyhow::{Context as _, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
-use self::dropped::Dropped;
+use self::losses::{Loss, Losses, Rebuilt};
 use super::inventory;
 use crate::{
     replication::Kind,
@@ -47,9 +47,9 @@ struct Report {
     journals: usize,
     rows: Vec<Rows>,
     spaces: Vec<Space>,
-    /// The replicas that were omitted entirely from the new store.
-    dropped: Vec<Dropped>,
-    /// Whether the names of the node's replicas were known. If not, `dropped` may lack some.
+    #[serde(flatten)]
+    losses: Losses,
+    /// Whether the names of the node's replicas were known. If not, `losses` may lack some.
     #[serde(skip)]
     has_inventory: bool,
 }
@@ -141,7 +141,13 @@ pub(crate) fn repair(common: &Common, kinds: &[&Kind], is_dry: bool) -> anyhow::
         format!("if {old} is a mount point, move its files away and those of {whole} into it")
     })?;
     rename(&whole, &old)?;
-    show(common, &Report { damaged: Some(damaged), ..made? })
+    let report = Report { damaged: Some(damaged), ..made? };
+    show(common, &report)?;
+    if report.has_inventory {
+        let written = inventory::write(&data, &report.losses.kept);
+        written.with_context(|| format!("repaired, but failed to update {}", inventory::FILE))?;
+    }
+    Ok(())
 }
 
 /// Removes a folder, if it exists.
@@ -192,16 +198,25 @@ fn rebuild(
     bar.finish_and_clear();
     let spaces = spaces.with_context(failed)?;
     let engine = damaged_store.store().is_some();
-    let journals = damaged_store.journals();
+    let is_trimmed = damaged_store.store().is_some_and(|store| store.trimmed() > 0);
+    let journals = damaged_store.journals().max(usize::from(is_trimmed));
     let inventory = inventory::read(data);
-    let listed = inventory.as_deref().unwrap_or_default();
+    let rebuilt = Rebuilt {
+        damaged: damaged_store,
+        new: &store,
+        rows: &rows,
+        spaces: &spaces,
+        me: key.public(),
+        raft_kinds: kinds,
+    };
+    let losses = rebuilt.losses(inventory.as_deref().unwrap_or_default());
     Ok(Report {
         damaged: None,
         engine,
         journals,
         rows: rows.into_iter().map(Rows::from).collect(),
         spaces: spaces.into_iter().map(Space::from).collect(),
-        dropped: dropped::find(damaged_store, &store, key.public(), listed, kinds),
+        losses,
         has_inventory: inventory.is_some(),
     })
 }
@@ -244,24 +259,28 @@ fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
         table.add_row([&what, &kept.to_string(), &lost.to_string(), &waiting.to_string()]);
     }
     output::line(&table.to_string())?;
-    for Dropped { kind, name, advice } in &report.dropped {
-        let kind = kind.map_or_else(|| "Raft group".to_owned(), |kind| kind.to_string());
-        let name =
-            name.as_deref().map_or_else(|| "with an unreadable name".to_owned(), output::sanitize);
-        output::note(&format!("dropped this node's copy of the {kind} {name}: {advice}"));
+    let named = |Loss { noun, name, .. }: &Loss| match name {
+        Some(name) => format!("{noun} {}", output::sanitize(name)),
+        None => format!("{noun} with an unreadable name"),
+    };
+    for loss in &report.losses.dropped {
+        output::note(&format!("dropped this node's copy of the {}: {}", named(loss), loss.advice));
+    }
+    for loss in &report.losses.incomplete {
+        let advice = &loss.advice;
+        output::note(&format!("the {} may have lost its latest writes: {advice}", named(loss)));
     }
     if !report.engine {
         output::note(
-            "the storage engine's files are unreadable, so only the logs of spaces were recovered: \
-             this node's copies of all stores, sharded maps, brokers, groups and ledgers are lost",
+            "the storage engine's files are unreadable, so only the logs were recovered: this \
+             node's copies of all data in the store are lost",
         );
     } else if report.journals > 0 {
         output::note("a journal is corrupt: the latest writes may be lost");
     }
     if !report.has_inventory {
-        output::note(
-            "replicas.json is missing or unreadable: a dropped copy may not be named here",
-        );
+        let file = inventory::FILE;
+        output::note(&format!("{file} is missing or unreadable: a lost copy may not be named"));
     }
     let Some(damaged) = &report.damaged else {
         output::note("nothing was changed; without --dry-run this is what a repair keeps");
@@ -269,7 +288,7 @@ fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
     };
     output::note(&format!(
         "spaces fetch their lost and waiting entries from other members once the node runs; the \
-         corrupt files are kept in {}: delete them when you no longer need them",
+         old files are kept in {}: delete them when you no longer need them",
         damaged.display()
     ));
     Ok(())
