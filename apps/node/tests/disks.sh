@@ -100,7 +100,8 @@ journal=$scratch/e/data/store/engine/0.jnl
 failing=(strace -f -qq -o /dev/null -P "$journal" -e trace=fdatasync
     -e inject=fdatasync:error=EIO:when=20+)
 start_e() {
-    rm -f "$scratch/e/data/api.json"
+    # The last run's log would say that the node is up before the new one has emptied it.
+    rm -f "$scratch/e/data/api.json" "$scratch/e.log"
     "$@" "$built/aether" --data "$scratch/e/data" run --preset local --mesh "fail-$$" \
         --api 127.0.0.1:0 2>"$scratch/e.log" &
     pids+=($!)
