@@ -6,7 +6,9 @@ declare -A pids=() etcd_urls=() peers=()
 
 # launch NAME COMMAND...: starts a program that must keep running, with its output in NAME.log.
 launch() {
-    "${@:2}" >"$1.log" 2>&1 &
+    # Empty the log before returning, so that nobody reads an earlier run's lines.
+    : >"$1.log"
+    "${@:2}" >>"$1.log" 2>&1 &
     pids[$1]=$!
 }
 
