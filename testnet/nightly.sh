@@ -20,7 +20,7 @@
 #   queue     200 histories of a broker under faults; the test suites of NATS's clients;
 #             and ten million messages that wait
 #   web       10,000 histories through three edges; real web applications, bare and behind edges
-#   tour      the testnet with 25 nodes, and with 50
+#   tour      all of the tour, with 5, 25 and 50 nodes
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
 #   systems   whether all compiles for macOS and Windows
 #   compat    programs written for an earlier release, built from the packed libraries and from a
@@ -99,7 +99,8 @@ web() {
 }
 
 tour() {
-    ./testnet/run.sh --nodes 25 && ./testnet/run.sh --nodes 50
+    cargo test --locked --workspace --test it twenty_five_nodes &&
+        ./testnet/run.sh --nodes 5 && ./testnet/run.sh --nodes 25 && ./testnet/run.sh --nodes 50
 }
 
 networks() {
