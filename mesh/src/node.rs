@@ -82,6 +82,7 @@ struct Inner {
     /// The handle to access control, in a closed mesh.
     access: Option<AccessHandle>,
     clock: Clock,
+    delay: crate::net::transport::Delay,
     shutdown: Shutdown,
 }
 
@@ -257,6 +258,12 @@ impl Node {
     /// The node has stopped.
     pub async fn unblock(&self, peer: PeerId) -> Result<(), Closed> {
         self.inner.network.send(Command::Unblock { peer }).await.map_err(|_| Closed)
+    }
+
+    /// Delays all that this node receives over TCP, to try a program on a slow network. Zero ends
+    /// the delay. QUIC and WebSocket connections are not affected.
+    pub fn simulate_latency(&self, delay: std::time::Duration) {
+        self.inner.delay.set(delay);
     }
 
     /// Returns the metrics registry, shared by the node and the application.

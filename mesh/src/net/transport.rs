@@ -11,6 +11,7 @@
 //! transport, and admits or refuses the peer before any protocol sees it.
 
 mod close_timeout;
+mod delay;
 mod interfaces;
 mod peer_check;
 mod reloading_dns;
@@ -28,8 +29,8 @@ use libp2p::{
 };
 use prometheus_client::registry::Registry;
 
-pub(crate) use self::peer_check::WrongPeer;
 use self::{close_timeout::CloseTimeout, peer_check::PeerCheck, reloading_dns::ReloadingDns};
+pub(crate) use self::{delay::Delay, peer_check::WrongPeer};
 use crate::{
     access::{Admission, exchange},
     config::{Config, Limits},
@@ -48,6 +49,7 @@ pub(crate) fn build(
     admission: Option<Admission>,
     dns: &Dns,
     config: &Config,
+    delay: Delay,
     registry: &mut Registry,
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, io::Error> {
     let noise = noise::Config::new(key).map_err(io::Error::other)?;
@@ -58,6 +60,7 @@ pub(crate) fn build(
         .multiplex(yamux())
         .timeout(UPGRADE_TIMEOUT);
     let streams = tcp()
+        .map(move |socket, _| delay.wrap(socket))
         .upgrade(Version::V1)
         .authenticate(noise.clone())
         .multiplex(yamux())

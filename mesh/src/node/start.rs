@@ -37,7 +37,11 @@ use crate::{
         proto::{Profile, Roster},
     },
     metrics::{self, Metrics, MetricsRegistry},
-    net::{self, Network, behaviour::Behaviour, transport},
+    net::{
+        self, Network,
+        behaviour::Behaviour,
+        transport::{self, Delay},
+    },
     pubsub::{self, LargeMessages, TopicsDriver},
     services::{ServicesDriver, ServicesEvent, proto::directory},
 };
@@ -69,7 +73,8 @@ async fn start_inner(
     let (access_parts, access) = access_parts.unzip();
     let admission = access.as_ref().map(|access: &net::AccessHooks| access.admission.clone());
     let dns = Dns::new(config.dns_server)?;
-    let mut swarm = build_swarm(&config, &key, admission, &dns, &mut registry)?;
+    let delay = Delay::default();
+    let mut swarm = build_swarm(&config, &key, admission, &dns, delay.clone(), &mut registry)?;
     let metrics = Metrics::new(&mut registry);
     let libp2p_metrics = metrics::libp2p(&mut registry);
     // Members of a closed mesh must find each other even after all were offline for months.
@@ -86,7 +91,15 @@ async fn start_inner(
     let seed = seed();
     let parts =
         net::Parts { clock, metrics, libp2p_metrics, address_book, dns, access, seed, early };
-    Ok(run(config, (key, store), (incarnation, blobs), swarm, parts, access_parts, registry))
+    Ok(run(
+        config,
+        (key, store),
+        (incarnation, blobs),
+        (swarm, delay),
+        parts,
+        access_parts,
+        registry,
+    ))
 }
 
 /// Sets up access control for a node of a closed mesh.
@@ -117,12 +130,14 @@ fn build_swarm(
     key: &SecretKey,
     admission: Option<Admission>,
     dns: &Dns,
+    delay: Delay,
     registry: &mut Registry,
 ) -> Result<Swarm<Behaviour>, SpawnError> {
     let keypair = identity::keypair(key);
     let local = keypair.public().to_peer_id();
     let (relay_transport, relay_client) = relay::client::new(local);
-    let transport = transport::build(&keypair, relay_transport, admission, dns, config, registry)?;
+    let transport =
+        transport::build(&keypair, relay_transport, admission, dns, config, delay, registry)?;
     let behaviour = Behaviour::new(config, &keypair, relay_client, registry)?;
     let swarm_config = swarm::Config::with_tokio_executor()
         .with_idle_connection_timeout(config.idle_timeout())
@@ -135,7 +150,7 @@ fn run(
     config: Config,
     (key, store): (SecretKey, Store),
     (incarnation, blob_store): (u64, BlobStore),
-    swarm: Swarm<Behaviour>,
+    (swarm, delay): (Swarm<Behaviour>, Delay),
     parts: net::Parts,
     access_parts: Option<AccessParts>,
     mut registry: Registry,
@@ -190,6 +205,7 @@ fn run(
         member_events,
         access,
         clock,
+        delay,
         shutdown: Shutdown::new(tasks),
     });
     Node { guard: Some(Arc::new(ShutdownGuard::new(&inner))), inner, _subsystem: None }
