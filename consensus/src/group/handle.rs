@@ -259,6 +259,10 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The row is not provable or can't be read, or the member stopped.
     pub async fn prove_row(&self, key: &[u8]) -> Result<RowProof, SubmitError> {
+        if self.status().await?.height == 0 {
+            // No block commits to the initial state until something asks for one.
+            self.query(|_, _| ()).await?;
+        }
         self.request(|reply| Request::ProveRow { key: key.to_vec(), reply }).await?
     }
 
