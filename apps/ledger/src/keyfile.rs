@@ -9,6 +9,7 @@ use chacha20poly1305::{
     KeyInit as _, XChaCha20Poly1305, XNonce,
     aead::{Aead as _, Payload},
 };
+use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
 const MAGIC: &[u8; 18] = b"aether ledger key\n";
 const VERSION: u8 = 1;
@@ -59,11 +60,15 @@ pub struct KeyFile {
 }
 
 impl KeyFile {
-    /// Encrypts a key with a password.
+    /// Encrypts a key with a password, whose accents are composed first (Unicode NFC).
     ///
     /// # Errors
     /// The system cannot provide randomness or enough memory.
     pub fn seal(key: &SecretKey, password: &str, effort: KdfParams) -> Result<Self, KeyFileError> {
+        Self::encrypt(key, &ComposingNormalizerBorrowed::new_nfc().normalize(password), effort)
+    }
+
+    fn encrypt(key: &SecretKey, password: &str, effort: KdfParams) -> Result<Self, KeyFileError> {
         let (mut salt, mut nonce) = ([0; 16], [0; 24]);
         getrandom::fill(&mut salt).map_err(|_| KeyFileError::Entropy)?;
         getrandom::fill(&mut nonce).map_err(|_| KeyFileError::Entropy)?;
@@ -76,11 +81,22 @@ impl KeyFile {
         Ok(file)
     }
 
-    /// Decrypts the secret key.
+    /// Decrypts the secret key, whether or not the accents of the password are composed.
     ///
     /// # Errors
     /// The password is wrong, or the file was modified.
     pub fn open(&self, password: &str) -> Result<SecretKey, KeyFileError> {
+        let composed = ComposingNormalizerBorrowed::new_nfc().normalize(password);
+        // Earlier releases used the password as it was typed.
+        let decomposed = DecomposingNormalizerBorrowed::new_nfd().normalize(password);
+        let mut forms = vec![&*composed, password, &*decomposed];
+        forms.dedup();
+        let mut attempts = forms.into_iter().map(|form| self.decrypt(form));
+        let outcome = attempts.find(|attempt| !matches!(attempt, Err(KeyFileError::Password)));
+        outcome.unwrap_or(Err(KeyFileError::Password))
+    }
+
+    fn decrypt(&self, password: &str) -> Result<SecretKey, KeyFileError> {
         let payload = Payload { msg: &self.sealed, aad: &self.header() };
         let opened = self.cipher(password)?.decrypt(XNonce::from_slice(&self.nonce), payload);
         let key = opened.map_err(|_| KeyFileError::Password)?;
@@ -173,6 +189,20 @@ mod tests {
     use super::*;
 
     const LITTLE: KdfParams = KdfParams { memory: 8, passes: 1 };
+
+    #[test]
+    fn accents_may_be_composed_or_not_also_in_files_of_earlier_releases() {
+        let key = SecretKey::from_bytes([1; 32]);
+        let effort = KdfParams { memory: 8, passes: 1 };
+        let forms = ["caf\u{e9}", "cafe\u{301}"];
+        for stored in forms {
+            for seal in [KeyFile::seal, KeyFile::encrypt] {
+                let file = seal(&key, stored, effort).unwrap();
+                assert!(forms.iter().all(|typed| file.open(typed).is_ok()));
+                assert!(matches!(file.open("cafe"), Err(KeyFileError::Password)));
+            }
+        }
+    }
 
     #[test]
     fn only_the_password_opens_it_and_nothing_can_be_changed() {
