@@ -1,6 +1,8 @@
 //! Type inference for a table's columns: the cells of a column are all numbers or all text.
 //! Inferring per cell would mix types, such as the number 123 among the strings 007 and 12a.
 
+use std::net::Ipv4Addr;
+
 use serde_json::{Value, json};
 
 use crate::{exact_json, text::Diagnostic};
@@ -169,6 +171,10 @@ fn boolean(cell: &str) -> Option<Value> {
 /// leading zeros and numbers that can't be stored exactly.
 fn number(cell: &str, decimal: Decimal) -> Option<Value> {
     let cell = cell.trim().replace('\u{2212}', "-");
+    // 192.168.178.101 is far more often an address than 192 billion.
+    if cell.parse::<Ipv4Addr>().is_ok() {
+        return None;
+    }
     let (sign, cell) = cell.strip_prefix('-').map_or(("", &cell[..]), |cell| ("-", cell));
     let (cell, exponent) = cell.split_at(cell.find(['e', 'E']).unwrap_or(cell.len()));
     let (mark, other) = match decimal {
@@ -244,6 +250,7 @@ mod tests {
             "12%",
             "1.2.2024",
             "12:30",
+            "192.168.178.101",
             "1/2",
             "12a",
             "18446744073709551616",
