@@ -6,6 +6,7 @@ mod partitioned;
 
 use std::sync::Arc;
 
+use aether_core::{Domain, SecretKey};
 use aether_mesh::Node;
 use tokio::sync::{mpsc, oneshot};
 
@@ -67,6 +68,20 @@ impl Spaces {
     /// The name is longer than 255 bytes, the mode isn't supported, or the disk fails.
     pub async fn create_as(&self, name: &str, mode: Mode) -> Result<Space, OpenError> {
         self.create_with(name, mode, false).await
+    }
+
+    /// Opens the space that a name and a shared secret identify, with no ticket: all nodes that
+    /// call this with the same arguments get the same open space, even if they have never met.
+    /// No node owns the space, so it can't be compacted.
+    ///
+    /// # Errors
+    /// The name is longer than 255 bytes, or the disk fails.
+    pub async fn open_shared(&self, name: &str, secret: &[u8; 32]) -> Result<Space, OpenError> {
+        const SHARED: Domain = Domain::new("aether 2026-12 shared space v1");
+        let hash = SHARED.hasher().update(secret).update(name.as_bytes()).finish();
+        let salt = *hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
+        let owner = owner_key(&SecretKey::from_bytes(*secret), &salt).public();
+        self.open_genesis(Genesis::new(Mode::Open, salt, name, [owner])?).await
     }
 
     /// Creates a space, optionally as the control space of a partitioned map.
