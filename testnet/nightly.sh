@@ -77,6 +77,8 @@ store() {
         ./testnet/run.sh --stages store,shards || status=1
     AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --stages outage || status=1
     AETHER_DRILLS=${AETHER_DRILLS:-100} ./testnet/run.sh --nodes 2 --stages drill || status=1
+    AETHER_CLUSTER_SEEDS=${AETHER_CLUSTER_SEEDS:-0..100} \
+        cargo test --locked -p aether-node --test it cluster:: -- --ignored || status=1
     ./apps/kv/tests/disks.sh || [[ $? == 77 ]] || status=1
     ./apps/kv/tests/judges/run.sh all || status=1
     cargo run --release --locked -p aether-bench -- shards || status=1

@@ -1,6 +1,9 @@
 #!/usr/bin/env bash
-# Builds the node and the lab, starts nodes on this machine, and takes the tour:
+# Without flags: builds the node, and takes a short tour of five nodes on this machine.
 #
+# With --long or any other flag: builds the lab too, and runs its stages, which take much longer.
+#
+#   testnet/run.sh --long
 #   testnet/run.sh [--nodes 5] [--seed N] [--input FILE] [--json FILE] [--keep] [--data FOLDER]
 #                  [--stages form,publish,restart,serve,spread,maps,type,kills,agree,pay,store,
 #                            edge,flood,churn,outage,shards,queue,drill]
@@ -50,8 +53,19 @@
 # AETHER_BUILT names a folder where both programs are built already, so that nothing is built.
 set -euo pipefail
 
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+
+# Takes the tour or runs the lab, with the programs in a folder.
+run() {
+    local folder=$1 flag flags=()
+    shift
+    [ $# -gt 0 ] || exec "$root/testnet/tour.sh" "$folder/aether"
+    for flag in "$@"; do [ "$flag" = --long ] || flags+=("$flag"); done
+    exec "$folder/aether-lab" --aether "$folder/aether" ${flags[@]+"${flags[@]}"}
+}
+
 if [ -n "${AETHER_BUILT:-}" ]; then
-    exec "$AETHER_BUILT/aether-lab" --aether "$AETHER_BUILT/aether" "$@"
+    run "$AETHER_BUILT" "$@"
 fi
 
 # The lab's own help would have to be built first; what is above is said at once.
@@ -59,16 +73,15 @@ case " $* " in
     *" --help "* | *" -h "*) exec sed -n '2,/^set /{s/^# \{0,1\}//p;}' "${BASH_SOURCE[0]}" ;;
 esac
 
-root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 profile=${AETHER_PROFILE:-dev}
-quiet=()
-[ -t 2 ] || quiet=(--quiet)
+programs=(--bin aether)
+[ $# = 0 ] || programs+=(--bin aether-lab --bin pool)
 
-echo "building aether and the lab, profile $profile" >&2
+echo "building, profile $profile: the first build takes about a quarter of an hour on two cores" >&2
 target=$(
     cd "$root"
-    cargo build --locked ${quiet[@]+"${quiet[@]}"} --profile "$profile" -p aether-node \
-        -p aether-lab -p aether-examples --bin aether --bin aether-lab --bin pool
+    cargo build --locked --profile "$profile" -p aether-node -p aether-lab -p aether-examples \
+        "${programs[@]}"
     cd "${CARGO_TARGET_DIR:-target}"
     pwd
 )
@@ -76,4 +89,4 @@ case $profile in
     dev) folder=$target/debug ;;
     *) folder=$target/$profile ;;
 esac
-exec "$folder/aether-lab" --aether "$folder/aether" "$@"
+run "$folder" "$@"

@@ -11,7 +11,7 @@ use std::{env, ffi::OsStr, io, path::Path, time::Duration};
 
 use tokio::{process::Child, time::sleep};
 
-pub(crate) use self::group::{ProcessGroup, was_terminated};
+pub(crate) use self::group::{ProcessGroup, spawn_detached, was_terminated};
 
 /// How long a program's output is still read after it has exited.
 const DRAIN: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
+    founding::Founding,
     replication::{Cluster, Kind, Replicated},
     server::{Listeners, Routes, Server},
     settings::Sources,
@@ -110,7 +111,7 @@ pub(crate) struct Stored {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
     /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
-    /// `spaces`, `store`, `map`, `broker`, `group`, `ledger` or `certificate`.
+    /// `spaces`, `store`, `map`, `broker`, `group`, `ledger`, `cluster` or `certificate`.
     pub about: String,
     /// Whether the finding is a problem that impairs the node.
     pub hinders: bool,
@@ -129,6 +130,7 @@ pub(crate) struct Startup<'a> {
     pub(crate) listeners: &'a mut Listeners,
     /// All kinds of Raft groups in the program.
     pub(crate) raft_kinds: &'static [&'static Kind],
+    pub(crate) founding: Arc<Founding>,
     /// The features that are open so far.
     pub(crate) features: Features,
 }

@@ -30,6 +30,7 @@
 //! | `queues` | the broker's tasks and streams |
 //! | `sites` | the edge cache |
 //! | `maintenance` | starting the mesh node; the commands `key`, `config`, `doctor` and `repair` |
+//! | `testnet` | a cluster on this machine |
 
 pub(crate) mod access;
 pub(crate) mod blobs;
@@ -44,4 +45,5 @@ pub(crate) mod queues;
 pub(crate) mod services;
 pub(crate) mod sites;
 pub(crate) mod spaces;
+pub(crate) mod testnet;
 pub(crate) mod topics;

@@ -43,6 +43,7 @@
 //! | `terminal` | common flags, input, output and exit codes of commands |
 //! | `child` | child processes |
 //! | `replication` | the health of whatever consensus replicates |
+//! | `founding` | founding and joining from settings |
 //! | `raft` | the lifecycle of Raft applications |
 //! | `feature` | the trait that features implement |
 //! | `features` | a folder for each feature |
@@ -59,6 +60,7 @@ pub mod config;
 mod errors;
 mod feature;
 mod features;
+mod founding;
 #[cfg(test)]
 mod json_cases;
 mod program;

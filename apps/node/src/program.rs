@@ -24,7 +24,7 @@ use crate::{
     feature::{Endpoint, Startup},
     features::{
         access, blobs, documents, groups, kv, ledgers, maintenance, node, pmaps, queues, services,
-        sites, spaces, topics,
+        sites, spaces, testnet, topics,
     },
     replication::Kind,
     settings::{self, Flags, Override, Schema},
@@ -33,6 +33,7 @@ use crate::{
 
 /// The config file's sections in order, excluding the mesh node's own sections, which come first.
 pub(crate) const SECTIONS: &[Schema] = &[
+    Schema::of::<settings::cluster::ClusterSettings>(),
     Schema::of::<groups::config::Groups>(),
     Schema::of::<kv::config::Kv>(),
     Schema::of::<queues::config::nats::Nats>(),
@@ -56,13 +57,14 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     start.add(topics::TopicsFeature::default());
     start.add(services::ServicesFeature);
     start.add(blobs::BlobsFeature::new());
-    let spaces = spaces::SpacesFeature::open(start.node).await?;
+    let spaces = spaces::SpacesFeature::open(start.node, &start.founding.settings).await?;
     let spaces = start.add(spaces).spaces.clone();
     start.add(documents::DocumentsFeature::new(&spaces));
     start.add(pmaps::PmapsFeature::new(&spaces));
     let groups = groups::GroupsFeature::open(start, GROUP_APPLICATIONS).await?;
     let groups = start.add(groups).groups.clone();
-    start.add(ledgers::LedgersFeature::new(&groups));
+    let ledgers = ledgers::LedgersFeature::open(&start.founding, &groups).await?;
+    start.add(ledgers);
     let kv = kv::KvFeature::open(start).await?;
     start.add(kv);
     let queues = queues::QueuesFeature::open(start).await?;
@@ -70,6 +72,8 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     let sites = Box::pin(sites::SitesFeature::open(start, &spaces)).await?;
     start.add(sites);
     // These come last, because they report on the other features.
+    start.founding.start(start.listeners).await?;
+    start.add(maintenance::cluster::ClusterFeature(start.founding.clone()));
     maintenance::inventory::keep(start);
     let node = node::NodeFeature::new(start);
     start.add(node);
@@ -117,6 +121,8 @@ struct Cli {
 enum Command {
     /// Run a node until Ctrl-C or SIGTERM
     Run(Box<Run>),
+    /// Run a whole mesh on this machine to build against, and try faults on it
+    Testnet(testnet::cli::Testnet),
     /// Create or show an identity
     #[command(subcommand)]
     Key(maintenance::cli::Key),
@@ -229,6 +235,7 @@ pub fn main() -> ExitCode {
 fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
     match command {
         Command::Run(args) => run::run(runtime()?, common, &args.overrides(), banner::print),
+        Command::Testnet(args) => run_testnet(common, args),
         Command::Key(key) => maintenance::key::key(common, key),
         Command::Status(remote) => block_on(node::commands::status(common, &remote)),
         Command::Peers(remote) => block_on(node::commands::peers(common, &remote)),
@@ -274,6 +281,16 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
             Ok(io::Write::write_all(&mut io::stdout(), &text)?)
         }
     }
+}
+
+fn run_testnet(common: &Common, args: testnet::cli::Testnet) -> anyhow::Result<()> {
+    if !matches!(args.command, testnet::cli::TestnetCommand::Node) {
+        return block_on(testnet::commands::testnet(common, args));
+    }
+    run::run(runtime()?, common, &[], async |up: &Running<'_>| {
+        testnet::node::follow_supervisor(up.node);
+        Ok(())
+    })
 }
 
 fn runtime() -> io::Result<Runtime> {

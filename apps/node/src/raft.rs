@@ -9,6 +9,7 @@ pub(crate) mod backup;
 pub(crate) mod checks;
 mod client;
 pub(crate) mod commands;
+mod founded;
 pub(crate) mod health;
 mod members;
 pub(crate) mod params;
@@ -37,6 +38,13 @@ use crate::{
 pub(crate) trait RaftApp: Clone + Send + Sync + 'static {
     /// The application's kind, which must have a Raft namespace.
     const KIND: &'static Kind;
+
+    /// Creates an application with default options, whose Raft groups have up to `voters` voters.
+    fn create(
+        node: &Node,
+        name: &str,
+        voters: u8,
+    ) -> impl Future<Output = Result<Self, OpenError>> + Send;
 
     fn open(node: &Node, name: &str) -> impl Future<Output = Result<Self, OpenError>> + Send;
 

@@ -4,6 +4,7 @@
 //! which its feature defines and reads from the [`Sources`].
 
 pub(crate) mod api;
+pub(crate) mod cluster;
 pub(crate) mod keys;
 mod layers;
 pub(crate) mod log;
@@ -99,7 +100,8 @@ impl Sources {
         for value in &given {
             layers::check_key(&known, value)?;
         }
-        let figment = given.into_iter().fold(Figment::new(), Figment::merge);
+        let figment =
+            given.into_iter().map(Override::with_home).fold(Figment::new(), Figment::merge);
         let mut node: NodeSettings = figment.extract().map_err(SettingsError::value)?;
         if node.data.as_os_str().is_empty() {
             node.data = default_data().ok_or(SettingsError::NoHome)?;

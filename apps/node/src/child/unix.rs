@@ -90,6 +90,12 @@ impl ProcessGroup {
         }
     }
 
+    /// Suspends or resumes all processes.
+    pub(crate) fn set_paused(&self, is_paused: bool) -> io::Result<()> {
+        let signal = if is_paused { Signal::STOP } else { Signal::CONT };
+        self.id.map_or(Ok(()), |id| Ok(kill_process_group(id, signal)?))
+    }
+
     /// Leaves the remaining processes running.
     pub(crate) const fn detach(&mut self) {
         self.id = None;
@@ -105,6 +111,11 @@ impl Drop for ProcessGroup {
             let _ = watchdog.write_all(b"\n");
         }
     }
+}
+
+/// Starts a program that outlives this one, and that Ctrl-C doesn't reach.
+pub(crate) fn spawn_detached(command: &mut Command) -> io::Result<Child> {
+    command.process_group(0).spawn()
 }
 
 /// Whether SIGTERM ended the program or, if the program is a shell, the command that it ran.

@@ -24,8 +24,19 @@ impl ProcessGroup {
         let _ = timeout(patience, self.leader.kill()).await;
     }
 
+    /// Fails: Windows has no signal that suspends a program.
+    pub(crate) fn set_paused(&self, _: bool) -> io::Result<()> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "Windows can't suspend a program"))
+    }
+
     /// Does nothing: on Windows, the remaining processes always keep running.
     pub(crate) const fn detach(&mut self) {}
+}
+
+/// Starts a program that outlives this one, and that Ctrl-C doesn't reach.
+pub(crate) fn spawn_detached(command: &mut Command) -> io::Result<Child> {
+    const DETACHED_PROCESS: u32 = 0x8;
+    command.creation_flags(DETACHED_PROCESS).spawn()
 }
 
 /// Whether SIGTERM ended a program. Windows has no such signal.

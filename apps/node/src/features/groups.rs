@@ -9,6 +9,7 @@ pub(crate) mod commands;
 pub(crate) mod config;
 mod entry;
 mod error;
+mod founded;
 mod health;
 mod manager;
 mod proof;
@@ -20,6 +21,7 @@ use aether_consensus::Options;
 use anyhow::Context as _;
 use futures::future::{BoxFuture, FutureExt as _};
 
+use self::registry::init::RegistryInit;
 pub(crate) use self::{
     application::{Application, BallotResult, Member},
     entry::GroupEntry,
@@ -51,6 +53,9 @@ impl GroupsFeature {
         let options = Options { archives: settings.archive, ..Options::default() };
         let groups = Groups::open(start.node, options, applications).await;
         let groups = groups.context("failed to open the groups")?;
+        for name in &start.founding.settings.groups {
+            groups.found(&start.founding, &GROUP, name, RegistryInit::default().encode()).await?;
+        }
         start.listeners.spawn(groups.clone().run(start.listeners.stop()));
         Ok(Self { groups })
     }

@@ -36,6 +36,12 @@ impl KvFeature {
         let stores = stores.context("failed to open the stores")?;
         let maps = Registry::open(start.node, start.raft_kinds).await;
         let maps = maps.context("failed to open the sharded maps")?;
+        for name in &start.founding.settings.stores {
+            stores.found(&start.founding, name).await?;
+        }
+        for name in &start.founding.settings.sharded_maps {
+            maps.found(&start.founding, name).await?;
+        }
         let etcd = etcd::listen(&stores, &start.settings.section()?, start.listeners).await?;
         Ok(Self { stores, maps, etcd })
     }

@@ -9,10 +9,13 @@ mod routes;
 pub(crate) mod types;
 mod wallet;
 
+use aether_ledger::GenesisConfig;
+
 pub(crate) use self::application::LedgerApplication;
 use super::groups::Groups;
 use crate::{
     feature::Feature,
+    founding::Founding,
     server::{self, Routes},
 };
 
@@ -23,8 +26,14 @@ pub(crate) struct LedgersFeature {
 }
 
 impl LedgersFeature {
-    pub(crate) fn new(groups: &Groups) -> Self {
-        Self { groups: groups.clone() }
+    pub(crate) async fn open(founding: &Founding, groups: &Groups) -> anyhow::Result<Self> {
+        let accounts = founding.settings.accounts().map_err(anyhow::Error::msg)?;
+        let accounts = accounts.into_iter().collect();
+        let config = GenesisConfig { accounts, ..GenesisConfig::default() };
+        for name in &founding.settings.ledgers {
+            groups.found(founding, &application::LEDGER, name, config.encode()).await?;
+        }
+        Ok(Self { groups: groups.clone() })
     }
 }
 

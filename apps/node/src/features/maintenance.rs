@@ -2,6 +2,7 @@
 //! and `repair`. This feature has no HTTP routes.
 
 pub(crate) mod cli;
+pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod doctor;
 pub(crate) mod inventory;

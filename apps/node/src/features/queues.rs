@@ -35,6 +35,9 @@ impl QueuesFeature {
         let observer = listeners::follow_broker(start.node, slot.clone(), settings.gateway);
         let brokers = Registry::open_observed(start.node, start.raft_kinds, observer).await;
         let brokers = brokers.context("failed to open the broker")?;
+        if start.founding.settings.broker {
+            brokers.found(&start.founding, broker::DEFAULT_BROKER).await?;
+        }
         let endpoints = listeners::listen(start, &slot, &settings).await?;
         Ok(Self { brokers, endpoints })
     }

@@ -9,7 +9,7 @@ pub(crate) mod types;
 
 use std::collections::BTreeSet;
 
-use aether_crdt::Spaces;
+use aether_crdt::{OpenError, Spaces};
 use aether_mesh::Node;
 use anyhow::Context as _;
 use futures::future::{BoxFuture, FutureExt as _};
@@ -17,6 +17,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use crate::{
     feature::{Feature, Finding, Stored},
     server::{self, Routes},
+    settings::cluster::ClusterSettings,
 };
 
 type Api = server::Api<SpacesFeature>;
@@ -26,8 +27,15 @@ pub(crate) struct SpacesFeature {
 }
 
 impl SpacesFeature {
-    pub(crate) async fn open(node: &Node) -> anyhow::Result<Self> {
-        Ok(Self { spaces: Spaces::open(node).await.context("failed to open the spaces")? })
+    pub(crate) async fn open(node: &Node, cluster: &ClusterSettings) -> anyhow::Result<Self> {
+        let spaces = Spaces::open(node).await.context("failed to open the spaces")?;
+        for name in &cluster.spaces {
+            let secret = cluster.secret().expect("the settings were checked");
+            if matches!(spaces.find(name).await, Err(OpenError::NotFound { .. })) {
+                spaces.open_shared(name, &secret).await?;
+            }
+        }
+        Ok(Self { spaces })
     }
 }
 

@@ -12,6 +12,9 @@ pub(super) struct NodeFlags {
     /// Name of the mesh (mesh)
     #[arg(long, value_name = "NAME")]
     mesh: Option<String>,
+    /// This node's name in its cluster (cluster.node)
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
     /// Join a closed mesh with this invite or membership (access.invite)
     ///
     /// Other users of this machine can see flags: prefer AETHER_ACCESS__INVITE or the config file.
@@ -39,6 +42,7 @@ impl NodeFlags {
         Flags::default()
             .text("--preset", "preset", &self.preset)
             .text("--mesh", "mesh", &self.mesh)
+            .text("--name", "cluster.node", &self.name)
             .text("--invite", "access.invite", &self.invite)
             .text("--admin", "access.admin", &self.admin)
             .list("--listen", "network.listen", &self.listen)

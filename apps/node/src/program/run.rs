@@ -24,6 +24,7 @@ use crate::{
     client::ApiFile,
     feature::{Features, Startup, StopStage},
     features::maintenance::start::{KEY, STORE_CLOSE_TIMEOUT, spawn, suggest_repair},
+    founding::{Founding, prepare_key},
     server::{Listeners, Server, Shutdown, serve, tokens::ApiTokens},
     settings::{self, Auth, LogFormat, Override, Sources},
     system::{self, Caught, Signals},
@@ -84,6 +85,7 @@ async fn run_node(
     prepare(data).with_context(|| {
         format!("can't use the data folder {}; choose another with --data", data.display())
     })?;
+    prepare_key(settings, &data.join(KEY))?;
     let socket = bind(&api).await?;
     let api_url = url(socket.local_addr()?, api.is_tls());
     // Install the handlers before the node starts, so that even an early stop is graceful.
@@ -139,6 +141,7 @@ pub(super) async fn open(
         server: &mut server,
         listeners,
         raft_kinds: RAFT_KINDS,
+        founding: Founding::new(node, settings.section()?),
         features: Features::default(),
     };
     Box::pin(open_features(&mut start)).await.map_err(suggest_repair)?;

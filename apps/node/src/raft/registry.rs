@@ -1,7 +1,7 @@
 //! A node's handles of one kind of application, and the operations that add and remove them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
@@ -37,6 +37,8 @@ struct Inner<A> {
     /// All kinds of applications, for the error message about a ticket of the wrong kind.
     kinds: &'static [&'static Kind],
     entries: RwLock<BTreeMap<String, Entry<A>>>,
+    /// The names that the cluster is still founding.
+    reserved: RwLock<BTreeSet<String>>,
     observer: Observer<A>,
     /// Held during each change to the registry, so that changes never interleave.
     changing: Arc<Mutex<()>>,
@@ -65,6 +67,7 @@ impl<A: RaftApp> Registry<A> {
             node: node.clone(),
             kinds,
             entries: RwLock::default(),
+            reserved: RwLock::default(),
             observer,
             changing: Arc::default(),
         }));
@@ -93,12 +96,13 @@ impl<A: RaftApp> Registry<A> {
     pub(crate) fn find(&self, name: &str) -> Result<Entry<A>, Problem> {
         let entries = self.0.entries.read().unwrap_or_else(PoisonError::into_inner);
         let entry = entries.get(name).filter(|entry| !is_removed(entry)).cloned();
-        entry.ok_or_else(|| not_found(A::KIND, name))
+        entry.ok_or_else(|| self.check_free(name).err().unwrap_or_else(|| not_found(A::KIND, name)))
     }
 
     /// Returns the only entry, or 404. For kinds that allow at most one application per node.
     pub(crate) fn single(&self) -> Result<(String, Entry<A>), Problem> {
-        self.all().pop().ok_or_else(|| not_found(A::KIND, ""))
+        let missing = || self.check_free("").err().unwrap_or_else(|| not_found(A::KIND, ""));
+        self.all().pop().ok_or_else(missing)
     }
 
     /// Returns a handle, or 404, or 503 if it failed to open.
@@ -120,7 +124,27 @@ impl<A: RaftApp> Registry<A> {
         let handle = entry.clone().ok();
         let entries = &self.0.entries;
         entries.write().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), entry);
+        self.0.reserved.write().unwrap_or_else(PoisonError::into_inner).remove(name);
         (self.0.observer)(handle).await;
+    }
+
+    /// Keeps a name from being used until it is [inserted](Self::insert), and takes its handle.
+    pub(super) async fn reserve(&self, name: &str) -> Option<A> {
+        self.0.reserved.write().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
+        self.remove(name).await?.ok()
+    }
+
+    /// Returns 503 if a name is reserved.
+    fn check_free(&self, name: &str) -> Result<(), Problem> {
+        let reserved = self.0.reserved.read().unwrap_or_else(PoisonError::into_inner);
+        let is_single = A::KIND.selector == Selector::Single;
+        match reserved.iter().find(|reserved| is_single || *reserved == name) {
+            Some(name) => Err(Problem::busy(format!(
+                "the cluster has not founded the {} {name:?} yet: see `aether doctor`",
+                A::KIND
+            ))),
+            None => Ok(()),
+        }
     }
 
     pub(super) async fn remove(&self, name: &str) -> Option<Entry<A>> {
@@ -180,6 +204,7 @@ impl<A: RaftApp> Registry<A> {
     ) -> Result<(), Problem> {
         let name = name.to_owned();
         self.change(async move |registry| {
+            registry.check_free(&name)?;
             registry.release(&name).await;
             if let Some(name) = registry.occupant(&name) {
                 let ticket = registry.subject(&name).command("ticket", "");
@@ -199,6 +224,7 @@ impl<A: RaftApp> Registry<A> {
     pub(crate) async fn join(&self, KvTicket { ticket }: &KvTicket) -> Result<String, Problem> {
         let (ticket, name) = self.parse_ticket(ticket)?;
         self.change(async move |registry| {
+            registry.check_free(&name)?;
             registry.release(&name).await;
             if let Some(other) = registry.occupant(&name).filter(|other| *other != name) {
                 return Err(in_another(registry.subject(&other)));
@@ -256,6 +282,7 @@ impl<A: RaftApp> Registry<A> {
     ) -> Result<(), Problem> {
         let name = name.to_owned();
         self.change(async move |registry| {
+            registry.check_free(&name)?;
             registry.release(&name).await;
             let needs_reopening = match registry.find(&name) {
                 Ok(_) if !replace => {

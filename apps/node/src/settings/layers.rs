@@ -14,10 +14,15 @@ use figment::{
 };
 use toml::{Spanned, de::DeTable};
 
-use super::{Key, keys};
+use super::{Key, keys, values};
 
 /// `AETHER_*` variables that the program reads directly, and that aren't settings.
-const OTHER_VARIABLES: [&str; 7] = ["API", "CA", "CERT", "CONFIG", "KEY", "PASSWORD", "TOKEN"];
+const OTHER_VARIABLES: [&str; 8] =
+    ["API", "CA", "CERT", "CONFIG", "KEY", "PASSWORD", "TESTNET", "TOKEN"];
+
+/// The last parts of the keys whose values are paths.
+const PATHS: [&str; 8] =
+    ["access_log", "acme_ca", "admin", "certificate", "client_ca", "credentials", "data", "key"];
 
 /// A value for one key, and where it was set.
 #[derive(Clone, Debug)]
@@ -33,6 +38,15 @@ impl Override {
     /// Creates a value from a command-line flag.
     pub fn flag(flag: &str, key: &str, value: impl Into<Value>) -> Self {
         Self { origin: flag.to_owned(), key: key.to_owned(), value: value.into() }
+    }
+
+    /// Expands `~` if the value is a path.
+    pub(super) fn with_home(mut self) -> Self {
+        let is_path = self.key.rsplit('.').next().is_some_and(|name| PATHS.contains(&name));
+        if let Some(path) = self.value.as_str().filter(|_| is_path) {
+            self.value = values::expand_home(path.into()).to_string_lossy().into_owned().into();
+        }
+        self
     }
 }
 

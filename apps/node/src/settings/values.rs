@@ -1,6 +1,6 @@
 //! Value deserializers. Files supply typed values or text; variables and flags supply text.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use aether_mesh::Multiaddr;
 use figment::value::Value;
@@ -21,14 +21,28 @@ where
         Some(text) => match (text.parse::<i64>(), text.parse::<bool>()) {
             (Ok(number), _) => number.into(),
             (_, Ok(truth)) => truth.into(),
-            _ => text.clone().into(),
+            _ => resolve_localhost(text).into(),
         },
         None => given,
     };
+    let lower = Value::from(text.as_deref().unwrap_or_default().to_lowercase());
+    if let (Err(_), Ok(parsed)) = (value.deserialize::<T>(), lower.deserialize::<T>())
+        && text.is_some()
+    {
+        return Ok(parsed);
+    }
     value.deserialize().map_err(|error: figment::Error| match text {
         Some(text) => D::Error::custom(format!("{text:?}: {}", error.kind)),
         None => D::Error::custom(error.kind),
     })
+}
+
+/// Rewrites `localhost:PORT` as a socket address, and leaves any other text as it is.
+pub(crate) fn resolve_localhost(text: &str) -> String {
+    match text.split_once(':') {
+        Some((host, port)) if host.eq_ignore_ascii_case("localhost") => format!("127.0.0.1:{port}"),
+        _ => text.to_owned(),
+    }
 }
 
 pub(crate) fn some_word<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
@@ -37,6 +51,14 @@ where
     T: DeserializeOwned,
 {
     word(deserializer).map(Some)
+}
+
+/// Replaces a leading `~` by the home folder, which no shell does in a file or in `--flag=~/x`.
+pub(crate) fn expand_home(path: PathBuf) -> PathBuf {
+    match (path.strip_prefix("~"), std::env::home_dir()) {
+        (Ok(below), Some(home)) => home.join(below),
+        _ => path,
+    }
 }
 
 /// Parses a number of bytes. `G` and `GB` are powers of 1,000; `Gi` and `GiB` are powers of 1,024.
@@ -99,6 +121,13 @@ pub(super) fn some_addresses<'de, D: Deserializer<'de>>(
 /// Deserializes and validates a `tracing_subscriber` filter.
 pub(super) fn filter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     let text = String::deserialize(deserializer)?;
+    // To the filter, `warning` is the name of a module, and so silences all others.
+    let directives = text.split(',').map(|directive| {
+        let (module, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
+        let is_warning = level.trim().eq_ignore_ascii_case("warning");
+        format!("{module}{}", if is_warning { "warn" } else { level })
+    });
+    let text = directives.collect::<Vec<_>>().join(",");
     match tracing_subscriber::EnvFilter::try_new(&text) {
         Ok(_) => Ok(text),
         Err(error) => Err(D::Error::custom(format!("{text:?}: {error}"))),

@@ -1,8 +1,13 @@
 //! The connection from a command to a running node.
 
+use std::net::SocketAddr;
+
 use anyhow::Context as _;
 
-use crate::client::{ApiFile, Client, ClientError, ClientOptions};
+use crate::{
+    client::{ApiFile, Client, ClientError, ClientOptions},
+    settings::values::resolve_localhost,
+};
 
 use super::{Common, NoNode, Remote};
 
@@ -17,6 +22,9 @@ impl Connected {
     /// Creates a client for the node given by `--api`, `AETHER_API` or the data folder.
     pub(crate) fn new(common: &Common, remote: &Remote) -> anyhow::Result<Self> {
         if let Some(url) = &remote.api {
+            // `aether run --api` takes an address, so take the same here.
+            let is_address = resolve_localhost(url).parse::<SocketAddr>().is_ok();
+            let url = &if is_address { format!("http://{url}") } else { url.clone() };
             return Ok(Self {
                 client: Client::with(url, &remote.apply_to(ClientOptions::default()))?,
                 url_source: "from --api or AETHER_API".into(),

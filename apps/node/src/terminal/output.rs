@@ -7,8 +7,16 @@ use std::{
 
 use comfy_table::{Attribute, Cell, ContentArrangement, Table, presets};
 use serde::Serialize;
+use serde_json::json;
 
-pub(crate) fn print_value(value: &[u8]) -> anyhow::Result<()> {
+use super::Output;
+
+/// Prints bytes as they are. As JSON they are a string, or `{"base64": …}` if they aren't UTF-8.
+pub(crate) fn print_value(format: Output, value: &[u8]) -> anyhow::Result<()> {
+    if format == Output::Json {
+        let encoded = |_| json!({ "base64": data_encoding::BASE64.encode(value) });
+        return Ok(json(&str::from_utf8(value).map_or_else(encoded, |text| json!(text)))?);
+    }
     let mut out = io::stdout();
     match out.is_terminal() {
         true => {

@@ -10,7 +10,7 @@ use crate::terminal::{Remote, time};
 pub(crate) enum Blob {
     /// Add a file or folder from the node's machine, and print its id
     Add {
-        /// The file or folder
+        /// The file or folder; `-` is stdin
         path: PathBuf,
         /// Protect the blob from eviction with a pin of this name
         #[arg(long, value_name = "NAME")]
@@ -48,14 +48,14 @@ pub(crate) enum Blob {
         #[command(flatten)]
         remote: Remote,
     },
-    /// Protect a blob from eviction
+    /// Protect a blob, or a folder with its files, from eviction
     Pin {
         /// The blob's id
         id: String,
         /// The pin's name: 1 to 64 characters from a-z, 0-9, _ and -
         #[arg(long, default_value = "cli")]
         name: String,
-        /// The blob is a folder: pin its files too
+        /// The blob is a folder: pin its files too, even if the node doesn't hold it yet
         #[arg(long)]
         content: bool,
         #[command(flatten)]

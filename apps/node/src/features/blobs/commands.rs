@@ -1,7 +1,8 @@
 //! `aether blob`.
 
 use std::{
-    io::IsTerminal as _,
+    fs,
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -10,6 +11,7 @@ use anyhow::{Context as _, bail};
 use comfy_table::{Cell, Color};
 use futures::StreamExt as _;
 use indicatif::{ProgressBar, ProgressStyle};
+use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt as _;
 
 use super::{
@@ -17,7 +19,8 @@ use super::{
     types::{Blob as BlobInfo, BlobAdded, BlobEvent},
 };
 use crate::{
-    client::Events,
+    child::check_program,
+    client::{ClientError, Events},
     terminal::{Common, Connected, NoNode, Output, Remote, output, until_stopped},
 };
 
@@ -35,8 +38,7 @@ async fn run(common: &Common, command: Blob) -> anyhow::Result<()> {
         Blob::Cat { id, timeout, remote } => cat(&connect(common, &remote, timeout)?, &id).await,
         Blob::List { remote } => list(common, &remote).await,
         Blob::Pin { id, name, content, remote } => {
-            let node = Connected::new(common, &remote)?;
-            node.explain(node.client.pin_blob(&id, &name, content).await)
+            pin(&Connected::new(common, &remote)?, &id, &name, content).await
         }
         Blob::Unpin { id, name, remote } => {
             let node = Connected::new(common, &remote)?;
@@ -56,13 +58,62 @@ async fn add(
     pin: Option<&str>,
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, remote)?;
+    // The node reads a path, so a pipe goes through a file.
+    let is_piped = ["-", "/dev/stdin"].iter().any(|name| path == Path::new(name));
+    let piped = is_piped.then(copy_stdin).transpose()?;
+    let path = piped.as_ref().map_or(path, NamedTempFile::path);
     let path = path.canonicalize().with_context(|| format!("can't add {}", path.display()))?;
     let events = node.explain(node.client.add_blob(&path, pin).await)?;
     let added = follow(events, "adding").await?;
+    if let Some(example) = find_unkept(&path) {
+        let example = output::sanitize(&example.to_string_lossy());
+        output::note(&format!(
+            "a folder's blob keeps neither empty folders nor the right to execute, as of {example}; \
+             to keep them, add a tar archive"
+        ));
+    }
     if common.output == Output::Json {
         return Ok(output::json(&added)?);
     }
     Ok(output::line(&added.id)?)
+}
+
+fn copy_stdin() -> anyhow::Result<NamedTempFile> {
+    let mut file = NamedTempFile::new().context("can't create a temporary file")?;
+    io::copy(&mut io::stdin(), &mut file).context("can't copy stdin to a temporary file")?;
+    Ok(file)
+}
+
+/// Returns an empty folder or an executable file below a folder.
+fn find_unkept(folder: &Path) -> Option<PathBuf> {
+    fs::read_dir(folder).ok()?.flatten().find_map(|entry| {
+        let path = entry.path();
+        match fs::read_dir(&path).map(|mut entries| entries.next().is_none()) {
+            Ok(true) => Some(path),
+            Ok(false) => find_unkept(&path),
+            Err(_) => (cfg!(unix) && check_program(path.as_os_str()).is_ok()).then_some(path),
+        }
+    })
+}
+
+/// Pins a blob, and its files if it is a folder.
+async fn pin(node: &Connected, id: &str, name: &str, is_folder: bool) -> anyhow::Result<()> {
+    let held = node.explain(node.client.blobs().await)?.blobs;
+    let is_held = held.iter().any(|blob| blob.is_whole && blob.id.eq_ignore_ascii_case(id));
+    // Only a blob that the node holds is known to be a folder or not.
+    match node.client.pin_blob(id, name, is_folder || is_held).await {
+        Err(ClientError::Refused(problem)) if problem.status == 422 && !is_folder => {
+            node.explain(node.client.pin_blob(id, name, false).await)?;
+        }
+        pinned => node.explain(pinned)?,
+    }
+    if !is_held {
+        output::note(&format!(
+            "pinned, but the node doesn't hold it yet: run `aether blob get {id}`{}",
+            if is_folder { "" } else { ", and pin it again if it is a folder" }
+        ));
+    }
+    Ok(())
 }
 
 /// Connects to the node, with `timeout` as the time limit for finding a blob.
@@ -140,7 +191,7 @@ pub(crate) async fn follow(
 
 /// Returns a progress bar, which is hidden unless stderr is a terminal.
 fn bar(what: &'static str) -> ProgressBar {
-    if !std::io::stderr().is_terminal() {
+    if !io::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
     const STYLE: &str = "{msg} {wide_bar} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left";

@@ -168,6 +168,7 @@ pub(crate) enum Group {
         text: bool,
     },
     /// Remove names
+    #[command(visible_alias = "delete")]
     Remove {
         #[command(flatten)]
         asked: GroupCallArgs,

@@ -7,6 +7,8 @@ use crate::replication::Kind;
 /// An error founding, joining, finding or leaving a group.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum GroupsError {
+    #[error("the cluster has not founded {name:?} yet: see `aether doctor`")]
+    Reserved { name: String },
     #[error("group {name:?} not found: run `aether group list` to see this node's groups")]
     Missing { name: String },
     #[error("group name {name:?} is ambiguous: use the id shown by `aether group list`")]

@@ -45,6 +45,8 @@ struct Inner {
     /// Held from pinning an archive until its group is recorded, so that the archive isn't unpinned
     /// as unused in between, and no other group takes the name.
     pinning: Mutex<()>,
+    /// The names that the cluster is still founding.
+    reserved: Mutex<BTreeSet<String>>,
 }
 
 impl Groups {
@@ -64,6 +66,7 @@ impl Groups {
             memberships,
             states: Arc::default(),
             pinning: Mutex::default(),
+            reserved: Mutex::default(),
         }));
         drop(groups.states().await);
         // A crash may have left pinned archives that no group references.
@@ -118,6 +121,9 @@ impl Groups {
         let pinning = self.0.pinning.lock().await;
         if let Some(known) = self.list().await.into_iter().find(|known| known.name() == name) {
             return Err(GroupsError::Exists { name: name.to_owned(), kind: known.kind() });
+        }
+        if self.0.reserved.lock().await.contains(name) {
+            return Err(GroupsError::Reserved { name: name.to_owned() });
         }
         if let Some(archive) = archive {
             charter.archive = Some(self.pin_archive(archive).await?);
@@ -208,6 +214,17 @@ impl Groups {
                 member.shutdown().await;
             }
         }
+    }
+
+    /// Sets whether a name is kept for the group that the cluster founds.
+    pub(super) async fn set_reserved(&self, name: &str, is_reserved: bool) {
+        let mut reserved = self.0.reserved.lock().await;
+        reserved.remove(name);
+        reserved.extend(is_reserved.then(|| name.to_owned()));
+    }
+
+    pub(super) fn node(&self) -> &Node {
+        &self.0.node
     }
 
     /// Returns the key that this node votes with.

@@ -252,6 +252,7 @@ pub(crate) fn group_problem(error: GroupsError) -> Problem {
         GroupsError::Missing { .. } => StatusCode::NOT_FOUND,
         GroupsError::Ambiguous { .. }
         | GroupsError::Exists { .. }
+        | GroupsError::Reserved { .. }
         | GroupsError::NotRegistry { .. }
         | GroupsError::NotStarted { .. }
         | GroupsError::Needed { .. }

@@ -95,6 +95,7 @@ pub(crate) enum Kv {
         place: StoreArgs,
     },
     /// Remove a member; if it was a voter, a learner is promoted to replace it
+    #[command(visible_alias = "expel")]
     Remove {
         /// The member's peer id
         #[arg(value_parser = terminal::peer)]

@@ -61,7 +61,7 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
             commands::print_ticket(common, node, Cluster::store(&place.store)).await
         }
         Kv::Get { key, place } => {
-            print_value(&node.explain(client.store_value(&place.store, &key).await)?)
+            print_value(common.output, &node.explain(client.store_value(&place.store, &key).await)?)
         }
         Kv::Put { key, value, place } => {
             node.explain(client.put_in_store(&place.store, &key, value_or_stdin(value)?).await)

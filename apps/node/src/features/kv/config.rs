@@ -33,7 +33,7 @@ impl Kv {
         let listener = |text: &String| {
             let (store, address) = text.split_once('=').unwrap_or((DEFAULT_STORE, text));
             let wrong = |_| format!("invalid address {text:?}: expected IP:PORT or STORE=IP:PORT");
-            Ok((store.to_owned(), address.parse().map_err(wrong)?))
+            Ok((store.to_owned(), values::resolve_localhost(address).parse().map_err(wrong)?))
         };
         self.etcd.iter().map(listener).collect()
     }

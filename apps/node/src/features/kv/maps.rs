@@ -8,7 +8,7 @@ pub(super) mod routes;
 pub(crate) mod types;
 
 use aether_consensus::raft;
-use aether_kv::{OpenError, Options, ShardedMap, Ticket};
+use aether_kv::{OpenError, Options, ShardedMap, Ticket, sharded::Layout};
 use aether_mesh::Node;
 
 use super::store::stopped_by;
@@ -38,6 +38,12 @@ impl<'a> Cluster<'a> {
 
 impl RaftApp for ShardedMap {
     const KIND: &'static Kind = &MAP;
+
+    async fn create(node: &Node, name: &str, voters: u8) -> Result<Self, OpenError> {
+        let usual = Layout::default();
+        let layout = Layout { replicas: usual.replicas.min(voters), ..usual };
+        Self::create(node, name, layout, Options::default()).await
+    }
 
     async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
         Self::open(node, name, Options::default()).await

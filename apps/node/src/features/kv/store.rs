@@ -42,6 +42,10 @@ pub(super) fn stopped_by(error: Error) -> Stopped {
 impl RaftApp for Store {
     const KIND: &'static Kind = &STORE;
 
+    async fn create(node: &Node, name: &str, voters: u8) -> Result<Self, OpenError> {
+        Self::create(node, name, voters, Options::default()).await
+    }
+
     async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
         Self::open(node, name, Options::default()).await
     }

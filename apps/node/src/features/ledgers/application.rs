@@ -24,7 +24,7 @@ use crate::{
     replication::{Kind, ReplicationKind},
 };
 
-const LEDGER: Kind =
+pub(super) const LEDGER: Kind =
     Kind { id: ReplicationKind::Ledger, command: "aether ledger", path: "ledgers", ..GROUP };
 
 /// The maximum number of blocks scanned for ballots when a ledger is opened.

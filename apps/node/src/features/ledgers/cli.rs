@@ -264,6 +264,19 @@ pub(crate) enum Keys {
         #[arg(default_value = "main")]
         name: String,
     },
+    /// Store a secret key, such as one that `aether ledger dev` prints, and print its address
+    Import {
+        /// The key's name
+        name: String,
+        /// A file with the key as 64 hex digits; `-` is stdin
+        file: PathBuf,
+    },
+    /// Change a key's password; without a terminal, the new one is a line on stdin
+    Password {
+        /// The key's name
+        #[arg(default_value = "main")]
+        name: String,
+    },
     /// List all keys by name and address
     List,
     /// Act as the external signer that another command runs with --signer

@@ -5,6 +5,7 @@ pub(crate) mod dev;
 mod export;
 mod faucet;
 pub(super) mod history;
+mod keys;
 mod request;
 mod signing;
 
@@ -26,7 +27,7 @@ use serde_json::{Value, json};
 
 use self::request::{Request, transact, unknown_if_repeated};
 use super::{
-    cli::{Keys, LedgerCommand, SignArgs, StakingArgs, ValidatorArgs},
+    cli::{LedgerCommand, SignArgs, StakingArgs, ValidatorArgs},
     types::{LedgerStanding, LedgerTransaction, NewLedger, NewStaking},
     wallet::Wallet,
 };
@@ -86,7 +87,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
         }
         LedgerCommand::Status(target) => status(common, &target).await,
         LedgerCommand::Validators(target) => validators(common, &target).await,
-        LedgerCommand::Keys(keys) => self::keys(common, &wallet()?, &keys).await,
+        LedgerCommand::Keys(command) => keys::run(common, &wallet()?, &command).await,
         LedgerCommand::Faucet(faucet) => faucet::run(common, &wallet()?, faucet).await,
         LedgerCommand::Send { args, to, amount, of: token, signed } => {
             let wallet = wallet()?;
@@ -128,33 +129,6 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
         }
         LedgerCommand::Verify { file, ticket } => verify(common, &file, ticket),
     }
-}
-
-async fn keys(common: &Common, wallet: &Wallet, command: &Keys) -> anyhow::Result<()> {
-    let keys = match command {
-        Keys::New { name } => {
-            let address = wallet.generate(name)?;
-            return match common.output {
-                Output::Json => Ok(output::json(&json!({ "name": name, "address": address }))?),
-                Output::Table => Ok(output::line(&address.to_string())?),
-            };
-        }
-        Keys::Sign { name } => return signing::serve(&wallet.open(name)?).await,
-        Keys::List => wallet.list()?,
-    };
-    if common.output == Output::Json {
-        let keys = keys.iter().map(|(name, address)| json!({ "name": name, "address": address }));
-        return Ok(output::json(&keys.collect::<Vec<_>>())?);
-    }
-    if keys.is_empty() {
-        output::note("no keys yet; `aether ledger keys new` creates one");
-        return Ok(());
-    }
-    let mut table = output::table(&["NAME", "ADDRESS"]);
-    for (name, address) in keys {
-        table.add_row([name, address.to_string()]);
-    }
-    Ok(output::line(&table.trim_fmt())?)
 }
 
 async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {

@@ -47,15 +47,43 @@ impl Wallet {
 
     /// Generates a key and stores it, prompting for a password.
     pub(super) fn generate(&self, name: &str) -> anyhow::Result<Address> {
+        self.import(name, &identity::generate()?)
+    }
+
+    /// Stores a key, prompting for a password.
+    pub(super) fn import(&self, name: &str, key: &SecretKey) -> anyhow::Result<Address> {
         ensure!(!self.has(name)?, "key {name} already exists and won't be overwritten");
-        let password = password("password for the new key: ")?;
-        if std::env::var_os(PASSWORD).is_none() {
-            ensure!(
-                password == self::password("repeat the password: ")?,
-                "the passwords don't match"
-            );
+        let password = match std::env::var(PASSWORD) {
+            Ok(password) => password,
+            Err(_) => prompt_twice()?,
+        };
+        if password.is_empty() {
+            output::note("the password is empty: whoever reads the key's file can use it");
         }
-        self.store(name, &identity::generate()?, &password, KdfParams::default())
+        self.store(name, key, &password, KdfParams::default())
+    }
+
+    /// Encrypts a key with a new password, from the terminal or else from a line of stdin.
+    pub(super) fn change_password(&self, name: &str) -> anyhow::Result<Address> {
+        let key = self.open(name)?;
+        let password = match io::stdin().is_terminal() {
+            true => prompt_twice()?,
+            false => io::stdin().lines().next().transpose()?.unwrap_or_default(),
+        };
+        ensure!(!password.is_empty(), "the new password is empty: key {name} was not changed");
+        let file = KeyFile::seal(&key, &password, KdfParams::default())?;
+        let path = self.file(name)?;
+        let written = files::replace(&path, &file.encode(), Readers::Owner);
+        written.with_context(|| format!("can't write {}", path.display()))?;
+        Ok(address(&file))
+    }
+
+    /// Like [`open`](Self::open), but asks on the terminal even though stdin is a pipe.
+    pub(super) fn open_for_signer(&self, name: &str) -> anyhow::Result<SecretKey> {
+        let file = self.read(name)?;
+        let prompt = |_| rpassword::prompt_password(format!("password for key {name}: "));
+        let password = std::env::var(PASSWORD).or_else(prompt).map_err(|_| no_terminal())?;
+        Ok(file.open(&password)?)
     }
 
     /// Encrypts and stores a key. Never overwrites an existing one.
@@ -102,6 +130,11 @@ impl Wallet {
         }
         // Text with the address prefix is a mistyped address, not a key name.
         ensure!(!who.contains("aeth1"), "invalid address {who}: wrong checksum, check for typos");
+        // Advise making a key only for one's own: whoever meant a payee would pay themselves.
+        ensure!(
+            who == "main" || self.has(who)?,
+            "key {who} not found: give an address, or a name from `aether ledger keys list`"
+        );
         self.read(who).map(|file| address(&file))
     }
 
@@ -137,6 +170,20 @@ fn password(prompt: &str) -> anyhow::Result<String> {
     match std::env::var(PASSWORD) {
         Ok(password) => Ok(password),
         Err(_) if io::stdin().is_terminal() => Ok(rpassword::prompt_password(prompt)?),
-        Err(_) => bail!("can't prompt for a password without a terminal: set {PASSWORD}"),
+        Err(_) => Err(no_terminal()),
     }
+}
+
+fn prompt_twice() -> anyhow::Result<String> {
+    if !io::stdin().is_terminal() {
+        return Err(no_terminal());
+    }
+    let password = rpassword::prompt_password("new password: ")?;
+    let repeated = rpassword::prompt_password("repeat the password: ")?;
+    ensure!(password == repeated, "the passwords don't match");
+    Ok(password)
+}
+
+fn no_terminal() -> anyhow::Error {
+    anyhow::anyhow!("can't prompt for a password without a terminal: set {PASSWORD}")
 }

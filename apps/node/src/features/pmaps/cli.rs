@@ -111,6 +111,7 @@ pub(crate) enum Pmap {
         text: bool,
     },
     /// Remove keys
+    #[command(visible_alias = "delete")]
     Remove {
         #[command(flatten)]
         used: PmapCallArgs,

@@ -9,7 +9,7 @@ use super::{
     types::{self, NewPmap, PmapStatus},
 };
 use crate::{
-    features::spaces::map_commands::ScanPrinter,
+    features::spaces::{commands::check_name_is_free, map_commands::ScanPrinter},
     terminal::{Common, Connected, Output, input::read_value, output, read_ticket, until_stopped},
 };
 
@@ -24,6 +24,7 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
     match command {
         Pmap::Create { name, partitions, replicas, remote } => {
             let node = Connected::new(common, &remote)?;
+            check_name_is_free(&node, &name).await?;
             let new = NewPmap { name, partitions, replicas };
             let map = node.explain(node.client.create_pmap(&new).await)?;
             let name = output::sanitize(&map.name);

@@ -33,6 +33,10 @@ impl Cluster<'static> {
 impl RaftApp for Broker {
     const KIND: &'static Kind = &BROKER;
 
+    async fn create(node: &Node, name: &str, voters: u8) -> Result<Self, OpenError> {
+        Self::create(node, name, voters, Options::default()).await
+    }
+
     async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
         Self::open(node, name, Options::default()).await
     }

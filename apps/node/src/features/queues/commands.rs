@@ -168,8 +168,9 @@ async fn push(
     let task = tokio::time::timeout(wait, finished).await.map_err(|_| TimedOut(late))??;
     match common.output {
         Output::Json => Ok(output::json(&task)?),
-        Output::Table => {
-            print_value(&task.result.and_then(|result| result.into_bytes()).unwrap_or_default())
-        }
+        Output::Table => print_value(
+            common.output,
+            &task.result.and_then(|result| result.into_bytes()).unwrap_or_default(),
+        ),
     }
 }

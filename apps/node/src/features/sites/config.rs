@@ -7,7 +7,9 @@ use std::{net::SocketAddr, num::NonZeroU32, path::PathBuf, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use self::edge::EdgeSettings;
-use crate::settings::{Eviction, Key, Section, SettingsError, Sources, key, values};
+use crate::settings::{
+    Eviction, Key, Section, SettingsError, Sources, cluster::ClusterSettings, key, values,
+};
 
 /// Section `cdn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -206,6 +208,7 @@ pub(crate) struct SiteSettings {
     pub(crate) edge: EdgeSettings,
     /// The node's data folder.
     pub(crate) data: PathBuf,
+    pub(crate) cluster: ClusterSettings,
 }
 
 impl SiteSettings {
@@ -213,6 +216,7 @@ impl SiteSettings {
         Ok(Self {
             cdn: sources.section()?,
             edge: sources.section()?,
+            cluster: sources.section()?,
             data: sources.node.data.clone(),
         })
     }

@@ -103,7 +103,7 @@ impl SiteHost {
         let Some(listen) = cdn.listen else { return Ok(None) };
         let socket = listening::bind(listen, "--http").await?;
         let cache = EdgeCache::on(node, options(cdn))?;
-        let hosting = Hosting::new(node, spaces, cache.clone())?;
+        let hosting = Hosting::new(node, spaces, cache.clone(), settings.cluster.secret())?;
         let (by_host, virtual_hosts, names) = Default::default();
         let sites = Sites { first: hosting.first(cdn).await?, by_host, virtual_hosts, names };
         sites.set(hosting.others(cdn, &ByHost::new()).await?, settings);

@@ -24,10 +24,13 @@ pub(crate) enum Space {
         #[command(flatten)]
         remote: Remote,
     },
-    /// Join a space
+    /// Join a space, and wait while its entries arrive
     Join {
         /// The ticket; `-` reads it from stdin, which hides it from other users of this machine
         ticket: String,
+        /// Return after this long, even if entries are still arriving
+        #[arg(long, value_name = "TIME", default_value = "1m", value_parser = time)]
+        timeout: Duration,
         #[command(flatten)]
         remote: Remote,
     },
@@ -176,6 +179,7 @@ pub(crate) enum Map {
         text: bool,
     },
     /// Remove keys
+    #[command(visible_alias = "delete")]
     Remove {
         #[command(flatten)]
         place: MapArgs,
@@ -187,7 +191,7 @@ pub(crate) enum Map {
     Scan(ScanArgs),
     /// Print changes as they arrive; control characters are escaped
     Watch(MapWatchArgs),
-    /// Import a CSV table or JSON lines; safe to repeat
+    /// Import a CSV table, JSON lines or a JSON array; safe to repeat
     ///
     /// A table's columns are `key` and `value`, unless flags name others. The whole file is
     /// validated before anything is written.

@@ -14,6 +14,10 @@ use indicatif::HumanBytes;
 use super::{cli::Space, types};
 use crate::terminal::{Common, Connected, Output, Remote, output, read_ticket, until_stopped};
 
+/// How long no entry must arrive for a join to return, and how long the first one may take.
+const QUIET: Duration = Duration::from_millis(750);
+const FIRST_ENTRY_TIMEOUT: Duration = Duration::from_secs(3);
+
 pub(crate) async fn space(common: &Common, command: Space) -> anyhow::Result<()> {
     until_stopped(false, run(common, command)).await
 }
@@ -22,13 +26,13 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
     match command {
         Space::Create { name, access, remote } => {
             let node = Connected::new(common, &remote)?;
+            check_name_is_free(&node, &name).await?;
             let created = node.client.create_space_as(&name, access).await;
             print_id(common, &node.explain(created)?)
         }
-        Space::Join { ticket, remote } => {
+        Space::Join { ticket, timeout, remote } => {
             let ticket = read_ticket(ticket)?;
-            let node = Connected::new(common, &remote)?;
-            print_id(common, &node.explain(node.client.join_space(&ticket).await)?)
+            print_id(common, &join(&Connected::new(common, &remote)?, &ticket, timeout).await?)
         }
         Space::List(remote) => list(common, &remote).await,
         Space::Show { space, remote } => show(common, &remote, &space).await,
@@ -72,6 +76,49 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
             }
         }
     }
+}
+
+/// Refuses a second space or partitioned map of one name, since commands refer to both by name.
+pub(crate) async fn check_name_is_free(node: &Connected, name: &str) -> anyhow::Result<()> {
+    let types::Spaces { spaces, closed } = node.explain(node.client.spaces().await)?;
+    if spaces.iter().any(|space| space.name == name)
+        || closed.iter().any(|space| space.name == name)
+    {
+        bail!("a space or partitioned map named {name:?} already exists: choose another name");
+    }
+    Ok(())
+}
+
+/// Joins a space and waits until entries stop arriving, since no peer can know that a space has
+/// no more. Says what has arrived.
+async fn join(node: &Connected, ticket: &str, timeout: Duration) -> anyhow::Result<types::Space> {
+    let mut space = node.explain(node.client.join_space(ticket).await)?;
+    let mut is_arriving = false;
+    let mut waited = Duration::ZERO;
+    while waited < timeout {
+        tokio::time::sleep(QUIET).await;
+        waited += QUIET;
+        let later = node.explain(node.client.space(&space.id, false).await)?;
+        is_arriving = later.status.entries > space.status.entries;
+        space = later;
+        if !is_arriving && (space.status.entries > 0 || waited >= FIRST_ENTRY_TIMEOUT) {
+            break;
+        }
+    }
+    let id = &space.id;
+    let types::SpaceStatus { entries, peers, .. } = space.status;
+    output::note(&match peers {
+        0 => format!(
+            "no member has answered yet, so reads may miss data: see `aether space show {id}`"
+        ),
+        _ if is_arriving => format!("{entries} entries so far, and more are arriving"),
+        _ => format!("{entries} entries so far; reads show what has arrived"),
+    });
+    let all = node.explain(node.client.spaces().await)?.spaces;
+    if all.iter().filter(|other| other.name == space.name).count() > 1 {
+        output::note("this node has another space of that name: refer to each by its id");
+    }
+    Ok(space)
 }
 
 /// Prints the id of a space that was just created, joined or opened.

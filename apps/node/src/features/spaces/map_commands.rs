@@ -31,6 +31,7 @@ async fn run(common: &Common, command: Map) -> anyhow::Result<()> {
         Map::Get { place, key, all } => get(common, &place, &key, all).await,
         Map::Put { place, key, value, text } => {
             let value = read_value(value, text)?;
+            file::check_size(&value).map_err(anyhow::Error::msg)?;
             let batch = MapBatch { put: [(key, value)].into(), remove: Vec::new() };
             write(common, &place, &batch).await
         }

@@ -56,9 +56,10 @@ pub(crate) async fn run(common: &Common, node: &Connected, command: KvMap) -> an
         KvMap::Ticket(place) => {
             commands::print_ticket(common, node, Cluster::shardmap(&place.map)).await
         }
-        KvMap::Get { place, key } => {
-            print_value(&node.explain(client.shardmap_value(&place.map, &key).await)?)
-        }
+        KvMap::Get { place, key } => print_value(
+            common.output,
+            &node.explain(client.shardmap_value(&place.map, &key).await)?,
+        ),
         KvMap::Put { place, key, value } => {
             let value = value_or_stdin(value)?;
             node.explain(client.put_in_shardmap(&place.map, &key, value).await)

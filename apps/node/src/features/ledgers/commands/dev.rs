@@ -1,6 +1,6 @@
 //! `aether ledger dev`: a local ledger for development.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use aether_consensus::{Ticket, TicketTarget};
 use aether_core::{Domain, SecretKey};
@@ -28,7 +28,7 @@ const KEY: Domain = Domain::new("aether 2026-12 dev chain key v1");
 const NAME: &str = "dev";
 
 /// The keys' password. It protects nothing, since anyone can derive the keys.
-const PASSWORD: &str = "dev";
+pub(crate) const PASSWORD: &str = "dev";
 
 const KDF_PARAMS: KdfParams = KdfParams { memory: 8, passes: 1 };
 
@@ -80,10 +80,7 @@ impl Chain {
     }
 
     fn key(&self, of: &str) -> SecretKey {
-        let seed = KEY.hash(self.seed.as_bytes());
-        SecretKey::from_bytes(
-            *KEY.hasher().update(seed.as_ref()).update(of.as_bytes()).finish().as_bytes(),
-        )
+        derive_key(&self.seed, of)
     }
 
     /// Returns the name and key of each account.
@@ -107,13 +104,7 @@ impl Chain {
             }
             saved => saved?,
         }
-        let wallet = Wallet::new(&self.data);
-        for (name, key) in self.keys() {
-            if !wallet.has(&name)? {
-                wallet.store(&name, &key, PASSWORD, KDF_PARAMS)?;
-            }
-        }
-        Ok(())
+        store_keys(&self.data, self.keys())
     }
 
     /// Founds or resumes the ledger, and prints usage instructions.
@@ -179,6 +170,32 @@ impl Chain {
             table.trim_fmt(),
         ))?)
     }
+}
+
+fn derive_key(seed: &str, name: &str) -> SecretKey {
+    let seed = KEY.hash(seed.as_bytes());
+    let hash = KEY.hasher().update(seed.as_ref()).update(name.as_bytes()).finish();
+    SecretKey::from_bytes(*hash.as_bytes())
+}
+
+fn store_keys(data: &Path, keys: impl Iterator<Item = (String, SecretKey)>) -> anyhow::Result<()> {
+    let wallet = Wallet::new(data);
+    for (name, key) in keys {
+        if !wallet.has(&name)? {
+            wallet.store(&name, &key, PASSWORD, KDF_PARAMS)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the address of an account of the default seed.
+pub(crate) fn address(name: &str) -> Address {
+    Signers::one(derive_key(NAME, name).public()).address()
+}
+
+/// Adds accounts of the default seed to the wallet of a data folder.
+pub(crate) fn write_keys(data: &Path, names: &[&str]) -> anyhow::Result<()> {
+    store_keys(data, names.iter().map(|name| ((*name).to_owned(), derive_key(NAME, name))))
 }
 
 /// Returns the genesis of a ledger whose only validator is this node.

@@ -63,12 +63,19 @@ pub(super) struct Hosting {
     cache: EdgeCache,
     /// The source that the settings last specified for each site, by space id.
     configured: Keyspace,
+    /// The secret of the node's cluster, whose edges share their sites without a ticket.
+    secret: Option<[u8; 32]>,
 }
 
 impl Hosting {
-    pub(super) fn new(node: &Node, spaces: &Spaces, cache: EdgeCache) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        node: &Node,
+        spaces: &Spaces,
+        cache: EdgeCache,
+        secret: Option<[u8; 32]>,
+    ) -> anyhow::Result<Self> {
         let configured = node.store().keyspace("cdn-configured")?;
-        Ok(Self { node: node.clone(), spaces: spaces.clone(), cache, configured })
+        Ok(Self { node: node.clone(), spaces: spaces.clone(), cache, configured, secret })
     }
 
     /// Starts serving the first site as an edge.
@@ -118,6 +125,10 @@ impl Hosting {
         let key = site.space.id().to_string();
         let text = serde_json::to_vec(&source)?;
         let before = self.configured.get(key.as_bytes())?;
+        if self.secret.is_some() && before.is_none() && source.is_some() {
+            // The cluster's other edges may have been given another source since.
+            site.edge.wait_for_source(CATCH_UP_TIMEOUT).await;
+        }
         let has_changed = before.as_ref().is_some_and(|before| before[..] != text[..]);
         match (source, site.edge.source()) {
             (Some(source), Some(current)) if source == current => {}
@@ -152,13 +163,13 @@ impl Hosting {
         let cache = self.cache.clone();
         let (space, (edge, guard)) = if is_ticket(PartnerTicket::PREFIX) {
             let ticket: PartnerTicket = wanted.parse()?;
-            let space = self.open(&format!("copy of {}", ticket.site()), true).await?;
+            let space = self.open(&format!("copy of {}", ticket.site()), true, None).await?;
             let opened = Edge::open_as_partner(&self.node, &space, ticket, cache).await?;
             (space, opened)
         } else {
             let space = match is_ticket(TICKET_PREFIX) {
                 true => self.spaces.join(wanted).await.with_context(missing)?,
-                false => self.open(wanted, may_create).await.with_context(missing)?,
+                false => self.open(wanted, may_create, self.secret).await.with_context(missing)?,
             };
             let opened = Edge::open(&self.node, &space, cache).await?;
             (space, opened)
@@ -171,11 +182,19 @@ impl Hosting {
         Ok(Arc::new(HostedSite { edge, space, wanted, guard }))
     }
 
-    /// Opens a site's space by name.
-    async fn open(&self, name: &str, may_create: bool) -> Result<Space, OpenError> {
+    /// Opens a site's space by name. With a secret, a new one is the same on all nodes.
+    async fn open(
+        &self,
+        name: &str,
+        may_create: bool,
+        secret: Option<[u8; 32]>,
+    ) -> Result<Space, OpenError> {
         match self.spaces.find(name).await {
             Ok(found) => self.spaces.open_again(found).await,
-            Err(OpenError::NotFound { .. }) if may_create => self.spaces.create(name).await,
+            Err(OpenError::NotFound { .. }) if may_create => match secret {
+                Some(secret) => self.spaces.open_shared(name, &secret).await,
+                None => self.spaces.create(name).await,
+            },
             Err(error) => Err(error),
         }
     }

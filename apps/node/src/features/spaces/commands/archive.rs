@@ -146,6 +146,12 @@ pub(super) async fn import(common: &Common, remote: &Remote, file: &Path) -> any
     } else {
         output::line(&space.id)?;
         output::note(&format!("{taken} entries imported, {known} already present"));
+        if *known > 0 {
+            output::note(
+                "an import undoes nothing: what was removed or overwritten since the export stays \
+                 so; to read the old values, import the file on a node in a mesh of its own",
+            );
+        }
     }
     if *left > 0 {
         bail!(

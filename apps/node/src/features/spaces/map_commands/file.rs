@@ -1,5 +1,7 @@
 //! Import and export of maps as JSON lines or CSV tables.
 
+mod rows;
+
 use std::{
     collections::BTreeMap,
     fs::{self, File},
@@ -16,7 +18,7 @@ use aether_tables::{
     exact_json,
 };
 use anyhow::{Context as _, bail};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
@@ -123,6 +125,11 @@ impl Source {
         columns: &Columns,
     ) -> Result<(Self, Vec<String>), Error> {
         let text = Text::copy(from, columns.encoding.map(Into::into))?;
+        if format != Some(Format::Csv)
+            && let Some(lines) = rows::to_lines(&text, columns)?
+        {
+            return Ok((Self::Lines(lines), Vec::new()));
+        }
         if format == Some(Format::Jsonl) || (format.is_none() && is_json(&text)?) {
             return Ok((Self::Lines(text), Vec::new()));
         }
@@ -159,9 +166,8 @@ impl Source {
             let json = value.to_string();
             // A value's stored size is at most three times its JSON length, so shorter values need
             // no check.
-            if json.len() > MAX_VALUE / 3 && stored_size(&value) > MAX_VALUE {
-                let why = format!("value too large: the limit is {MAX_VALUE} bytes");
-                return Err(self.text().error_at(at, &why));
+            if json.len() > MAX_VALUE / 3 {
+                check_size(&value).map_err(|why| self.text().error_at(at, &why))?;
             }
             let before = keys.insert(hash(&key), hash(&json));
             // JSON lines may be a change log that repeats keys, but in a table, conflicting rows
@@ -173,6 +179,14 @@ impl Source {
             }
         }
         Ok(keys.len())
+    }
+}
+
+pub(super) fn check_size(value: &Value) -> Result<(), String> {
+    let limit = HumanCount(MAX_VALUE as u64);
+    match stored_size(value) > MAX_VALUE {
+        true => Err(format!("value too large: the limit is {limit} bytes; store it as a blob")),
+        false => Ok(()),
     }
 }
 

@@ -1,0 +1,270 @@
+//! The process that owns a testnet's nodes.
+
+use std::{
+    env,
+    fs::{self, File},
+    net::Ipv4Addr,
+    process::Stdio,
+    time::Duration,
+};
+
+use aether_mesh::identity;
+use aether_store::files::{self, Readers};
+use anyhow::{Context as _, ensure};
+use futures::future::join_all;
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
+    net::{TcpListener, TcpStream},
+    process::{ChildStdin, ChildStdout, Command},
+    time::{sleep, timeout},
+};
+
+use super::{
+    cli::Shape,
+    control::{self, Contact, NodeState, Process, Reply, Request},
+    layout::{Folder, MAX_NODES, Manifest},
+    node::Faults,
+};
+use crate::{child::ProcessGroup, system::Signals};
+
+/// How long a node may take to stop before it is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a client may take to send its request, and a node to confirm its faults.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Child {
+    group: ProcessGroup,
+    faults: ChildStdin,
+    confirmed: Lines<BufReader<ChildStdout>>,
+}
+
+#[derive(Default)]
+struct Slot {
+    state: NodeState,
+    child: Option<Child>,
+}
+
+impl Slot {
+    fn resume(&mut self) {
+        if let Some(child) = self.child.as_ref().filter(|_| self.state.process == Process::Paused) {
+            let _ = child.group.set_paused(false);
+            self.state.process = Process::Running;
+        }
+    }
+
+    /// Stops the node, and kills it after `patience`.
+    async fn stop(&mut self, patience: Duration, then: Process) {
+        self.resume();
+        if let Some(mut child) = self.child.take() {
+            if patience.is_zero() {
+                let _ = child.group.leader.kill().await;
+            }
+            child.group.stop(patience).await;
+        }
+        self.state = NodeState { process: then, pid: None, ..self.state };
+    }
+
+    /// Sends faults, and waits until the node has applied them unless it is paused.
+    async fn send(&mut self, faults: Faults) -> anyhow::Result<()> {
+        let Some(child) = &mut self.child else { return Ok(()) };
+        child.faults.write_all((serde_json::to_string(&faults)? + "\n").as_bytes()).await?;
+        while self.state.process == Process::Running
+            && child
+                .confirmed
+                .next_line()
+                .await?
+                .is_some_and(|line| line.parse() != Ok(faults.number))
+        {}
+        Ok(())
+    }
+}
+
+pub(super) struct Supervisor {
+    folder: Folder,
+    manifest: Manifest,
+    slots: Vec<Slot>,
+    /// The number of times that faults were sent.
+    changes: u64,
+    listener: TcpListener,
+    token: String,
+    signals: Signals,
+    _lock: File,
+}
+
+impl Supervisor {
+    /// Starts all nodes, or none if a port is taken.
+    pub(super) async fn start(folder: &Folder, shape: Shape) -> anyhow::Result<Self> {
+        let mut lock = folder.lock()?;
+        for _ in 0..20 {
+            // Other commands hold the lock for a moment, to see whether a supervisor runs.
+            if lock.is_none() {
+                sleep(Duration::from_millis(25)).await;
+                lock = folder.lock()?;
+            }
+        }
+        let lock = lock.context("the testnet is already running: see `aether testnet status`")?;
+        let manifest = folder.plan(shape)?;
+        (1..=manifest.nodes).try_for_each(|node| manifest.check_ports(node))?;
+        folder.save(&manifest)?;
+        let mut supervisor = Self {
+            folder: folder.clone(),
+            manifest,
+            slots: (0..manifest.nodes).map(|_| Slot::default()).collect(),
+            changes: 0,
+            listener: TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
+            token: identity::generate()?.public().to_string(),
+            signals: Signals::catch()?,
+            _lock: lock,
+        };
+        (1..=manifest.nodes).try_for_each(|node| supervisor.spawn(node))?;
+        let address = supervisor.listener.local_addr()?;
+        let contact = Contact { address, token: supervisor.token.clone() };
+        files::replace(&folder.control(), &serde_json::to_vec(&contact)?, Readers::Owner)?;
+        Ok(supervisor)
+    }
+
+    /// Serves requests until `down` or a signal, and then stops the nodes.
+    pub(super) async fn run(mut self) {
+        loop {
+            let accepted = tokio::select! {
+                accepted = self.listener.accept() => accepted,
+                _ = self.signals.next() => break,
+            };
+            let Ok((stream, _)) = accepted else { break };
+            if self.serve(stream).await == Some(Request::Down) {
+                break;
+            }
+        }
+        self.stop_all().await;
+    }
+
+    async fn serve(&mut self, mut stream: TcpStream) -> Option<Request> {
+        let read = timeout(ANSWER_TIMEOUT, control::read::<(String, Request)>(&mut stream));
+        let (_, request) = read.await.ok()?.ok().filter(|(token, _)| *token == self.token)?;
+        self.notice_exits();
+        let reply: Reply = match self.handle(&request).await {
+            Ok(()) => Ok(self.slots.iter().map(|slot| slot.state).collect()),
+            Err(error) => Err(format!("{error:#}")),
+        };
+        // The client may have been interrupted.
+        let _ = control::write(&mut stream, &reply).await;
+        Some(request)
+    }
+
+    async fn handle(&mut self, request: &Request) -> anyhow::Result<()> {
+        match *request {
+            Request::Status => return Ok(()),
+            Request::Down => self.stop_all().await,
+            Request::Add => self.add()?,
+            Request::Kill(node) => self.slot(node)?.stop(Duration::ZERO, Process::Killed).await,
+            Request::Restart { node, wipe } => {
+                self.slot(node)?.stop(STOP_TIMEOUT, Process::Stopped).await;
+                if wipe {
+                    fs::remove_dir_all(self.folder.data(node))?;
+                }
+                self.spawn(node)?;
+            }
+            Request::Pause(node) => {
+                let slot = self.slot(node)?;
+                let down = || format!("node {node} is not running: see `aether testnet restart`");
+                slot.child.as_ref().with_context(down)?.group.set_paused(true)?;
+                slot.state.process = Process::Paused;
+            }
+            Request::Cut(ref nodes) => self.cut(nodes)?,
+            Request::Delay(node, delay) => self.slot(node)?.state.delay = delay,
+            Request::Heal => self.heal()?,
+        }
+        self.send_faults().await;
+        Ok(())
+    }
+
+    fn slot(&mut self, node: u8) -> anyhow::Result<&mut Slot> {
+        self.manifest.check_node(node)?;
+        Ok(&mut self.slots[usize::from(node - 1)])
+    }
+
+    fn add(&mut self) -> anyhow::Result<()> {
+        ensure!(self.manifest.nodes < MAX_NODES, "a testnet has at most {MAX_NODES} nodes");
+        let node = self.manifest.nodes + 1;
+        self.manifest.check_ports(node)?;
+        self.manifest.nodes = node;
+        self.slots.push(Slot { state: NodeState { node, ..NodeState::default() }, child: None });
+        self.folder.save(&self.manifest)?;
+        self.spawn(node)
+    }
+
+    fn cut(&mut self, nodes: &[u8]) -> anyhow::Result<()> {
+        nodes.iter().try_for_each(|node| self.manifest.check_node(*node))?;
+        let has_others = (1..=self.manifest.nodes).any(|node| !nodes.contains(&node));
+        ensure!(has_others, "these are all the nodes: name only those on one side of the cut");
+        let side = 1 + self.slots.iter().map(|slot| slot.state.side).max().unwrap_or_default();
+        for node in nodes {
+            self.slot(*node)?.state.side = side;
+        }
+        Ok(())
+    }
+
+    fn heal(&mut self) -> anyhow::Result<()> {
+        for node in 1..=self.manifest.nodes {
+            let slot = self.slot(node)?;
+            slot.resume();
+            slot.state = NodeState { side: 0, delay: Duration::ZERO, ..slot.state };
+            if slot.child.is_none() {
+                self.spawn(node)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn spawn(&mut self, node: u8) -> anyhow::Result<()> {
+        self.folder.prepare(&self.manifest, node)?;
+        let mut command = Command::new(env::current_exe()?);
+        command.args(["testnet", "node", "--config"]).arg(self.folder.config(node));
+        command.arg("--data").arg(self.folder.data(node));
+        // The user's variables would override the node's config file.
+        for (name, _) in env::vars_os() {
+            if name.to_string_lossy().starts_with("AETHER_") && name != "AETHER_LOG__FILTER" {
+                command.env_remove(name);
+            }
+        }
+        let log = File::options().create(true).append(true).open(self.folder.log(node))?;
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
+        let group = ProcessGroup::spawn(&mut command);
+        let mut group = group.with_context(|| format!("can't start node {node}"))?;
+        let faults = group.leader.stdin.take().expect("stdin is piped");
+        let confirmed = BufReader::new(group.leader.stdout.take().expect("stdout is piped"));
+        let slot = self.slot(node)?;
+        let pid = group.leader.id();
+        slot.state = NodeState { node, process: Process::Running, pid, ..slot.state };
+        slot.child = Some(Child { group, faults, confirmed: confirmed.lines() });
+        Ok(())
+    }
+
+    fn notice_exits(&mut self) {
+        for slot in &mut self.slots {
+            let has_exited =
+                |child: &mut Child| matches!(child.group.leader.try_wait(), Ok(Some(_)));
+            if let Some(mut child) = slot.child.take_if(has_exited) {
+                child.group.detach();
+                slot.state = NodeState { process: Process::Failed, pid: None, ..slot.state };
+            }
+        }
+    }
+
+    async fn send_faults(&mut self) {
+        self.changes += 1;
+        let number = self.changes;
+        let states: Vec<_> = self.slots.iter().map(|slot| slot.state).collect();
+        let sends = self.slots.iter_mut().map(|slot| {
+            let beyond = states.iter().filter(|other| other.side != slot.state.side);
+            let blocked = beyond.map(|other| other.node).collect();
+            timeout(ANSWER_TIMEOUT, slot.send(Faults { number, blocked, delay: slot.state.delay }))
+        });
+        // A node that fails here has exited, which the next request notices.
+        join_all(sends).await;
+    }
+
+    async fn stop_all(&mut self) {
+        join_all(self.slots.iter_mut().map(|slot| slot.stop(STOP_TIMEOUT, Process::Stopped))).await;
+    }
+}
