@@ -4,6 +4,7 @@
 //! and payee, so an account's history can be [queried](crate::Ledger::newest).
 
 mod escrow;
+pub mod lists;
 mod money;
 mod names;
 mod refusal;

@@ -63,6 +63,7 @@ pub use crate::{
             Ledger, LedgerAccount, LedgerAccounts, LedgerBlock, LedgerBlocks, LedgerCall,
             LedgerChange, LedgerContent, LedgerHolder, LedgerKind, LedgerPayment, LedgerPayments,
             LedgerStanding, LedgerStatement, LedgerTransaction, Ledgers, NewLedger, NewStaking,
+            lists::{LedgerEscrow, LedgerName, LedgerRules, LedgerToken, LedgerUpgrade},
         },
         node::types::{
             Access, Diagnosis, Dial, Health, MemberChange, Mesh, Peer, PeerAccess, PeerPath,
@@ -86,8 +87,8 @@ pub use crate::{
         },
         spaces::types::{
             ClosedSpace, MapBatch, MapEntry, MapEvent, MapPage, NewSpace, Space, SpaceAccess,
-            SpaceCompacted, SpaceImported, SpaceMember, SpaceMembers, SpaceRole, SpaceStatus,
-            SpaceTicket, Spaces,
+            SpaceCompacted, SpaceContents, SpaceImported, SpaceMember, SpaceMembers, SpaceRole,
+            SpaceStatus, SpaceTicket, Spaces,
         },
         topics::types::{Published, TopicEvent, Topics},
     },

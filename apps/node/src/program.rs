@@ -287,10 +287,7 @@ fn run_testnet(common: &Common, args: testnet::cli::Testnet) -> anyhow::Result<(
     if !matches!(args.command, testnet::cli::TestnetCommand::Node) {
         return block_on(testnet::commands::testnet(common, args));
     }
-    run::run(runtime()?, common, &[], async |up: &Running<'_>| {
-        testnet::node::follow_supervisor(up.node);
-        Ok(())
-    })
+    run::run(runtime()?, common, &[], async |up: &Running<'_>| testnet::node::start(up.node).await)
 }
 
 fn runtime() -> io::Result<Runtime> {

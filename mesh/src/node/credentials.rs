@@ -130,8 +130,8 @@ fn warn_unused_invite(invite: Option<&Invite>, membership: &Membership, key: &Pu
     if role != own {
         let peer = peer_id(key);
         tracing::warn!(
-            "this node is already a member with role {own}, so the invite for role {role} has no \
-             effect; to change the role, have an admin run `aether mesh admit {peer} --role \
+            "this node is already a member with role {own}, so the invite for role {role} is \
+             ignored; to change the role, have an admin run `aether mesh admit {peer} --role \
              {role}`, then pass the printed token to `aether mesh accept TOKEN` on this node"
         );
     }

@@ -164,6 +164,8 @@ struct OpenTopic {
     retrying: BTreeSet<u64>,
     /// End of the period in which neighbours may request repairs of local messages.
     repair_until: Time,
+    /// When the topic last got a first handle.
+    opened: Time,
     readers: usize,
 }
 
@@ -270,7 +272,7 @@ impl TopicsDriver {
         };
         if !known && !is_own(&name) && count(&self.open) >= self.max_topics {
             self.leave_unused(Time::MAX);
-            if count(&self.open) >= self.max_topics {
+            if count(&self.open) >= self.max_topics && !self.leave_oldest_unread() {
                 return Err(TooManyTopics { max: self.max_topics });
             }
         }
@@ -283,6 +285,7 @@ impl TopicsDriver {
         });
         if let Some(open) = self.open.get_mut(&id) {
             open.shared = Arc::downgrade(&shared);
+            open.opened = self.clock.now();
             return Ok(shared);
         }
         tracing::debug!(name, ?id, "joined a topic");
@@ -297,6 +300,7 @@ impl TopicsDriver {
             unsent: VecDeque::new(),
             retrying: BTreeSet::new(),
             repair_until: Time::ZERO,
+            opened: self.clock.now(),
             readers: 0,
         };
         self.open.insert(id, open);
@@ -461,12 +465,38 @@ impl TopicsDriver {
             self.open.iter().filter(|(_, open)| is_unused(open) && open.repair_until <= now);
         let unused: Vec<TopicId> = unused.map(|(topic, _)| *topic).collect();
         for topic in unused {
-            tracing::debug!(?topic, "left a topic");
-            self.open.remove(&topic);
-            self.drive_outbox(outbox::Input::Close { topic });
-            self.drive_inbox(inbox::Input::Unsubscribe { topic });
-            self.commands.push(Command::Leave { topic });
+            self.leave(topic);
         }
+    }
+
+    /// Makes room by leaving the oldest topic that is open only for messages that nobody reads.
+    /// Returns whether there was one.
+    fn leave_oldest_unread(&mut self) -> bool {
+        let is_unread = |open: &OpenTopic| {
+            open.shared.strong_count() == 0
+                && open.readers == 0
+                && !open.name.starts_with(OWN_TOPICS)
+        };
+        let unread = self.open.iter_mut().filter(|(_, open)| is_unread(open));
+        let Some((&topic, open)) = unread.min_by_key(|(_, open)| open.opened) else { return false };
+        tracing::warn!(
+            "too many topics: dropping {} unsent messages of {:?}, which no node subscribes to",
+            open.waiting.len(),
+            open.name
+        );
+        for (_, pending) in open.waiting.drain(..) {
+            let _ = pending.handed.send(0);
+        }
+        self.leave(topic);
+        true
+    }
+
+    fn leave(&mut self, topic: TopicId) {
+        tracing::debug!(?topic, "left a topic");
+        self.open.remove(&topic);
+        self.drive_outbox(outbox::Input::Close { topic });
+        self.drive_inbox(inbox::Input::Unsubscribe { topic });
+        self.commands.push(Command::Leave { topic });
     }
 
     fn check_flush(&mut self) {

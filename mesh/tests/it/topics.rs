@@ -168,6 +168,18 @@ async fn limits_are_errors_that_name_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn at_the_limit_the_oldest_unread_topic_makes_room() {
+    let node =
+        builder("unread").configure(|config| config.limits.max_topics = 2).spawn().await.unwrap();
+    let mut receipts = Vec::new();
+    for name in ["one", "two", "three"] {
+        receipts.push(node.topic::<u8>(name).await.unwrap().publish(&1).await.unwrap());
+    }
+    assert_eq!(within("the receipt", receipts.remove(0).handed()).await.unwrap(), 0);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn who_publishes_in_passing_can_be_asked_again_for_a_while() {
     let nodes = nodes("passing", 2).await;
     let reader = nodes[1].topic::<u32>("t").await.unwrap();

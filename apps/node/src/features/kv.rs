@@ -7,6 +7,7 @@ pub(crate) mod config;
 pub(crate) mod etcd;
 pub(crate) mod maps;
 pub(crate) mod routes;
+mod scan;
 mod store;
 pub(crate) mod types;
 

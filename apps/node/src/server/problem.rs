@@ -83,7 +83,9 @@ pub(super) async fn unify(response: Response) -> Response {
     let text = to_bytes(body, 4096).await.unwrap_or_default();
     let detail = match String::from_utf8_lossy(&text) {
         text if !text.is_empty() => text.into_owned(),
-        _ if status == StatusCode::NOT_FOUND => "route not found: see /v1/openapi.json".to_owned(),
+        _ if status == StatusCode::NOT_FOUND => {
+            "route not found: see /v1/openapi.json, or open /explorer in a browser".to_owned()
+        }
         _ => "see /v1/openapi.json for the requests that this route accepts".to_owned(),
     };
     let mut problem = Problem::new(status, detail).into_response();

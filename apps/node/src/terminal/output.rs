@@ -14,8 +14,7 @@ use super::Output;
 /// Prints bytes as they are. As JSON they are a string, or `{"base64": …}` if they aren't UTF-8.
 pub(crate) fn print_value(format: Output, value: &[u8]) -> anyhow::Result<()> {
     if format == Output::Json {
-        let encoded = |_| json!({ "base64": data_encoding::BASE64.encode(value) });
-        return Ok(json(&str::from_utf8(value).map_or_else(encoded, |text| json!(text)))?);
+        return Ok(json(&json_value(value))?);
     }
     let mut out = io::stdout();
     match out.is_terminal() {
@@ -25,6 +24,12 @@ pub(crate) fn print_value(format: Output, value: &[u8]) -> anyhow::Result<()> {
         false => out.write_all(value).and_then(|()| out.flush())?,
     }
     Ok(())
+}
+
+/// Converts bytes to a JSON string, or to `{"base64": …}` if they aren't UTF-8.
+pub(crate) fn json_value(value: &[u8]) -> serde_json::Value {
+    let encoded = |_| json!({ "base64": data_encoding::BASE64.encode(value) });
+    str::from_utf8(value).map_or_else(encoded, |text| json!(text))
 }
 
 /// Prints an error and its causes to stderr.

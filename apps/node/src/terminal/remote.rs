@@ -6,25 +6,33 @@ use clap::Args;
 
 use crate::client::ClientOptions;
 
+/// The place of these flags in a help text: after those of the command itself.
+const LAST: usize = 900;
+
 /// Arguments that select a running node and authenticate to it.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Remote {
     /// URL of the node's API [default: from api.json in the data folder]
     #[arg(long, value_name = "URL", env = "AETHER_API")]
+    #[arg(display_order = LAST)]
     pub(crate) api: Option<String>,
     /// API token, as printed by `aether api token` [default: from api.json]
     ///
     /// Other users of this machine can see flags: prefer AETHER_TOKEN.
     #[arg(long, value_name = "TOKEN", env = "AETHER_TOKEN", hide_env_values = true)]
+    #[arg(display_order = LAST)]
     token: Option<Secret>,
     /// PEM file of certificates to trust [default: from api.json, or the system's]
     #[arg(long, value_name = "FILE", env = "AETHER_CA")]
+    #[arg(display_order = LAST)]
     ca: Option<PathBuf>,
     /// PEM file of a client certificate to present to the node
     #[arg(long, value_name = "FILE", env = "AETHER_CERT", requires = "key")]
+    #[arg(display_order = LAST)]
     cert: Option<PathBuf>,
     /// PEM file of the client certificate's key
     #[arg(long, value_name = "FILE", env = "AETHER_KEY", requires = "cert")]
+    #[arg(display_order = LAST)]
     key: Option<PathBuf>,
 }
 

@@ -9,8 +9,8 @@ import { createInterface } from "node:readline";
 export const HOST = "explorer.test";
 
 /** Runs a ledger with these options until `use` completes. */
-export async function withChain(aether, options, use) {
-  const chain = spawn(aether, ["ledger", "dev", "--api", "127.0.0.1:0", "-o", "json", ...options], {
+export async function withChain(aether, options, use, address = "127.0.0.1:0") {
+  const chain = spawn(aether, ["ledger", "dev", "--api", address, "-o", "json", ...options], {
     stdio: ["ignore", "pipe", "inherit"],
     env: { ...process.env, AETHER_API__HOSTS: HOST },
   });

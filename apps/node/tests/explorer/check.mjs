@@ -8,6 +8,7 @@ import { chromium } from "playwright-core";
 import { checkAmounts } from "./amounts.mjs";
 import { checkCalls } from "./calls.mjs";
 import { HOST, withChain } from "./chain.mjs";
+import { checkLists } from "./lists.mjs";
 
 const aether = process.argv[2];
 const where = execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim();
@@ -23,6 +24,7 @@ try {
     await checkCalls(browser, chain);
   });
   await checkAmounts(browser, aether);
+  await checkLists(browser, aether);
 } finally {
   await browser.close();
 }

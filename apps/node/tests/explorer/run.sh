@@ -15,6 +15,12 @@ built=$("$here/../../../../testnet/built.sh" -p aether-node)
 cd "$here"
 npm ci --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error >/dev/null
 
+# ESLint checks only files below the folder that it runs in.
+pages=src/features/ledgers/explorer
+(cd ../.. && tests/explorer/node_modules/.bin/eslint --config tests/explorer/eslint.config.mjs \
+    $pages/calls.js $pages/details.js $pages/lists.js $pages/names.js $pages/overview.js \
+    tests/explorer/lists.mjs)
+
 # `aether` would read this variable as a setting.
 unset AETHER_BUILT
 exec node check.mjs "$built/aether"

@@ -118,8 +118,11 @@ async fn found_with_faults(seed: u64) {
         let is_whole = async || {
             let all = node.client.replication().await.expect("it runs");
             let is_voting = |member: &&aether_node::api::Replica| member.is_voter;
-            all.len() == 5
-                && all.iter().all(|one| one.members.iter().filter(is_voting).count() == 5)
+            let voters =
+                all.iter().map(|one| (one.kind, one.members.iter().filter(is_voting).count()));
+            let voters: Vec<_> = voters.collect();
+            eprintln!("DEBUG {voters:?}");
+            all.len() == 5 && voters.iter().all(|(_, count)| *count == 5)
         };
         until(&format!("five voters in each with seed {seed}"), is_whole).await;
     }

@@ -13,7 +13,7 @@ use crate::support::{Node, aether, http, output, stdout};
 const GLOBAL_FLAGS: [&str; 4] = ["--config ", "--data ", "-o, --output ", "-h, --help"];
 
 /// Compares lines with a golden file, or writes the file if `UPDATE_GOLDEN` is set.
-fn assert_golden(name: &str, lines: &[String]) {
+pub(crate) fn assert_golden(name: &str, lines: &[String]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         fs::write(&path, lines.join("\n") + "\n").expect("the golden file is writable");
@@ -67,7 +67,7 @@ async fn the_openapi_document_is_unchanged() {
 }
 
 /// Returns the entries under a heading of a help text, each with its wrapped lines joined.
-fn entries(help: &str, heading: &str) -> Vec<String> {
+pub(crate) fn entries(help: &str, heading: &str) -> Vec<String> {
     let lines = help.lines().skip_while(|line| *line != heading).skip(1);
     let mut entries: Vec<String> = Vec::new();
     for line in lines.take_while(|line| !line.is_empty()) {

@@ -20,6 +20,7 @@ mod outages;
 mod pmaps;
 mod presence;
 mod queues;
+mod reference;
 mod released;
 mod repair;
 mod run;

@@ -41,7 +41,7 @@ use super::{
 };
 use crate::{
     errors::error_chain,
-    features::spaces::routes::{open, write_problem},
+    features::spaces::routes::{contents::Names, open, write_problem},
     server::{Input, Problem, Routes, Tag},
 };
 
@@ -191,6 +191,7 @@ async fn replace(
         ChangeError::Edit(EditError::TooLarge) => full_problem(&space, &document),
         error => change_problem(error),
     })?;
+    list_name(&api, &space, &document).await;
     write_response(&handle).await
 }
 
@@ -243,6 +244,7 @@ async fn splice(
         return Err(full_problem(&space, &document));
     }
     done.map_err(change_problem)?;
+    list_name(&api, &space, &document).await;
     write_response(&handle).await
 }
 
@@ -377,6 +379,13 @@ fn describe(revision: Revision) -> DocumentChange {
 
 async fn open_document(api: &Api, space: &str, name: &str) -> Result<Handle, Problem> {
     Ok(api.documents.open(&open(&api.spaces, space).await?, name))
+}
+
+/// Lists a document that has been written in the contents of its space.
+async fn list_name(api: &Api, space: &str, name: &str) {
+    if let Ok(space) = open(&api.spaces, space).await {
+        Names::Documents.add(&space, name).await;
+    }
 }
 
 /// Returns the text object that the document was created with, unless it has been replaced.

@@ -24,6 +24,7 @@ pub(crate) struct GroupCallArgs {
     pub(crate) target: GroupArgs,
     /// How long to wait for the members to agree; exits with 4 on timeout
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
+    #[arg(visible_alias = "timeout")]
     pub(crate) deadline: Duration,
 }
 
@@ -84,6 +85,38 @@ fn position(text: &str) -> Result<Position, String> {
     Ok(Position { height, index: index.parse().map_err(wrong)? })
 }
 
+/// Arguments for joining a group.
+#[derive(Debug, Args)]
+pub(crate) struct JoinArgs {
+    /// The ticket; `-` reads it from stdin, which hides it from other users of this machine
+    pub(super) ticket: String,
+    /// Join as a non-voting follower
+    #[arg(long)]
+    pub(super) follow: bool,
+    #[command(flatten)]
+    pub(super) remote: Remote,
+}
+
+/// Arguments for voting a validator out.
+#[derive(Debug, Args)]
+pub(crate) struct ExpelArgs {
+    #[command(flatten)]
+    pub(super) asked: GroupCallArgs,
+    /// The validator's peer id
+    #[arg(value_parser = terminal::peer)]
+    pub(super) peer: PeerId,
+}
+
+/// Arguments for leaving a group.
+#[derive(Debug, Args)]
+pub(crate) struct LeaveArgs {
+    #[command(flatten)]
+    pub(super) target: GroupArgs,
+    /// Leave even if the other members depend on this node's vote
+    #[arg(long)]
+    pub(super) force: bool,
+}
+
 /// Commands of `aether group`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
@@ -91,15 +124,7 @@ pub(crate) enum Group {
     Create(NewGroupArgs),
     /// Join a group; the node becomes a validator if a slot is free when the group starts, or once
     /// it is elected
-    Join {
-        /// The ticket; `-` reads it from stdin, which hides it from other users of this machine
-        ticket: String,
-        /// Join as a non-voting follower
-        #[arg(long)]
-        follow: bool,
-        #[command(flatten)]
-        remote: Remote,
-    },
+    Join(JoinArgs),
     /// List the groups that the node belongs to
     List(Remote),
     /// Print the ticket, which is used to join the group and to verify proofs
@@ -121,13 +146,7 @@ pub(crate) enum Group {
         replace: Option<PeerId>,
     },
     /// Vote, as a validator, to remove a validator; takes effect once a quorum casts the same vote
-    Expel {
-        #[command(flatten)]
-        asked: GroupCallArgs,
-        /// The validator's peer id
-        #[arg(value_parser = terminal::peer)]
-        peer: PeerId,
-    },
+    Expel(ExpelArgs),
     /// Show a group's progress and which members are missing
     Status {
         #[command(flatten)]
@@ -137,13 +156,7 @@ pub(crate) enum Group {
         wait: Option<Duration>,
     },
     /// Leave a group; if it has not started yet, this abandons it
-    Leave {
-        #[command(flatten)]
-        target: GroupArgs,
-        /// Leave even if the other members depend on this node's vote
-        #[arg(long)]
-        force: bool,
-    },
+    Leave(LeaveArgs),
     /// Print the value of a name, as JSON
     Get {
         #[command(flatten)]

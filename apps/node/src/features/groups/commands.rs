@@ -9,7 +9,7 @@ use std::time::Duration;
 use comfy_table::{Cell, Color};
 
 use super::{
-    cli::{Group, GroupArgs},
+    cli::{ExpelArgs, Group, GroupArgs, JoinArgs, LeaveArgs},
     types::{self, GroupAgreed, GroupMotion, GroupStatus},
 };
 use crate::terminal::{Common, Connected, Output, TimedOut, output, read_ticket, until_stopped};
@@ -22,7 +22,7 @@ pub(crate) async fn group(common: &Common, command: Group) -> anyhow::Result<()>
     until_stopped(only_watches, run(common, command)).await
 }
 
-async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
+pub(crate) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
     match command {
         Group::Create(new) => {
             let node = Connected::new(common, &new.remote)?;
@@ -34,30 +34,12 @@ async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
             let restored = node.client.restore_group(&new.group(), file::read(&file)?).await;
             print_ticket(common, &node, &node.explain(restored)?).await
         }
-        Group::Join { ticket, follow, remote } => {
-            let node = Connected::new(common, &remote)?;
-            let ticket = read_ticket(ticket)?;
-            let group = node.explain(node.client.join_group(&ticket, follow).await)?;
-            match common.output {
-                Output::Json => Ok(output::json(&group)?),
-                Output::Table => {
-                    print_next_step(&group);
-                    Ok(output::line(&group.id)?)
-                }
-            }
-        }
+        Group::Join(args) => join(common, args).await,
         Group::List(remote) => {
             let node = Connected::new(common, &remote)?;
             list(common, &node.explain(node.client.groups().await)?)
         }
-        Group::Ticket(GroupArgs { group, remote }) => {
-            let node = Connected::new(common, &remote)?;
-            let ticket = node.explain(node.client.group_ticket(&group).await)?;
-            match common.output {
-                Output::Json => Ok(output::json(&ticket)?),
-                Output::Table => Ok(output::line(&ticket.ticket)?),
-            }
-        }
+        Group::Ticket(target) => ticket(common, &target).await,
         Group::Members(GroupArgs { group, remote }) => {
             let node = Connected::new(common, &remote)?;
             members::show(common, &node.explain(node.client.group_members(&group).await)?)
@@ -66,17 +48,17 @@ async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
             let motion = GroupMotion { elect: Some(peer), stake, expel: replace };
             members::vote(common, &args, &motion).await
         }
-        Group::Expel { asked: args, peer } => {
+        Group::Expel(ExpelArgs { asked: args, peer }) => {
             let motion = GroupMotion { elect: None, stake: 1, expel: Some(peer) };
             members::vote(common, &args, &motion).await
         }
         Group::Status { target, wait } => status(common, &target, wait).await,
-        Group::Leave { target: GroupArgs { group, remote }, force } => {
+        Group::Leave(LeaveArgs { target: GroupArgs { group, remote }, force }) => {
             let node = Connected::new(common, &remote)?;
             node.explain(node.client.leave_group(&group, force).await)
         }
         Group::Prove { target, place, file } => file::prove(common, &target, place, &file).await,
-        Group::Verify { file, ticket } => file::verify(common, &file, ticket),
+        Group::Verify { file, ticket } => file::verify(common, &file, ticket).await,
         Group::Snapshot { asked: args, file, local } => {
             file::snapshot(common, &args, &file, local).await
         }
@@ -92,6 +74,36 @@ pub(crate) async fn print_ticket(
 ) -> anyhow::Result<()> {
     let ticket = node.explain(node.client.group_ticket(&group.id).await)?;
     print_next_step(group);
+    if group.next.is_some() {
+        output::note(&format!(
+            "this ticket doesn't list the validators; once they have joined, `aether group ticket \
+             {}` prints the one to keep, and to verify proofs with",
+            output::sanitize(&group.name)
+        ));
+    }
+    match common.output {
+        Output::Json => Ok(output::json(&ticket)?),
+        Output::Table => Ok(output::line(&ticket.ticket)?),
+    }
+}
+
+async fn join(common: &Common, args: JoinArgs) -> anyhow::Result<()> {
+    let JoinArgs { ticket, follow, remote } = args;
+    let node = Connected::new(common, &remote)?;
+    let ticket = read_ticket(ticket)?;
+    let group = node.explain(node.client.join_group(&ticket, follow).await)?;
+    match common.output {
+        Output::Json => Ok(output::json(&group)?),
+        Output::Table => {
+            print_next_step(&group);
+            Ok(output::line(&group.id)?)
+        }
+    }
+}
+
+async fn ticket(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
+    let node = Connected::new(common, &target.remote)?;
+    let ticket = node.explain(node.client.group_ticket(&target.group).await)?;
     match common.output {
         Output::Json => Ok(output::json(&ticket)?),
         Output::Table => Ok(output::line(&ticket.ticket)?),

@@ -137,6 +137,17 @@ impl GroupEntry {
         })
     }
 
+    /// Whether the founding takes its next step as soon as messages arrive: it doesn't wait for
+    /// more validators to join.
+    pub(super) fn is_starting(&self) -> bool {
+        matches!(self.state, State::Waiting)
+            && self.founding().is_some_and(|founding| match founding.stage() {
+                Stage::Gathering { missing } => missing == 0 || !founding.has_seen_founder(),
+                Stage::Signing { .. } | Stage::Sealed => true,
+                Stage::Aborted { .. } => false,
+            })
+    }
+
     /// Describes what must happen for the group to start; `None` if it has started.
     pub(super) fn next_step(&self) -> Option<String> {
         let founding = self.founding()?;

@@ -5,6 +5,8 @@ mod events;
 pub(super) mod items;
 mod members;
 
+use std::time::Duration;
+
 use aether_consensus::{FoundingError, Status, SubmitError};
 use aether_core::PublicKey;
 use aether_mesh::{
@@ -37,6 +39,10 @@ use crate::{
     replication::ReplicationKind,
     server::{Input, Problem, Routes, Tag},
 };
+
+/// How long a join waits for the other members to answer, and how often it looks.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(20);
 
 const TAG: Tag =
     Tag::of_resources("groups", "Registries whose members agree on one order of changes.");
@@ -117,7 +123,17 @@ async fn join(
     State(api): State<Api>,
     Json(GroupTicket { ticket, follow }): Json<GroupTicket>,
 ) -> Result<Json<Group>, Problem> {
-    let joined = api.groups.join(&ticket, follow).await.map_err(group_problem)?;
+    let mut joined = api.groups.join(&ticket, follow).await.map_err(group_problem)?;
+    let key = joined.record.key().to_string();
+    let started = async {
+        while joined.is_starting() {
+            tokio::time::sleep(POLL).await;
+            let Ok(later) = api.groups.get(&key).await else { break };
+            joined = later;
+        }
+    };
+    // After the timeout, the response says what the group is waiting for.
+    let _ = tokio::time::timeout(START_TIMEOUT, started).await;
     Ok(Json(describe(&joined).await))
 }
 

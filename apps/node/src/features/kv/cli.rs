@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
-use super::{config::DEFAULT_STORE, maps::cli::KvMap};
+use super::{config::DEFAULT_STORE, maps::cli::KvMap, scan::ScanArgs};
 use crate::{
     settings::Flags,
     terminal::{self, Remote, size, time},
@@ -64,6 +64,7 @@ pub(crate) enum Kv {
     /// List the node's stores
     List(Remote),
     /// Show a store's size, listeners and member health, and which members are safe to stop
+    #[command(visible_alias = "members")]
     Status(StoreArgs),
     /// Print a ticket for joining a store; its holder can read and change everything
     Ticket(StoreArgs),
@@ -94,11 +95,18 @@ pub(crate) enum Kv {
         #[command(flatten)]
         place: StoreArgs,
     },
+    /// List keys and values in ascending order; JSON output has one line per key
+    Scan {
+        #[command(flatten)]
+        keys: ScanArgs,
+        #[command(flatten)]
+        place: StoreArgs,
+    },
     /// Remove a member; if it was a voter, a learner is promoted to replace it
     #[command(visible_alias = "expel")]
     Remove {
         /// The member's peer id
-        #[arg(value_parser = terminal::peer)]
+        #[arg(value_parser = member)]
         peer: PeerId,
         #[command(flatten)]
         place: StoreArgs,
@@ -178,4 +186,9 @@ impl EtcdFlags {
     pub(crate) fn flags(&self) -> Flags {
         Flags::default().list("--etcd", "kv.etcd", &self.etcd)
     }
+}
+
+/// Parses the argument of `remove`, which the other kinds of map take for a key.
+fn member(text: &str) -> Result<PeerId, String> {
+    terminal::peer(text).map_err(|why| format!("{why}; to delete a key, use `aether kv delete`"))
 }

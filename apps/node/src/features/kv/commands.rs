@@ -10,6 +10,7 @@ use super::{
     STORE,
     cli::{Kv, NewStoreArgs},
     maps::{self, cli::KvMap, commands::MapBackup},
+    scan,
     types::{KvRestore, KvStore, NewKvStore},
 };
 use crate::{
@@ -69,6 +70,12 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
         Kv::Delete { key, place } => {
             node.explain(client.delete_from_store(&place.store, &key).await)
         }
+        Kv::Scan { keys, place } => {
+            let page = async |after: Option<&str>| {
+                client.store_page(&place.store, &keys.prefix, after).await
+            };
+            scan::print(common, node, keys.limit, page).await
+        }
         Kv::Remove { peer, place } => {
             node.explain(client.remove_store_member(&place.store, peer).await)
         }
@@ -107,6 +114,7 @@ impl Kv {
             | Self::Get { place, .. }
             | Self::Put { place, .. }
             | Self::Delete { place, .. }
+            | Self::Scan { place, .. }
             | Self::Remove { place, .. }
             | Self::MoveLeader { place, .. }
             | Self::Leave { place, .. }

@@ -15,7 +15,7 @@ use futures::future::join_all;
 use utoipa_axum::routes;
 
 use super::{
-    Api, KvFeature,
+    Api, KvFeature, scan,
     types::{KvRestore, KvStore, KvStores, NewKvStore},
 };
 use crate::{
@@ -35,6 +35,7 @@ pub(super) fn table() -> Routes<KvFeature> {
         .reader(routes!(list))
         .reader(routes!(show))
         .reader(routes!(keys::value))
+        .reader(routes!(scan::store_page))
         .reader(routes!(keys::backup))
         .with(Role::Writer, Input::LARGE, routes!(keys::put, keys::remove))
         .admin(routes!(create))

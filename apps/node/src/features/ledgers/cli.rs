@@ -8,8 +8,10 @@ use clap::{Args, Subcommand};
 
 use super::commands::history::month;
 use crate::{
-    features::groups::cli::{GroupArgs, GroupCallArgs, NewGroupArgs},
-    terminal,
+    features::groups::cli::{
+        ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs,
+    },
+    terminal::{self, Remote},
 };
 
 /// Arguments for signing a transaction.
@@ -77,6 +79,33 @@ pub(crate) struct Dev {
     pub(super) api: Option<String>,
 }
 
+/// Arguments of `aether ledger init`.
+#[derive(Debug, Args)]
+pub(crate) struct Init {
+    #[command(flatten)]
+    pub(super) new: NewGroupArgs,
+    /// Initial balance of an account, given by address or key name; may be repeated
+    #[arg(long, value_name = "WHO=COINS", value_parser = funds)]
+    #[arg(required_unless_present = "accounts_of")]
+    pub(super) fund: Vec<(String, u64)>,
+    /// Copy the initial balances from this node's copy of another ledger, one that has lost its
+    /// validators
+    #[arg(long, value_name = "LEDGER")]
+    pub(super) accounts_of: Option<String>,
+    /// Minimum fee per transaction
+    #[arg(long, value_name = "COINS", default_value_t = 0)]
+    pub(super) fee: u64,
+    /// Additional fee per byte
+    #[arg(long, value_name = "COINS", default_value_t = 0)]
+    pub(super) fee_per_byte: u64,
+    #[command(flatten)]
+    pub(super) staking: StakingArgs,
+    /// Account that may upgrade the rules on all members, with `call '{"upgrade": ...}'`: an
+    /// address or key name [default: nobody]
+    #[arg(long, value_name = "WHO")]
+    pub(super) governor: Option<String>,
+}
+
 /// Commands of `aether ledger`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ledger {
@@ -89,34 +118,23 @@ pub(crate) enum Ledger {
 /// Commands of `aether ledger` that don't start a node.
 #[derive(Debug, Subcommand)]
 pub(crate) enum LedgerCommand {
-    /// Create a ledger, and print the ticket that others join with: `aether group join TICKET`
-    Init {
-        #[command(flatten)]
-        new: NewGroupArgs,
-        /// Initial balance of an account, given by address or key name; may be repeated
-        #[arg(long, value_name = "WHO=COINS", value_parser = funds)]
-        #[arg(required_unless_present = "accounts_of")]
-        fund: Vec<(String, u64)>,
-        /// Copy the initial balances from this node's copy of another ledger, one that has lost its
-        /// validators
-        #[arg(long, value_name = "LEDGER")]
-        accounts_of: Option<String>,
-        /// Minimum fee per transaction
-        #[arg(long, value_name = "COINS", default_value_t = 0)]
-        fee: u64,
-        /// Additional fee per byte
-        #[arg(long, value_name = "COINS", default_value_t = 0)]
-        fee_per_byte: u64,
-        #[command(flatten)]
-        staking: StakingArgs,
-        /// Account that may upgrade the rules on all members, with `call '{"upgrade": ...}'`: an
-        /// address or key name [default: nobody]
-        #[arg(long, value_name = "WHO")]
-        governor: Option<String>,
-    },
-    /// Show a ledger's progress and transaction fees
+    /// Create a ledger, and print the ticket that others join with
+    #[command(visible_alias = "create")]
+    Init(Init),
+    /// Join a ledger by its ticket
+    Join(JoinArgs),
+    /// List the node's ledgers
+    List(Remote),
+    /// Print a ticket for joining a ledger, and for verifying its proofs
+    Ticket(GroupArgs),
+    /// Vote to remove a validator; it is removed once a quorum has voted so
+    Expel(ExpelArgs),
+    /// Leave a ledger, and delete this node's copy
+    Leave(LeaveArgs),
+    /// Show a ledger's progress, transaction fees and rules
     Status(GroupArgs),
     /// List the validators, and how often each produced a block when it was the leader
+    #[command(visible_alias = "members")]
     Validators(GroupArgs),
     /// Create and list account keys, which are stored password-protected in the data folder
     #[command(subcommand)]
@@ -125,7 +143,7 @@ pub(crate) enum LedgerCommand {
     Send {
         #[command(flatten)]
         args: GroupCallArgs,
-        /// The recipient: an address or key name
+        /// The recipient: an address, a key's name, or a name registered on the ledger
         to: String,
         /// The amount
         amount: u64,
@@ -173,7 +191,7 @@ pub(crate) enum LedgerCommand {
     Balance {
         #[command(flatten)]
         args: GroupCallArgs,
-        /// The account: an address or key name
+        /// The account: an address, a key's name, or a name registered on the ledger
         #[arg(default_value = "main")]
         who: String,
         /// Read this node's state without consulting the group; it may be stale
@@ -182,11 +200,17 @@ pub(crate) enum LedgerCommand {
     },
     /// List the coin balances of all accounts, from this node's state
     Accounts(GroupArgs),
+    /// List the registered names, from this node's state
+    Names(GroupArgs),
+    /// List the tokens, from this node's state
+    Tokens(GroupArgs),
+    /// List the unsettled escrows, from this node's state
+    Escrows(GroupArgs),
     /// Show an account's balance changes, newest first, and its opening balance
     History {
         #[command(flatten)]
         target: GroupArgs,
-        /// The account: an address or key name
+        /// The account: an address, a key's name, or a name registered on the ledger
         #[arg(default_value = "main")]
         who: String,
         #[command(flatten)]
@@ -216,7 +240,7 @@ pub(crate) enum LedgerCommand {
     Verify {
         /// The proof file
         file: PathBuf,
-        /// The ledger's ticket, as printed by `aether group ticket`; `-` reads it from stdin
+        /// The ledger's ticket, as printed by `aether ledger ticket`; `-` reads it from stdin
         #[arg(long)]
         ticket: String,
     },

@@ -5,10 +5,12 @@ use std::time::Duration;
 use aether_ledger::{Address, Transaction, TransactionId};
 use bytes::Bytes;
 use reqwest::RequestBuilder;
+use serde::de::DeserializeOwned;
 
 use super::types::{
     Ledger, LedgerAccount, LedgerAccounts, LedgerBlock, LedgerBlocks, LedgerContent, LedgerPayment,
     LedgerPayments, LedgerStatement, LedgerTransaction, Ledgers, NewLedger,
+    lists::{LedgerEscrow, LedgerName, LedgerRules, LedgerToken},
 };
 use crate::{
     client::{Client, ClientError, Events, TIMEOUT},
@@ -122,6 +124,62 @@ impl Client {
         let mut url = self.path(["v1", "ledgers", ledger, "transactions", &id, "proof"])?;
         call.add_deadline(&mut url);
         self.bytes(with_timeout(self.http.get(url), call)).await
+    }
+
+    /// Returns the version of a ledger's rules, and any scheduled upgrade.
+    pub async fn ledger_rules(&self, ledger: &str) -> Result<LedgerRules, ClientError> {
+        let url = self.path(["v1", "ledgers", ledger, "rules"])?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Resolves a registered name. An unregistered one fails with status 404.
+    pub async fn ledger_name(
+        &self,
+        ledger: &str,
+        name: &str,
+        call: GroupCall,
+    ) -> Result<LedgerName, ClientError> {
+        let mut url = self.path(["v1", "ledgers", ledger, "names", name])?;
+        call.add_read_query(&mut url);
+        self.json(with_timeout(self.http.get(url), call)).await
+    }
+
+    /// Returns a page of the registered names that follow `after`. The last page is empty.
+    pub async fn ledger_names(
+        &self,
+        ledger: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<LedgerName>, ClientError> {
+        self.ledger_list(ledger, "names", after).await
+    }
+
+    /// Returns a page of the tokens whose symbols follow `after`. The last page is empty.
+    pub async fn ledger_tokens(
+        &self,
+        ledger: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<LedgerToken>, ClientError> {
+        self.ledger_list(ledger, "tokens", after).await
+    }
+
+    /// Returns a page of the unsettled escrows whose ids follow `after`. The last page is empty.
+    pub async fn ledger_escrows(
+        &self,
+        ledger: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<LedgerEscrow>, ClientError> {
+        self.ledger_list(ledger, "escrows", after).await
+    }
+
+    async fn ledger_list<T: DeserializeOwned>(
+        &self,
+        ledger: &str,
+        list: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<T>, ClientError> {
+        let mut url = self.path(["v1", "ledgers", ledger, list])?;
+        url.query_pairs_mut().extend_pairs(after.map(|key| ("after", key)));
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
     /// Lists the node's ledgers.

@@ -6,15 +6,15 @@ mod export;
 mod faucet;
 pub(super) mod history;
 mod keys;
+mod lists;
+mod proofs;
 mod request;
 mod signing;
 
-use std::{collections::BTreeMap, ops::Range, path::Path};
+use std::{collections::BTreeMap, ops::Range};
 
-use aether_consensus::{Ticket, TicketTarget};
-use aether_core::Hash;
 use aether_ledger::{
-    Account, Address, NodeKey, Receipt, RequestId, TransactionId,
+    Address, NodeKey, RequestId,
     tokens::{Call, Escrow},
 };
 use aether_mesh::{
@@ -25,20 +25,20 @@ use aether_mesh::{
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
-use self::request::{Request, transact, unknown_if_repeated};
+use self::request::{Request, not_submitted, transact, unknown_if_repeated};
 use super::{
-    cli::{LedgerCommand, SignArgs, StakingArgs, ValidatorArgs},
-    types::{LedgerStanding, LedgerTransaction, NewLedger, NewStaking},
+    cli::{Init, LedgerCommand, SignArgs, StakingArgs, ValidatorArgs},
+    types::{LedgerStanding, LedgerTransaction, NewLedger, NewStaking, lists::LedgerRules},
     wallet::Wallet,
 };
 use crate::{
     features::groups::{
-        ProofFile, Proved,
-        cli::{GroupArgs, GroupCallArgs},
-        commands::{file, members, print_ticket},
+        cli::{Group, GroupArgs, GroupCallArgs},
+        client::GroupCall,
+        commands::{self as groups, members, print_ticket},
         types::GroupMembers,
     },
-    terminal::{Common, Connected, Interrupted, Output, output, read_ticket, until_stopped},
+    terminal::{Common, Connected, Interrupted, Output, output, until_stopped},
 };
 
 /// Unix times of this century, in seconds. Read as milliseconds they fall in the 1970s, so an
@@ -65,34 +65,26 @@ pub(crate) async fn ledger(common: &Common, command: LedgerCommand) -> anyhow::R
 async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
     let wallet = || anyhow::Ok(Wallet::new(&common.data_folder()?));
     match command {
-        LedgerCommand::Init { new, fund, accounts_of, fee, fee_per_byte, staking, governor } => {
-            let wallet = wallet()?;
-            let node = Connected::new(common, &new.remote)?;
-            let mut accounts = match accounts_of {
-                Some(other) => accounts::spendable(&node, &other).await?,
-                None => BTreeMap::new(),
-            };
-            let staking = staking_of(&wallet, &staking)?;
-            for (who, coins) in fund {
-                let has = accounts.entry(wallet.address(&who)?).or_insert(0_u64);
-                *has = has.checked_add(coins).context("initial balance is too large")?;
-            }
-            let governor = governor.map(|who| wallet.address(&who)).transpose()?;
-            let mut group = new.group();
-            if staking.is_some() {
-                group.validators = 1;
-            }
-            let new = NewLedger { group, accounts, fee, fee_per_byte, staking, governor };
-            print_ticket(common, &node, &node.explain(node.client.create_ledger(&new).await)?).await
-        }
+        LedgerCommand::Init(args) => init(common, &wallet()?, args).await,
+        LedgerCommand::Join(args) => groups::run(common, Group::Join(args)).await,
+        LedgerCommand::Expel(args) => groups::run(common, Group::Expel(args)).await,
+        LedgerCommand::Leave(args) => groups::run(common, Group::Leave(args)).await,
+        LedgerCommand::List(remote) => lists::ledgers(common, &remote).await,
+        LedgerCommand::Ticket(target) => groups::run(common, Group::Ticket(target)).await,
+        LedgerCommand::Names(target) => lists::names(common, &target).await,
+        LedgerCommand::Tokens(target) => lists::tokens(common, &target).await,
+        LedgerCommand::Escrows(target) => lists::escrows(common, &target).await,
         LedgerCommand::Status(target) => status(common, &target).await,
         LedgerCommand::Validators(target) => validators(common, &target).await,
         LedgerCommand::Keys(command) => keys::run(common, &wallet()?, &command).await,
         LedgerCommand::Faucet(faucet) => faucet::run(common, &wallet()?, faucet).await,
         LedgerCommand::Send { args, to, amount, of: token, signed } => {
-            let wallet = wallet()?;
-            let call = Call::Pay { token, to: vec![(wallet.address(&to)?, amount)] };
-            submit(common, &args, &wallet, &signed, &call).await
+            let failed = |error| not_submitted(unknown_if_repeated(signed.id.is_some(), error));
+            let payee = lists::resolve(common, &args.target, &to, args.call(false))
+                .await
+                .map_err(failed)?;
+            let call = Call::Pay { token, to: vec![(payee, amount)] };
+            submit(common, &args, &wallet()?, &signed, &call).await
         }
         LedgerCommand::Call { args, call, signed } => {
             submit(common, &args, &wallet()?, &signed, &parse_call(&call)?).await
@@ -112,12 +104,13 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
         LedgerCommand::Accounts(target) => accounts::show(common, &target, &wallet()?).await,
         LedgerCommand::Export(target) => export::run(common, &target).await,
         LedgerCommand::Balance { args, who, local } => {
-            balance(common, &args, &wallet()?.address(&who)?, local).await
+            let who = lists::resolve(common, &args.target, &who, args.call(local)).await?;
+            balance(common, &args, &who, local).await
         }
         LedgerCommand::History { target, who, period } => {
-            let wallet = wallet()?;
-            let who = wallet.address(&who)?;
-            history::show(common, &target, &wallet, &who, &period).await
+            let local = GroupCall { local: true, ..GroupCall::default() };
+            let who = lists::resolve(common, &target, &who, local).await?;
+            history::show(common, &target, &wallet()?, &who, &period).await
         }
         LedgerCommand::Tx { target, id } => {
             let node = Connected::new(common, &target.remote)?;
@@ -125,17 +118,42 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
             print_transaction(common, &node.explain(found)?)
         }
         LedgerCommand::Prove { args, what, file } => {
-            prove(common, &args, &wallet()?, &what, &file).await
+            proofs::prove(common, &args, &what, &file).await
         }
-        LedgerCommand::Verify { file, ticket } => verify(common, &file, ticket),
+        LedgerCommand::Verify { file, ticket } => proofs::verify(common, &file, ticket).await,
     }
+}
+
+async fn init(common: &Common, wallet: &Wallet, args: Init) -> anyhow::Result<()> {
+    let Init { new, fund, accounts_of, fee, fee_per_byte, staking, governor } = args;
+    let node = Connected::new(common, &new.remote)?;
+    let mut accounts = match accounts_of {
+        Some(other) => accounts::spendable(&node, &other).await?,
+        None => BTreeMap::new(),
+    };
+    let staking = staking_of(wallet, &staking)?;
+    for (who, coins) in fund {
+        let has = accounts.entry(wallet.address(&who)?).or_insert(0_u64);
+        *has = has.checked_add(coins).context("initial balance is too large")?;
+    }
+    let governor = governor.map(|who| wallet.address(&who)).transpose()?;
+    let mut group = new.group();
+    if staking.is_some() {
+        group.validators = 1;
+    }
+    let new = NewLedger { group, accounts, fee, fee_per_byte, staking, governor };
+    print_ticket(common, &node, &node.explain(node.client.create_ledger(&new).await)?).await
 }
 
 async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;
     let ledger = node.explain(node.client.ledger(&target.group).await)?;
+    // Nodes of earlier releases don't report the rules.
+    let rules = node.client.ledger_rules(&target.group).await.ok();
     if common.output == Output::Json {
-        return Ok(output::json(&ledger)?);
+        let mut object = serde_json::to_value(&ledger)?;
+        object["rules"] = json!(rules);
+        return Ok(output::json(&object)?);
     }
     let mut table = output::table(&["LEDGER", &output::sanitize(&ledger.name)]);
     let validators: Vec<_> = ledger.validators.iter().map(ToString::to_string).collect();
@@ -149,12 +167,23 @@ async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         ("block", ledger.height.to_string()),
         ("state", ledger.root),
         ("minimum fee", format!("{fee}, plus {byte} per byte")),
+        ("rules", rules.as_ref().map_or("-".to_owned(), describe_rules)),
         ("validators", validators.join("\n")),
         ("not linked", lost),
     ] {
         table.add_row([name, &value]);
     }
     Ok(output::line(&table.trim_fmt())?)
+}
+
+fn describe_rules(rules: &LedgerRules) -> String {
+    let LedgerRules { version, supported, upgrade, .. } = rules;
+    let Some(next) = upgrade else { return format!("version {version}") };
+    let advice = match next.version > *supported {
+        true => "this program stops there unless it is upgraded",
+        false => "an idle ledger makes no blocks",
+    };
+    format!("version {version}; {} from block {} ({advice})", next.version, next.height)
 }
 
 async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
@@ -342,120 +371,4 @@ async fn balance(
         table.add_row([amount.to_string(), token.to_string()]);
     }
     Ok(output::line(&table.trim_fmt())?)
-}
-
-async fn prove(
-    common: &Common,
-    args: &GroupCallArgs,
-    wallet: &Wallet,
-    what: &str,
-    file: &Path,
-) -> anyhow::Result<()> {
-    let node = Connected::new(common, &args.target.remote)?;
-    let ledger = &args.target.group;
-    let call = args.call(false);
-    let proof = match what.parse().map(TransactionId) {
-        Ok(id) => node.client.transaction_proof(ledger, &id, call).await,
-        Err(_) => node.client.ledger_proof(ledger, &wallet.address(what)?, call).await,
-    };
-    file::write(file, &node.explain(proof)?)?;
-    let ledger = output::sanitize(ledger);
-    let file = file.display();
-    output::note(&format!(
-        "anyone can verify the proof with `aether ledger verify {file} --ticket TICKET`, using \
-         the ticket from `aether group ticket {ledger}`"
-    ));
-    Ok(())
-}
-
-fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
-    let TicketTarget::Genesis(genesis) = Ticket::decode(&read_ticket(ticket)?)?.target else {
-        bail!(
-            "the ticket predates the ledger's start; get a current one with `aether group ticket`"
-        );
-    };
-    let bytes = std::fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
-    let file = ProofFile::decode(&bytes)?;
-    let header = file.verify(&genesis).context("proof verification failed")?;
-    let Proved::Row { key, proof } = &file.proved else {
-        bail!("this is a proof of a group command: verify it with `aether group verify`");
-    };
-    let known = ProvedRow::read(key, proof.value.as_deref());
-    let known = known.context("the proof is not about an account or a transaction")?;
-    let height = header.applied.height;
-    let time = Wall::from_secs(header.time / 1000);
-    if common.output == Output::Json {
-        let mut object = json!({
-            "ledger": genesis.id()?.to_string(),
-            "name": genesis.name,
-            "height": height,
-        });
-        object.as_object_mut().expect("built as a JSON object above").extend(known.json());
-        return Ok(output::json(&object)?);
-    }
-    let (what, of) = known.summary();
-    let mut table = output::table(&["PROVED", &what]);
-    for (name, value) in [
-        of,
-        ("ledger", format!("{} ({})", output::sanitize(&genesis.name), genesis.id()?)),
-        ("after block", height.to_string()),
-        ("certified at", time.to_string()),
-    ] {
-        table.add_row([name, &value]);
-    }
-    Ok(output::line(&table.trim_fmt())?)
-}
-
-/// A decoded row of a ledger's state.
-enum ProvedRow {
-    Account(Address, Account),
-    Transaction(TransactionId, Option<Receipt>),
-}
-
-impl ProvedRow {
-    fn read(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
-        let name: [u8; 32] = key.get(1..)?.try_into().ok()?;
-        let address = Address::from_bytes(name);
-        let id = TransactionId(Hash::from_bytes(name));
-        if Account::row(&address) == key {
-            return Account::read(value).map(|account| Self::Account(address, account));
-        }
-        let receipt = match value {
-            Some(value) => Some(Receipt::read(&id, value)?),
-            None => None,
-        };
-        (Receipt::row(&id) == key).then_some(Self::Transaction(id, receipt))
-    }
-
-    fn json(&self) -> serde_json::Map<String, Value> {
-        let object = match self {
-            Self::Account(address, Account { nonce, coins }) => {
-                json!({
-                    "address": address,
-                    "coins": coins,
-                    "coins_text": coins.to_string(),
-                    "nonce": nonce,
-                })
-            }
-            Self::Transaction(id, receipt) => {
-                json!({ "transaction": id, "final_in": receipt.map(|receipt| receipt.height) })
-            }
-        };
-        serde_json::from_value(object).expect("built as a JSON object above")
-    }
-
-    fn summary(&self) -> (String, (&'static str, String)) {
-        match self {
-            Self::Account(address, account) => {
-                (format!("{} coins", account.coins), ("account", address.to_string()))
-            }
-            Self::Transaction(id, receipt) => {
-                let what = match receipt {
-                    Some(receipt) => format!("took effect in block {}", receipt.height),
-                    None => "has had no effect".to_owned(),
-                };
-                (what, ("transaction", id.to_string()))
-            }
-        }
-    }
 }

@@ -1,9 +1,12 @@
 //! The ledger explorer's web pages. They are static and load all data from the API, which enforces
 //! access, so the pages themselves require no role.
 
-use axum::{Router, extract::Path, http::StatusCode, response::IntoResponse, routing::get};
+use std::{collections::BTreeMap, sync::LazyLock};
 
-use super::Api;
+use aether_ledger::Address;
+use axum::{Json, Router, extract::Path, http::StatusCode, response::IntoResponse, routing::get};
+
+use super::{Api, commands::dev};
 use crate::server::Problem;
 
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
@@ -21,10 +24,15 @@ impl Asset {
     }
 }
 
-const ASSETS: [Asset; 10] = [
+const ASSETS: [Asset; 15] = [
     Asset::new("", "text/html; charset=utf-8", include_str!("explorer/index.html")),
     Asset::new("style.css", "text/css; charset=utf-8", include_str!("explorer/style.css")),
     Asset::new("app.js", JAVASCRIPT, include_str!("explorer/app.js")),
+    Asset::new("overview.js", JAVASCRIPT, include_str!("explorer/overview.js")),
+    Asset::new("details.js", JAVASCRIPT, include_str!("explorer/details.js")),
+    Asset::new("lists.js", JAVASCRIPT, include_str!("explorer/lists.js")),
+    Asset::new("names.js", JAVASCRIPT, include_str!("explorer/names.js")),
+    Asset::new("calls.js", JAVASCRIPT, include_str!("explorer/calls.js")),
     Asset::new("ask.js", JAVASCRIPT, include_str!("explorer/ask.js")),
     Asset::new("parts.js", JAVASCRIPT, include_str!("explorer/parts.js")),
     Asset::new("ledger.js", JAVASCRIPT, include_str!("explorer/ledger.js")),
@@ -38,9 +46,17 @@ const ASSETS: [Asset; 10] = [
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
                       img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
+/// The labels of the accounts that are the same on every ledger.
+static LABELS: LazyLock<BTreeMap<Address, &str>> = LazyLock::new(|| {
+    let own = ["escrow", "stakes", "lost stakes"].map(|name| (Address::of_application(name), name));
+    let test_keys = dev::NAMES.into_iter().chain(["main"]).map(|name| (dev::address(name), name));
+    test_keys.chain(own).collect()
+});
+
 pub(super) fn pages() -> Router<Api> {
     Router::new()
         .route("/explorer", get(|| async { file("") }))
+        .route("/explorer/labels.json", get(|| async { Json(&*LABELS) }))
         .route("/explorer/{name}", get(|Path(name): Path<String>| async move { file(&name) }))
 }
 

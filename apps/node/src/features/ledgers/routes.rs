@@ -2,6 +2,7 @@
 
 mod blocks;
 mod events;
+mod lists;
 mod staking;
 mod statement;
 
@@ -61,6 +62,11 @@ pub(super) fn table() -> Routes<LedgersFeature> {
         .reader(routes!(blocks::blocks))
         .reader(routes!(blocks::block))
         .reader(routes!(events::watch))
+        .reader(routes!(lists::rules))
+        .reader(routes!(lists::names))
+        .reader(routes!(lists::name))
+        .reader(routes!(lists::tokens))
+        .reader(routes!(lists::escrows))
         .reader(routes!(account))
         .reader(routes!(statement::accounts))
         .reader(routes!(payments))

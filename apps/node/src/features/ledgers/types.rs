@@ -1,6 +1,7 @@
 //! API types for ledgers.
 
 mod exact;
+pub(crate) mod lists;
 
 use std::collections::BTreeMap;
 

@@ -27,6 +27,7 @@ pub(crate) struct PmapCallArgs {
     level: Level,
     /// Time limit for an operation; exits with 4 on timeout
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
+    #[arg(visible_alias = "timeout")]
     deadline: Duration,
 }
 
@@ -70,11 +71,13 @@ pub(crate) enum Pmap {
     /// Start storing this node's share of a map
     Serve(PmapArgs),
     /// Hand off this node's share of a map, and wait for the handoff to finish
+    #[command(visible_alias = "leave")]
     Retire {
         #[command(flatten)]
         sheet: PmapArgs,
         /// How long to wait; on timeout, exits with 4 while the handoff continues
         #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
+        #[arg(visible_alias = "timeout")]
         deadline: Duration,
     },
     /// Remove a permanently lost node from the members
@@ -123,6 +126,9 @@ pub(crate) enum Pmap {
     Scan {
         #[command(flatten)]
         used: PmapCallArgs,
+        /// Only keys that start with this; all keys are still read
+        #[arg(long, default_value = "", value_name = "TEXT", hide_default_value = true)]
+        prefix: String,
         /// Maximum number of keys
         #[arg(long, default_value_t = 1000, value_name = "KEYS")]
         limit: usize,

@@ -86,7 +86,7 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
             }
             Ok(())
         }
-        Pmap::Scan { used: args, limit } => scan(common, &args, limit).await,
+        Pmap::Scan { used: args, prefix, limit } => scan(common, &args, &prefix, limit).await,
     }
 }
 
@@ -198,15 +198,21 @@ async fn get(common: &Common, args: &PmapCallArgs, key: &str, all: bool) -> anyh
     }
 }
 
-async fn scan(common: &Common, args: &PmapCallArgs, limit: usize) -> anyhow::Result<()> {
+async fn scan(
+    common: &Common,
+    args: &PmapCallArgs,
+    prefix: &str,
+    limit: usize,
+) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.sheet.remote)?;
     let mut printer = ScanPrinter::new(common.output, limit);
     let mut from = None::<String>;
     while printer.left > 0 {
         let map = &args.sheet.map;
-        let limit = printer.left.min(PAGE);
+        let limit = if prefix.is_empty() { printer.left.min(PAGE) } else { PAGE };
         let page = node.client.pmap_page(map, from.as_deref(), limit, args.call());
-        let page = node.explain(page.await)?;
+        let mut page = node.explain(page.await)?;
+        page.entries.retain(|entry| entry.key.starts_with(prefix));
         printer.add(&page.entries, page.unreadable)?;
         from = page.next;
         if from.is_none() {

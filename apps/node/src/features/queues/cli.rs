@@ -168,10 +168,12 @@ pub(crate) enum BrokerCommand {
         timeout: Duration,
     },
     /// Show the broker's size, listeners and member health, and which members are safe to stop
+    #[command(visible_alias = "members")]
     Status,
     /// Print a ticket for joining the broker; its holder can read and change everything
     Ticket,
     /// Remove a member; if it was a voter, a learner is promoted to replace it
+    #[command(visible_alias = "expel")]
     Remove {
         /// The member's peer id
         #[arg(value_parser = terminal::peer)]

@@ -36,7 +36,15 @@ pub(crate) enum Space {
     },
     /// List the node's spaces
     List(Remote),
+    /// List the maps and documents that commands or HTTP clients have written in a space
+    Contents {
+        /// The space's id or name
+        space: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
     /// Show a space, with a hash that matches on nodes that have the same state
+    #[command(visible_alias = "status")]
     Show {
         /// The space's id or name
         space: String,
@@ -128,6 +136,7 @@ pub(crate) enum Space {
         remote: Remote,
     },
     /// Delete this node's copy of a space, open or closed; other nodes keep theirs
+    #[command(visible_alias = "leave")]
     Delete {
         /// The space's id or name
         space: String,

@@ -9,8 +9,8 @@ use reqwest::{Body, Url};
 use serde_json::Value;
 
 use super::types::{
-    MapBatch, MapEvent, MapPage, NewSpace, Space, SpaceAccess, SpaceCompacted, SpaceImported,
-    SpaceMembers, SpaceRole, SpaceTicket, Spaces,
+    MapBatch, MapEvent, MapPage, NewSpace, Space, SpaceAccess, SpaceCompacted, SpaceContents,
+    SpaceImported, SpaceMembers, SpaceRole, SpaceTicket, Spaces,
 };
 use crate::client::{Client, ClientError, Events, TIMEOUT};
 
@@ -18,6 +18,12 @@ impl Client {
     /// Lists the node's spaces.
     pub async fn spaces(&self) -> Result<Spaces, ClientError> {
         self.json(self.get("/v1/spaces").timeout(TIMEOUT)).await
+    }
+
+    /// Lists the maps and documents of a space.
+    pub async fn space_contents(&self, space: &str) -> Result<SpaceContents, ClientError> {
+        let url = self.path(["v1", "spaces", space, "contents"])?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
     /// Creates a space.

@@ -35,6 +35,7 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
             print_id(common, &join(&Connected::new(common, &remote)?, &ticket, timeout).await?)
         }
         Space::List(remote) => list(common, &remote).await,
+        Space::Contents { space, remote } => contents(common, &remote, &space).await,
         Space::Show { space, remote } => show(common, &remote, &space).await,
         Space::Members { space, remote } => members(common, &remote, &space).await,
         Space::Grant { space, peer, role, remote } => {
@@ -154,6 +155,26 @@ async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
         let closed = Cell::new("closed").fg(Color::Yellow);
         let name = Cell::new(output::sanitize(&space.name));
         table.add_row([name, closed, Cell::new("-"), Cell::new("-"), Cell::new(&space.id)]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn contents(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let contents = node.explain(node.client.space_contents(space).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&contents)?);
+    }
+    if contents.maps.is_empty() && contents.documents.is_empty() {
+        output::note("no maps or documents yet; see `aether map put` and `aether doc write`");
+        return Ok(());
+    }
+    let mut table = output::table(&["KIND", "NAME"]);
+    for (kind, names) in [("map", &contents.maps), ("document", &contents.documents)] {
+        table.add_rows(names.iter().map(|name| [kind.to_owned(), output::sanitize(name)]));
+    }
+    if contents.is_truncated {
+        output::note("only the first 10,000 names of each kind are shown");
     }
     Ok(output::line(&table.trim_fmt())?)
 }

@@ -102,17 +102,21 @@ pub(crate) struct ScanPrinter {
     limit: usize,
     /// The number of entries remaining until the limit.
     pub(crate) left: usize,
+    /// Whether entries beyond the limit were added.
+    has_skipped: bool,
     unreadable: u64,
 }
 
 impl ScanPrinter {
     pub(crate) fn new(form: Output, limit: usize) -> Self {
         let table = output::table(&["KEY", "VALUE"]);
-        Self { form, table, limit, left: limit, unreadable: 0 }
+        Self { form, table, limit, left: limit, has_skipped: false, unreadable: 0 }
     }
 
     pub(crate) fn add(&mut self, entries: &[MapEntry], unreadable: u64) -> anyhow::Result<()> {
-        self.left -= entries.len().min(self.left);
+        self.has_skipped |= entries.len() > self.left;
+        let entries = &entries[..entries.len().min(self.left)];
+        self.left -= entries.len();
         self.unreadable += unreadable;
         for entry in entries {
             if self.form == Output::Json {
@@ -127,14 +131,14 @@ impl ScanPrinter {
 
     /// Prints the table, with notes on omitted entries.
     pub(crate) fn finish(self, is_more: bool) -> anyhow::Result<()> {
-        let Self { form, table, limit, left, unreadable } = self;
+        let Self { form, table, limit, left, has_skipped, unreadable } = self;
         if form == Output::Table {
             match left == limit {
                 true => output::note("no keys found"),
                 false => output::line(&table.trim_fmt())?,
             }
         }
-        if left == 0 && is_more {
+        if left == 0 && (is_more || has_skipped) {
             output::note(&format!("stopped after {limit} keys; raise --limit to see any others"));
         }
         warn_unreadable(unreadable);

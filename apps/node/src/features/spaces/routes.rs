@@ -5,6 +5,7 @@
 
 mod archive;
 mod compaction;
+pub(crate) mod contents;
 mod events;
 mod lifecycle;
 mod members;
@@ -24,7 +25,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use utoipa_axum::routes;
 
-use self::value::AnyJson;
+use self::{contents::Names, value::AnyJson};
 use super::{
     Api, SpacesFeature,
     types::{
@@ -42,6 +43,7 @@ pub(super) fn table() -> Routes<SpacesFeature> {
     Routes::new(&TAG)
         .reader(routes!(list))
         .reader(routes!(show))
+        .reader(routes!(contents::contents))
         .reader(routes!(archive::archive))
         .reader(routes!(members::members))
         .reader(routes!(page::page))
@@ -235,14 +237,16 @@ async fn value(
     ))]
 async fn put(
     State(api): State<Api>,
-    Path((space, map, key)): Path<(String, String, String)>,
+    Path((space, name, key)): Path<(String, String, String)>,
     headers: HeaderMap,
     ExactJson(value): ExactJson<Value>,
 ) -> Result<StatusCode, Problem> {
-    let map = open_map(&api, &space, &map).await?;
+    let space = open(&api.spaces, &space).await?;
+    let map = space.map(&name);
     let _guard = api.lock_if_conditional(&headers).await;
     check_conditions(&map, &key, &headers).await?;
     map.put(&key, &AnyJson(value)).await.map_err(write_problem)?;
+    Names::Maps.add(&space, &name).await;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -292,10 +296,12 @@ async fn remove(
     ))]
 async fn write(
     State(api): State<Api>,
-    Path((space, map)): Path<(String, String)>,
+    Path((space, name)): Path<(String, String)>,
     ExactJson(MapBatch { put, remove }): ExactJson<MapBatch>,
 ) -> Result<StatusCode, Problem> {
-    let map = open_map(&api, &space, &map).await?;
+    let space = open(&api.spaces, &space).await?;
+    let map: Map<String, AnyJson> = space.map(&name);
+    let has_puts = !put.is_empty();
     if let Some(key) = remove.iter().find(|key| put.contains_key(*key)) {
         let detail = format!("invalid batch: key {key:?} is in both `put` and `remove`");
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
@@ -308,6 +314,9 @@ async fn write(
         batch = batch.remove(key).map_err(write_problem)?;
     }
     map.write(batch).await.map_err(write_problem)?;
+    if has_puts {
+        Names::Maps.add(&space, &name).await;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -169,6 +169,18 @@ pub struct MapEntry {
     pub value: Value,
 }
 
+/// The maps and documents of a space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SpaceContents {
+    /// The names of the maps, in ascending order.
+    pub maps: Vec<String>,
+    /// The names of the documents, in ascending order.
+    pub documents: Vec<String>,
+    /// Whether a list was cut off at 10,000 names.
+    pub is_truncated: bool,
+}
+
 /// A page of a map.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapPage {

@@ -1,8 +1,9 @@
-//! The network faults of one testnet node, which its supervisor sends on stdin.
+//! What a testnet node adds to any other: an example service, and the network faults that its
+//! supervisor sends on stdin.
 
 use std::{io, thread, time::Duration};
 
-use aether_mesh::Node;
+use aether_mesh::{Call, Failure, Node, Service};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -17,8 +18,20 @@ pub(super) struct Faults {
     pub(super) delay: Duration,
 }
 
+pub(crate) async fn start(node: &Node) -> anyhow::Result<()> {
+    let add = |call: Call<(i64, i64)>| async move {
+        call.value
+            .0
+            .checked_add(call.value.1)
+            .ok_or_else(|| Failure::new(1, "the sum is too large"))
+    };
+    node.serve("math", Service::new().endpoint("add", add)).await?.detach();
+    follow_supervisor(node);
+    Ok(())
+}
+
 /// Applies faults until the node stops. Ends the process if the supervisor is gone.
-pub(crate) fn follow_supervisor(node: &Node) {
+fn follow_supervisor(node: &Node) {
     let (sender, mut receiver) = mpsc::channel::<Faults>(1);
     thread::spawn(move || {
         let lines = io::stdin().lines().map_while(Result::ok);

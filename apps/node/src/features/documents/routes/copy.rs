@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
 };
 
-use super::{change_problem, open_document, read_problem, write_response};
+use super::{change_problem, list_name, open_document, read_problem, write_response};
 use crate::{
     errors::error_chain,
     features::documents::{
@@ -46,5 +46,6 @@ pub(super) async fn copy(
         CopyError::Change(error) => change_problem(error),
         error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)),
     })?;
+    list_name(&api, &space, &to).await;
     write_response(&copy).await
 }

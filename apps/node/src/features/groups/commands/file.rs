@@ -10,6 +10,7 @@ use aether_consensus::{
     Ticket, TicketTarget,
     proto::{ballots::Ballot, item::Item},
 };
+use aether_light::Genesis;
 use aether_mesh::{access::Wall, identity::peer_id};
 use aether_tables::exact_json;
 use anyhow::{Context as _, bail};
@@ -23,7 +24,7 @@ use crate::{
         registry::{Command, Expected, archive::Archive},
         types::GroupMotion,
     },
-    terminal::{Common, Connected, Output, output, read_ticket},
+    terminal::{Common, Connected, Output, Remote, output, read_ticket},
 };
 
 pub(super) async fn prove(
@@ -86,13 +87,30 @@ pub(crate) fn write(file: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     write().with_context(|| format!("can't write {}", file.display()))
 }
 
-pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Result<()> {
-    let TicketTarget::Genesis(genesis) = Ticket::decode(&read_ticket(ticket)?)?.target else {
+/// Returns the genesis to verify proofs against. A ticket from before the start has none, but the
+/// node in the data folder has checked which genesis came of it, if it took part.
+pub(crate) async fn genesis(common: &Common, ticket: String) -> anyhow::Result<Genesis> {
+    let draft = match Ticket::decode(&read_ticket(ticket)?)?.target {
+        TicketTarget::Genesis(genesis) => return Ok(genesis),
+        TicketTarget::Draft(draft) => draft,
+    };
+    let current = async {
+        let node = Connected::new(common, &Remote::default())?;
+        let current = node.client.group_ticket(&draft.id().to_string()).await?;
+        anyhow::Ok(Ticket::decode(&current.ticket)?.target)
+    };
+    let Ok(TicketTarget::Genesis(genesis)) = current.await else {
         bail!(
             "the ticket predates the group's start and doesn't list the validators; get a current \
              one with `aether group ticket`"
         );
     };
+    output::note("the ticket doesn't list the validators, so they were taken from your node");
+    Ok(genesis)
+}
+
+pub(super) async fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Result<()> {
+    let genesis = genesis(common, ticket).await?;
     let bytes = fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
     let file = ProofFile::decode(&bytes)?;
     let header = file.verify(&genesis).context("proof verification failed")?;

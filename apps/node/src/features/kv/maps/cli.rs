@@ -5,7 +5,10 @@ use std::{path::PathBuf, time::Duration};
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
-use crate::terminal::{self, Remote, size, time};
+use crate::{
+    features::kv::scan::ScanArgs,
+    terminal::{self, Remote, size, time},
+};
 
 /// Arguments that select a sharded map.
 #[derive(Debug, Args)]
@@ -53,6 +56,7 @@ pub(crate) enum KvMap {
     /// List the node's maps
     List(Remote),
     /// Show a map's node health and shard placement, and which nodes are safe to stop
+    #[command(visible_alias = "members")]
     Status(KvMapArgs),
     /// Print a ticket for joining a map; its holder can read and change everything
     Ticket(KvMapArgs),
@@ -76,12 +80,20 @@ pub(crate) enum KvMap {
         value: Option<String>,
     },
     /// Delete a key
+    #[command(visible_alias = "remove")]
     Delete {
         #[command(flatten)]
         place: KvMapArgs,
         /// The key
         #[arg(id = "item", value_name = "KEY")]
         key: String,
+    },
+    /// List keys and values, by tag and sorted within each; JSON output has one line per key
+    Scan {
+        #[command(flatten)]
+        place: KvMapArgs,
+        #[command(flatten)]
+        keys: ScanArgs,
     },
     /// List the keys with a prefix
     Keys {
@@ -92,12 +104,20 @@ pub(crate) enum KvMap {
         prefix: String,
     },
     /// Move all shards off a node, dead or alive, and wait until it has left the map
+    #[command(visible_alias = "expel")]
     Drain {
         #[command(flatten)]
         place: KvMapArgs,
         /// The node's peer id
         #[arg(value_parser = terminal::peer)]
         peer: PeerId,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Move all shards off this node, and wait until it has left the map
+    Leave {
+        #[command(flatten)]
+        place: KvMapArgs,
         #[command(flatten)]
         wait: WaitArgs,
     },
@@ -169,7 +189,9 @@ impl KvMap {
             | Self::Put { place, .. }
             | Self::Delete { place, .. }
             | Self::Keys { place, .. }
+            | Self::Scan { place, .. }
             | Self::Drain { place, .. }
+            | Self::Leave { place, .. }
             | Self::Split { place, .. }
             | Self::Backup { place, .. }
             | Self::Restore { place, .. }

@@ -12,7 +12,7 @@ use super::{
     types::{NewShardmap, Shardmap},
 };
 use crate::{
-    features::kv::commands::value_or_stdin,
+    features::kv::{commands::value_or_stdin, scan},
     raft::{
         BackupSource,
         backup::{self, Contents},
@@ -68,14 +68,15 @@ pub(crate) async fn run(common: &Common, node: &Connected, command: KvMap) -> an
             node.explain(client.delete_from_shardmap(&place.map, &key).await)
         }
         KvMap::Keys { place, prefix } => keys(common, node, &place.map, &prefix).await,
-        KvMap::Drain { place, peer, wait } => {
-            node.explain(client.drain_shardmap(&place.map, peer).await)?;
-            let is_gone = async |health: Option<&Replication>| {
-                let is_running = |health: &Replication| health.state != ReplicationState::Stopped;
-                let lacks = |health: &Replication| health.members.iter().all(|m| m.peer != peer);
-                Ok(health.is_none_or(|health| is_running(health) && lacks(health)))
+        KvMap::Scan { place, keys } => {
+            let page = async |after: Option<&str>| {
+                client.shardmap_page(&place.map, &keys.prefix, after).await
             };
-            commands::wait(node, Cluster::shardmap(&place.map), wait.timeout, is_gone).await
+            scan::print(common, node, keys.limit, page).await
+        }
+        KvMap::Drain { place, peer, wait } => drain(node, &place.map, peer, wait.timeout).await,
+        KvMap::Leave { place, wait } => {
+            drain(node, &place.map, node.explain(client.status().await)?.peer, wait.timeout).await
         }
         KvMap::Split { place, shard, wait } => {
             node.explain(client.split_shard(&place.map, shard).await)?;
@@ -115,6 +116,16 @@ async fn recover(
         Ok(health.is_some_and(|health| !matches!(health.state, Stopped | Unavailable)))
     };
     commands::wait(node, Cluster::shardmap(name), timeout, works).await
+}
+
+async fn drain(node: &Connected, map: &str, peer: PeerId, timeout: Duration) -> anyhow::Result<()> {
+    node.explain(node.client.drain_shardmap(map, peer).await)?;
+    let is_gone = async |health: Option<&Replication>| {
+        let is_running = |health: &Replication| health.state != ReplicationState::Stopped;
+        let lacks = |health: &Replication| health.members.iter().all(|m| m.peer != peer);
+        Ok(health.is_none_or(|health| is_running(health) && lacks(health)))
+    };
+    commands::wait(node, Cluster::shardmap(map), timeout, is_gone).await
 }
 
 async fn keys(common: &Common, node: &Connected, map: &str, prefix: &str) -> anyhow::Result<()> {

@@ -19,6 +19,7 @@ use utoipa_axum::routes;
 use super::types::{NewShardmap, Shardmap, ShardmapNode, ShardmapShard, Shardmaps};
 use crate::{
     errors::error_chain,
+    features::kv::scan,
     features::kv::{Api, KvFeature},
     raft::KvTicket,
     server::{Input, Problem, Routes, Tag, parse_peer},
@@ -35,6 +36,7 @@ pub(crate) fn add_to(routes: Routes<KvFeature>) -> Routes<KvFeature> {
         .reader(routes!(show))
         .reader(routes!(keys::page))
         .reader(routes!(keys::value))
+        .reader(routes!(scan::shardmap_page))
         .with(Role::Writer, Input::LARGE, routes!(keys::put, keys::remove))
         .with(Role::Writer, Input::LARGE, routes!(keys::txn))
         .admin(routes!(create))

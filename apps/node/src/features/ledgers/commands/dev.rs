@@ -33,7 +33,7 @@ pub(crate) const PASSWORD: &str = "dev";
 const KDF_PARAMS: KdfParams = KdfParams { memory: 8, passes: 1 };
 
 /// The names of the first accounts.
-const NAMES: [&str; 10] =
+pub(crate) const NAMES: [&str; 10] =
     ["alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy"];
 
 /// A single-validator chain whose accounts and keys are derived from a seed.

@@ -134,7 +134,7 @@ pub(super) fn unknown_if_repeated(once: bool, error: anyhow::Error) -> anyhow::E
 
 /// Converts an error that occurred before the transaction was submitted. If the error's type would
 /// produce the exit status for an unknown outcome, only its message is kept.
-fn not_submitted(error: anyhow::Error) -> anyhow::Error {
+pub(super) fn not_submitted(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Refused(problem)) if problem.status != 504 => error,
         Some(ClientError::Refused(_)) => anyhow!("transaction not submitted: {error:#}"),

@@ -25,13 +25,22 @@ export const amount = (exact) => count(BigInt(exact));
 export const coins = (exact, token) =>
   `${amount(exact)} ${token ?? (BigInt(exact) === 1n ? "coin" : "coins")}`;
 
-// Shows an id with a colour derived from it, so that it is easy to recognize.
-export function named(text, to) {
+// Shows an id with a colour derived from it, so that it is easy to recognize. A label, if there is
+// one, takes the place of its digits.
+export function named(text, to, label) {
   const dot = make("i.dot");
   const [hue] = hash("aether 2026-12 explorer colour v1", new TextEncoder().encode(text));
   dot.style.background = `hsl(${(hue * 360) / 256} 65% 58%)`;
-  const name = make("span.mono", { title: text }, short(text));
+  const name = make(label ? "span" : "span.mono", { title: text }, label ?? short(text));
   return make("span", dot, to ? link(to, name) : name);
+}
+
+// Shows a time in the reader's zone and language.
+export function date(time) {
+  const at = new Date(Number(time));
+  if (Number.isNaN(at.getTime())) return "never";
+  const text = at.toLocaleString(undefined, { dateStyle: "medium", timeStyle: "medium" });
+  return make("time", { dateTime: at.toISOString(), title: at.toISOString() }, text);
 }
 
 const ages = new Set();
@@ -60,7 +69,14 @@ export function table(names, rows) {
   const head = names.map((name) =>
     make(name.startsWith(">") ? "th.number" : "th", name.replace(">", "")),
   );
-  const body = make("tbody", rows);
+  const body = make("tbody");
+  // On a phone there is no header, so each cell names its column.
+  const label = ({ addedNodes }) =>
+    addedNodes.forEach((line) =>
+      head.forEach((cell, at) => (line.children[at].dataset.column = cell.textContent)),
+    );
+  new MutationObserver((changes) => changes.forEach(label)).observe(body, { childList: true });
+  body.append(...rows);
   return [make(".scroll", make("table", make("thead", make("tr", head)), body)), body];
 }
 export const row = (...cells) =>

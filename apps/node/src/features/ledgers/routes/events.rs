@@ -1,15 +1,16 @@
 //! Event streams of finalized blocks and payments.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
-use aether_consensus::Blocks;
+use aether_consensus::{Blocks, Group};
 use aether_ledger::{Address, EventPosition, Ledger as Machine, Mempool, tokens::Tokens};
 use axum::{
     extract::{Path, State},
-    http::HeaderMap,
+    http::{HeaderMap, StatusCode},
     response::sse::{Event, Sse},
 };
 use futures::{Stream, stream};
+use tokio::time::timeout;
 
 use super::{blocks::Epochs, mempool_of, parse_address, payment};
 use crate::{
@@ -26,6 +27,9 @@ use crate::{
 /// Number of payments read at a time.
 const PAGE: usize = 256;
 
+/// How long this node may take to learn of a block that a client has seen elsewhere.
+const CATCH_UP: Duration = Duration::from_secs(2);
+
 /// Streams final blocks as server-sent events named `block`, starting now or after the block given
 /// by `Last-Event-ID`. Each event's id is the block's height.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/events",
@@ -36,7 +40,7 @@ const PAGE: usize = 256;
     responses(
         (status = 200, content_type = "text/event-stream", body = LedgerBlock),
         (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "Invalid event id.", body = Problem),
+        (status = 422, description = "Invalid event id, or no such block.", body = Problem),
         (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(super) async fn watch(
@@ -47,14 +51,36 @@ pub(super) async fn watch(
     let permit = api.stream_permit()?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
     let group = mempool_of(&joined)?.group();
-    let after = match last_event_id(&headers)? {
-        Some(height) => height,
-        None => group.status().await.map_err(submit_problem)?.height,
-    };
+    let after = resume_after(group, &headers).await?;
     let blocks = group.subscribe(after);
     let epochs = Epochs::load(&joined, 0).await?;
     let reader = BlockStream { joined, blocks, epochs };
     Ok(api.events_with_ids(permit, Some(after), stream::unfold(reader, BlockStream::next)))
+}
+
+/// Returns the height after which a stream starts. Refuses a block that the ledger hasn't reached:
+/// the client has followed an earlier ledger with the same id, and would wait in vain.
+async fn resume_after(group: &Group<Machine<Tokens>>, headers: &HeaderMap) -> Result<u64, Problem> {
+    let height = async || Ok::<_, Problem>(group.status().await.map_err(submit_problem)?.height);
+    let Some(after) = last_event_id(headers)? else { return height().await };
+    if after <= height().await? {
+        return Ok(after);
+    }
+    // Only a quorum can tell that this node isn't merely behind the one that the client used.
+    if !matches!(timeout(CATCH_UP, group.query(|_, _| ())).await, Ok(Ok(()))) {
+        return Ok(after);
+    }
+    // The read hasn't waited for trailing blocks without transactions.
+    let _ = timeout(CATCH_UP, group.subscribe(after - 1).next()).await;
+    let newest = height().await?;
+    if after <= newest {
+        return Ok(after);
+    }
+    let detail = format!(
+        "can't resume after block {after}, since the ledger is at block {newest}; if it was reset, \
+         start again without Last-Event-ID"
+    );
+    Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail))
 }
 
 /// A subscriber to final blocks.
@@ -100,10 +126,7 @@ pub(super) async fn watch_account(
     let address = parse_address(&address)?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
     let mempool = mempool_of(&joined)?.clone();
-    let after = match last_event_id(&headers)? {
-        Some(height) => height,
-        None => mempool.group().status().await.map_err(submit_problem)?.height,
-    };
+    let after = resume_after(mempool.group(), &headers).await?;
     let blocks = mempool.group().subscribe(after);
     let cursor = (after, u32::MAX);
     let ready = VecDeque::new();
