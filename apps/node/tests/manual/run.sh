@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Types the examples of the README and docs/ against a testnet: run.sh [PAGE...]
+#
+# Needs Python 3.11 with venv, curl, jq, etcdctl, iproute2 and user namespaces; exits with 77 if the
+# last are missing. The examples use the default ports, so each page has a network of its own.
+# AETHER_BUILT names a folder with an `aether` that is built already.
+set -euo pipefail
+if ! unshare -rnpf --mount-proc true 2>/dev/null; then
+    echo "manual not typed: unshare is needed, and to be allowed to use it" >&2
+    exit 77
+fi
+here=$(cd "$(dirname "$0")" && pwd)
+built=$("$here/../../../../testnet/built.sh" -p aether-node)
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+
+python3 -m venv "$scratch/venv"
+"$scratch/venv/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: \
+    -r "$here/requirements.txt"
+PATH=$built:$scratch/venv/bin:$PATH:/usr/sbin
+
+ruff check --quiet --no-cache "$here"
+ruff format --check --quiet --no-cache --line-length 100 "$here"
+shellcheck "$here"/*.sh "$here/../../../../testnet/tour.sh"
+python3 "$here/pages.py" "$@"
