@@ -10,7 +10,7 @@ use std::{
 
 use aether_core::SecretKey;
 use aether_ledger::Signers;
-use aether_node::ApiFile;
+use aether_node::{ApiFile, api::ReplicationState};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -117,14 +117,9 @@ async fn found_with_faults(seed: u64) {
         ids.extend(spaces.into_iter().map(|space| space.id));
         let is_whole = async || {
             let all = node.client.replication().await.expect("it runs");
-            let is_voting = |member: &&aether_node::api::Replica| member.is_voter;
-            let voters =
-                all.iter().map(|one| (one.kind, one.members.iter().filter(is_voting).count()));
-            let voters: Vec<_> = voters.collect();
-            eprintln!("DEBUG {voters:?}");
-            all.len() == 5 && voters.iter().all(|(_, count)| *count == 5)
+            all.len() == 5 && all.iter().all(|one| one.state == ReplicationState::Healthy)
         };
-        until(&format!("five voters in each with seed {seed}"), is_whole).await;
+        until(&format!("all five to be healthy with seed {seed}"), is_whole).await;
     }
     assert_eq!(ids.len(), 3, "seed {seed}: one ledger, one space and one site: {ids:?}");
 }
