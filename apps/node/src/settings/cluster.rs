@@ -89,7 +89,7 @@ impl Section for ClusterSettings {
             "cluster.secret",
             "A random text that all nodes of the cluster share. Whoever knows it can read and \
              change all that the cluster has. Default: none, and the node founds nothing.",
-            "\"...\"",
+            "\"replace with: openssl rand -hex 16\"",
         ),
         key(
             "cluster.members",
@@ -105,7 +105,7 @@ impl Section for ClusterSettings {
         key("cluster.sharded_maps", "Sharded maps to found or join.", "[\"carts\"]"),
         key("cluster.broker", "Found or join the broker of queues and streams.", "false"),
         key("cluster.groups", "Groups to found or join.", "[\"sales\"]"),
-        key("cluster.ledgers", "Ledgers to found or join.", "[\"coins\"]"),
+        key("cluster.ledgers", "Ledgers to found or join. They need `accounts`.", "[]"),
         key(
             "cluster.accounts",
             "The initial balances of those ledgers, each as ADDRESS=COINS.",

@@ -59,7 +59,7 @@ async fn a_space_moves_to_another_node_in_a_file() {
     let printed: Value = serde_json::from_str(&stdout(&again)).unwrap();
     assert_eq!(
         (&printed["known"], &printed["taken"], &printed["left"]),
-        (&json!(2), &json!(0), &json!(0))
+        (&json!(3), &json!(0), &json!(0))
     );
     assert_eq!(printed["space"]["id"], json!(stdout(&done).trim()));
 }

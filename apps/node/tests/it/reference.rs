@@ -69,8 +69,8 @@ fn describe(home: &Path, command: &[&str], summary: &str, lines: &mut Vec<String
 #[test]
 fn the_reference_of_commands_is_current() {
     let home = tempfile::tempdir().unwrap();
-    let intro = "`aether COMMAND --help` says the same, and sometimes more. All commands that ask a \
-                 node take these flags:";
+    let intro = "`aether COMMAND --help` says the same, and sometimes more. All commands that ask \
+                 a node take these flags:";
     let mut lines = ["# Commands", "", MADE, "", intro, ""].map(str::to_owned).to_vec();
     lines
         .extend(entries(&help(home.path(), &["status"]), "Options:").iter().map(|flag| item(flag)));

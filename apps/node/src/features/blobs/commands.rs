@@ -68,7 +68,7 @@ async fn add(
     if let Some(example) = find_unkept(&path) {
         let example = output::sanitize(&example.to_string_lossy());
         output::note(&format!(
-            "a folder's blob keeps neither empty folders nor the right to execute, as of {example}; \
+            "a folder's blob keeps neither empty folders nor executable bits, as of {example}; \
              to keep them, add a tar archive"
         ));
     }

@@ -119,6 +119,7 @@ pub(super) async fn names(
     responses(
         (status = 200, body = Vec<LedgerToken>),
         (status = 404, description = "No such ledger.", body = Problem),
+        (status = 422, description = "Invalid `after`.", body = Problem),
     ))]
 pub(super) async fn tokens(
     State(api): State<Api>,
@@ -139,6 +140,7 @@ pub(super) async fn tokens(
     responses(
         (status = 200, body = Vec<LedgerEscrow>),
         (status = 404, description = "No such ledger.", body = Problem),
+        (status = 422, description = "Invalid `after`.", body = Problem),
     ))]
 pub(super) async fn escrows(
     State(api): State<Api>,
