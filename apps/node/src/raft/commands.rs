@@ -61,6 +61,7 @@ pub(crate) async fn wait(
     let poll = async {
         let mut next_note = std::pin::pin!(tokio::time::sleep(NOTE_INTERVAL));
         let mut said = String::new();
+        let mut was_stopped = false;
         loop {
             let health = node.explain(node.client.replication_of(cluster).await)?;
             if holds(health.as_ref()).await? {
@@ -69,9 +70,13 @@ pub(crate) async fn wait(
             let health =
                 health.with_context(|| format!("this node was removed from the {kind}"))?;
             last = condition(&health);
-            if health.state == ReplicationState::Stopped {
+            // A node that is removed while it reports says once that it has stopped, and then that
+            // it has left.
+            let is_stopped = health.state == ReplicationState::Stopped;
+            if is_stopped && was_stopped {
                 bail!("{kind} {last}");
             }
+            was_stopped = is_stopped;
             if futures::poll!(&mut next_note).is_ready() && said != last {
                 output::note(&last);
                 said.clone_from(&last);

@@ -216,8 +216,8 @@ async fn a_watch_goes_on_where_it_ended() {
     let ids: Vec<u64> =
         text.lines().filter_map(|line| line.strip_prefix("id: ")?.parse().ok()).collect();
     // Keys a and b were written in one batch, so the event for a carries the previous id. Resuming
-    // from that id replays both.
-    assert_eq!(ids, [begin, begin, begin + 1, begin + 2], "{text}");
+    // from that id replays both. The entry after that batch lists the map's name.
+    assert_eq!(ids, [begin, begin, begin + 1, begin + 3], "{text}");
     let mut rest = node.client.watch_map(&space, "m", Some(begin + 1)).await.unwrap();
     within("the begin", rest.next()).await.unwrap().unwrap();
     let next = within("a change", rest.next()).await.unwrap().unwrap();
