@@ -116,7 +116,8 @@ pub(crate) struct Shared {
 
 #[derive(Debug)]
 pub(crate) struct Publish {
-    pub(crate) topic: TopicId,
+    /// Keeps the topic open until this request is handled, even if its last handle is dropped.
+    pub(crate) topic: Arc<Shared>,
     pub(crate) message: Bytes,
     pub(crate) express: bool,
     pub(crate) permit: OwnedSemaphorePermit,
@@ -312,6 +313,7 @@ impl TopicsDriver {
 
     fn publish(&mut self, publish: Publish) {
         let Publish { topic, message, express, permit, handed, large, client } = publish;
+        let topic = topic.id;
         let Some(open) = self.open.get_mut(&topic) else { return };
         let is_echoed = has_echo(&open.subscribers, client.as_ref());
         open.waiting.push_back((permit, PendingMessage { handed, large, is_echoed }));

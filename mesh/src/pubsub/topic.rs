@@ -163,7 +163,7 @@ impl<T: Serialize> Topic<T> {
         permit: OwnedSemaphorePermit,
     ) -> (Request, Receipt) {
         let (handed, receipt) = oneshot::channel();
-        let (topic, express, client) = (self.shared.id, self.express, self.client.clone());
+        let (topic, express, client) = (self.shared.clone(), self.express, self.client.clone());
         let publish = Publish { topic, message, express, permit, handed, large, client };
         (Request::Publish(publish), Receipt(receipt))
     }
