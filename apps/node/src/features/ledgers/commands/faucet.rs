@@ -123,7 +123,7 @@ async fn pay(
     let recipients = [Recipient::Account(to), Recipient::Host(network(from.ip()))];
     if let Err(wait) = faucet.admit(recipients).await {
         let wait = humantime::format_duration(Duration::from_secs(wait.as_secs() + 1));
-        let text = format!("rate limited: try again in {wait}\n");
+        let text = format!("rate limited for this account or IP address: try again in {wait}\n");
         return (StatusCode::TOO_MANY_REQUESTS, text);
     }
     let cli::Faucet { asked: args, give, signed, .. } = &faucet.settings;
