@@ -94,6 +94,7 @@ pub fn check<S: StateMachine>(
 /// A way in which a state machine fails the conformance check.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[doc(alias = "Broken")]
 pub enum Violation {
     /// A command does not survive an encoding round trip.
     #[error("command {index} of block {height} changes when it is encoded and decoded")]

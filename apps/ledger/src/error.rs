@@ -32,6 +32,7 @@ pub enum CallError<E> {
 /// The reason the mempool rejected or evicted a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[doc(alias = "Turned")]
 pub enum MempoolError {
     /// Another transaction with the same nonce is in flight.
     #[error("another transaction with nonce {nonce} is already in flight")]

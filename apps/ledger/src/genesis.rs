@@ -99,6 +99,7 @@ impl GenesisConfig {
 
 /// An error reading a ledger's configuration from a genesis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[doc(alias = "BeginningError")]
 pub enum GenesisConfigError {
     /// The genesis exceeds its limits.
     #[error(transparent)]

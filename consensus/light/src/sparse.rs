@@ -68,6 +68,7 @@ fn hash_pair(domain: Domain, left: &Hash, right: &Hash) -> Hash {
 
 /// A subtree: all paths that share a bit prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[doc(alias = "Part")]
 pub enum Subtree {
     /// No entries.
     #[default]

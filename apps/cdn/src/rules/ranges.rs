@@ -8,6 +8,7 @@ use super::conditions::is_same;
 
 /// The part of a response that a request selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "Wanted")]
 pub enum RequestedRange {
     /// The whole body.
     All,

@@ -23,6 +23,7 @@ pub enum Forwarded {
 
 /// The cache's handling of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "Told")]
 pub enum CacheStatus {
     /// The request was served from a stored response.
     Hit {

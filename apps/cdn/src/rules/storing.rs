@@ -74,6 +74,7 @@ fn has_lifetime(fields: &HeaderMap, control: &Control) -> bool {
 
 /// The reason why a response can't be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "Unfit")]
 pub enum Uncacheable {
     /// The response doesn't represent the result of a `GET`.
     Method,

@@ -61,6 +61,7 @@ pub struct Pending {
 
 /// The result of checking a header's snapshot hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "Judged")]
 pub enum SnapshotVerdict {
     /// The hash is correct.
     Valid,

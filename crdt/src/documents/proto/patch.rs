@@ -82,6 +82,7 @@ pub enum PatchAction {
 /// A patch doesn't match the content it is applied to: it was computed for other content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the patch does not match the content it is applied to")]
+#[doc(alias = "Misfit")]
 pub struct PatchMismatch;
 
 impl Content {

@@ -29,6 +29,7 @@ pub const MAX_PAGE_KEYS: usize = 1024;
 /// A request to another node. Encoded as a CBOR array that starts with the variant number.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
+#[doc(alias = "Ask")]
 pub enum MapRequest {
     /// Writes to the receiver's copy. The response is sent once enough owners hold the write.
     #[n(0)]
@@ -98,6 +99,7 @@ pub enum MapRequest {
 /// A node's response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
+#[doc(alias = "Said")]
 pub enum MapResponse {
     /// The responder can't serve the request; another node may.
     #[n(0)]

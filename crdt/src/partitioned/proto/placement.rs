@@ -109,6 +109,7 @@ pub enum PartitioningError {
 
 /// The status of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(alias = "Standing")]
 pub enum MemberStatus {
     /// The member owns partitions.
     Joined,

@@ -84,6 +84,7 @@ impl Grant {
 /// A violation of the chain rules in the [module docs](super).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[doc(alias = "Broken")]
 pub enum ChainError {
     /// The chain is empty or too long.
     #[error("invalid grant chain length: expected 1 to 4 links")]

@@ -164,6 +164,7 @@ pub enum RevocationError {
 
 /// The outcome of inserting a revocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "Noted")]
 pub enum InsertOutcome {
     /// The revocation is new and was stored.
     New,

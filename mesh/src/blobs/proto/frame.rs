@@ -135,6 +135,7 @@ pub enum Frame {
 
 /// The reason a request ended before all of it was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(alias = "Why")]
 pub enum EndReason {
     /// Some of the groups aren't held. 0 on the wire.
     NotHeld,

@@ -29,6 +29,7 @@ use super::{
 
 /// The set of blobs that a pin protects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(alias = "Reach")]
 pub enum PinScope {
     /// The blob alone.
     Blob,

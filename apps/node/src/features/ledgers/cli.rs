@@ -1,6 +1,6 @@
 //! Arguments of `aether ledger`.
 
-use std::{net::SocketAddr, ops::Range, path::PathBuf, time::Duration};
+use std::{net::{IpAddr, SocketAddr}, ops::Range, path::PathBuf, time::Duration};
 
 use aether_ledger::{RequestId, TransactionId, tokens::Symbol};
 use aether_mesh::PeerId;
@@ -275,6 +275,9 @@ pub(crate) struct Faucet {
     /// Address to listen on
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7071")]
     pub(super) listen: SocketAddr,
+    /// Address of a reverse proxy whose X-Forwarded-For names the client; may be repeated
+    #[arg(long, value_name = "IP")]
+    pub(super) proxy: Vec<IpAddr>,
     #[command(flatten)]
     pub(super) signed: SignArgs,
 }

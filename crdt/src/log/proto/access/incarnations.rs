@@ -21,6 +21,7 @@ pub struct Incarnations(BTreeMap<(PublicKey, Authority), BTreeSet<u64>>);
 
 /// The outcome of checking a new feed against the limit on feeds per author.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "Began")]
 pub enum FeedAdmission {
     /// The feed is retained.
     Kept,

@@ -22,6 +22,7 @@ pub const KEPT: [u8; 4] = [CREDENTIALS, HEADERS, WITNESSES, STAGED];
 
 /// A salvaged row.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "Left")]
 pub enum Salvaged {
     /// The header of an entry.
     Entry {

@@ -261,6 +261,7 @@ pub enum Blame {
 /// The reason a provider couldn't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[non_exhaustive]
+#[doc(alias = "Trouble")]
 pub enum ProviderError {
     /// The provider misbehaved.
     #[error(transparent)]

@@ -20,6 +20,7 @@ pub const MAX_SHOUT: usize = 1024;
 /// Encoded in CBOR as a flat array of a kind (0 `Look`, 1 `Enough`) and the fields. Later releases
 /// may add fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "Shout")]
 pub enum QueryMessage {
     /// A query for the holders of any of these blobs.
     Look {

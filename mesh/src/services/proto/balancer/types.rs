@@ -237,6 +237,7 @@ pub enum Output {
 
 /// The reason an instance was picked for an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "Why")]
 pub enum PickReason {
     /// The instance is the cheaper of two random choices, or the only one.
     Cheaper,

@@ -14,7 +14,7 @@ use anyhow::{Context as _, ensure};
 use axum::{
     Router,
     extract::{ConnectInfo, State},
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
     response::Html,
     routing::get,
 };
@@ -113,6 +113,7 @@ async fn page() -> Html<&'static str> {
 async fn pay(
     State(faucet): State<Arc<Faucet>>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
+    headers: HeaderMap,
     body: String,
 ) -> (StatusCode, String) {
     let text = body.trim();
@@ -120,7 +121,8 @@ async fn pay(
         Ok(to) => to,
         Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")),
     };
-    let recipients = [Recipient::Account(to), Recipient::Host(network(from.ip()))];
+    let client = client_address(from.ip(), &headers, &faucet.settings.proxy);
+    let recipients = [Recipient::Account(to), Recipient::Host(network(client))];
     if let Err(wait) = faucet.admit(recipients).await {
         let wait = humantime::format_duration(Duration::from_secs(wait.as_secs() + 1));
         let text = format!("rate limited for this account or IP address: try again in {wait}\n");
@@ -144,6 +146,17 @@ async fn pay(
             (StatusCode::SERVICE_UNAVAILABLE, "faucet unavailable: try again later\n".to_owned())
         }
     }
+}
+
+/// Returns the peer's address or, if the peer is a trusted proxy, the address that it forwards for.
+/// Only the last entry counts: the client can write the others.
+fn client_address(peer: IpAddr, headers: &HeaderMap, proxies: &[IpAddr]) -> IpAddr {
+    if !proxies.contains(&peer.to_canonical()) {
+        return peer;
+    }
+    let last = headers.get_all("x-forwarded-for").iter().next_back();
+    let entry = last.and_then(|value| value.to_str().ok()?.rsplit(',').next());
+    entry.and_then(|entry| entry.trim().parse().ok()).unwrap_or(peer)
 }
 
 /// Returns the network that counts as one client: the /64 for IPv6, otherwise the address.
@@ -171,5 +184,20 @@ impl Faucet {
         }
         paid_at.extend(recipients.map(|recipient| (recipient, now)));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_trusted_proxy_names_the_client() {
+        let proxy = IpAddr::from([127, 0, 0, 1]);
+        let mut headers = HeaderMap::new();
+        assert_eq!(client_address(proxy, &headers, &[proxy]), proxy);
+        headers.insert("x-forwarded-for", "192.0.2.9, 192.0.2.1".parse().unwrap());
+        assert_eq!(client_address(proxy, &headers, &[proxy]), IpAddr::from([192, 0, 2, 1]));
+        assert_eq!(client_address(proxy, &headers, &[]), proxy);
     }
 }
