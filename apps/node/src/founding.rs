@@ -29,7 +29,8 @@ use crate::{
 };
 
 const SERVICE: &str = "aether-cluster";
-const ENDPOINT: &str = "copies";
+const COPIES: &str = "copies";
+const MEMBERS: &str = "members";
 
 /// How long a member may take to answer.
 const DEADLINE: Duration = Duration::from_secs(1);
@@ -131,7 +132,10 @@ impl Founding {
                 Ok(founding.ok_or(Closed)?.answers().await)
             }
         };
-        self.node.serve(SERVICE, Service::new().endpoint(ENDPOINT, handler)).await?.detach();
+        let list = members::list_hash(&secret, &self.members).to_string();
+        let list = move |_: Call<()>| std::future::ready(Ok::<_, Failure>(list.clone()));
+        let service = Service::new().endpoint(COPIES, handler).endpoint(MEMBERS, list);
+        self.node.serve(SERVICE, service).await?.detach();
         self.note_pending("asking the other members".to_owned()).await;
         let founding = Arc::clone(self);
         let mut stop = Box::pin(listeners.stop());
@@ -157,8 +161,22 @@ impl Founding {
     }
 
     async fn ask(&self, member: &PublicKey, proof: &str) -> Option<Answers> {
-        let call = self.node.client(SERVICE).call::<Answers>(ENDPOINT, &proof);
+        let call = self.node.client(SERVICE).call::<Answers>(COPIES, &proof);
         call.peer(&identity::peer_id(member)).deadline(DEADLINE).idempotent().await.ok()
+    }
+
+    /// Names a member whose list of members differs from this node's.
+    async fn find_mismatch(&self) -> Option<String> {
+        let own = &members::list_hash(&self.settings.secret()?, &self.members).to_string();
+        let check = async |(name, key): (&String, &PublicKey)| {
+            let call = self.node.client(SERVICE).call::<String>(MEMBERS, &());
+            let theirs = call.peer(&identity::peer_id(key)).deadline(DEADLINE).await.ok()?;
+            (theirs != *own).then(|| {
+                format!("member {name} has other cluster.members, or lists them in another order")
+            })
+        };
+        let checks = self.settings.members.iter().zip(&self.members).map(check);
+        join_all(checks).await.into_iter().flatten().next()
     }
 
     async fn round(&self, proof: &str) {
@@ -187,6 +205,10 @@ impl Founding {
             (!silent.is_empty()).then(|| format!("no answer from {}", silent.join(", ")))
         };
         let why = join_all(self.entries().into_iter().map(step)).await.into_iter().flatten().next();
+        let why = match why {
+            None => self.find_mismatch().await,
+            why => why,
+        };
         self.note_pending(why.unwrap_or_else(|| "the members are joining".to_owned())).await;
         tokio::time::sleep(PAUSE).await;
     }

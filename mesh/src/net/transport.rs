@@ -12,6 +12,7 @@
 
 mod close_timeout;
 mod delay;
+mod end_streams;
 mod interfaces;
 mod peer_check;
 mod reloading_dns;
@@ -29,7 +30,10 @@ use libp2p::{
 };
 use prometheus_client::registry::Registry;
 
-use self::{close_timeout::CloseTimeout, peer_check::PeerCheck, reloading_dns::ReloadingDns};
+use self::{
+    close_timeout::CloseTimeout, end_streams::EndStreams, peer_check::PeerCheck,
+    reloading_dns::ReloadingDns,
+};
 pub(crate) use self::{delay::Delay, peer_check::WrongPeer};
 use crate::{
     access::{Admission, exchange},
@@ -105,7 +109,9 @@ pub(crate) fn build(
     };
     let counted = libp2p::metrics::BandwidthTransport::new(all, registry);
     let counted = counted
-        .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(CloseTimeout::new(muxer))))
+        .map(|(peer, muxer), _| {
+            (peer, StreamMuxerBox::new(EndStreams::new(CloseTimeout::new(muxer))))
+        })
         .boxed();
     Ok(PeerCheck::new(counted).boxed())
 }

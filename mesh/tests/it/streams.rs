@@ -286,3 +286,18 @@ async fn frames_are_length_prefixed_and_bounded() {
     assert_eq!(received, b"\0\0\0\x02ab\0\0\0\0");
     shutdown(vec![first, second]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_reader_learns_that_its_own_node_closed_the_connection() {
+    let tcp = || builder("closing").listen(["/ip4/127.0.0.1/tcp/0"]).spawn();
+    let (first, second) = (tcp().await.unwrap(), tcp().await.unwrap());
+    let mut incoming = first.accept_streams("talk").await.unwrap();
+    second.dial(first.addresses().await.unwrap().remove(0)).await.unwrap();
+    all_know_all(&[first.clone(), second.clone()]).await;
+    let mut opened = within("a stream", second.open_stream(first.id(), "talk")).await.unwrap();
+    let _taken = within("the other end", incoming.next()).await.unwrap();
+    let (read, blocked) =
+        tokio::join!(within("the end", opened.read_u8()), second.block(first.id()));
+    assert!(read.is_err() && blocked.is_ok());
+    shutdown(vec![first, second]).await;
+}

@@ -9,6 +9,7 @@ use anyhow::ensure;
 use crate::settings::{Sources, cluster::ClusterSettings};
 
 const NODE_KEY: Domain = Domain::new("aether 2026-12 cluster node key v1");
+const LIST: Domain = Domain::new("aether 2026-12 cluster members v1");
 const PROOF: Domain = Domain::new("aether 2026-12 cluster caller v1");
 
 /// Derives the key of a named node, so that the node keeps its place when it loses its disk.
@@ -29,6 +30,12 @@ pub(super) fn public_key(secret: &[u8; 32], member: &str) -> PublicKey {
 /// Proves that a caller knows the secret. Callers are authenticated, so no other node can use it.
 pub(super) fn proof(secret: &[u8; 32], caller: &PublicKey) -> Hash {
     PROOF.hasher().update(secret).update(caller.as_bytes()).finish()
+}
+
+/// Returns a hash of the members in order, which tells nothing to whoever lacks the secret.
+pub(super) fn list_hash(secret: &[u8; 32], members: &[PublicKey]) -> Hash {
+    let keys: Vec<u8> = members.iter().flat_map(|key| *key.as_bytes()).collect();
+    LIST.hasher().update(secret).update(&keys).finish()
 }
 
 /// Writes the key file of a named node, or checks the one that exists.

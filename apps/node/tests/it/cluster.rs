@@ -171,3 +171,17 @@ fn mistakes_in_the_settings_are_named() {
         assert!(message.contains(expected), "{message}");
     }
 }
+
+#[tokio::test]
+async fn members_in_another_order_are_named() {
+    let start = async |name: &str, members: [&str; 2], seeds: &[&str]| {
+        let home = TempDir::new().unwrap();
+        fs::write(home.path().join("all.toml"), settings(&members)).unwrap();
+        let flags = [&["--config", "all.toml", "--name", name], seeds].concat();
+        Node::start_in(home, "cluster", &flags).await
+    };
+    let first = start("a", ["b", "a"], &[]).await;
+    let seed = first.client.status().await.unwrap().addresses[0].to_string();
+    let second = start("b", ["a", "b"], &["--seed", &seed]).await;
+    second.until_logged("member a has other cluster.members").await;
+}

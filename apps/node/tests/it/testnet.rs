@@ -42,6 +42,9 @@ async fn nothing_is_left_running_and_state_stays_until_reset() {
     };
     assert!(on(&first, "kv put greeting hello").status.success());
     assert_eq!(stdout(&on(&testnet.nodes("add")[1], "kv get greeting")), "hello");
+    assert!(failure(&testnet.run("restart 1 --wipe"), 1).contains("four founders"));
+    assert!(failure(&testnet.run("delay 1 1h"), 2).contains("the limit is 10s"));
+    assert!(failure(&testnet.run("up --port 9"), 1).contains("to move it"));
 
     // Kill the supervisor while a node is paused.
     testnet.nodes("pause 1");

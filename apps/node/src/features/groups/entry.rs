@@ -8,7 +8,7 @@ use aether_consensus::{
 };
 use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
-use aether_mesh::identity;
+use aether_mesh::{Node, identity};
 
 use super::{Application, GROUP, Member, error::GroupsError, registry::Registry};
 use crate::replication::Kind;
@@ -27,6 +27,7 @@ pub(super) enum State {
     Open {
         application: &'static dyn Application,
         member: Arc<dyn Member>,
+        node: Node,
     },
     /// The group failed to open.
     Failed {
@@ -61,6 +62,14 @@ impl GroupEntry {
     /// Returns the group id or, before the group has started, the id of its draft genesis.
     pub(super) fn id(&self) -> Hash {
         self.record.id()
+    }
+
+    /// Returns the node that the group is open on.
+    pub(super) const fn node(&self) -> Option<&Node> {
+        match &self.state {
+            State::Open { node, .. } => Some(node),
+            State::Waiting | State::Failed { .. } => None,
+        }
     }
 
     /// Returns the error if the group failed to open.
@@ -186,7 +195,7 @@ impl GroupEntry {
 
     /// Checks that no other validator relies on this node's vote.
     pub(super) async fn check_not_needed(&self) -> Result<(), GroupsError> {
-        let State::Open { application, member } = &self.state else { return Ok(()) };
+        let State::Open { application, member, .. } = &self.state else { return Ok(()) };
         match member.status().await {
             Ok(status) if status.place.is_some() && status.validators.len() > 1 => {
                 Err(GroupsError::Needed {

@@ -46,7 +46,10 @@ impl Replicated for GroupEntry {
     fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, Replication> {
         async move {
             match (self.status().await, self.next_step()) {
-                (Some(status), _) => describe(subject, &status, self.progress().await),
+                (Some(status), _) => match follows_too_few(self, &status).await {
+                    Some(verdict) => subject.report(verdict),
+                    None => describe(subject, &status, self.progress().await),
+                },
                 (None, Some(next_step)) => founding(subject, next_step),
                 (None, None) => subject.stopped(self.failure().unwrap_or("see the node's log")),
             }
@@ -58,6 +61,25 @@ impl Replicated for GroupEntry {
 /// Describes a group that has not started, given the step that it is waiting for.
 fn founding(subject: Subject<'_>, next_step: String) -> Replication {
     subject.report(Verdict::new(ReplicationState::Joining, "not started yet").advise(next_step))
+}
+
+/// A follower may be unable to reach validators that work, so it asks the mesh's roster whether too
+/// many of them are down.
+async fn follows_too_few(entry: &GroupEntry, status: &Status) -> Option<Verdict> {
+    if status.place.is_some() {
+        return None;
+    }
+    let alive = entry.node()?.members().await.ok()?;
+    let validators = &status.validators;
+    let up = (0..).zip(validators.iter()).filter(|(index, validator)| {
+        let peer = peer_id(&validator.key);
+        status.linked.contains(index) || alive.iter().any(|member| member.peer == peer)
+    });
+    let stakes: Vec<u64> = up.map(|(_, validator)| validator.stake).collect();
+    let summary = format!("no quorum: {} of {} validators are up", stakes.len(), validators.len());
+    let verdict = Verdict::new(ReplicationState::Unavailable, summary);
+    let advice = "start the other validators, or check the connection to them";
+    spare(stakes, validators.quorum()).is_none().then(|| verdict.advise(advice))
 }
 
 /// Describes a running group.

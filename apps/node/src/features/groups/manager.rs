@@ -300,7 +300,7 @@ impl Groups {
             return State::Failed { kind: &GROUP, why };
         };
         match application.open(&self.0.node, genesis, self.0.options).await {
-            Ok(member) => State::Open { application, member },
+            Ok(member) => State::Open { application, member, node: self.0.node.clone() },
             Err(why) => State::Failed { kind: application.kind(), why },
         }
     }

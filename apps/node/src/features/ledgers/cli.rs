@@ -1,6 +1,11 @@
 //! Arguments of `aether ledger`.
 
-use std::{net::{IpAddr, SocketAddr}, ops::Range, path::PathBuf, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    ops::Range,
+    path::PathBuf,
+    time::Duration,
+};
 
 use aether_ledger::{RequestId, TransactionId, tokens::Symbol};
 use aether_mesh::PeerId;

@@ -7,6 +7,9 @@ use clap::{Args, Subcommand, value_parser};
 use super::layout::MAX_NODES;
 use crate::terminal::time;
 
+/// The longest delay. What a node holds back stays delayed after `heal`.
+const MAX_DELAY: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Args)]
 pub(crate) struct Testnet {
     /// The testnet's folder [default: $XDG_DATA_HOME/aether-testnet]
@@ -66,8 +69,8 @@ pub(crate) enum TestnetCommand {
     Delay {
         /// The node's number
         node: u8,
-        /// The delay, such as 200ms
-        #[arg(value_parser = time)]
+        /// The delay, such as 200ms; at most 10s
+        #[arg(value_parser = delay)]
         time: Duration,
     },
     /// Undo all faults, and wait until all nodes are ready
@@ -101,4 +104,11 @@ pub(crate) struct Shape {
     /// Use ports from here up to 700 higher; 0 finds free ones [default: 7100, or as before]
     #[arg(long, value_parser = value_parser!(u16).range(..=64_000))]
     pub(super) port: Option<u16>,
+}
+
+fn delay(text: &str) -> Result<Duration, String> {
+    match time(text).map_err(|error| error.to_string())? {
+        delay if delay <= MAX_DELAY => Ok(delay),
+        _ => Err(format!("the limit is {MAX_DELAY:?}: for more, use `pause` or `cut`")),
+    }
 }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use futures::future::join_all;
 use serde_json::json;
 use tokio::{
@@ -20,14 +20,14 @@ use tokio::{
 use super::{
     cli::{Shape, Testnet, TestnetCommand, Up},
     control::{NodeState, Process, Request, ask},
-    layout::{self, Folder},
+    layout::{self, Folder, Manifest},
     summary::{self, obstacles, print_nodes},
     supervisor::Supervisor,
 };
 use crate::{
     child,
     features::{blobs::commands::follow, sites::types::SiteSource},
-    terminal::{Common, Output, TimedOut, output, until_stopped},
+    terminal::{Common, Interrupted, Output, TimedOut, output, until_stopped},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -62,21 +62,40 @@ pub(crate) async fn testnet(common: &Common, args: Testnet) -> anyhow::Result<()
         TestnetCommand::Status => Request::Status,
         TestnetCommand::Add => Request::Add,
         TestnetCommand::Kill { node } => Request::Kill(node),
-        TestnetCommand::Restart { node, wipe } => Request::Restart { node, wipe },
+        TestnetCommand::Restart { node, wipe } => {
+            if wipe {
+                check_wipe(&folder.manifest()?, node)?;
+            }
+            Request::Restart { node, wipe }
+        }
         TestnetCommand::Pause { node } => Request::Pause(node),
         TestnetCommand::Cut { nodes } => Request::Cut(nodes),
         TestnetCommand::Delay { node, time } => Request::Delay(node, time),
         TestnetCommand::Heal => Request::Heal,
     };
     let mut states = ask(folder, &request).await?;
-    // With faults in place, a node may never get ready.
-    let is_sound = |state: &NodeState| state.process == Process::Running && state.side == 0;
     if matches!(request, Request::Add | Request::Restart { .. } | Request::Heal)
         && states.iter().all(is_sound)
     {
         states = until_ready(folder).await?;
     }
     print_nodes(format, folder, &states).await
+}
+
+/// Whether a node is free of faults, with which it may never get ready.
+fn is_sound(state: &NodeState) -> bool {
+    state.process == Process::Running && state.side == 0 && state.delay.is_zero()
+}
+
+/// Refuses to wipe a founder whose loss the others can't make up for.
+fn check_wipe(manifest: &Manifest, node: u8) -> anyhow::Result<()> {
+    let founders = manifest.founders;
+    ensure!(
+        founders >= 4 || node > founders || manifest.nodes == 1,
+        "wiping node {node} would stop the ledger for good: surviving that takes four founders, \
+         and this testnet has {founders}; see `aether testnet reset` and `up -n 4`"
+    );
+    Ok(())
 }
 
 fn conclude(format: Output, has_changed: bool, done: &str, not_done: &str) -> anyhow::Result<()> {
@@ -90,10 +109,18 @@ fn conclude(format: Output, has_changed: bool, done: &str, not_done: &str) -> an
 async fn up(format: Output, folder: &Folder, args: &Up) -> anyhow::Result<()> {
     folder.create()?;
     if folder.is_running() {
-        let nodes = Shape { port: None, ..args.shape };
-        let states = ask(folder, &Request::Status).await?;
-        folder.plan(nodes)?;
+        let mut states = ask(folder, &Request::Status).await?;
+        let port = folder.plan(Shape { port: None, ..args.shape })?.port;
+        ensure!(
+            args.shape.port.is_none_or(|wanted| wanted == 0 || wanted == port),
+            "the testnet is running with --port {port}: to move it, run `aether testnet down` first"
+        );
         output::note("the testnet is already running, and was left as it is");
+        if states.iter().all(is_sound) {
+            // The command that started it may have been killed.
+            states = until_ready(folder).await?;
+            publish_home_page(folder).await.context("failed to publish the site")?;
+        }
         return print_nodes(format, folder, &states).await;
     }
     let announce = async {
@@ -104,11 +131,26 @@ async fn up(format: Output, folder: &Folder, args: &Up) -> anyhow::Result<()> {
         announced
     };
     if args.detach {
-        detach(folder, args.shape).await?;
-        return announce.await;
+        let starting = async {
+            detach(folder, args.shape).await?;
+            announce.await
+        };
+        let started = until_stopped(false, starting).await;
+        if started.as_ref().is_err_and(|error| error.is::<Interrupted>()) {
+            // The supervisor may not have taken its lock yet.
+            let _ = timeout(Duration::from_secs(2), until_running(folder)).await;
+            down(folder).await?;
+        }
+        return started;
     }
     let supervisor = Supervisor::start(folder, args.shape).await?;
     tokio::join!(supervisor.run(), announce).1
+}
+
+async fn until_running(folder: &Folder) {
+    while !folder.is_running() {
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Starts the supervisor in the background, and waits until it answers.

@@ -62,9 +62,9 @@ impl Listener {
 pub(super) struct Manifest {
     version: u32,
     /// The number of nodes at the first start. They are the cluster's members.
-    founders: u8,
+    pub(super) founders: u8,
     pub(super) nodes: u8,
-    port: u16,
+    pub(super) port: u16,
 }
 
 impl Manifest {
