@@ -22,6 +22,10 @@ use super::{
 };
 use crate::{error::Error, store::Options};
 
+/// How long a new map may take to start, and how much longer for each shard.
+const FOUND_TIMEOUT: Duration = Duration::from_secs(15);
+const SHARD_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// A handle to a map whose keys are spread over shards. Every node accepts every call. Cloning is
 /// cheap. When the last handle is dropped, the node's shards stop until the map is reopened.
 ///
@@ -88,7 +92,17 @@ impl ShardedMap {
                 |shard: &super::Shard| shard.ticket.is_some() || shard.parent.is_some();
             map.wait_for(|table| table.shards.iter().all(is_founded)).await
         };
-        found.await.map_err(|_| OpenError::Closed)?;
+        // The groups never start if the node finds out meanwhile that its disk has lost writes.
+        let shards = u32::try_from(first.shards.len()).unwrap_or(u32::MAX);
+        let Ok(found) = tokio::time::timeout(FOUND_TIMEOUT + SHARD_TIMEOUT * shards, found).await
+        else {
+            let name = map.name().to_owned();
+            map.shutdown().await;
+            Self::forget(node, &name).await?;
+            let reason = "the new map's shards did not start in time: try again";
+            return Err(OpenError::Invalid { reason });
+        };
+        found.map_err(|_| OpenError::Closed)?;
         Ok(map)
     }
 

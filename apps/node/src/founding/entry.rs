@@ -5,7 +5,10 @@ use std::time::Duration;
 use aether_mesh::Node;
 use aether_store::{Batch, Durability, Keyspace};
 use anyhow::anyhow;
-use tokio::{sync::Mutex, time::Instant};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout},
+};
 
 use super::{
     Resource,
@@ -15,6 +18,8 @@ use crate::{replication::ReplicationState, server::Problem};
 
 /// How long a new resource may have no majority, with all members up, before it is founded anew.
 const STUCK_AFTER: Duration = Duration::from_secs(15);
+/// How long an answer waits for a step to end.
+const STEP_WAIT: Duration = Duration::from_millis(300);
 
 pub(super) struct Entry {
     /// The kind and the name, such as `store default`. It is the key on disk and between nodes.
@@ -57,7 +62,8 @@ impl Entry {
     }
 
     pub(super) async fn answer(&self) -> Answer {
-        let stage = self.stage.lock().await;
+        // A slow step must not hold up the answers about the other resources.
+        let Ok(stage) = timeout(STEP_WAIT, self.stage.lock()).await else { return Answer::Unknown };
         match self.resource.ticket().await {
             Ok(Some((id, ticket))) => Answer::Has(Copy { id, ticket, stage: *stage }),
             // An operator has taken this node out of the resource, which may well go on.
