@@ -15,6 +15,8 @@ pub mod proto;
 #[cfg(feature = "net")]
 pub(crate) mod read_rows;
 #[cfg(feature = "net")]
+pub(crate) mod reader;
+#[cfg(feature = "net")]
 pub(crate) mod replies;
 #[cfg(feature = "net")]
 pub(crate) mod subscriber;

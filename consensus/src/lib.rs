@@ -52,6 +52,7 @@
 //! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application. [`ReadRows`]
 //!   abstracts over `State` and `View`.
 //! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::commands`].
+//! - [`Group::reader`], [`Reader`]: long reads, off the thread that votes.
 //! - [`Group::changes`], [`RowChanges`]: subscribing to changes of a key range, from a given
 //!   height.
 //! - [`Group::found`], [`Group::join`], [`Charter`] and [`Ticket`]: starting a group.
@@ -113,6 +114,7 @@ pub use self::{
         changes::{ChangeSet, ChangesError, RowChanges},
         machine::{Applied, Context, Prepare, State, StateMachine, View},
         read_rows::{KeyValues, ReadRows},
+        reader::Reader,
         subscriber::Lagged,
     },
     founding::{

@@ -2,6 +2,7 @@
 
 mod block_row;
 pub(crate) mod chain;
+pub(crate) mod frozen;
 pub(crate) mod log_file;
 pub(crate) mod rows;
 pub(crate) mod source;

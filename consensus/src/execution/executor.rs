@@ -10,7 +10,7 @@ use std::{
 };
 
 use aether_light::{Evidence, Genesis, GroupId, StateRoot, sparse::SparseProof};
-use aether_store::{Batch, ReadError};
+use aether_store::{Batch, ReadError, Store};
 use tokio::time::Instant;
 
 use super::{
@@ -19,6 +19,7 @@ use super::{
     machine::{StateMachine, View},
     parts::proto::{Assembler, MAX_LARGE_COMMAND},
     proto::{Sessions, Skipped},
+    reader::Reader,
     replies::{Completion, QueryFn},
     subscriber::Subscriber,
 };
@@ -263,6 +264,11 @@ impl<S: StateMachine> Execution<S> {
     pub(crate) fn query(&self, query: QueryFn<S>) {
         let view = View::new(&self.rows, self.height);
         query(Ok((&self.machine, &view)));
+    }
+
+    /// Returns the current state, for another thread.
+    pub(crate) fn reader(&mut self, store: &Store) -> Reader {
+        Reader { rows: Arc::new(self.rows.freeze(self.height, store)), height: self.height }
     }
 
     /// Returns the state root after a block.

@@ -142,6 +142,11 @@ pub trait StateMachine: Send + 'static {
     ) {
         let _ = (context, offender, proof, state);
     }
+
+    /// Called at the end of each block, after its commands and [`punish`](Self::punish).
+    fn end(&self, context: &Context<'_>, state: &mut State<'_>) {
+        let _ = (context, state);
+    }
 }
 
 /// A hook that [prepares](StateMachine::prepare) commands for execution.

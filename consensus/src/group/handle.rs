@@ -24,6 +24,7 @@ use crate::{
     execution::{
         changes::ChangeReader,
         machine::{Applied, StateMachine, View},
+        reader::Reader,
         replies::Answer,
     },
     simplex::proto::item::MAX_COMMAND,
@@ -201,7 +202,8 @@ impl<S: StateMachine> Group<S> {
     /// Queries this member's current state.
     ///
     /// **Consistency.** A prefix of the agreed order: later queries on this member never see an
-    /// older state, but other members may be ahead. Involves no other node.
+    /// older state, but other members may be ahead. Involves no other node. The query runs on the
+    /// thread that votes, so use a [`reader`](Self::reader) for one that may take long.
     ///
     /// # Errors
     /// The member stopped.
@@ -210,6 +212,25 @@ impl<S: StateMachine> Group<S> {
         ask: impl FnOnce(&S, &View<'_>) -> T + Send + 'static,
     ) -> Result<T, SubmitError> {
         self.run_query(true, ask).await
+    }
+
+    /// Returns this member's current state, which any thread can read without delaying the group.
+    /// From the first call on, the member keeps a second copy of its unwritten rows.
+    ///
+    /// **Consistency.** As for [`query_local`](Self::query_local).
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn reader(&self) -> Result<Reader, SubmitError> {
+        self.reader_from(0).await
+    }
+
+    /// Like [`reader`](Self::reader), but first waits until this member has applied `height`.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn reader_from(&self, height: u64) -> Result<Reader, SubmitError> {
+        self.request(|reply| Request::Reader { height, reply }).await?
     }
 
     async fn run_query<T: Send + 'static>(

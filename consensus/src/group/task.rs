@@ -296,6 +296,7 @@ impl<S: StateMachine> Driver<S> {
                 () = tokio::time::sleep_until(deadline) => self.on_timeout(),
             }
             self.drain_outputs();
+            self.serve_readers();
         }
         self.finish().await;
     }

@@ -46,6 +46,8 @@ pub(super) trait Machine: Send + Sync {
     /// Returns `None` if the command can't be decoded.
     fn apply(&self, context: &Context<'_>, bytes: &[u8], state: &mut State<'_>)
     -> Option<AnyReply>;
+
+    fn end(&self, context: &Context<'_>, state: &mut State<'_>);
 }
 
 impl<S: StateMachine + Sync> Machine for S {
@@ -69,6 +71,10 @@ impl<S: StateMachine + Sync> Machine for S {
     ) -> Option<AnyReply> {
         let command = ciborium::from_reader(bytes).ok()?;
         Some(Box::new(StateMachine::apply(self, context, command, state)))
+    }
+
+    fn end(&self, context: &Context<'_>, state: &mut State<'_>) {
+        StateMachine::end(self, context, state);
     }
 }
 
@@ -195,6 +201,7 @@ impl Executor {
             self.machine.begin(&context, &mut state);
             let apply = |bytes: &&[u8]| self.machine.apply(&context, bytes, &mut state);
             let replies: Vec<Option<AnyReply>> = batch.commands.iter().map(apply).collect();
+            self.machine.end(&context, &mut state);
             Ok::<_, SubmitError>((state.finish().map_err(unreadable)?.0, replies))
         };
         let (changes, replies) = catch_unwind(AssertUnwindSafe(run))

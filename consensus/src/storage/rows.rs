@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use aether_store::{Batch, Keyspace, ReadError};
+use aether_store::{Batch, Keyspace, ReadError, Store};
 use quick_cache::{Weighter, sync::Cache};
 
-use super::source::{Changes, RowIter, RowSource, Span};
+use super::{
+    frozen::{FrozenRows, Layers},
+    source::{Changes, RowIter, RowSource, Span},
+};
 
 /// The application's rows on disk, overlaid with the changes not yet written.
 #[derive(Debug)]
@@ -19,6 +22,8 @@ pub(crate) struct Rows {
     flushed: u64,
     /// The current values of recently read rows.
     cache: Cache<Vec<u8>, Option<Vec<u8>>, Weight>,
+    /// A shareable copy of `dirty`, kept from the first call of [`freeze`](Self::freeze) on.
+    shared: Option<Layers>,
 }
 
 /// The cache size in bytes, for each kind of row in a group.
@@ -38,7 +43,7 @@ impl Weighter<Vec<u8>, Option<Vec<u8>>> for Weight {
 impl Rows {
     pub(crate) fn new(keyspace: Keyspace, prefix: Vec<u8>) -> Self {
         let cache = Cache::with_weighter(1024, CACHE_BYTES, Weight);
-        Self { keyspace, prefix, dirty: BTreeMap::new(), flushed: 0, cache }
+        Self { keyspace, prefix, dirty: BTreeMap::new(), flushed: 0, cache, shared: None }
     }
 
     pub(crate) const fn keyspace(&self) -> &Keyspace {
@@ -47,6 +52,9 @@ impl Rows {
 
     /// Records a block's changes, to be written later.
     pub(crate) fn push(&mut self, height: u64, changes: Changes) {
+        if let Some(shared) = &mut self.shared {
+            shared.push(height, changes.clone(), self.flushed);
+        }
         for (key, value) in changes {
             if self.cache.contains_key(&key) {
                 self.cache.insert(key.clone(), value.clone());
@@ -71,6 +79,25 @@ impl Rows {
     /// Records that everything up to `height` can be read from the store.
     pub(crate) fn on_written(&mut self, height: u64) {
         self.dirty.retain(|_, (after, _)| *after > height);
+        if let Some(shared) = &mut self.shared {
+            shared.on_written(height);
+        }
+    }
+
+    /// Returns the rows as they are now. `height` must be the latest height.
+    pub(crate) fn freeze(&mut self, height: u64, store: &Store) -> FrozenRows {
+        let shared = self.shared.get_or_insert_with(|| {
+            let dirty = self.dirty.iter().map(|(key, (_, value))| (key.clone(), value.clone()));
+            let mut layers = Layers::default();
+            layers.push(height, dirty.collect(), self.flushed);
+            layers
+        });
+        FrozenRows {
+            stored: store.snapshot(),
+            keyspace: self.keyspace.clone(),
+            prefix: self.prefix.clone(),
+            unwritten: shared.clone(),
+        }
     }
 
     fn row(&self, key: &[u8]) -> Vec<u8> {
@@ -118,6 +145,7 @@ mod tests {
             let mut rows = Rows::new(keyspace.clone(), vec![7]);
             let mut all = Changes::new();
             let now = |all: &Changes, key: u8| all.get(&vec![key]).cloned().flatten();
+            let mut frozen = Vec::new();
             for (height, (changes, read)) in (1..).zip(blocks) {
                 let changes = changes.into_iter();
                 let changes = changes.map(|(key, value)| (vec![key], value.map(|it| vec![it])));
@@ -128,6 +156,9 @@ mod tests {
                 // are flushed.
                 for key in read {
                     prop_assert_eq!(rows.get(&[key]).unwrap(), now(&all, key));
+                }
+                if height > 1 {
+                    frozen.push((rows.freeze(height, &store), all.clone()));
                 }
                 if height % 3 > 0 {
                     let mut batch = Batch::new();
@@ -141,6 +172,14 @@ mod tests {
             let mut batch = Batch::new();
             rows.write(u64::MAX, &mut batch);
             store.commit(batch, Durability::Buffered).wait().unwrap();
+            for (frozen, then) in frozen {
+                let view = View::new(&frozen, 0);
+                for key in 0..6 {
+                    prop_assert_eq!(view.get(&[key]), now(&then, key));
+                }
+                let present = then.into_iter().filter_map(|(key, value)| Some((key, value?)));
+                prop_assert_eq!(view.scan(&[]), present.collect::<BTreeMap<_, _>>());
+            }
             let anew = Rows::new(keyspace, vec![7]);
             for key in 0..6 {
                 prop_assert_eq!(rows.get(&[key]).unwrap(), now(&all, key));

@@ -12,5 +12,6 @@ mod large;
 mod outages;
 mod proofs;
 mod raft;
+mod readers;
 mod released;
 mod snapshots;

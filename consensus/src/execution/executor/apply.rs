@@ -124,6 +124,7 @@ impl<S: StateMachine> Execution<S> {
                 self.machine.punish(&context, &offender.key, &offence, &mut state);
             }
         }
+        self.machine.end(&context, &mut state);
         let changes = state.finish()?;
         self.write_sessions(header.time, &changed, batch);
         self.apply_changes(stored, changes, batch)?;

@@ -1,13 +1,14 @@
-//! Requests that wait for a later block: subscriptions and row proofs.
+//! Requests that wait for a later block: subscriptions, readers and row proofs.
 
 use std::sync::Arc;
 
 use aether_light::{Finality, RowProof};
 use tokio::sync::oneshot;
 
+use super::Driver;
 use crate::{
     error::SubmitError,
-    execution::{executor::Execution, machine::StateMachine},
+    execution::{executor::Execution, machine::StateMachine, reader::Reader},
     light::proto::TreeError,
     simplex::proto::block::Block,
     storage::chain::Chain,
@@ -20,12 +21,32 @@ const MAX_REPLY: (usize, usize) = (256, 2 << 20);
 /// The reply channel of a row proof request.
 pub(crate) type RowReply = oneshot::Sender<Result<RowProof, SubmitError>>;
 
+/// The reply channel of a request for a reader.
+pub(crate) type ReaderReply = oneshot::Sender<Result<Reader, SubmitError>>;
+
 #[derive(Default)]
 pub(super) struct Readers {
     /// Pending block requests, each with the height that its subscriber has reached.
     pub(super) blocks: Vec<(u64, oneshot::Sender<Vec<Arc<Block>>>)>,
     /// Pending row proof requests, each with the minimum height of the state to prove.
     pub(super) proofs: Vec<(u64, Vec<u8>, RowReply)>,
+    /// Pending requests for a reader, each with the minimum height of its state.
+    pub(super) states: Vec<(u64, ReaderReply)>,
+}
+
+impl<S: StateMachine> Driver<S> {
+    /// Hands out the readers whose height has been reached.
+    pub(super) fn serve_readers(&mut self) {
+        for (height, reply) in std::mem::take(&mut self.readers.states) {
+            if let Some(error) = &self.failed {
+                let _ = reply.send(Err(error.clone().into()));
+            } else if height <= self.execution.state().0 {
+                let _ = reply.send(Ok(self.execution.reader(&self.store)));
+            } else if !reply.is_closed() {
+                self.readers.states.push((height, reply));
+            }
+        }
+    }
 }
 
 impl Readers {

@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use aether_light::{Handover, Proof};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Driver, readers::RowReply};
+use super::{
+    Driver,
+    readers::{ReaderReply, RowReply},
+};
 use crate::{
     env::random_nonce,
     error::{OpenError, SubmitError},
@@ -28,6 +31,7 @@ pub(crate) enum Request<S: StateMachine> {
     Submit { bytes: Vec<u8>, reply: Reply<S> },
     SubmitLarge { bytes: Vec<u8>, reply: oneshot::Sender<Parts<S::Reply>> },
     Query { is_local: bool, run: QueryFn<S> },
+    Reader { height: u64, reply: ReaderReply },
     Blocks { after: u64, reply: oneshot::Sender<Vec<Arc<Block>>> },
     Commands { subscriber: Subscriber<S::Reply>, reply: oneshot::Sender<Result<u64, SubmitError>> },
     Prove { height: u64, index: u32, reply: oneshot::Sender<Result<Option<Proof>, SubmitError>> },
@@ -44,6 +48,7 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
             Self::Submit { .. } => "Submit",
             Self::SubmitLarge { .. } => "SubmitLarge",
             Self::Query { .. } => "Query",
+            Self::Reader { .. } => "Reader",
             Self::Blocks { .. } => "Blocks",
             Self::Commands { .. } => "Commands",
             Self::Prove { .. } => "Prove",
@@ -85,6 +90,7 @@ impl<S: StateMachine> Driver<S> {
                 Some(error) => run(Err(error.clone().into())),
                 None => self.pool.barrier(self.expiry(), run),
             },
+            Request::Reader { height, reply } => self.readers.states.push((height, reply)),
             Request::Blocks { after, reply } => {
                 self.readers.blocks.push((after, reply));
                 self.readers.serve_blocks(&self.chain);
