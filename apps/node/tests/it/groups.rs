@@ -324,3 +324,12 @@ async fn changes_are_reported_in_their_order_and_refusals_say_what_to_do() {
     let torn = http.post(format!("{base}/restore?name=r&validators=1")).body("x").send();
     assert_eq!(torn.await.unwrap().status(), 422);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founder_without_its_group_cannot_found_it_again_by_ticket() {
+    let node = Node::start("group own ticket", &[]).await;
+    let ticket = done(&node, &["create", "books", "--validators", "4"]);
+    done(&node, &["join", &ticket]);
+    done(&node, &["leave", "books"]);
+    assert!(failure(&run(&node, &["join", &ticket]), 1).contains("on another member"));
+}

@@ -34,6 +34,11 @@ pub(crate) enum GroupsError {
          {removal_commands}, or leave with --force"
     )]
     Needed { name: String, kind: &'static Kind, removal_commands: &'static str },
+    #[error(
+        "this node made that ticket, and no longer has the group: join with the ticket that \
+         `aether group ticket {name}` prints on another member"
+    )]
+    OwnDraft { name: String },
     #[error(transparent)]
     Founding(#[from] FoundingError),
     #[error(transparent)]

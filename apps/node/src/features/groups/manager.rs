@@ -149,6 +149,13 @@ impl Groups {
         let application = self.application(bytes).ok_or(GroupsError::UnknownApplication)?;
         application.validate(bytes).map_err(GroupsError::InvalidGenesis)?;
         let mut memberships = self.0.memberships.clone();
+        // A founder that lost its disk would gather validators for a second group of that name.
+        if let TicketTarget::Draft(draft) = &ticket.target
+            && draft.founder == self.me()
+            && !memberships.list().iter().any(|record| record.key() == draft.id())
+        {
+            return Err(GroupsError::OwnDraft { name: draft.name.clone() });
+        }
         let mut entry = self.entry(memberships.join(&ticket, !follows).await?).await;
         let key = entry.record.key().to_string();
         let answered = async {

@@ -276,6 +276,7 @@ pub(crate) fn group_problem(error: GroupsError) -> Problem {
         GroupsError::Failed { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         GroupsError::Archive { .. } => StatusCode::INSUFFICIENT_STORAGE,
         GroupsError::Ticket(_)
+        | GroupsError::OwnDraft { .. }
         | GroupsError::UnknownApplication
         | GroupsError::InvalidGenesis(_) => StatusCode::UNPROCESSABLE_ENTITY,
         GroupsError::Founding(error) => match error {
