@@ -19,6 +19,7 @@
 #             the test suites of etcd's clients; and the same histories on openraft
 #   queue     200 histories of a broker under faults; the test suites of NATS's clients;
 #             and ten million messages that wait
+#   evm       Ethereum's tools under faults, 10,000 transactions beside anvil, and hostile blocks
 #   web       10,000 histories through three edges; real web applications, bare and behind edges
 #   tour      all of the tour, with 5, 25 and 50 nodes
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
@@ -95,6 +96,11 @@ queue() {
     return "$status"
 }
 
+evm() {
+    ./apps/evm/tests/judges/run.sh all &&
+        AETHER_SEEDS=1000 cargo test --locked -p aether-evm --test it no_proposal
+}
+
 web() {
     AETHER_HISTORIES=10000 cargo test --locked -p aether-cdn --all-features --test it histories:: &&
         ./apps/cdn/tests/applications/run.sh all
@@ -150,12 +156,12 @@ bench() {
 
 parts=("$@")
 [[ ${#parts[@]} -gt 0 ]] ||
-    parts=(seeds model values kills store queue web tour networks systems compat api soak fuzz
-        mutants bench)
+    parts=(seeds model values kills store queue evm web tour networks systems compat api soak
+        fuzz mutants bench)
 for part in "${parts[@]}"; do
     case $part in
         seeds | values | kills | store | queue | web | tour | networks | systems | compat | api) ;;
-        model | soak | fuzz | mutants | bench) ;;
+        evm | model | soak | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac
 done

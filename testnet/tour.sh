@@ -31,7 +31,7 @@ pay() { on "$1" ledger send dev bob 1 --from alice --id "tour-$2" >/dev/null; }
 trap 'testnet down 2>/dev/null; rm -rf "$folder"' EXIT
 
 testnet up --port 0 --detach
-say "started five nodes: they founded a ledger, a store, a broker, a space and a site"
+say "started five nodes: they founded a ledger, an EVM chain, a store, a broker, a space and a site"
 
 for payment in $(seq "$payments"); do
     if [ "$payment" = $((payments / 2)) ]; then testnet kill 2; fi

@@ -26,6 +26,7 @@
 //! | `pmaps` | partitioned maps |
 //! | `groups` | Byzantine consensus, with a registry |
 //! | `ledgers` | accounts and tokens in a group, and the explorer |
+//! | `evm` | chains that run Solidity contracts, with Ethereum's JSON-RPC |
 //! | `kv` | key-value stores and sharded maps |
 //! | `queues` | the broker's tasks and streams |
 //! | `sites` | the edge cache |
@@ -35,6 +36,8 @@
 pub(crate) mod access;
 pub(crate) mod blobs;
 pub(crate) mod documents;
+#[cfg(feature = "evm")]
+pub(crate) mod evm;
 pub(crate) mod groups;
 pub(crate) mod kv;
 pub(crate) mod ledgers;

@@ -156,8 +156,9 @@ impl Founding {
     }
 
     async fn answers(&self) -> Answers {
-        let answer = async |entry: Arc<Entry>| (entry.label.clone(), entry.answer().await);
-        join_all(self.entries().into_iter().map(answer)).await.into_iter().collect()
+        let entries = self.entries();
+        let answers = join_all(entries.iter().map(|entry| entry.answer())).await;
+        entries.iter().map(|entry| entry.label.clone()).zip(answers).collect()
     }
 
     async fn ask(&self, member: &PublicKey, proof: &str) -> Option<Answers> {

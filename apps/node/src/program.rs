@@ -20,6 +20,8 @@ use self::{
     flags::{ApiFlags, LogFlags, NodeFlags},
     run::Running,
 };
+#[cfg(feature = "evm")]
+use crate::features::evm;
 use crate::{
     feature::{Endpoint, Startup},
     features::{
@@ -35,6 +37,8 @@ use crate::{
 pub(crate) const SECTIONS: &[Schema] = &[
     Schema::of::<settings::cluster::ClusterSettings>(),
     Schema::of::<groups::config::Groups>(),
+    #[cfg(feature = "evm")]
+    Schema::of::<evm::config::EvmSettings>(),
     Schema::of::<kv::config::Kv>(),
     Schema::of::<queues::config::nats::Nats>(),
     Schema::of::<queues::config::Queue>(),
@@ -48,8 +52,12 @@ pub(crate) const SECTIONS: &[Schema] = &[
 const RAFT_KINDS: &[&Kind] = &[&kv::STORE, &kv::maps::MAP, &queues::BROKER];
 
 /// The applications that a group can run.
-const GROUP_APPLICATIONS: &[&dyn groups::Application] =
-    &[&groups::RegistryApplication, &ledgers::LedgerApplication];
+const GROUP_APPLICATIONS: &[&dyn groups::Application] = &[
+    &groups::RegistryApplication,
+    &ledgers::LedgerApplication,
+    #[cfg(feature = "evm")]
+    &evm::ChainApplication,
+];
 
 /// Opens all features, each after those that it builds on.
 async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
@@ -65,6 +73,11 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     let groups = start.add(groups).groups.clone();
     let ledgers = ledgers::LedgersFeature::open(&start.founding, &groups).await?;
     start.add(ledgers);
+    #[cfg(feature = "evm")]
+    {
+        let evm = evm::EvmFeature::open(start, &groups).await?;
+        start.add(evm);
+    }
     let kv = kv::KvFeature::open(start).await?;
     start.add(kv);
     let queues = queues::QueuesFeature::open(start).await?;
@@ -95,7 +108,7 @@ fn log_start(
     tracing::info!(
         peer = %running.node.id(), mesh, ?addresses, api = running.api_file.api,
         site = url("site"), ?etcd, nats = url("nats"), faktory = url("faktory"),
-        beanstalkd = url("beanstalkd"), "node is up"
+        beanstalkd = url("beanstalkd"), evm = url("evm"), "node is up"
     );
 }
 
@@ -164,6 +177,10 @@ enum Command {
     /// Create and use ledgers: accounts with signed payments, and tokens that anyone can issue
     #[command(subcommand)]
     Ledger(Box<ledgers::cli::Ledger>),
+    /// Create and use chains that run Solidity contracts, for Foundry, Hardhat, viem and wallets
+    #[cfg(feature = "evm")]
+    #[command(subcommand)]
+    Evm(Box<evm::cli::Evm>),
     /// Serve a site from an edge cache, alone or together with other nodes
     #[command(subcommand)]
     Cdn(sites::cli::Cdn<Run>),
@@ -204,6 +221,9 @@ struct Run {
     kv: kv::cli::EtcdFlags,
     #[command(flatten)]
     queues: queues::cli::ListenerFlags,
+    #[cfg(feature = "evm")]
+    #[command(flatten)]
+    evm: evm::cli::EvmFlags,
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -212,8 +232,15 @@ struct Run {
 
 impl Run {
     fn overrides(&self) -> Vec<Override> {
-        let Self { node, kv, queues, api, log } = self;
-        let all = [node.flags(), kv.flags(), queues.flags(), api.flags(), log.flags()];
+        let all = [
+            self.node.flags(),
+            self.kv.flags(),
+            self.queues.flags(),
+            #[cfg(feature = "evm")]
+            self.evm.flags(),
+            self.api.flags(),
+            self.log.flags(),
+        ];
         all.into_iter().flat_map(Flags::into_overrides).collect()
     }
 }
@@ -263,6 +290,8 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
                 block_on(ledgers::commands::ledger(common, *args))
             }
         },
+        #[cfg(feature = "evm")]
+        Command::Evm(command) => run_evm(common, *command),
         Command::Cdn(sites::cli::Cdn::Run(serve)) => {
             let flags = [serve.node.overrides(), serve.flags().into_overrides()].concat();
             run::run(runtime()?, common, &flags, banner::print)
@@ -288,6 +317,16 @@ fn run_testnet(common: &Common, args: testnet::cli::Testnet) -> anyhow::Result<(
         return block_on(testnet::commands::testnet(common, args));
     }
     run::run(runtime()?, common, &[], async |up: &Running<'_>| testnet::node::start(up.node).await)
+}
+
+#[cfg(feature = "evm")]
+fn run_evm(common: &Common, command: evm::cli::Evm) -> anyhow::Result<()> {
+    let chain = match command {
+        evm::cli::Evm::Client(args) => return block_on(evm::commands::evm(common, *args)),
+        evm::cli::Evm::Dev(dev) => evm::commands::dev::DevChain::new(common, dev)?,
+    };
+    let start = async |up: &Running<'_>| chain.start(up.node, up.features, up.api_file).await;
+    run::run(runtime()?, common, &chain.settings(), start)
 }
 
 fn runtime() -> io::Result<Runtime> {

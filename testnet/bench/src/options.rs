@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use crate::{
     report::Report,
     works::{
-        Effort, blob, cdn, consensus, crdt, documents, gossip, kv, ledger, queue, service, shards,
-        soak,
+        Effort, blob, cdn, consensus, crdt, documents, evm, gossip, kv, ledger, queue, service,
+        shards, soak,
     },
 };
 
@@ -58,6 +58,8 @@ pub enum Name {
     Consensus,
     /// The ledger: signed payments per second, compared with signature verification alone.
     Ledger,
+    /// The EVM chain, compared with revm alone, and with anvil if installed.
+    Evm,
     /// The key-value store, compared with etcd.
     Kv,
     /// The broker, compared with nats-server, RabbitMQ and beanstalkd.
@@ -92,6 +94,7 @@ impl Name {
             Self::Documents => &["documents"],
             Self::Consensus => &["consensus"],
             Self::Ledger => &["ledger"],
+            Self::Evm => &["evm"],
             Self::Kv => &["kv"],
             Self::Queue => &["queue"],
             Self::Cdn => &["cdn"],
@@ -104,6 +107,7 @@ impl Name {
                 "documents",
                 "consensus",
                 "ledger",
+                "evm",
                 "kv",
                 "queue",
                 "cdn",
@@ -163,6 +167,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             }
             "consensus" => runtime.block_on(consensus::measure(effort, &mut report)),
             "ledger" => runtime.block_on(ledger::measure(effort, &mut report)),
+            "evm" => runtime.block_on(evm::measure(effort, &mut report)),
             "kv" => runtime.block_on(kv::measure(effort, &mut report)),
             "queue" => runtime.block_on(queue::measure(effort, &mut report)),
             "cdn" => runtime.block_on(cdn::measure(effort, &mut report)),
@@ -212,6 +217,10 @@ fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
         Name::Ledger => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(ledger::trial::run(&trial))?)
+        }
+        Name::Evm => {
+            let trial = serde_json::from_str(trial).context(UNKNOWN)?;
+            serde_json::to_string(&runtime.block_on(evm::trial::run(&trial))?)
         }
         Name::Kv => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;

@@ -99,6 +99,11 @@ pub const GOALS: &[Goal] = &[
     at_most("consensus/cpu-budget", 1.0),
     at_least("ledger/transfers", 0.9),
     at_most("ledger/p50-at-half", 1.0),
+    at_least("evm/transfers", 1.0),
+    at_least("evm/transfers-beside-unavoidable", 0.6),
+    at_least("evm/token-transfers", 1.0),
+    at_least("evm/token-transfers-beside-unavoidable", 0.6),
+    at_most("evm/receipt", 1.0),
     at_least("kv/puts-by-256", 5.0),
     at_least("kv/embedded-puts-by-256", 10.0),
     at_least("kv/gets-by-256", 3.0),
@@ -121,7 +126,7 @@ pub const GOALS: &[Goal] = &[
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     /// The workload: `gossip`, `service`, `blob`, `crdt`, `documents`, `consensus`, `ledger`,
-    /// `kv`, `queue` or `cdn`.
+    /// `evm`, `kv`, `queue` or `cdn`.
     pub work: String,
     /// The system under test.
     pub subject: String,

@@ -5,6 +5,7 @@ pub mod cdn;
 pub mod consensus;
 pub mod crdt;
 pub mod documents;
+pub mod evm;
 pub mod gossip;
 pub mod kv;
 pub mod ledger;

@@ -7,6 +7,7 @@ pub(crate) mod cli;
 pub(crate) mod client;
 pub(crate) mod commands;
 pub(crate) mod config;
+mod dev;
 mod entry;
 mod error;
 mod founded;
@@ -24,6 +25,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use self::registry::init::RegistryInit;
 pub(crate) use self::{
     application::{Application, BallotResult, Member},
+    dev::DevFolder,
     entry::GroupEntry,
     health::GROUP,
     manager::Groups,

@@ -4,7 +4,7 @@ mod application;
 pub(crate) mod cli;
 mod client;
 pub(crate) mod commands;
-mod explorer;
+pub(super) mod explorer;
 mod routes;
 pub(crate) mod types;
 mod wallet;

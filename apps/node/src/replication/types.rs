@@ -6,7 +6,7 @@ use aether_mesh::PeerId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The health of a store, sharded map, broker, group or ledger, as reported by its members.
+/// The health of a store, sharded map, broker, group, ledger or chain, as reported by its members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Replication {
@@ -44,6 +44,8 @@ pub enum ReplicationKind {
     Group,
     /// A ledger.
     Ledger,
+    /// An EVM chain.
+    Chain,
 }
 
 /// The state of a [`Replication`].
@@ -122,13 +124,14 @@ impl ReplicationKind {
             Self::Broker => "broker",
             Self::Group => "group",
             Self::Ledger => "ledger",
+            Self::Chain => "chain",
         }
     }
 
     /// Whether this kind of service starts only once all its founding members have joined. The
     /// other kinds are usable as soon as the first node has created them.
     pub(crate) const fn waits_for_founders(self) -> bool {
-        matches!(self, Self::Group | Self::Ledger)
+        matches!(self, Self::Group | Self::Ledger | Self::Chain)
     }
 }
 

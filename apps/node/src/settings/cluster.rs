@@ -36,6 +36,10 @@ pub(crate) struct ClusterSettings {
     #[serde(deserialize_with = "values::words")]
     accounts: Vec<String>,
     #[serde(deserialize_with = "values::words")]
+    pub(crate) chains: Vec<String>,
+    #[serde(deserialize_with = "values::words")]
+    pub(crate) chain_accounts: Vec<String>,
+    #[serde(deserialize_with = "values::words")]
     pub(crate) spaces: Vec<String>,
 }
 
@@ -111,6 +115,12 @@ impl Section for ClusterSettings {
             "The initial balances of those ledgers, each as ADDRESS=COINS.",
             "[\"aeth1...=1000\"]",
         ),
+        key("cluster.chains", "EVM chains to found or join, each as NAME=CHAIN_ID.", "[]"),
+        key(
+            "cluster.chain_accounts",
+            "The initial balances of those chains, each as ADDRESS=ETHER.",
+            "[\"0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266=1000\"]",
+        ),
         key("cluster.spaces", "Spaces that all nodes of the cluster share.", "[\"notes\"]"),
     ];
 
@@ -136,11 +146,17 @@ impl Section for ClusterSettings {
                 "requires cluster.accounts: a ledger never gets more coins than it starts with";
             return Err(sources.invalid("cluster.ledgers", why));
         }
+        if !cfg!(feature = "evm") && !self.chains.is_empty() {
+            return Err(sources.invalid("cluster.chains", "needs a build with the feature `evm`"));
+        }
+        let chains = self.chains.iter().filter_map(|entry| entry.split('=').next());
+        let chains: Vec<String> = chains.map(str::to_owned).collect();
         for (key, checked) in [
             ("cluster.stores", check_names(&self.stores)),
             ("cluster.sharded_maps", check_names(&self.sharded_maps)),
             ("cluster.groups", check_names(&self.groups)),
             ("cluster.ledgers", check_names(self.groups.iter().chain(&self.ledgers))),
+            ("cluster.chains", check_names(self.groups.iter().chain(&self.ledgers).chain(&chains))),
             ("cluster.spaces", check_names(&self.spaces)),
         ] {
             checked.map_err(|why| sources.invalid(key, why))?;

@@ -19,6 +19,7 @@ npm ci --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error >
 pages=src/features/ledgers/explorer
 (cd ../.. && tests/explorer/node_modules/.bin/eslint --config tests/explorer/eslint.config.mjs \
     $pages/calls.js $pages/details.js $pages/lists.js $pages/names.js $pages/overview.js \
+    $pages/frame.js src/features/evm/explorer/chain.js \
     tests/explorer/lists.mjs)
 
 # `aether` would read this variable as a setting.

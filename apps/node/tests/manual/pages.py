@@ -19,7 +19,7 @@ BLOCK = re.compile(
     r"(?:\n\n```text\n(?P<output>.*?)```)?",
     re.DOTALL,
 )
-SERVER = re.compile(r"aether (run|cdn run|testnet up(?!.*--detach))\b")
+SERVER = re.compile(r"aether (run|cdn run|evm dev|testnet up(?!.*--detach))\b")
 PROJECT = re.compile(r"(?:[A-Z_]+=\S+ )*(?:cargo |(?P<script>(?:\./)?(?:testnet|\.ci)/\S+))")
 SAVED = re.compile(r"Save this as `([\w.]+)`:$")
 

@@ -4,6 +4,8 @@ set -eo pipefail
 trap 'echo "failed: $BASH_COMMAND" >&2' ERR
 ip link set lo up
 ip address add 192.0.2.1/32 dev lo
+FOUNDRY_SOLC=$(command -v solc.mjs)
+export FOUNDRY_SOLC FOUNDRY_OFFLINE=true
 
 open_testnet() {
     aether testnet up --detach >/dev/null

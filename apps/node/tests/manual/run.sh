@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Types the examples of the README and docs/ against a testnet: run.sh [PAGE...]
 #
-# Needs Python 3.11 with venv, curl, jq, etcdctl, iproute2 and user namespaces; exits with 77 if the
+# Needs Python 3.11 with venv, npm, curl, jq, etcdctl, iproute2 and user namespaces; exits with 77 if the
 # last are missing. The examples use the default ports, so each page has a network of its own.
 # AETHER_BUILT names a folder with an `aether` that is built already.
 set -euo pipefail
@@ -17,6 +17,12 @@ trap 'rm -rf "$scratch"' EXIT
 python3 -m venv "$scratch/venv"
 "$scratch/venv/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: \
     -r "$here/requirements.txt"
+# Foundry, with a compiler that needs no download.
+judges=$here/../../../evm/tests/judges
+cp "$judges/solc.mjs" "$scratch"
+npm install --prefix "$scratch" --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error \
+    @foundry-rs/forge@1.7.1 @foundry-rs/cast@1.7.1 solc@0.8.39 >/dev/null
+ln -s "$scratch"/node_modules/@foundry-rs/*-linux-*/bin/* "$scratch/solc.mjs" "$scratch/venv/bin"
 PATH=$built:$scratch/venv/bin:$PATH:/usr/sbin
 
 ruff check --quiet --no-cache "$here"

@@ -9,8 +9,17 @@ use std::{fs, path::Path};
 
 use crate::{house::root, source::collect};
 
-const CRATES: [&str; 8] =
-    ["mesh", "crdt", "consensus", "apps/cdn", "apps/kv", "apps/ledger", "apps/node", "apps/queue"];
+const CRATES: [&str; 9] = [
+    "mesh",
+    "crdt",
+    "consensus",
+    "apps/cdn",
+    "apps/evm",
+    "apps/kv",
+    "apps/ledger",
+    "apps/node",
+    "apps/queue",
+];
 
 /// Returns the modules in the layout table, lowest first.
 fn layers(lib: &str) -> Vec<&str> {

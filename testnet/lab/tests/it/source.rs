@@ -14,7 +14,8 @@ const MAX_COLUMNS: usize = 100;
 const IMPURE: [&str; 6] = ["HashMap", "HashSet", "Instant", "SystemTime", "tokio", "libp2p"];
 
 /// The folders whose code must not be [packed](packing). Add each new crate and feature.
-const UNPACKED: [&str; 4] = ["apps/kv/src", "apps/node/src", "apps/queue/src", "apps/tables/src"];
+const UNPACKED: [&str; 5] =
+    ["apps/evm/src", "apps/kv/src", "apps/node/src", "apps/queue/src", "apps/tables/src"];
 
 /// Returns all source files of the workspace members, without duplicates.
 fn sources() -> Vec<PathBuf> {

@@ -9,7 +9,8 @@ use axum::{Json, Router, extract::Path, http::StatusCode, response::IntoResponse
 use super::{Api, commands::dev};
 use crate::server::Problem;
 
-const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
+pub(crate) const HTML: &str = "text/html; charset=utf-8";
+pub(crate) const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// A static file of the explorer.
 struct Asset {
@@ -24,10 +25,11 @@ impl Asset {
     }
 }
 
-const ASSETS: [Asset; 15] = [
-    Asset::new("", "text/html; charset=utf-8", include_str!("explorer/index.html")),
+const ASSETS: [Asset; 16] = [
+    Asset::new("", HTML, include_str!("explorer/index.html")),
     Asset::new("style.css", "text/css; charset=utf-8", include_str!("explorer/style.css")),
     Asset::new("app.js", JAVASCRIPT, include_str!("explorer/app.js")),
+    Asset::new("frame.js", JAVASCRIPT, include_str!("explorer/frame.js")),
     Asset::new("overview.js", JAVASCRIPT, include_str!("explorer/overview.js")),
     Asset::new("details.js", JAVASCRIPT, include_str!("explorer/details.js")),
     Asset::new("lists.js", JAVASCRIPT, include_str!("explorer/lists.js")),
@@ -64,6 +66,11 @@ fn file(wanted: &str) -> Result<impl IntoResponse + use<>, Problem> {
     let found = ASSETS.into_iter().find(|asset| asset.name == wanted);
     let missing = || Problem::new(StatusCode::NOT_FOUND, "explorer file not found");
     let Asset { content_type, content, .. } = found.ok_or_else(missing)?;
+    Ok(page(content_type, content))
+}
+
+/// Returns a static file, with the headers of all the explorer's pages.
+pub(crate) fn page(content_type: &'static str, content: &'static str) -> impl IntoResponse + use<> {
     let headers = [
         ("content-type", content_type),
         ("content-security-policy", POLICY),
@@ -71,5 +78,5 @@ fn file(wanted: &str) -> Result<impl IntoResponse + use<>, Problem> {
         ("referrer-policy", "no-referrer"),
         ("cache-control", "no-cache"),
     ];
-    Ok((headers, content))
+    (headers, content)
 }

@@ -21,11 +21,11 @@ pub(crate) struct Testnet {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TestnetCommand {
-    /// Start nodes with a ledger, a store, a broker, a space and a site, or resume them
+    /// Start nodes with a ledger, a chain, a store, a broker, a space and a site, or resume them
     Up(Up),
     /// Show the nodes, their ports and their faults
     Status,
-    /// Print the shell commands that point aether, etcdctl and nats at a node
+    /// Print the shell commands that point aether, cast, etcdctl and nats at a node
     Env {
         /// The node's number
         #[arg(default_value_t = 1)]
@@ -101,7 +101,7 @@ pub(crate) struct Shape {
     /// Number of nodes [default: 5, or as before]
     #[arg(short, long, value_parser = value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     pub(super) nodes: Option<u8>,
-    /// Use ports from here up to 700 higher; 0 finds free ones [default: 7100, or as before]
+    /// Use ports from here up to 730 higher; 0 finds free ones [default: 7100, or as before]
     #[arg(long, value_parser = value_parser!(u16).range(..=64_000))]
     pub(super) port: Option<u16>,
 }

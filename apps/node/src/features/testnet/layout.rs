@@ -43,10 +43,11 @@ pub(super) enum Listener {
     Faktory,
     Beanstalkd,
     Mesh,
+    Evm,
 }
 
 impl Listener {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Api,
         Self::Etcd,
         Self::Nats,
@@ -54,6 +55,7 @@ impl Listener {
         Self::Faktory,
         Self::Beanstalkd,
         Self::Mesh,
+        Self::Evm,
     ];
 }
 
@@ -100,7 +102,7 @@ impl Manifest {
                 return Ok(());
             }
         }
-        bail!("found no free ports between 10000 and 32700: choose some with --port")
+        bail!("found no free ports between 10000 and 32800: choose some with --port")
     }
 
     /// Returns the config file of a node.
@@ -132,8 +134,22 @@ impl Manifest {
             accounts = accounts
             spaces = ["notes"]
         };
+        #[cfg(feature = "evm")]
+        let table = with_chain(table, at(Listener::Evm));
         table.to_string()
     }
+}
+
+/// Adds the chain and its listener to a node's settings.
+#[cfg(feature = "evm")]
+fn with_chain(mut table: toml::Table, listen: String) -> toml::Table {
+    table.extend(toml::toml! { evm = { listen = listen } });
+    let cluster = table["cluster"].as_table_mut().expect("it is a section");
+    cluster.extend(toml::toml! {
+        chains = (vec![format!("evm={}", aether_evm::dev::CHAIN_ID)])
+        chain_accounts = (crate::features::evm::commands::dev::accounts())
+    });
+    table
 }
 
 pub(super) fn name(node: u8) -> String {

@@ -19,6 +19,8 @@ use crate::{
 /// How long a node may take to say whether it is ready.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 
+const HAS_CHAIN: bool = cfg!(feature = "evm");
+
 pub(super) fn client(manifest: &Manifest, node: u8) -> anyhow::Result<Client> {
     Ok(Client::new(&format!("http://{}", manifest.address(node, Listener::Api)))?)
 }
@@ -49,6 +51,8 @@ pub(super) fn variables(
         ("ETCDCTL_ENDPOINTS", url("http", Listener::Etcd)),
         ("NATS_URL", url("nats", Listener::Nats)),
         ("FAKTORY_URL", url("tcp", Listener::Faktory)),
+        #[cfg(feature = "evm")]
+        ("ETH_RPC_URL", url("http", Listener::Evm)),
         ("API_URL", url("http", Listener::Api)),
         ("SITE_URL", url("http", Listener::Site)),
     ]
@@ -80,6 +84,7 @@ fn node_json(folder: &Folder, manifest: &Manifest, state: &NodeState, reasons: &
         "site": format!("http://{}", at(Listener::Site)),
         "faktory": format!("tcp://{}", at(Listener::Faktory)),
         "beanstalkd": at(Listener::Beanstalkd),
+        "evm": HAS_CHAIN.then(|| format!("http://{}", at(Listener::Evm))),
     })
 }
 
@@ -111,14 +116,15 @@ pub(super) async fn print_nodes(
             "accounts": ACCOUNTS.map(account),
         }))?);
     }
-    let header = ["NODE", "API", "ETCD", "NATS", "SITE", "FAKTORY", "BEANSTALKD", "STATE"];
+    let header = ["NODE", "API", "ETCD", "NATS", "SITE", "FAKTORY", "BEANSTALKD", "EVM", "STATE"];
     let mut table = output::table(&header);
     for (state, reasons) in nodes {
         use Listener::{Api, Beanstalkd, Etcd, Faktory, Nats, Site};
         let port = |listener| manifest.address(state.node, listener).port().to_string();
         let ports = [Api, Etcd, Nats, Site, Faktory, Beanstalkd].map(port);
+        let evm = if HAS_CHAIN { port(Listener::Evm) } else { "-".to_owned() };
         let row = [state.node.to_string()].into_iter().chain(ports);
-        table.add_row(row.chain([state_text(state, reasons)]));
+        table.add_row(row.chain([evm, state_text(state, reasons)]));
     }
     Ok(output::line(&table.trim_fmt())?)
 }
@@ -134,10 +140,14 @@ pub(super) fn print_advice(folder: &Folder, is_detached: bool) -> anyhow::Result
     let api = manifest.address(1, Listener::Api);
     let site = manifest.address(1, Listener::Site);
     let stop = if is_detached { format!("{program} down") } else { "Ctrl-C".to_owned() };
+    let chain = match HAS_CHAIN {
+        true => "\nTheir EVM chain has the id 31337, and anvil's ten test accounts.",
+        false => "",
+    };
     Ok(output::line(&format!(
         "\n\
          All ports are on 127.0.0.1. The nodes share a store, a broker, a site, the space notes\n\
-         and the ledger dev, where {accounts} started with {COINS} coins each.\n\
+         and the ledger dev, where {accounts} started with {COINS} coins each.{chain}\n\
          \n\
          explorer   http://{api}/explorer\n\
          try        eval \"$({program} env)\"\n\

@@ -1,23 +1,21 @@
 //! `aether ledger dev`: a local ledger for development.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use aether_consensus::{Ticket, TicketTarget};
 use aether_core::{Domain, SecretKey};
 use aether_ledger::{Address, GenesisConfig, KdfParams, Signers};
 use aether_light::{Genesis, Validator, Validators};
-use aether_mesh::{
-    Node,
-    identity::{self, IdentityError},
-};
-use anyhow::ensure;
+use aether_mesh::Node;
 use serde_json::json;
-use tempfile::TempDir;
 
 use crate::{
     client::ApiFile,
     feature::Features,
-    features::ledgers::{LedgersFeature, cli::Dev, wallet::Wallet},
+    features::{
+        groups::DevFolder,
+        ledgers::{LedgersFeature, cli::Dev, wallet::Wallet},
+    },
     settings::Override,
     terminal::{Common, Output, output},
 };
@@ -44,37 +42,23 @@ pub(crate) struct Chain {
     /// The address of the HTTP API, if a flag gives one.
     api: Option<String>,
     output: Output,
-    data: PathBuf,
-    /// The temporary data folder, deleted on drop; `None` if the data is to persist.
-    folder: Option<TempDir>,
+    folder: DevFolder,
 }
 
 impl Chain {
     /// Creates a chain in the given data folder, or else in a temporary one.
     pub(crate) fn new(common: &Common, dev: Dev) -> anyhow::Result<Self> {
-        let (data, folder) = match &common.data {
-            Some(data) => (data.clone(), None),
-            None => {
-                let folder = tempfile::Builder::new().prefix("aether-dev-").tempdir()?;
-                (folder.path().to_owned(), Some(folder))
-            }
-        };
         let Dev { seed, coins, accounts, api } = dev;
-        let chain = Self { seed, coins, accounts, api, output: common.output, data, folder };
-        chain.prepare()?;
+        let key = derive_key(&seed, "validator");
+        let folder = DevFolder::new(common, &key, "another node or --seed")?;
+        let chain = Self { seed, coins, accounts, api, output: common.output, folder };
+        store_keys(&chain.folder.path, chain.keys())?;
         Ok(chain)
     }
 
     /// Returns the setting overrides that make this a standalone node.
     pub(crate) fn settings(&self) -> Vec<Override> {
-        let data = self.data.to_string_lossy().into_owned();
-        let mut overrides = vec![
-            Override::flag("ledger dev", "data", data),
-            Override::flag("ledger dev", "preset", "local"),
-            Override::flag("ledger dev", "mesh", NAME),
-            Override::flag("ledger dev", "network.seeds", Vec::<String>::new()),
-            Override::flag("ledger dev", "log.filter", "warn"),
-        ];
+        let mut overrides = self.folder.settings("ledger dev", NAME);
         overrides.extend(self.api.clone().map(|api| Override::flag("--api", "api.listen", api)));
         overrides
     }
@@ -90,21 +74,6 @@ impl Chain {
             let key = self.key(&name);
             (name, key)
         })
-    }
-
-    /// Writes the node's key and the accounts' keys to the data folder.
-    fn prepare(&self) -> anyhow::Result<()> {
-        let path = self.data.join("identity.key");
-        let own = self.key("validator");
-        match identity::save(&path, &own) {
-            Err(IdentityError::Exists { .. }) => {
-                let is_own = identity::load(&path)?.public() == own.public();
-                let data = self.data.display();
-                ensure!(is_own, "{data} belongs to another node or --seed: choose another folder");
-            }
-            saved => saved?,
-        }
-        store_keys(&self.data, self.keys())
     }
 
     /// Founds or resumes the ledger, and prints usage instructions.
@@ -139,7 +108,7 @@ impl Chain {
                 "ledger": id.to_string(),
                 "name": NAME,
                 "api": file.api,
-                "data": self.data,
+                "data": self.folder.path,
                 "accounts": keys.iter().map(account).collect::<Vec<_>>(),
             }))?);
         }
@@ -148,12 +117,9 @@ impl Chain {
             table.add_row([name, &address.to_string(), &key]);
         }
         let api = &file.api;
-        let data = self.data.display();
+        let data = self.folder.path.display();
         let coins = self.coins;
-        let lifetime = match self.folder {
-            Some(_) => "deleted on exit; use --data FOLDER to keep it",
-            None => "kept after exit",
-        };
+        let folder = &self.folder;
         Ok(output::line(&format!(
             "\n{}\n\n\
              Each started with {coins} coins. Anyone can derive the keys: never reuse them.\n\
@@ -161,7 +127,7 @@ impl Chain {
              ledger     {NAME} ({id})\n\
              api        {api}\n\
              explorer   {api}/explorer\n\
-             data       {data}: {lifetime}\n\
+             data       {folder}\n\
              \n\
              try        export AETHER_DATA={data} AETHER_PASSWORD={PASSWORD}\n\
              \x20          aether ledger send {NAME} bob 5 --from alice\n\

@@ -3,8 +3,9 @@
 // A URL identifies a ledger by its id, which is the hash of its genesis. Proofs are therefore
 // verified against the id in the link, without trusting this node.
 
-import { json, useToken } from "./ask.js";
+import { json } from "./ask.js";
 import { account, block, findToken, token, transaction } from "./details.js";
+import { askForToken, listenToSearch, notify } from "./frame.js";
 import { Unproved } from "./light.js";
 import * as lists from "./lists.js";
 import { labelled, loadNames } from "./names.js";
@@ -47,24 +48,6 @@ const PAGES = new Map([
   ...Object.entries({ block, tx: transaction, account, token, search }),
   ...LISTS.map((name) => [name, lists[name]]),
 ]);
-
-function askForToken(detail) {
-  const input = make("input", { type: "password", ariaLabel: "Token", placeholder: "Token" });
-  const form = make("form", input, {
-    onsubmit: (event) => {
-      event.preventDefault();
-      useToken(input.value.trim());
-      show();
-    },
-  });
-  return [make("h1", "API token required"), make("p.soft", detail), form];
-}
-
-function notify(text) {
-  const notice = document.getElementById("notice");
-  notice.textContent = text;
-  notice.hidden = text === "";
-}
 
 // Says when the node stops answering, and shows the page anew if the node has lost its blocks.
 // A development ledger that is reset keeps its id, so only its blocks tell.
@@ -134,7 +117,7 @@ async function show(notice = "") {
   notify(notice);
   const content = await load(page).catch((error) =>
     error.status === 401
-      ? askForToken(error.message)
+      ? askForToken(error.message, show)
       : [make("h1", "Failed to load this page"), make("p.whole", error.message)],
   );
   if (page.signal.aborted || !content) return;
@@ -144,13 +127,6 @@ async function show(notice = "") {
   scrollTo(0, 0);
 }
 
-document.getElementById("search").addEventListener("submit", (event) => {
-  event.preventDefault();
-  const what = new FormData(event.target).get("what").trim();
-  const [id] = location.hash.replace(/^#\//, "").split("/");
-  if (!what || !id) return;
-  location.hash = `#/${id}/search/${encodeURIComponent(what)}`;
-  event.target.reset();
-});
+listenToSearch();
 addEventListener("hashchange", () => show());
 show();

@@ -10,11 +10,13 @@ export class Refused extends Error {
   }
 }
 
-/** Sends a request, with the most recently entered token if there is one. */
-export async function ask(path, { signal, headers = {} } = {}) {
+/** Sends a request, with the most recently entered token if there is one. A body is posted. */
+export async function ask(path, { signal, headers = {}, body } = {}) {
   const token = sessionStorage.getItem(TOKEN);
   const shown = token ? { ...headers, authorization: `Bearer ${token}` } : headers;
-  const answer = await fetch(`/v1/${path}`, { signal, headers: shown });
+  const posted = body && { method: "POST", body: JSON.stringify(body) };
+  if (body) shown["content-type"] = "application/json";
+  const answer = await fetch(`/v1/${path}`, { signal, headers: shown, ...posted });
   if (answer.ok) return answer;
   const problem = await answer.json().catch(() => ({}));
   throw new Refused(answer.status, problem.detail ?? `HTTP status ${answer.status}`);

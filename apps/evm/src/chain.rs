@@ -1,0 +1,167 @@
+//! A running member of a chain: its group, its mempool and its ticks.
+
+use std::{sync::Arc, time::Duration};
+
+use aether_consensus::{Genesis, Group, OpenError, Options, SubmitError};
+use aether_mesh::Node;
+use alloy_primitives::Bytes;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    config::{ChainConfig, ConfigError},
+    env::wall,
+    machine::{Command, Machine, next_tick},
+    mempool::{Mempool, Pending},
+    refusal::Refusal,
+    snapshot::{Known, Publisher, Snapshot},
+    vm::Vm,
+};
+
+/// The least view timeout. Blocks are executed on the thread that votes, and this outlasts one of
+/// 30 million gas that is full of the slowest operation.
+const MIN_VIEW_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a request waits for the genesis block.
+const GENESIS_WAIT: Duration = Duration::from_secs(5);
+/// The milliseconds by which each validator's tick follows that of the one before it.
+const TICK_STAGGER: u64 = 100;
+
+/// An error of a chain's member.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ChainError {
+    /// The genesis doesn't describe a chain.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The group can't be opened.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The member has stopped, or can't read its disk.
+    #[error(transparent)]
+    Member(#[from] SubmitError),
+    /// The member has no block yet.
+    #[error("the chain has no block yet: more than two thirds of its validators must be connected")]
+    NotStarted,
+}
+
+/// A handle to a member of a chain. Cloning is cheap, and dropping the last handle stops the
+/// member.
+#[derive(Clone, Debug)]
+pub struct Chain {
+    pub(crate) vm: Arc<Vm>,
+    pub(crate) publisher: Publisher,
+    pub(crate) mempool: Arc<Mempool>,
+    _tasks: Arc<JoinSet<()>>,
+}
+
+impl Chain {
+    /// Opens the chain whose [`ChainConfig`] is in the `application` field of a genesis. The least
+    /// view timeout of `options` is raised to 8 seconds.
+    ///
+    /// # Errors
+    /// The genesis is of something else, or the group can't be opened.
+    pub async fn open(
+        node: &Node,
+        genesis: &Genesis,
+        mut options: Options,
+    ) -> Result<Self, ChainError> {
+        let machine = Machine::new(ChainConfig::decode(&genesis.application)?);
+        let vm = Arc::clone(&machine.vm);
+        options.pacing.least = options.pacing.least.max(MIN_VIEW_TIMEOUT);
+        let publisher = Publisher::new(Group::open(node, genesis, machine, options).await?);
+        publisher.publish(0).await?;
+        let mempool = Arc::new(Mempool::new(Arc::clone(&vm)));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(run(publisher.clone(), Arc::clone(&mempool)));
+        Ok(Self { vm, publisher, mempool, _tasks: Arc::new(tasks) })
+    }
+
+    /// Returns the chain's parameters.
+    pub fn config(&self) -> &ChainConfig {
+        &self.vm.config
+    }
+
+    /// Returns the group, for its status, its elections and its shutdown.
+    pub const fn group(&self) -> &Group<Machine> {
+        &self.publisher.group
+    }
+
+    /// Returns the number of this member's latest block; `None` before the genesis block, and after
+    /// the member has stopped.
+    pub fn block_number(&self) -> Option<u64> {
+        self.publisher.latest().map(|snapshot| snapshot.head.number)
+    }
+
+    /// Adds signed transactions to this node's mempool, and returns a result for each.
+    ///
+    /// **Consistency.** The mempool is in memory and on this node only. A transaction is durable
+    /// and final once [`Pending::wait`] has returned `Ok`.
+    ///
+    /// # Errors
+    /// The chain has not started, or the member has stopped.
+    pub async fn submit(
+        &self,
+        transactions: Vec<Bytes>,
+    ) -> Result<Vec<Result<Pending, Refusal>>, ChainError> {
+        Ok(self.mempool.submit(&self.snapshot().await?, transactions).await?)
+    }
+
+    pub(crate) async fn snapshot(&self) -> Result<Snapshot, ChainError> {
+        self.snapshot_with(0, GENESIS_WAIT).await
+    }
+
+    /// Returns the latest snapshot, after waiting at most `patience` for a block.
+    pub(crate) async fn snapshot_with(
+        &self,
+        number: u64,
+        patience: Duration,
+    ) -> Result<Snapshot, ChainError> {
+        let mut heads = self.publisher.watch();
+        drop(timeout(patience, heads.wait_for(|known| known.has(number))).await);
+        let known = heads.borrow().clone();
+        match known {
+            Known::Nothing => Err(ChainError::NotStarted),
+            Known::Latest(snapshot) => Ok(snapshot),
+            Known::Stopped(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Runs the member's background work until it stops.
+async fn run(publisher: Publisher, mempool: Arc<Mempool>) {
+    tokio::select! {
+        () = publisher.clone().run() => {}
+        () = mempool.run(&publisher) => {}
+        () = tick(&publisher) => {}
+    }
+    mempool.clear();
+}
+
+/// Asks for an empty block whenever one is due. Validators take turns, so that one tick is enough.
+async fn tick(publisher: &Publisher) {
+    let mut heads = publisher.watch();
+    loop {
+        heads.mark_unchanged();
+        let due = publisher.latest().map_or(0, |snapshot| next_tick(&snapshot.head));
+        let turn = async {
+            sleep(Duration::from_millis(due.saturating_sub(wall()))).await;
+            let place = publisher.group.status().await.ok().and_then(|status| status.place);
+            // A follower checks now and then whether it has been elected.
+            let delay = place.map_or(10, u64::from) * TICK_STAGGER;
+            sleep(Duration::from_millis(delay)).await;
+            if place.is_some()
+                && let Err(error) = publisher.group.submit(&Command::Tick).await
+            {
+                tracing::debug!(%error, "tick not confirmed");
+            }
+            // If the leader's clock is behind, the tick was early.
+            sleep(Duration::from_millis(TICK_STAGGER)).await;
+        };
+        tokio::select! {
+            () = turn => {}
+            _ = heads.changed() => {}
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! An Ethereum-compatible chain, kept by an Aether [group](aether_consensus::Group).
+//!
+//! Contracts run in revm under the rules of Osaka. Blocks, transactions and receipts are
+//! Ethereum's, and so is the JSON-RPC interface. A block is final as soon as it exists.
+//!
+//! ```no_run
+//! use aether_consensus::{Charter, Memberships, Options};
+//! use aether_evm::{Chain, ChainConfig, Rpc, Server, U256, dev};
+//! use aether_mesh::{Node, Preset};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::spawn(Preset::Local).await?;
+//! let mut config = ChainConfig::new(31_337);
+//! config.accounts.insert(dev::Key::test(0).address(), U256::from(10_u128.pow(21)));
+//! let mut charter = Charter::new("shop", 1);
+//! charter.application = config.encode();
+//! let founded = Memberships::open(&node).await?.found(&charter).await?;
+//! let genesis = founded.genesis.as_ref().ok_or("a group of one starts at once")?;
+//!
+//! let chain = Chain::open(&node, genesis, Options::default()).await?;
+//! let socket = tokio::net::TcpListener::bind("127.0.0.1:8545").await?;
+//! Server::single(Rpc::new(chain)).run_until(socket, std::future::pending()).await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! In reading order: [`ChainConfig`] describes a chain, [`Machine`] executes it, [`Chain`] is a
+//! running member with its mempool, [`Rpc`] answers JSON-RPC, and [`Server`] listens for it.
+//! [`proofs`] convince somebody who runs no node.
+//!
+//! # Source layout
+//!
+//! A module may import only the modules listed above it in the table.
+//!
+//! | module | job |
+//! |---|---|
+//! | `env` | the clock |
+//! | `text` | amounts and addresses as people type them |
+//! | `config` | what a genesis says about a chain |
+//! | `refusal` | why a transaction is not executed, in geth's words |
+//! | `transaction` | decoding transactions, and recovering their senders |
+//! | `dev` | test keys, and signing |
+//! | `rows` | the keys and values of all rows |
+//! | `contracts` | the contracts in the genesis |
+//! | `vm` | revm, over the state after any block |
+//! | `machine` | the state machine: executing transactions and sealing blocks |
+//! | `snapshot` | the chain as of one block, for other threads |
+//! | `mempool` | transactions that wait for their turn |
+//! | `chain` | a running member |
+//! | `proofs` | proofs of balances, slots and receipts |
+//! | `rpc` | the methods of JSON-RPC |
+//! | `server` | HTTP and WebSocket |
+
+mod chain;
+mod config;
+mod contracts;
+pub mod dev;
+mod env;
+mod machine;
+mod mempool;
+pub mod proofs;
+mod refusal;
+mod rows;
+mod rpc;
+mod server;
+mod snapshot;
+pub mod text;
+mod transaction;
+mod vm;
+
+pub use alloy_primitives::{Address, B256, Bytes, U256};
+
+pub use self::{
+    chain::{Chain, ChainError},
+    config::{ChainConfig, ConfigError},
+    contracts::{GOVERNANCE, MULTICALL3},
+    machine::{Command, Machine},
+    mempool::Pending,
+    refusal::Refusal,
+    rpc::Rpc,
+    server::Server,
+};

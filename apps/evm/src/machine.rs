@@ -1,0 +1,157 @@
+//! The chain as a state machine.
+//!
+//! The group orders commands before anyone executes them, and a leader may propose anything. So
+//! `apply` checks everything, and leaves out a transaction that isn't valid in its place. Every
+//! block of the chain is then valid by Ethereum's rules.
+//!
+//! The chain numbers its own blocks. A block of the group seals one only if a transaction was
+//! executed or a tick was due.
+
+mod block;
+mod history;
+
+use std::{cell::RefCell, sync::Arc};
+
+use aether_consensus::{Context, Elective, Prepare, State, StateMachine, View};
+use alloy_primitives::{Bytes, U256};
+use serde::{Deserialize, Serialize};
+
+use self::block::OpenBlock;
+use crate::{
+    config::ChainConfig,
+    contracts::{GOVERNANCE, NEXT_BLOCK_SLOT, NEXT_RULES_SLOT},
+    refusal::Refusal,
+    rows::{self, Head},
+    transaction::MAX_TRANSACTION,
+    vm::Vm,
+};
+
+/// The latest version of the rules that this release can execute.
+const RULES: u64 = 1;
+
+/// The number of empty blocks that quickly follow a transaction, for tools that wait for
+/// confirmations, and the milliseconds between them.
+const CONFIRMATIONS: u64 = 8;
+const CONFIRMATION_INTERVAL: u64 = 250;
+/// The milliseconds between the blocks of an idle chain, so that contracts see time pass.
+const IDLE_INTERVAL: u64 = 60_000;
+
+/// A command of the chain's group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Command {
+    /// Executes a signed transaction, encoded as in EIP-2718.
+    #[serde(rename = "t")]
+    Transaction(Bytes),
+    /// Seals an empty block, if one is due.
+    #[serde(rename = "k")]
+    Tick,
+    /// Counts a ballot in an election of validators.
+    #[serde(rename = "b")]
+    Ballot(Bytes),
+}
+
+/// The state machine of a chain. [`Chain`](crate::Chain) runs it with a mempool and ticks.
+#[derive(Debug)]
+pub struct Machine {
+    pub(crate) vm: Arc<Vm>,
+    /// The block that is being built, from `begin` to `end`.
+    open: RefCell<Option<OpenBlock>>,
+}
+
+impl Machine {
+    /// Creates the state machine of a chain.
+    pub fn new(config: ChainConfig) -> Self {
+        Self { vm: Arc::new(Vm::new(config)), open: RefCell::new(None) }
+    }
+}
+
+/// Returns the time from which a tick seals a block, in milliseconds since 1970.
+pub(crate) const fn next_tick(head: &Head) -> u64 {
+    let is_confirming = head.empty_blocks < CONFIRMATIONS;
+    head.time + if is_confirming { CONFIRMATION_INTERVAL } else { IDLE_INTERVAL }
+}
+
+impl StateMachine for Machine {
+    type Command = Command;
+    type Reply = Result<(), Refusal>;
+
+    fn check(&self, command: &Command, state: &View<'_>) -> Result<(), String> {
+        match command {
+            // Before the genesis is written, nobody seems to have funds.
+            Command::Transaction(raw) if state.height() > 0 => {
+                self.vm.admit(state, raw.clone()).map(drop).map_err(|refusal| refusal.to_string())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn max_command(&self, _: &View<'_>) -> usize {
+        MAX_TRANSACTION + 4096
+    }
+
+    fn prepare(&self) -> Option<Prepare<Command>> {
+        let vm = Arc::clone(&self.vm);
+        Some(Arc::new(move |commands| {
+            for command in commands {
+                if let Command::Transaction(raw) = command {
+                    // This only fills the cache: `apply` refuses what is invalid.
+                    let _ = vm.senders.open(raw.clone());
+                }
+            }
+        }))
+    }
+
+    fn is_proved(&self, key: &[u8]) -> bool {
+        matches!(key.first(), Some(&(rows::ACCOUNT | rows::SLOT | rows::HEADER)))
+    }
+
+    fn knows(&self, _: &Context<'_>, state: &View<'_>) -> Result<(), String> {
+        let Some(head) = rows::read::<Head>(state, rows::HEAD) else { return Ok(()) };
+        let slot = |slot| self.vm.state(state).slot(&GOVERNANCE, slot);
+        let rules = slot(NEXT_RULES_SLOT);
+        let block = slot(NEXT_BLOCK_SLOT);
+        if rules > U256::from(RULES) && block <= U256::from(head.number + 1) {
+            return Err(format!(
+                "block {block} needs rules version {rules}, but this release has only {RULES}: \
+                 upgrade Aether"
+            ));
+        }
+        Ok(())
+    }
+
+    fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
+        let head = rows::read(state, rows::HEAD);
+        let head = head.unwrap_or_else(|| OpenBlock::genesis(&self.vm, context, state));
+        self.open.replace(Some(OpenBlock::after(&self.vm, head, context)));
+    }
+
+    fn apply(&self, context: &Context<'_>, command: Command, state: &mut State<'_>) -> Self::Reply {
+        let mut open = self.open.borrow_mut();
+        let block = open.as_mut().expect("`begin` has opened a block");
+        match command {
+            Command::Transaction(raw) => block.execute(&self.vm, self.vm.senders.open(raw)?, state),
+            Command::Tick => {
+                block.is_due |= context.time >= next_tick(&block.parent);
+                Ok(())
+            }
+            Command::Ballot(ballot) => {
+                Self::count_ballot(state.group(), context, &ballot, state).map_err(Refusal::invalid)
+            }
+        }
+    }
+
+    fn end(&self, context: &Context<'_>, state: &mut State<'_>) {
+        if let Some(block) = self.open.take().filter(|block| block.is_due) {
+            block.seal(&self.vm, context, state);
+        }
+    }
+}
+
+impl Elective for Machine {
+    const ELECTION_ROW: &'static [u8] = rows::ELECTION;
+
+    fn ballot_command(ballot: Vec<u8>) -> Command {
+        Command::Ballot(ballot.into())
+    }
+}

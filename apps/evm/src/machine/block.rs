@@ -1,0 +1,207 @@
+//! Building a block: executing its transactions, and sealing its header.
+
+use aether_consensus::{Context, State};
+use alloy_consensus::{EMPTY_OMMER_ROOT_HASH, EMPTY_ROOT_HASH, Header, Transaction as _};
+use alloy_eips::{eip2718::Encodable2718 as _, eip7685::EMPTY_REQUESTS_HASH};
+use alloy_primitives::{Address, B256, Bloom, Bytes, U256, keccak256};
+use alloy_trie::root::ordered_trie_root_encoded;
+use revm::{context::BlockEnv, state::EvmState};
+
+use super::history::{self, Changed};
+use crate::{
+    contracts,
+    refusal::Refusal,
+    rows::{self, Account, Executed, Head, Position},
+    transaction::Transaction,
+    vm::{self, Vm},
+};
+
+#[derive(Debug)]
+pub(super) struct OpenBlock {
+    pub(super) parent: Head,
+    /// Whether the block is to be sealed.
+    pub(super) is_due: bool,
+    env: BlockEnv,
+    changed: Changed,
+    /// The encoded transactions and receipts so far.
+    transactions: Vec<Bytes>,
+    receipts: Vec<Vec<u8>>,
+    bloom: Bloom,
+    gas_used: u64,
+    logs: u64,
+}
+
+impl OpenBlock {
+    pub(super) fn after(vm: &Vm, parent: Head, context: &Context<'_>) -> Self {
+        Self {
+            parent,
+            is_due: false,
+            env: vm.next_block(&parent, context.time),
+            changed: Changed::default(),
+            transactions: Vec::new(),
+            receipts: Vec::new(),
+            bloom: Bloom::ZERO,
+            gas_used: 0,
+            logs: 0,
+        }
+    }
+
+    /// Writes block 0.
+    pub(super) fn genesis(vm: &Vm, context: &Context<'_>, state: &mut State<'_>) -> Head {
+        // Starting from the group's id gives every chain its own hashes.
+        let state_root = B256::from(state.group().as_hash().as_bytes());
+        let mut block = Self::after(vm, Head { state_root, ..Head::default() }, context);
+        block.env.number = U256::ZERO;
+        for (address, &balance) in &vm.config.accounts {
+            block.set_account(state, address, Account { balance, ..Account::EMPTY });
+        }
+        for (address, code) in contracts::all() {
+            let balance = vm.state(state).account(&address).balance;
+            let code_hash = keccak256(&code);
+            state.put(&rows::code_key(&code_hash), code.into());
+            block.set_account(state, &address, Account { nonce: 1, balance, code_hash });
+        }
+        let governor = vm.config.governor.unwrap_or_default().into_word().into();
+        block.set_slot(state, &contracts::GOVERNANCE, contracts::GOVERNOR_SLOT, governor);
+        block.seal(vm, context, state)
+    }
+
+    fn number(&self) -> u64 {
+        self.env.number.to()
+    }
+
+    /// Executes a transaction as the next of this block. A refusal changes nothing.
+    pub(super) fn execute(
+        &mut self,
+        vm: &Vm,
+        transaction: Transaction,
+        state: &mut State<'_>,
+    ) -> Result<(), Refusal> {
+        let gas_limit = transaction.envelope.gas_limit();
+        if gas_limit <= self.env.gas_limit && gas_limit > self.env.gas_limit - self.gas_used {
+            return Err(Refusal::BlockFull);
+        }
+        let before = vm.state(state).building_on(self.parent.number);
+        let done = vm::execute(&vm.cfg, &self.env, &before, transaction.env())?;
+        self.commit(state, done.state);
+        let success = done.result.is_success();
+        let gas_used = done.result.tx_gas_used();
+        self.gas_used += gas_used;
+        let executed = Executed {
+            raw: transaction.raw,
+            sender: transaction.sender,
+            success,
+            gas_used,
+            cumulative_gas_used: self.gas_used,
+            first_log: self.logs,
+            logs: if success { done.result.into_logs() } else { Vec::new() },
+        };
+        self.record(state, &transaction.hash, executed);
+        self.is_due = true;
+        Ok(())
+    }
+
+    /// Stores an executed transaction, and indexes it and its logs.
+    fn record(&mut self, state: &mut State<'_>, hash: &B256, executed: Executed) {
+        let number = self.number();
+        let position = Position { number, index: self.transactions.len() as u64 };
+        state.put(&position.key(), alloy_rlp::encode(&executed));
+        state.put(&rows::transaction_hash_key(hash), alloy_rlp::encode(position));
+        for log in &executed.logs {
+            let by_topic = log.topics().first().map(rows::logs_by_topic);
+            for prefix in by_topic.into_iter().chain([rows::logs_by_address(&log.address)]) {
+                state.put(&rows::numbered(&prefix, number), Vec::new());
+            }
+            self.logs += 1;
+        }
+        let receipt = executed.receipt();
+        self.bloom |= *receipt.logs_bloom();
+        self.receipts.push(receipt.encoded_2718());
+        self.transactions.push(executed.raw);
+    }
+
+    /// Writes a transaction's changes. Each goes to its own row, so their order doesn't matter.
+    fn commit(&mut self, state: &mut State<'_>, accounts: EvmState) {
+        for (address, account) in accounts.into_iter().filter(|(_, account)| account.is_touched()) {
+            // Only a contract created by the same transaction can be destroyed (EIP-6780), so it
+            // has no stored slots.
+            if account.is_selfdestructed() {
+                self.set_account(state, &address, Account::EMPTY);
+                continue;
+            }
+            let info = &account.info;
+            if let Some(code) = info.code.as_ref().filter(|code| !code.is_empty())
+                && info.code_hash != account.original_info().code_hash
+            {
+                state.put(&rows::code_key(&info.code_hash), code.original_bytes().into());
+            }
+            let nonce = info.nonce;
+            let balance = info.balance;
+            let code_hash = info.code_hash;
+            self.set_account(state, &address, Account { nonce, balance, code_hash });
+            for (slot, value) in account.changed_storage_slots() {
+                self.set_slot(state, &address, *slot, value.present_value);
+            }
+        }
+    }
+
+    fn set_account(&mut self, state: &mut State<'_>, address: &Address, account: Account) {
+        let value = (account != Account::EMPTY).then(|| alloy_rlp::encode(account));
+        self.changed.set(state, rows::account_key(address), value);
+    }
+
+    fn set_slot(&mut self, state: &mut State<'_>, address: &Address, slot: U256, word: U256) {
+        let value = (!word.is_zero()).then(|| word.to_be_bytes_trimmed_vec());
+        self.changed.set(state, rows::slot_key(address, slot), value);
+    }
+
+    /// Writes the header, and makes this block the head.
+    pub(super) fn seal(mut self, vm: &Vm, context: &Context<'_>, state: &mut State<'_>) -> Head {
+        let number = self.number();
+        let (contract, slot) = vm::block_hash_slot(self.parent.number);
+        self.set_slot(state, &contract, slot, self.parent.hash.into());
+        let state_root = self.changed.root(&self.parent.state_root, state);
+        let header = alloy_rlp::encode(self.header(state_root, context.height));
+        let hash = keccak256(&header);
+        state.put(&rows::header_key(number), header);
+        state.put(&rows::block_hash_key(&hash), alloy_rlp::encode(number));
+        let written = if number > 0 { self.changed.keep(number, state) } else { 0 };
+        let expired = self.env.timestamp.to::<u64>().saturating_sub(vm.config.history.as_secs());
+        let is_empty = self.transactions.is_empty();
+        let head = Head {
+            number,
+            hash,
+            state_root,
+            time: context.time.max(self.parent.time),
+            empty_blocks: if is_empty { self.parent.empty_blocks + 1 } else { 0 },
+            oldest_state: history::prune(state, self.parent.oldest_state, expired, written),
+        };
+        state.put(rows::HEAD, alloy_rlp::encode(head));
+        head
+    }
+
+    fn header(&self, state_root: B256, height: u64) -> Header {
+        Header {
+            parent_hash: self.parent.hash,
+            ommers_hash: EMPTY_OMMER_ROOT_HASH,
+            beneficiary: self.env.beneficiary,
+            state_root,
+            transactions_root: ordered_trie_root_encoded(&self.transactions),
+            receipts_root: ordered_trie_root_encoded(&self.receipts),
+            logs_bloom: self.bloom,
+            number: self.number(),
+            gas_limit: self.env.gas_limit,
+            gas_used: self.gas_used,
+            timestamp: self.env.timestamp.to(),
+            extra_data: height.to_be_bytes().into(),
+            mix_hash: self.env.prevrandao.unwrap_or_default(),
+            base_fee_per_gas: Some(self.env.basefee),
+            withdrawals_root: Some(EMPTY_ROOT_HASH),
+            blob_gas_used: Some(0),
+            excess_blob_gas: Some(0),
+            parent_beacon_block_root: Some(B256::ZERO),
+            requests_hash: Some(EMPTY_REQUESTS_HASH),
+            ..Header::default()
+        }
+    }
+}

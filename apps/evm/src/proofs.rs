@@ -1,0 +1,179 @@
+//! Proofs of balances, slots and receipts, for somebody who has only the chain's ticket.
+//!
+//! The group proves rows to a [light client](aether_light::LightClient::check_row): accounts, slots
+//! and headers. A transaction and its receipt follow from a header by Ethereum's own tries.
+
+use aether_light::RowProof;
+use alloy_consensus::{Header, ReceiptEnvelope};
+use alloy_eips::eip2718::{Decodable2718 as _, Encodable2718 as _};
+use alloy_primitives::{Address, B256, Bytes, Log, U256, keccak256};
+use alloy_trie::{
+    HashBuilder, Nibbles,
+    proof::{ProofRetainer, verify_proof},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    chain::{Chain, ChainError},
+    rows::{self, Account, Position},
+};
+
+/// What to prove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Subject {
+    /// The current nonce and balance of an account.
+    Account(Address),
+    /// The current value of a contract's slot.
+    Slot(Address, U256),
+    /// The receipt of the transaction with this hash.
+    Receipt(B256),
+}
+
+/// A proof of a [`Subject`]. Check `row` with a light client, then [read](Fact::read) it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Proof {
+    /// The key of the row.
+    pub key: Vec<u8>,
+    /// The proof of the row's value.
+    pub row: RowProof,
+    /// For a receipt, the way from the header in the row.
+    pub inclusion: Option<Inclusion>,
+}
+
+/// A proof that a transaction and its receipt are in a block.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inclusion {
+    index: u64,
+    transaction: Branch,
+    receipt: Branch,
+}
+
+/// A value in a trie, and the nodes from the root to it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Branch {
+    value: Bytes,
+    nodes: Vec<Bytes>,
+}
+
+fn path(index: u64) -> Nibbles {
+    Nibbles::unpack(alloy_rlp::encode(index))
+}
+
+impl Branch {
+    fn new(values: impl Iterator<Item = Bytes>, index: u64) -> Self {
+        let mut leaves: Vec<_> = (0..).map(path).zip(values).collect();
+        leaves.sort();
+        let retainer = ProofRetainer::new(vec![path(index)]);
+        let mut trie = HashBuilder::default().with_proof_retainer(retainer);
+        for (path, value) in &leaves {
+            trie.add_leaf(*path, value);
+        }
+        trie.root();
+        let nodes = trie.take_proof_nodes().into_nodes_sorted().into_iter().map(|(_, node)| node);
+        let value = leaves.into_iter().find(|(key, _)| *key == path(index)).unwrap_or_default().1;
+        Self { value, nodes: nodes.collect() }
+    }
+
+    fn verify(&self, root: B256, index: u64) -> Option<&Bytes> {
+        verify_proof(root, path(index), Some(self.value.to_vec()), &self.nodes).ok()?;
+        Some(&self.value)
+    }
+}
+
+/// What a proof says.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Fact {
+    /// An account.
+    #[non_exhaustive]
+    Account {
+        /// Its address.
+        address: Address,
+        /// Its nonce.
+        nonce: u64,
+        /// Its balance in wei.
+        balance: U256,
+    },
+    /// A slot of a contract.
+    #[non_exhaustive]
+    Slot {
+        /// The contract.
+        address: Address,
+        /// The slot.
+        slot: B256,
+        /// Its value.
+        value: B256,
+    },
+    /// An executed transaction.
+    #[non_exhaustive]
+    Receipt {
+        /// Its hash.
+        transaction: B256,
+        /// The number of its block.
+        block: u64,
+        /// Whether it succeeded.
+        success: bool,
+        /// Its logs.
+        logs: Vec<Log>,
+    },
+}
+
+impl Fact {
+    /// Decodes a row whose proof a light client has checked. `None` if it is none of these facts,
+    /// or if `inclusion` doesn't match it.
+    pub fn read(key: &[u8], value: Option<&[u8]>, inclusion: Option<&Inclusion>) -> Option<Self> {
+        match (key.split_first()?, inclusion) {
+            ((&rows::ACCOUNT, address), None) => {
+                let account = value.map_or(Ok(Account::EMPTY), alloy_rlp::decode_exact);
+                let Account { nonce, balance, .. } = account.ok()?;
+                Some(Self::Account { address: address.try_into().ok()?, nonce, balance })
+            }
+            ((&rows::SLOT, rest), None) => {
+                let (address, slot) = rest.split_first_chunk::<20>()?;
+                let value = U256::try_from_be_slice(value.unwrap_or_default())?.into();
+                Some(Self::Slot { address: address.into(), slot: slot.try_into().ok()?, value })
+            }
+            ((&rows::HEADER, _), Some(Inclusion { index, transaction, receipt })) => {
+                let header: Header = alloy_rlp::decode_exact(value?).ok()?;
+                let transaction = keccak256(transaction.verify(header.transactions_root, *index)?);
+                let receipt = receipt.verify(header.receipts_root, *index)?;
+                let receipt: ReceiptEnvelope = ReceiptEnvelope::decode_2718_exact(receipt).ok()?;
+                let success = receipt.status();
+                let logs = receipt.logs().to_vec();
+                Some(Self::Receipt { transaction, block: header.number, success, logs })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Chain {
+    /// Returns a proof, or `None` for a transaction that is in no block of this member.
+    ///
+    /// **Consistency.** As for [`Group::prove_row`](aether_consensus::Group::prove_row): it waits
+    /// for the group's next block, which needs a quorum.
+    ///
+    /// # Errors
+    /// The chain has not started, or the member has stopped.
+    pub async fn prove(&self, subject: Subject) -> Result<Option<Proof>, ChainError> {
+        let snapshot = self.snapshot().await?;
+        let found = snapshot.read(move |rows| match subject {
+            Subject::Account(address) => Some((rows::account_key(&address), None)),
+            Subject::Slot(address, slot) => Some((rows::slot_key(&address, slot), None)),
+            Subject::Receipt(hash) => {
+                let Position { number, index } =
+                    rows::read(rows, &rows::transaction_hash_key(&hash))?;
+                let all = rows::transactions(rows, number);
+                let receipts = all.iter().map(|executed| executed.receipt().encoded_2718().into());
+                let receipt = Branch::new(receipts, index);
+                let transaction = Branch::new(all.into_iter().map(|executed| executed.raw), index);
+                Some((rows::header_key(number), Some(Inclusion { index, transaction, receipt })))
+            }
+        });
+        let Some((key, inclusion)) = found.await? else { return Ok(None) };
+        Ok(Some(Proof { row: self.group().prove_row(&key).await?, key, inclusion }))
+    }
+}

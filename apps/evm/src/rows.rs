@@ -1,0 +1,169 @@
+//! The rows of a chain. Numbers in keys are big endian.
+//!
+//! | key | value | proved |
+//! |---|---|---|
+//! | `a`, address | an [`Account`] | yes |
+//! | `s`, address, slot | the word, without leading zeros; no row for zero | yes |
+//! | `h`, number | the block's header | yes |
+//! | `c`, code hash | the code | |
+//! | `t`, number, index | an [`Executed`] transaction | by the header |
+//! | `n`, hash | the number of the block with this hash | |
+//! | `x`, hash | the number and index of the transaction with this hash | |
+//! | `l`, address, number | empty: the block has a log of this contract | |
+//! | `o`, topic, number | empty: the block has a log with this first topic | |
+//! | `p`, key of an account or slot, number | its value before that block; empty if it had none | |
+//! | `q`, number | the keys that have such a row for that block | |
+//! | `H` | the [`Head`] | |
+//! | `v` | the election of validators | |
+//!
+//! Structured values are RLP.
+
+use aether_consensus::ReadRows;
+use alloy_consensus::{Header, Receipt, ReceiptEnvelope, TxType};
+use alloy_primitives::{Address, B256, Bytes, KECCAK256_EMPTY, Log, U256, keccak256};
+use alloy_rlp::{Decodable, RlpDecodable, RlpEncodable};
+
+use crate::transaction::{self, Transaction};
+
+pub(crate) const ACCOUNT: u8 = b'a';
+pub(crate) const SLOT: u8 = b's';
+pub(crate) const HEADER: u8 = b'h';
+pub(crate) const HEAD: &[u8] = b"H";
+pub(crate) const ELECTION: &[u8] = b"v";
+pub(crate) const TRANSACTIONS: &[u8] = b"t";
+
+/// Returns the key of a row that is named by a prefix and a block number.
+pub(crate) fn numbered(prefix: &[u8], number: u64) -> Vec<u8> {
+    [prefix, &number.to_be_bytes()].concat()
+}
+
+pub(crate) fn account_key(address: &Address) -> Vec<u8> {
+    [&[ACCOUNT], address.as_slice()].concat()
+}
+
+pub(crate) fn slot_key(address: &Address, slot: U256) -> Vec<u8> {
+    [&[SLOT], address.as_slice(), &slot.to_be_bytes::<32>()].concat()
+}
+
+pub(crate) fn header_key(number: u64) -> Vec<u8> {
+    numbered(&[HEADER], number)
+}
+
+pub(crate) fn code_key(hash: &B256) -> Vec<u8> {
+    [b"c", hash.as_slice()].concat()
+}
+
+pub(crate) fn block_hash_key(hash: &B256) -> Vec<u8> {
+    [b"n", hash.as_slice()].concat()
+}
+
+pub(crate) fn transaction_hash_key(hash: &B256) -> Vec<u8> {
+    [b"x", hash.as_slice()].concat()
+}
+
+pub(crate) fn logs_by_address(address: &Address) -> Vec<u8> {
+    [b"l", address.as_slice()].concat()
+}
+
+pub(crate) fn logs_by_topic(topic: &B256) -> Vec<u8> {
+    [b"o", topic.as_slice()].concat()
+}
+
+pub(crate) fn past_values(key: &[u8]) -> Vec<u8> {
+    [b"p", key].concat()
+}
+
+pub(crate) fn changed_keys_key(number: u64) -> Vec<u8> {
+    numbered(b"q", number)
+}
+
+/// Decodes a row. A failed disk read looks like a missing row, and its result is discarded.
+pub(crate) fn read<T: Decodable>(rows: &dyn ReadRows, key: &[u8]) -> Option<T> {
+    alloy_rlp::decode_exact(rows.get(key)?).ok()
+}
+
+pub(crate) fn header(rows: &dyn ReadRows, number: u64) -> Option<Header> {
+    read(rows, &header_key(number))
+}
+
+pub(crate) fn block_hash(rows: &dyn ReadRows, number: u64) -> Option<B256> {
+    rows.get(&header_key(number)).map(keccak256)
+}
+
+/// Returns the transactions of a block, in order.
+pub(crate) fn transactions(rows: &dyn ReadRows, number: u64) -> Vec<Executed> {
+    let found = rows.scan(&numbered(TRANSACTIONS, number));
+    found.into_values().filter_map(|value| alloy_rlp::decode_exact(value).ok()).collect()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, RlpEncodable, RlpDecodable)]
+pub(crate) struct Account {
+    pub(crate) nonce: u64,
+    pub(crate) balance: U256,
+    pub(crate) code_hash: B256,
+}
+
+impl Account {
+    /// An account that has no row.
+    pub(crate) const EMPTY: Self =
+        Self { nonce: 0, balance: U256::ZERO, code_hash: KECCAK256_EMPTY };
+}
+
+/// The latest block.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, RlpEncodable, RlpDecodable)]
+pub(crate) struct Head {
+    pub(crate) number: u64,
+    pub(crate) hash: B256,
+    pub(crate) state_root: B256,
+    /// The time at which it was sealed, in milliseconds since 1970.
+    pub(crate) time: u64,
+    /// The number of blocks since the last that had a transaction.
+    pub(crate) empty_blocks: u64,
+    /// The first block whose state is still readable.
+    pub(crate) oldest_state: u64,
+}
+
+/// The place of a transaction in the chain.
+#[derive(Clone, Copy, Debug, RlpEncodable, RlpDecodable)]
+pub(crate) struct Position {
+    pub(crate) number: u64,
+    pub(crate) index: u64,
+}
+
+impl Position {
+    pub(crate) fn key(self) -> Vec<u8> {
+        numbered(&numbered(TRANSACTIONS, self.number), self.index)
+    }
+}
+
+/// A transaction in a block, with its outcome.
+#[derive(Clone, Debug, RlpEncodable, RlpDecodable)]
+pub(crate) struct Executed {
+    pub(crate) raw: Bytes,
+    pub(crate) sender: Address,
+    pub(crate) success: bool,
+    pub(crate) gas_used: u64,
+    pub(crate) cumulative_gas_used: u64,
+    /// The index of its first log in the block.
+    pub(crate) first_log: u64,
+    pub(crate) logs: Vec<Log>,
+}
+
+impl Executed {
+    pub(crate) fn transaction(&self) -> Transaction {
+        let envelope = transaction::decode(&self.raw).expect("an executed transaction decodes");
+        let raw = self.raw.clone();
+        let hash = keccak256(&self.raw);
+        Transaction { raw, hash, sender: self.sender, envelope }
+    }
+
+    pub(crate) fn receipt(&self) -> ReceiptEnvelope {
+        let kind = self.raw.first().and_then(|first| TxType::try_from(*first).ok());
+        let receipt = Receipt {
+            status: self.success.into(),
+            cumulative_gas_used: self.cumulative_gas_used,
+            logs: self.logs.clone(),
+        };
+        ReceiptEnvelope::from_typed(kind.unwrap_or(TxType::Legacy), receipt.with_bloom())
+    }
+}

@@ -1,0 +1,321 @@
+//! Ethereum's JSON-RPC: requests, batches, and the table of methods.
+//!
+//! Every read sees one [`Snapshot`], on a thread that may block. Methods that run the EVM or search
+//! logs take turns on a few threads, so that they can't starve the others or the group.
+
+mod blocks;
+mod calls;
+mod error;
+mod fees;
+mod filters;
+mod logs;
+mod params;
+mod reading;
+mod sending;
+pub(crate) mod subscriptions;
+mod traces;
+
+use std::{sync::Arc, thread, time::Duration};
+
+use alloy_eips::BlockId;
+use alloy_primitives::{B256, U64};
+use serde::Serialize;
+use serde_json::{Value, json, value::RawValue};
+use tokio::sync::Semaphore;
+
+use self::{
+    error::Error, filters::Filters, params::Params, reading::Reading, sending::Holds,
+    subscriptions::Subscriptions,
+};
+use crate::{
+    chain::{Chain, ChainError},
+    snapshot::Snapshot,
+};
+
+/// The maximum number of requests in a batch, and the size at which its answers are cut off.
+const MAX_BATCH: usize = 1000;
+const MAX_RESPONSE: usize = 32 << 20;
+/// The maximum number of heavy requests that run or wait.
+const MAX_HEAVY: usize = 512;
+/// The maximum number of other reads that run at once.
+const MAX_LIGHT: usize = 16;
+/// How long a request waits for a block that another node may have already.
+const BLOCK_WAIT: Duration = Duration::from_secs(1);
+
+/// The result of a method, as JSON.
+type Answer = Result<Box<RawValue>, Error>;
+
+/// A method that reads one snapshot.
+type Read = fn(&Reading<'_>, &Params) -> Answer;
+
+fn answer(value: impl Serialize) -> Answer {
+    serde_json::value::to_raw_value(&value).map_err(Error::internal)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cost {
+    Light,
+    Heavy,
+}
+
+/// Returns a method that reads, its cost, and the position of its block parameter.
+fn read_method(name: &str) -> Option<(Read, Cost, Option<usize>)> {
+    use Cost::{Heavy, Light};
+    Some(match name {
+        "eth_getBalance" => (reading::balance, Light, Some(1)),
+        "eth_getCode" => (reading::code, Light, Some(1)),
+        "eth_getStorageAt" => (reading::storage, Light, Some(2)),
+        "eth_getBlockByNumber" | "eth_getBlockByHash" => (blocks::block, Light, Some(0)),
+        "eth_getBlockReceipts" => (blocks::receipts, Light, Some(0)),
+        "eth_getBlockTransactionCountByNumber" | "eth_getBlockTransactionCountByHash" => {
+            (blocks::transaction_count, Light, Some(0))
+        }
+        "eth_getTransactionByBlockNumberAndIndex" | "eth_getTransactionByBlockHashAndIndex" => {
+            (blocks::transaction_at, Light, Some(0))
+        }
+        "eth_getUncleCountByBlockNumber" | "eth_getUncleCountByBlockHash" => {
+            (blocks::uncle_count, Light, Some(0))
+        }
+        "eth_getTransactionReceipt" => (blocks::receipt, Light, None),
+        "eth_feeHistory" => (fees::history, Heavy, Some(1)),
+        "eth_call" => (calls::call, Heavy, Some(1)),
+        "eth_estimateGas" => (calls::estimate, Heavy, Some(1)),
+        "eth_createAccessList" => (calls::access_list, Heavy, Some(1)),
+        "debug_traceTransaction" => (traces::transaction, Heavy, None),
+        "debug_traceBlockByNumber" | "debug_traceBlockByHash" => (traces::block, Heavy, Some(0)),
+        "debug_traceCall" => (traces::call, Heavy, Some(1)),
+        _ => return None,
+    })
+}
+
+/// One request of a message.
+#[derive(Debug)]
+struct Request {
+    /// `None` for a notification, which gets no answer.
+    id: Option<Value>,
+    call: Result<(String, Params), Error>,
+}
+
+impl Request {
+    fn parse(mut value: Value) -> Self {
+        let invalid = |id| Self { id: Some(id), call: Err(Error::request("invalid request")) };
+        let Some(fields) = value.as_object_mut() else { return invalid(Value::Null) };
+        let id = fields.remove("id");
+        if id.as_ref().is_some_and(|id| id.is_array() || id.is_object()) {
+            return invalid(Value::Null);
+        }
+        let Some(Value::String(method)) = fields.remove("method") else {
+            return invalid(id.unwrap_or_default());
+        };
+        Self { id, call: Params::new(fields.remove("params")).map(|params| (method, params)) }
+    }
+}
+
+fn respond(id: &Value, answer: &Answer) -> String {
+    match answer {
+        Ok(result) => format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#),
+        Err(error) => json!({ "jsonrpc": "2.0", "id": id, "error": error }).to_string(),
+    }
+}
+
+/// Returns the answer to a message for a chain that can't be served.
+pub(crate) fn unavailable(message: &[u8], why: &str) -> String {
+    let refuse = |request: &Value| respond(&request["id"], &Err(Error::failed(why)));
+    match serde_json::from_slice(message).unwrap_or_default() {
+        Value::Array(batch) if (1..=MAX_BATCH).contains(&batch.len()) => {
+            format!("[{}]", batch.iter().map(refuse).collect::<Vec<_>>().join(","))
+        }
+        single => refuse(&single),
+    }
+}
+
+/// The JSON-RPC interface of one member of a chain. Cloning is cheap.
+///
+/// **Consistency.** Reads see this member's latest block, which is final and never goes back. Other
+/// members may be ahead, so a request that names a later block waits a second for it.
+#[derive(Clone, Debug)]
+pub struct Rpc {
+    chain: Chain,
+    shared: Arc<Shared>,
+    holds_answers: bool,
+    is_read_only: bool,
+}
+
+#[derive(Debug)]
+struct Shared {
+    filters: Filters,
+    holds: Holds,
+    light: Arc<Semaphore>,
+    heavy: Arc<Semaphore>,
+    heavy_queue: Semaphore,
+}
+
+impl Rpc {
+    /// Creates the interface.
+    pub fn new(chain: Chain) -> Self {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        let shared = Shared {
+            filters: Filters::default(),
+            holds: Holds::default(),
+            light: Arc::new(Semaphore::new(MAX_LIGHT)),
+            heavy: Arc::new(Semaphore::new((cores / 2).max(2))),
+            heavy_queue: Semaphore::new(MAX_HEAVY),
+        };
+        Self { chain, shared: Arc::new(shared), holds_answers: true, is_read_only: false }
+    }
+
+    /// Sets whether `eth_sendRawTransaction` answers no sooner than 260 ms after its sender asked
+    /// for its `pending` nonce. ethers reuses that nonce for 250 ms. Default: `true`.
+    #[must_use]
+    pub fn hold_answers(self, holds_answers: bool) -> Self {
+        Self { holds_answers, ..self }
+    }
+
+    /// Refuses to send transactions.
+    #[must_use]
+    pub fn read_only(self) -> Self {
+        Self { is_read_only: true, ..self }
+    }
+
+    /// Returns the chain.
+    pub const fn chain(&self) -> &Chain {
+        &self.chain
+    }
+
+    /// Answers a request or a batch. The answer is empty if there were only notifications.
+    pub async fn handle(&self, message: &[u8]) -> String {
+        self.handle_with(message, None).await
+    }
+
+    pub(crate) async fn handle_with(
+        &self,
+        message: &[u8],
+        subscriptions: Option<&Subscriptions>,
+    ) -> String {
+        let refuse = |error| respond(&Value::Null, &Err(error));
+        match serde_json::from_slice(message) {
+            Err(_) => refuse(Error::parse()),
+            Ok(Value::Array(batch)) if batch.is_empty() => refuse(Error::request("empty batch")),
+            Ok(Value::Array(batch)) if batch.len() > MAX_BATCH => {
+                refuse(Error::request(&format!("batch too large: the limit is {MAX_BATCH}")))
+            }
+            Ok(Value::Array(batch)) => match self.run(batch, subscriptions).await {
+                answers if answers.is_empty() => String::new(),
+                answers => format!("[{}]", answers.join(",")),
+            },
+            Ok(single) => self.run(vec![single], subscriptions).await.concat(),
+        }
+    }
+
+    /// Answers requests in order. All their transactions enter the mempool first, so that none
+    /// waits for the one before it to be final.
+    async fn run(&self, batch: Vec<Value>, subscriptions: Option<&Subscriptions>) -> Vec<String> {
+        let requests: Vec<Request> = batch.into_iter().map(Request::parse).collect();
+        let submitted = self.submit_all(&requests).await;
+        let mut answers = Vec::new();
+        let mut size = 0;
+        for (Request { id, call }, submitted) in requests.into_iter().zip(submitted) {
+            let answer = match (call, submitted) {
+                (_, Some(submitted)) => self.confirm(submitted).await,
+                _ if size > MAX_RESPONSE => Err(Error::limit("response too large")),
+                (Ok((method, params)), _) => self.call(&method, params, subscriptions).await,
+                (Err(error), _) => Err(error),
+            };
+            if let Some(id) = id {
+                let text = respond(&id, &answer);
+                size += text.len();
+                answers.push(text);
+            }
+        }
+        answers
+    }
+
+    async fn call(
+        &self,
+        method: &str,
+        params: Params,
+        subscriptions: Option<&Subscriptions>,
+    ) -> Answer {
+        if let Some((read, cost, block)) = read_method(method) {
+            let block = block.and_then(|at| params.optional(at).ok().flatten());
+            let snapshot = self.snapshot_for(block).await?;
+            return self.read(&snapshot, cost, move |reading| read(reading, &params)).await;
+        }
+        let config = self.chain.config();
+        let over_socket = || subscriptions.ok_or_else(Error::no_notifications);
+        match method {
+            "eth_chainId" => answer(U64::from(config.chain_id)),
+            "net_version" => answer(config.chain_id.to_string()),
+            "net_listening" => answer(true),
+            "net_peerCount" => {
+                let status = self.chain.group().status().await.map_err(ChainError::from)?;
+                answer(U64::from(status.linked.len() + status.followers))
+            }
+            "web3_clientVersion" => answer(concat!("Aether/v", env!("CARGO_PKG_VERSION"))),
+            "web3_sha3" => answer(alloy_primitives::keccak256(params.bytes(0)?)),
+            "eth_accounts" => answer([(); 0]),
+            "eth_syncing" => answer(false),
+            "eth_blockNumber" => answer(U64::from(self.chain.snapshot().await?.head.number)),
+            "eth_gasPrice" => answer(U64::from(config.gas_price)),
+            "eth_maxPriorityFeePerGas" => answer(U64::ZERO),
+            "eth_blobBaseFee" => answer(U64::ONE),
+            "eth_getUncleByBlockHashAndIndex" | "eth_getUncleByBlockNumberAndIndex" => answer(()),
+            "eth_getTransactionCount" => self.nonce(params).await,
+            "eth_getTransactionByHash" => self.transaction(params.required(0)?).await,
+            "txpool_status" => self.pool_status(),
+            "txpool_content" => self.pool_content().await,
+            "eth_getLogs" => self.logs(params.required(0)?).await,
+            "eth_newFilter" => self.new_filter(Some(params.required(0)?)).await,
+            "eth_newBlockFilter" => self.new_filter(None).await,
+            "eth_getFilterChanges" => self.filter_changes(params.required(0)?).await,
+            "eth_getFilterLogs" => self.filter_logs(params.required(0)?).await,
+            "eth_uninstallFilter" => answer(self.shared.filters.remove(params.required(0)?)),
+            "eth_subscribe" => self.subscribe(over_socket()?, &params).await,
+            "eth_unsubscribe" => answer(over_socket()?.remove(params.required(0)?)),
+            _ => Err(Error::no_method(method)),
+        }
+    }
+
+    /// Returns the latest snapshot, after waiting a moment if it lacks a block.
+    async fn snapshot_for(&self, block: Option<BlockId>) -> Result<Snapshot, Error> {
+        let latest = self.chain.snapshot().await?;
+        match block.and_then(|block| block.as_u64()).filter(|number| *number > latest.head.number) {
+            Some(number) => Ok(self.chain.snapshot_with(number, BLOCK_WAIT).await?),
+            None => Ok(latest),
+        }
+    }
+
+    async fn read<T: Send + 'static>(
+        &self,
+        snapshot: &Snapshot,
+        cost: Cost,
+        ask: impl FnOnce(&Reading<'_>) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let Shared { light, heavy, heavy_queue, .. } = &*self.shared;
+        let busy = |_| Error::limit("too many calls are waiting on this node: try again later");
+        let (_place, threads) = match cost {
+            Cost::Light => (None, light),
+            Cost::Heavy => (Some(heavy_queue.try_acquire().map_err(busy)?), heavy),
+        };
+        // The thread keeps the permit, also if the client goes away.
+        let permit = Arc::clone(threads).acquire_owned().await.map_err(Error::internal)?;
+        let vm = Arc::clone(&self.chain.vm);
+        let head = snapshot.head;
+        let read = snapshot.read(move |rows| {
+            let _permit = permit;
+            ask(&Reading { rows, vm: &vm, head })
+        });
+        read.await.map_err(ChainError::from)?
+    }
+
+    async fn transaction(&self, hash: B256) -> Answer {
+        // Look in the mempool first: a transaction leaves it only after its block is published.
+        let queued = self.chain.mempool.queue().get(&hash);
+        let snapshot = self.chain.snapshot().await?;
+        self.read(&snapshot, Cost::Light, move |reading| {
+            let executed = blocks::transaction(reading, &hash);
+            answer(executed.or_else(|| queued.map(|queued| blocks::unexecuted(&queued))))
+        })
+        .await
+    }
+}

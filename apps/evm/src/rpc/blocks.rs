@@ -1,0 +1,151 @@
+//! Blocks, transactions and receipts, in the shapes of JSON-RPC.
+
+use alloy_consensus::{Header, Sealed, Transaction as _, transaction::Recovered};
+use alloy_eips::eip4895::Withdrawals;
+use alloy_primitives::{B256, U64, U256};
+use alloy_rpc_types_eth as json;
+
+use super::{Answer, answer, params::Params, reading::Reading};
+use crate::{
+    rows::{self, Executed, Position},
+    transaction::Transaction,
+};
+
+/// A block's header with its hash.
+pub(super) type SealedHeader = Sealed<Header>;
+
+pub(super) fn sealed(reading: &Reading<'_>, number: u64) -> Option<SealedHeader> {
+    rows::header(reading.rows, number).map(Sealed::new)
+}
+
+/// Returns the block in the first parameter, or `None` if there is no such block.
+fn named(reading: &Reading<'_>, params: &Params) -> Result<Option<SealedHeader>, super::Error> {
+    Ok(reading.find(params.required(0)?).and_then(|number| sealed(reading, number)))
+}
+
+/// Returns a transaction that is in no block yet.
+pub(super) fn unexecuted(transaction: &Transaction) -> json::Transaction {
+    json::Transaction {
+        inner: Recovered::new_unchecked(transaction.envelope.clone(), transaction.sender),
+        block_hash: None,
+        block_number: None,
+        block_timestamp: None,
+        transaction_index: None,
+        effective_gas_price: Some(transaction.envelope.max_fee_per_gas()),
+    }
+}
+
+fn in_block(header: &SealedHeader, index: u64, transaction: &Transaction) -> json::Transaction {
+    json::Transaction {
+        block_hash: Some(header.hash()),
+        block_number: Some(header.number),
+        block_timestamp: Some(header.timestamp),
+        transaction_index: Some(index),
+        effective_gas_price: Some(
+            transaction.envelope.effective_gas_price(header.base_fee_per_gas),
+        ),
+        ..unexecuted(transaction)
+    }
+}
+
+/// Returns the logs of a transaction.
+pub(super) fn logs_of(header: &SealedHeader, index: u64, executed: &Executed) -> Vec<json::Log> {
+    let hash = alloy_primitives::keccak256(&executed.raw);
+    let located = |(log_index, log): (u64, &alloy_primitives::Log)| json::Log {
+        inner: log.clone(),
+        block_hash: Some(header.hash()),
+        block_number: Some(header.number),
+        block_timestamp: Some(header.timestamp),
+        transaction_hash: Some(hash),
+        transaction_index: Some(index),
+        log_index: Some(log_index),
+        removed: false,
+    };
+    (executed.first_log..).zip(&executed.logs).map(located).collect()
+}
+
+fn receipt_of(header: &SealedHeader, index: u64, executed: &Executed) -> json::TransactionReceipt {
+    let Transaction { hash, sender, envelope, .. } = executed.transaction();
+    let mut logs = logs_of(header, index, executed).into_iter();
+    json::TransactionReceipt {
+        inner: executed.receipt().map_logs(|_| logs.next().expect("both have the same logs")),
+        transaction_hash: hash,
+        transaction_index: Some(index),
+        block_hash: Some(header.hash()),
+        block_number: Some(header.number),
+        gas_used: executed.gas_used,
+        effective_gas_price: envelope.effective_gas_price(header.base_fee_per_gas),
+        blob_gas_used: None,
+        blob_gas_price: None,
+        from: sender,
+        to: envelope.to(),
+        contract_address: envelope.is_create().then(|| sender.create(envelope.nonce())),
+    }
+}
+
+/// Returns the block of a transaction, its index there, and the transaction.
+pub(super) fn locate(reading: &Reading<'_>, hash: &B256) -> Option<(SealedHeader, u64, Executed)> {
+    let position: Position = rows::read(reading.rows, &rows::transaction_hash_key(hash))?;
+    let executed = rows::read(reading.rows, &position.key())?;
+    Some((sealed(reading, position.number)?, position.index, executed))
+}
+
+pub(super) fn transaction(reading: &Reading<'_>, hash: &B256) -> Option<json::Transaction> {
+    let (header, index, executed) = locate(reading, hash)?;
+    Some(in_block(&header, index, &executed.transaction()))
+}
+
+pub(super) fn find_receipt(reading: &Reading<'_>, hash: &B256) -> Option<json::TransactionReceipt> {
+    locate(reading, hash).map(|(header, index, executed)| receipt_of(&header, index, &executed))
+}
+
+pub(super) fn receipt(reading: &Reading<'_>, params: &Params) -> Answer {
+    answer(find_receipt(reading, &params.required(0)?))
+}
+
+pub(super) fn block(reading: &Reading<'_>, params: &Params) -> Answer {
+    let is_full = params.optional(1)?.unwrap_or(false);
+    let Some(header) = named(reading, params)? else { return answer(()) };
+    let all = rows::transactions(reading.rows, header.number);
+    let all: Vec<Transaction> = all.iter().map(Executed::transaction).collect();
+    let transactions = match is_full {
+        true => {
+            let full = (0..).zip(&all).map(|(index, one)| in_block(&header, index, one));
+            json::BlockTransactions::Full(full.collect())
+        }
+        false => json::BlockTransactions::Hashes(all.iter().map(|one| one.hash).collect()),
+    };
+    let withdrawals = Some(Withdrawals::default());
+    let body = alloy_consensus::BlockBody {
+        transactions: all.into_iter().map(|one| one.envelope).collect(),
+        ommers: Vec::new(),
+        withdrawals: withdrawals.clone(),
+    };
+    let size = U256::from(alloy_consensus::Block::rlp_length_for(header.inner(), &body));
+    let header = json::Header::from_consensus(header, None, Some(size));
+    answer(json::Block { header, uncles: Vec::new(), transactions, withdrawals })
+}
+
+pub(super) fn receipts(reading: &Reading<'_>, params: &Params) -> Answer {
+    answer(named(reading, params)?.map(|header| {
+        let all = (0..).zip(rows::transactions(reading.rows, header.number));
+        all.map(|(index, executed)| receipt_of(&header, index, &executed)).collect::<Vec<_>>()
+    }))
+}
+
+pub(super) fn transaction_count(reading: &Reading<'_>, params: &Params) -> Answer {
+    let count = |number| U64::from(rows::transactions(reading.rows, number).len());
+    answer(reading.find(params.required(0)?).map(count))
+}
+
+pub(super) fn transaction_at(reading: &Reading<'_>, params: &Params) -> Answer {
+    let index = params.required::<U64>(1)?.to();
+    answer(named(reading, params)?.and_then(|header| {
+        let key = Position { number: header.number, index }.key();
+        Some(in_block(&header, index, &rows::read::<Executed>(reading.rows, &key)?.transaction()))
+    }))
+}
+
+pub(super) fn uncle_count(reading: &Reading<'_>, params: &Params) -> Answer {
+    answer(reading.find(params.required(0)?).map(|_| U64::ZERO))
+}

@@ -1,0 +1,268 @@
+//! Running the EVM without a transaction: `eth_call`, `eth_estimateGas`, `eth_createAccessList`.
+
+use alloy_eips::{BlockId, eip2930::AccessListResult};
+use alloy_primitives::{Address, Bytes, TxKind, U64, U256, keccak256};
+use alloy_rpc_types_eth::{BlockOverrides, TransactionRequest, state::StateOverride};
+use revm::{
+    DatabaseRef as _, InspectEvm as _, MainBuilder as _,
+    context::{
+        BlockEnv, CfgEnv, TxEnv,
+        result::{ExecutionResult, HaltReason},
+    },
+    context_interface::either::Either,
+    database::CacheDB,
+};
+use revm_inspectors::access_list::AccessListInspector;
+
+use super::{Answer, answer, error::Error, params::Params, reading::Reading};
+use crate::{
+    env::wall,
+    refusal::Refusal,
+    vm::{self, MAX_TRANSACTION_GAS, StateAt},
+};
+
+/// The gas limit of a call.
+const MAX_CALL_GAS: u64 = 50_000_000;
+/// The most runs that finding an access list may take.
+const MAX_ACCESS_RUNS: usize = 8;
+
+/// A call, with the state and the block that it runs in.
+pub(super) struct Call<'a> {
+    pub(super) cfg: CfgEnv,
+    pub(super) block: BlockEnv,
+    pub(super) state: CacheDB<StateAt<'a>>,
+    pub(super) transaction: TxEnv,
+}
+
+impl<'a> Call<'a> {
+    /// Prepares a call in a block or, for `pending`, in the next one.
+    pub(super) fn new(
+        reading: &'a Reading<'_>,
+        request: TransactionRequest,
+        at: BlockId,
+    ) -> Result<Self, Error> {
+        let vm = reading.vm;
+        let head = &reading.head;
+        let (mut block, state) = match at.is_pending() {
+            // A contract may need time to have passed since the last block.
+            true => {
+                let block = vm.next_block(head, wall().max(head.time + 1000));
+                (block, reading.state(at)?.building_on(head.number))
+            }
+            false => (vm.past_block(&reading.header(at)?), reading.state(at)?),
+        };
+        let transaction = transaction(request, &state, vm.config.chain_id)?;
+        // As in geth, a call that names no price pays none.
+        if transaction.gas_price == 0 {
+            block.basefee = 0;
+        }
+        let mut cfg = vm.cfg.clone();
+        cfg.disable_nonce_check = true;
+        cfg.disable_eip3607 = true;
+        cfg.disable_block_gas_limit = true;
+        cfg.tx_gas_limit_cap = Some(MAX_CALL_GAS);
+        Ok(Self { cfg, block, state: CacheDB::new(state), transaction })
+    }
+
+    /// Prepares the call in the parameters `[call, block, state overrides, block overrides]`.
+    fn of(reading: &'a Reading<'_>, params: &Params, at: BlockId) -> Result<Self, Error> {
+        let mut call = Self::new(reading, params.required(0)?, at)?;
+        call.override_state(params.optional(2)?.unwrap_or_default())?;
+        call.override_block(params.optional(3)?.unwrap_or_default())?;
+        Ok(call)
+    }
+
+    pub(super) fn override_state(&mut self, overrides: StateOverride) -> Result<(), Error> {
+        for (address, account) in overrides {
+            if account.move_precompile_to.is_some() {
+                return Err(Error::params("movePrecompileToAddress is not supported"));
+            }
+            if account.state.is_some() && account.state_diff.is_some() {
+                let message = format_args!("account {address} has both 'state' and 'stateDiff'");
+                return Err(Error::failed(message));
+            }
+            let Ok(info) = self.state.basic_ref(address);
+            let mut info = info.unwrap_or_default();
+            info.balance = account.balance.unwrap_or(info.balance);
+            info.nonce = account.nonce.unwrap_or(info.nonce);
+            if let Some(code) = account.code {
+                (info.code_hash, info.code) = (keccak256(&code), Some(vm::bytecode(code)));
+            }
+            self.state.insert_account_info(address, info);
+            if account.state.is_some() {
+                let Ok(()) = self.state.replace_account_storage(address, Default::default());
+            }
+            for (slot, value) in account.state.or(account.state_diff).unwrap_or_default() {
+                let Ok(()) = self.state.insert_account_storage(address, slot.into(), value.into());
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn override_block(&mut self, overrides: BlockOverrides) -> Result<(), Error> {
+        let BlockOverrides { number, time, gas_limit, coinbase, random, base_fee, .. } = overrides;
+        let known = BlockOverrides {
+            number,
+            time,
+            gas_limit,
+            coinbase,
+            random,
+            base_fee,
+            ..Default::default()
+        };
+        if overrides != known {
+            return Err(Error::params(
+                "only these block overrides are supported: number, time, gasLimit, feeRecipient, \
+                 prevRandao, baseFeePerGas",
+            ));
+        }
+        let block = &mut self.block;
+        block.number = number.map_or(block.number, |number| number.min(U256::from(u64::MAX)));
+        block.timestamp = time.map_or(block.timestamp, U256::from);
+        block.gas_limit = gas_limit.unwrap_or(block.gas_limit);
+        block.beneficiary = coinbase.unwrap_or(block.beneficiary);
+        block.prevrandao = random.or(block.prevrandao);
+        block.basefee = base_fee.map_or(block.basefee, |fee| fee.saturating_to());
+        Ok(())
+    }
+
+    /// Lowers the gas limit to what the sender can pay for.
+    pub(super) fn afford(&mut self) {
+        let TxEnv { caller, value, gas_price, gas_limit, .. } = &mut self.transaction;
+        let Ok(sender) = self.state.basic_ref(*caller);
+        let left = sender.unwrap_or_default().balance.saturating_sub(*value);
+        // If it can't even pay for a transfer, running it gives the right error.
+        if let Some(allowance) = left.checked_div(U256::from(*gas_price)) {
+            *gas_limit = allowance.saturating_to::<u64>().max(21_000).min(*gas_limit);
+        }
+    }
+
+    fn run(&self, gas_limit: u64) -> Result<ExecutionResult, Refusal> {
+        let transaction = TxEnv { gas_limit, ..self.transaction.clone() };
+        Ok(vm::execute(&self.cfg, &self.block, &self.state, transaction)?.result)
+    }
+}
+
+fn transaction(
+    request: TransactionRequest,
+    state: &StateAt<'_>,
+    chain: u64,
+) -> Result<TxEnv, Error> {
+    let fee_cap = request.max_fee_per_gas;
+    let tip = request.max_priority_fee_per_gas;
+    if request.gas_price.is_some() && fee_cap.or(tip).is_some() {
+        return Err(Error::failed(
+            "both gasPrice and (maxFeePerGas or maxPriorityFeePerGas) specified",
+        ));
+    }
+    if let Some(have) = request.chain_id.filter(|id| *id != chain) {
+        return Err(Error::failed(format_args!(
+            "chainId does not match node's (have={have}, want={chain})"
+        )));
+    }
+    if request.blob_versioned_hashes.is_some_and(|hashes| !hashes.is_empty()) {
+        return Err(Error::failed("transaction type not supported"));
+    }
+    let caller: Address = request.from.unwrap_or_default();
+    let authorizations = request.authorization_list.unwrap_or_default();
+    let gas_price = request.gas_price.or(fee_cap).or(tip).unwrap_or(0);
+    Ok(TxEnv {
+        tx_type: if authorizations.is_empty() { 2 } else { 4 },
+        caller,
+        gas_limit: request.gas.filter(|gas| *gas > 0).unwrap_or(u64::MAX).min(MAX_CALL_GAS),
+        gas_price,
+        gas_priority_fee: request.gas_price.or(tip).or(Some(0)),
+        kind: request.to.unwrap_or(TxKind::Create),
+        value: request.value.unwrap_or_default(),
+        data: request.input.try_into_unique_input().map_err(Error::params)?.unwrap_or_default(),
+        nonce: request.nonce.unwrap_or_else(|| state.account(&caller).nonce),
+        chain_id: Some(chain),
+        access_list: request.access_list.unwrap_or_default(),
+        authorization_list: authorizations.into_iter().map(Either::Left).collect(),
+        ..TxEnv::default()
+    })
+}
+
+/// Returns a call's output, or its failure in geth's words.
+fn output(result: ExecutionResult) -> Result<Bytes, Error> {
+    let reason = match result {
+        ExecutionResult::Success { output, .. } => return Ok(output.into_data()),
+        ExecutionResult::Revert { output, .. } => return Err(Error::reverted(output)),
+        ExecutionResult::Halt { reason, .. } => reason,
+    };
+    Err(Error::failed(match reason {
+        HaltReason::OutOfGas(_) => "out of gas",
+        HaltReason::InvalidFEOpcode => "invalid opcode: INVALID",
+        HaltReason::OpcodeNotFound | HaltReason::NotActivated => "invalid opcode",
+        HaltReason::InvalidJump => "invalid jump destination",
+        HaltReason::StackUnderflow => "stack underflow",
+        HaltReason::StackOverflow => "stack limit reached 1024",
+        HaltReason::OutOfOffset => "return data out of bounds",
+        HaltReason::CreateCollision => "contract address collision",
+        HaltReason::CreateContractSizeLimit => "max code size exceeded",
+        HaltReason::CreateContractStartingWithEF => "invalid code: must not begin with 0xef",
+        other => return Err(Error::failed(other)),
+    }))
+}
+
+pub(super) fn call(reading: &Reading<'_>, params: &Params) -> Answer {
+    let mut call = Call::of(reading, params, params.block(1)?)?;
+    call.afford();
+    answer(output(call.run(call.transaction.gas_limit)?)?)
+}
+
+/// Returns the block for a call that prepares a transaction: that can only run in the next one.
+fn next_unless_named(params: &Params) -> Result<BlockId, Error> {
+    params.block(1).map(|block| if block.is_latest() { BlockId::pending() } else { block })
+}
+
+/// Searches for the least gas limit with which a call succeeds, to within 1.5 %.
+pub(super) fn estimate(reading: &Reading<'_>, params: &Params) -> Answer {
+    let mut call = Call::of(reading, params, next_unless_named(params)?)?;
+    call.afford();
+    let asked = Some(call.transaction.gas_limit).filter(|gas| *gas >= 21_000).unwrap_or(u64::MAX);
+    let mut enough = asked.min(MAX_TRANSACTION_GAS).min(call.block.gas_limit);
+    let result = call.run(enough)?;
+    if matches!(result, ExecutionResult::Halt { reason: HaltReason::OutOfGas(_), .. }) {
+        return Err(Error::failed(format_args!("gas required exceeds allowance ({enough})")));
+    }
+    let spent = result.gas().total_gas_spent().max(result.tx_gas_used());
+    output(result)?;
+    let mut too_little = spent - 1;
+    // Most calls need what they spend, or that and the 64th part which each level holds back.
+    let mut guesses = [spent, (spent + 2300) * 64 / 63].into_iter();
+    while too_little + 1 < enough
+        && (guesses.len() == 2 || (enough - too_little) * 200 > enough * 3)
+    {
+        let middle = too_little.midpoint(enough).min(2 * too_little);
+        let guess = guesses.next().filter(|guess| *guess < enough).unwrap_or(middle);
+        match call.run(guess).is_ok_and(|result| result.is_success()) {
+            true => enough = guess,
+            false => too_little = guess,
+        }
+    }
+    answer(U64::from(enough))
+}
+
+pub(super) fn access_list(reading: &Reading<'_>, params: &Params) -> Answer {
+    let mut call = Call::of(reading, params, next_unless_named(params)?)?;
+    call.afford();
+    // The list changes the gas that is left, and so it may change what the call touches.
+    for _ in 0..MAX_ACCESS_RUNS {
+        let mut inspector = AccessListInspector::new(call.transaction.access_list.clone());
+        let context = vm::context(&call.cfg, &call.block, &call.state);
+        let run = context
+            .build_mainnet_with_inspector(&mut inspector)
+            .inspect_tx(call.transaction.clone());
+        let result = run.map_err(vm::refusal)?.result;
+        let mut access_list = inspector.into_access_list();
+        access_list.0.sort_by_key(|item| item.address);
+        if access_list == call.transaction.access_list {
+            let gas_used = U256::from(result.tx_gas_used());
+            let error = output(result).err().map(|error| error.message);
+            return answer(AccessListResult { access_list, gas_used, error });
+        }
+        call.transaction.access_list = access_list;
+    }
+    Err(Error::limit(format_args!("the access list still changes after {MAX_ACCESS_RUNS} runs")))
+}

@@ -1,0 +1,64 @@
+//! `eth_feeHistory`.
+
+use alloy_consensus::Transaction as _;
+use alloy_primitives::U64;
+use alloy_rpc_types_eth::FeeHistory;
+
+use super::{Answer, answer, error::Error, params::Params, reading::Reading};
+use crate::rows;
+
+/// The most blocks in an answer, without and with rewards, and the most percentiles.
+const MAX_BLOCKS: u64 = 1024;
+const MAX_BLOCKS_WITH_REWARDS: u64 = 128;
+const MAX_PERCENTILES: usize = 100;
+
+pub(super) fn history(reading: &Reading<'_>, params: &Params) -> Answer {
+    let percentiles: Vec<f64> = params.optional(2)?.unwrap_or_default();
+    let is_valid = percentiles.iter().all(|percentile| (0.0..=100.0).contains(percentile));
+    if !is_valid || !percentiles.is_sorted() || percentiles.len() > MAX_PERCENTILES {
+        return Err(Error::params("invalid reward percentile"));
+    }
+    let newest = reading.resolve(params.required(1)?);
+    let head = reading.head.number;
+    if newest > head {
+        let message = format_args!("request beyond head block: requested {newest}, head {head}");
+        return Err(Error::failed(message));
+    }
+    let most = if percentiles.is_empty() { MAX_BLOCKS } else { MAX_BLOCKS_WITH_REWARDS };
+    let count = params.required::<U64>(0)?.to::<u64>().min(most).min(newest + 1);
+    let oldest_block = newest + 1 - count;
+    let headers = (oldest_block..=newest).filter_map(|number| rows::header(reading.rows, number));
+    let ratios: Vec<f64> =
+        headers.map(|block| block.gas_used as f64 / block.gas_limit as f64).collect();
+    let rewards = (oldest_block..=newest).map(|number| rewards(reading, number, &percentiles));
+    answer(FeeHistory {
+        base_fee_per_gas: vec![reading.vm.config.gas_price.into(); ratios.len() + 1],
+        base_fee_per_blob_gas: vec![1; ratios.len() + 1],
+        blob_gas_used_ratio: vec![0.0; ratios.len()],
+        gas_used_ratio: ratios,
+        oldest_block,
+        reward: (!percentiles.is_empty()).then(|| rewards.collect()),
+    })
+}
+
+/// Returns the tip that was paid at each percentile of a block's gas.
+fn rewards(reading: &Reading<'_>, number: u64, percentiles: &[f64]) -> Vec<u128> {
+    let tip_and_gas = |executed: &rows::Executed| {
+        let tip =
+            executed.transaction().envelope.effective_tip_per_gas(reading.vm.config.gas_price);
+        (tip.unwrap_or(0), executed.gas_used)
+    };
+    let mut tips: Vec<_> =
+        rows::transactions(reading.rows, number).iter().map(tip_and_gas).collect();
+    tips.sort_unstable();
+    let total: u64 = tips.iter().map(|(_, gas)| gas).sum();
+    let at = |percentile: &f64| {
+        let mut sum = 0;
+        let reached = tips.iter().find(|(_, gas)| {
+            sum += gas;
+            sum as f64 >= total as f64 * percentile / 100.0
+        });
+        reached.or(tips.last()).map_or(0, |(tip, _)| *tip)
+    };
+    percentiles.iter().map(at).collect()
+}

@@ -1,0 +1,71 @@
+//! Finding the block and the state that a request names, and the methods that read one account.
+
+use aether_consensus::ReadRows;
+use alloy_consensus::Header;
+use alloy_eips::{BlockId, BlockNumberOrTag};
+use alloy_primitives::{Address, B256, U256};
+
+use super::{Answer, answer, error::Error, params::Params};
+use crate::{
+    rows::{self, Head},
+    vm::{StateAt, Vm},
+};
+
+/// A snapshot that is being read.
+pub(super) struct Reading<'a> {
+    pub(super) rows: &'a dyn ReadRows,
+    pub(super) vm: &'a Vm,
+    pub(super) head: Head,
+}
+
+impl Reading<'_> {
+    /// Returns the number that a tag stands for. Every block is final.
+    pub(super) const fn resolve(&self, block: BlockNumberOrTag) -> u64 {
+        match block {
+            BlockNumberOrTag::Number(number) => number,
+            BlockNumberOrTag::Earliest => 0,
+            _ => self.head.number,
+        }
+    }
+
+    /// Returns the number of a block, if it exists.
+    pub(super) fn find(&self, block: BlockId) -> Option<u64> {
+        match block {
+            BlockId::Hash(hash) => rows::read(self.rows, &rows::block_hash_key(&hash.block_hash)),
+            BlockId::Number(tag) => Some(self.resolve(tag)).filter(|at| *at <= self.head.number),
+        }
+    }
+
+    pub(super) fn header(&self, block: BlockId) -> Result<Header, Error> {
+        let header = self.find(block).and_then(|number| rows::header(self.rows, number));
+        header.ok_or_else(|| Error::failed("header not found"))
+    }
+
+    /// Returns the state after a block.
+    pub(super) fn state(&self, block: BlockId) -> Result<StateAt<'_>, Error> {
+        let number = self.find(block).ok_or_else(|| Error::failed("header not found"))?;
+        let oldest = self.head.oldest_state;
+        if number < oldest {
+            return Err(Error::failed(format_args!(
+                "historical state of block {number} is not available: the oldest is {oldest}"
+            )));
+        }
+        let latest = self.vm.state(self.rows);
+        Ok(if number == self.head.number { latest } else { latest.after(number) })
+    }
+}
+
+pub(super) fn balance(reading: &Reading<'_>, params: &Params) -> Answer {
+    answer(reading.state(params.block(1)?)?.account(&params.required(0)?).balance)
+}
+
+pub(super) fn code(reading: &Reading<'_>, params: &Params) -> Answer {
+    let state = reading.state(params.block(1)?)?;
+    answer(state.code(state.account(&params.required(0)?).code_hash).original_bytes())
+}
+
+pub(super) fn storage(reading: &Reading<'_>, params: &Params) -> Answer {
+    let address: Address = params.required(0)?;
+    let slot: U256 = params.required(1)?;
+    answer(B256::from(reading.state(params.block(2)?)?.slot(&address, slot)))
+}

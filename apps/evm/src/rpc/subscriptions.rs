@@ -1,0 +1,93 @@
+//! Subscriptions: the cursors of one WebSocket. They read stored blocks, so a slow client or a
+//! member that catches up from a snapshot misses nothing.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use alloy_primitives::U128;
+use serde::Serialize;
+use serde_json::json;
+
+use super::{
+    Answer, Rpc, answer,
+    error::Error,
+    filters::{Cursor, Events, new_id},
+    params::Params,
+};
+
+const MAX_SUBSCRIPTIONS: usize = 128;
+
+/// A socket's subscriptions, as one of its messages sees them.
+#[derive(Debug, Default)]
+pub(crate) struct Subscriptions {
+    active: Arc<Mutex<BTreeMap<U128, Cursor>>>,
+    /// Those that this message made. They stay silent until their ids have been sent.
+    new: Mutex<Vec<(U128, Cursor)>>,
+}
+
+impl Subscriptions {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<U128, Cursor>> {
+        self.active.lock().expect("no panic holds the lock")
+    }
+
+    pub(crate) fn for_message(&self) -> Self {
+        Self { active: Arc::clone(&self.active), new: Mutex::default() }
+    }
+
+    /// Starts the subscriptions that a message made.
+    pub(crate) fn activate(&self, message: Self) {
+        self.lock().extend(message.new.into_inner().expect("no panic holds the lock"));
+    }
+
+    pub(super) fn remove(&self, id: U128) -> bool {
+        self.lock().remove(&id).is_some()
+    }
+
+    /// Returns the block that the subscription furthest behind waits for.
+    pub(crate) fn next_block(&self) -> Option<u64> {
+        self.lock().values().map(|cursor| cursor.next).min()
+    }
+}
+
+fn notifications(id: U128, events: &[impl Serialize]) -> Vec<String> {
+    let notification = |event| {
+        let params = json!({ "subscription": id, "result": event });
+        json!({ "jsonrpc": "2.0", "method": "eth_subscription", "params": params }).to_string()
+    };
+    events.iter().map(notification).collect()
+}
+
+impl Rpc {
+    pub(super) async fn subscribe(&self, subscriptions: &Subscriptions, params: &Params) -> Answer {
+        let filter = match params.required::<String>(0)?.as_str() {
+            "newHeads" => None,
+            "logs" => Some(params.optional(1)?.unwrap_or_default()),
+            other => return Err(Error::no_subscription(other)),
+        };
+        let id = new_id()?;
+        let cursor = self.cursor(filter).await?;
+        let mut new = subscriptions.new.lock().expect("no panic holds the lock");
+        if subscriptions.lock().len() + new.len() >= MAX_SUBSCRIPTIONS {
+            let message = format!("too many subscriptions: the limit is {MAX_SUBSCRIPTIONS}");
+            return Err(Error::limit(message));
+        }
+        new.push((id, cursor));
+        answer(id)
+    }
+
+    /// Advances the subscription that is furthest behind, and returns its notifications.
+    pub(crate) async fn notify(&self, subscriptions: &Subscriptions) -> Result<Vec<String>, Error> {
+        let behind = subscriptions.lock().clone().into_iter().min_by_key(|(_, cursor)| cursor.next);
+        let Some((id, cursor)) = behind else { return Ok(Vec::new()) };
+        let (events, next) = self.step(&self.chain.snapshot().await?, cursor).await?;
+        let mut all = subscriptions.lock();
+        let Some(cursor) = all.get_mut(&id) else { return Ok(Vec::new()) };
+        cursor.next = cursor.next.max(next);
+        Ok(match events {
+            Events::Headers(headers) => notifications(id, &headers),
+            Events::Logs(logs) => notifications(id, &logs),
+        })
+    }
+}

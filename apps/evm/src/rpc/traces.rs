@@ -1,0 +1,155 @@
+//! `debug_trace…`: executing again, with a tracer.
+
+mod gauge;
+
+use alloy_eips::BlockId;
+use alloy_primitives::B256;
+use alloy_rpc_types_trace::geth::{
+    GethDebugTracingCallOptions, GethDebugTracingOptions, GethTrace,
+};
+use revm::{
+    DatabaseCommit as _, InspectEvm as _, MainBuilder as _,
+    context::{BlockEnv, CfgEnv, TxEnv, result::ResultAndState},
+    database::CacheDB,
+};
+use revm_inspectors::tracing::{DebugInspector, TraceLimits, TracingInspector, TransactionContext};
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use self::gauge::Gauge;
+use super::{
+    Answer, MAX_RESPONSE, answer,
+    blocks::{self, SealedHeader},
+    calls::Call,
+    error::Error,
+    params::Params,
+    reading::Reading,
+};
+use crate::{
+    rows,
+    vm::{self, StateAt},
+};
+
+type State<'a> = CacheDB<StateAt<'a>>;
+
+fn too_large() -> Error {
+    let limit = MAX_RESPONSE >> 20;
+    Error::limit(format_args!(
+        "trace too large: the limit is {limit} MiB; use callTracer, or set limit"
+    ))
+}
+
+/// Executes a transaction with a tracer, and returns the trace and the changes.
+fn trace(
+    (cfg, block): (&CfgEnv, &BlockEnv),
+    state: &mut State<'_>,
+    transaction: &TxEnv,
+    place: Option<TransactionContext>,
+    options: GethDebugTracingOptions,
+) -> Result<(GethTrace, ResultAndState), Error> {
+    let mut inspector = DebugInspector::new(options).map_err(Error::params)?;
+    if let DebugInspector::Default(_, options) = &inspector {
+        let mut gauge = Gauge::new(*options);
+        let context = vm::context(cfg, block, state);
+        let run = context.build_mainnet_with_inspector(&mut gauge).inspect_tx(transaction.clone());
+        if run.is_ok() && gauge.words > MAX_RESPONSE / 32 {
+            return Err(too_large());
+        }
+    }
+    let limits = TraceLimits::default().set_max_recorded_bytes(Some(MAX_RESPONSE));
+    if let Some(recorder) = recorder(&mut inspector)? {
+        *recorder = std::mem::take(recorder).with_limits(limits);
+    }
+    let context = vm::context(cfg, block, state);
+    let run = context.build_mainnet_with_inspector(&mut inspector).inspect_tx(transaction.clone());
+    let done = run.map_err(vm::refusal)?;
+    if recorder(&mut inspector)?.is_some_and(|recorder| recorder.limit_exceeded()) {
+        return Err(too_large());
+    }
+    let trace = inspector.get_result(place, transaction, block, &done, state);
+    Ok((trace.map_err(Error::failed)?, done))
+}
+
+/// Returns what records for a tracer. Refuses the tracers whose memory can't be bounded.
+fn recorder(inspector: &mut DebugInspector) -> Result<Option<&mut TracingInspector>, Error> {
+    match inspector {
+        DebugInspector::Default(recorder, _)
+        | DebugInspector::CallTracer(recorder, _)
+        | DebugInspector::PreStateTracer(recorder, _)
+        | DebugInspector::FlatCallTracer(recorder) => Ok(Some(recorder)),
+        DebugInspector::FourByte(_) | DebugInspector::Noop(_) => Ok(None),
+        _ => Err(Error::params("unsupported tracer")),
+    }
+}
+
+/// The trace of one transaction of a block.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Traced {
+    tx_hash: B256,
+    result: Box<RawValue>,
+}
+
+/// Executes a block again, and traces the transaction at `only`, or else all.
+fn replay(
+    reading: &Reading<'_>,
+    header: &SealedHeader,
+    only: Option<u64>,
+    options: &GethDebugTracingOptions,
+) -> Result<Vec<Traced>, Error> {
+    let parent = header.number.checked_sub(1);
+    let parent = parent.ok_or_else(|| Error::failed("genesis is not traceable"))?;
+    let mut state = CacheDB::new(reading.state(BlockId::number(parent))?.building_on(parent));
+    let cfg = &reading.vm.cfg;
+    let block = &reading.vm.past_block(header);
+    let mut traces = Vec::new();
+    let mut size = 0;
+    let all = (0..).zip(rows::transactions(reading.rows, header.number));
+    for (index, executed) in all.take_while(|(index, _)| only.is_none_or(|only| *index <= only)) {
+        let transaction = executed.transaction();
+        if only.is_some_and(|only| index < only) {
+            state.commit(vm::execute(cfg, block, &state, transaction.env())?.state);
+            continue;
+        }
+        let place = TransactionContext {
+            block_hash: Some(header.hash()),
+            tx_index: usize::try_from(index).ok(),
+            tx_hash: Some(transaction.hash),
+        };
+        let env = transaction.env();
+        let (trace, done) = trace((cfg, block), &mut state, &env, Some(place), options.clone())?;
+        state.commit(done.state);
+        let result = answer(trace)?;
+        size += result.get().len();
+        if size > MAX_RESPONSE {
+            return Err(too_large());
+        }
+        traces.push(Traced { tx_hash: transaction.hash, result });
+    }
+    Ok(traces)
+}
+
+pub(super) fn transaction(reading: &Reading<'_>, params: &Params) -> Answer {
+    let missing = || Error::failed("transaction not found");
+    let (header, index, _) = blocks::locate(reading, &params.required(0)?).ok_or_else(missing)?;
+    let options = params.optional(1)?.unwrap_or_default();
+    Ok(replay(reading, &header, Some(index), &options)?.pop().ok_or_else(missing)?.result)
+}
+
+pub(super) fn block(reading: &Reading<'_>, params: &Params) -> Answer {
+    let header = SealedHeader::new(reading.header(params.required(0)?)?);
+    answer(replay(reading, &header, None, &params.optional(1)?.unwrap_or_default())?)
+}
+
+pub(super) fn call(reading: &Reading<'_>, params: &Params) -> Answer {
+    let options: GethDebugTracingCallOptions = params.optional(2)?.unwrap_or_default();
+    if options.tx_index.is_some() {
+        return Err(Error::params("txIndex is not supported"));
+    }
+    let mut call = Call::new(reading, params.required(0)?, params.block(1)?)?;
+    call.override_state(options.state_overrides.unwrap_or_default())?;
+    call.override_block(options.block_overrides.unwrap_or_default())?;
+    call.afford();
+    let Call { cfg, block, mut state, transaction } = call;
+    answer(trace((&cfg, &block), &mut state, &transaction, None, options.tracing_options)?.0)
+}

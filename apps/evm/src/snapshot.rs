@@ -1,0 +1,108 @@
+//! The chain as of one block, for threads other than the one that votes.
+
+use std::sync::Arc;
+
+use aether_consensus::{Group, ReadRows, Reader, SubmitError};
+use tokio::sync::watch;
+
+use crate::{
+    machine::Machine,
+    rows::{self, Head},
+};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Snapshot {
+    reader: Reader,
+    pub(crate) head: Head,
+}
+
+impl Snapshot {
+    /// Reads rows on a thread that may block.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        ask: impl FnOnce(&dyn ReadRows) -> T + Send + 'static,
+    ) -> Result<T, SubmitError> {
+        let reader = self.reader.clone();
+        let task = tokio::task::spawn_blocking(move || reader.read(|view| ask(view)));
+        task.await.unwrap_or_else(|error| Err(SubmitError::Read { reason: error.to_string() }))
+    }
+}
+
+/// What a member knows of its chain.
+#[derive(Clone, Debug)]
+pub(crate) enum Known {
+    /// It has no genesis block yet.
+    Nothing,
+    Latest(Snapshot),
+    Stopped(SubmitError),
+}
+
+impl Known {
+    /// Whether waiting for a block is over: it is there, or never will be.
+    pub(crate) const fn has(&self, number: u64) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Latest(snapshot) => snapshot.head.number >= number,
+            Self::Stopped(_) => true,
+        }
+    }
+}
+
+/// Publishes a member's latest snapshot, so that reads never wait for the thread that votes.
+#[derive(Clone, Debug)]
+pub(crate) struct Publisher {
+    pub(crate) group: Group<Machine>,
+    known: Arc<watch::Sender<Known>>,
+}
+
+impl Publisher {
+    pub(crate) fn new(group: Group<Machine>) -> Self {
+        Self { group, known: Arc::new(watch::Sender::new(Known::Nothing)) }
+    }
+
+    /// Returns a receiver that is woken by each new head.
+    pub(crate) fn watch(&self) -> watch::Receiver<Known> {
+        self.known.subscribe()
+    }
+
+    pub(crate) fn latest(&self) -> Option<Snapshot> {
+        match &*self.known.borrow() {
+            Known::Latest(snapshot) => Some(snapshot.clone()),
+            Known::Nothing | Known::Stopped(_) => None,
+        }
+    }
+
+    /// Waits until the group has applied `height`, and publishes its state. Returns its height.
+    pub(crate) async fn publish(&self, height: u64) -> Result<u64, SubmitError> {
+        let reader = self.group.reader_from(height).await?;
+        let height = reader.height();
+        // The head was just written, so it is in memory.
+        let Some(head) = reader.read(|view| rows::read::<Head>(view, rows::HEAD))? else {
+            return Ok(height);
+        };
+        self.known.send_if_modified(|known| {
+            let is_newer = match known {
+                Known::Nothing => true,
+                Known::Latest(latest) => latest.head.number < head.number,
+                Known::Stopped(_) => false,
+            };
+            if is_newer {
+                *known = Known::Latest(Snapshot { reader, head });
+            }
+            is_newer
+        });
+        Ok(height)
+    }
+
+    /// Publishes each new state until the member stops.
+    pub(crate) async fn run(self) {
+        let mut next = 0;
+        let error = loop {
+            match self.publish(next).await {
+                Ok(height) => next = height + 1,
+                Err(error) => break error,
+            }
+        };
+        self.known.send_replace(Known::Stopped(error));
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests of the chain: its state machine alone, and on real nodes over loopback.
+
+mod chain;
+mod machine;
+mod rpc;
+mod support;

@@ -1,0 +1,133 @@
+//! `aether evm dev`: a chain on one node, for development.
+
+use aether_consensus::{Ticket, TicketTarget};
+use aether_evm::{ChainConfig, U256, dev};
+use aether_light::{Genesis, Validator, Validators};
+use aether_mesh::Node;
+use anyhow::ensure;
+use serde_json::json;
+
+use crate::{
+    client::ApiFile,
+    feature::Features,
+    features::{
+        evm::{EvmFeature, cli::Dev, config::sum_balances, listener::rpc_of},
+        groups::DevFolder,
+    },
+    settings::Override,
+    terminal::{Common, Output, output},
+};
+
+const NAME: &str = "dev";
+
+/// The initial balance of each test account, in ether.
+pub(crate) const ETHER: u128 = 10_000;
+
+pub(crate) struct DevChain {
+    config: ChainConfig,
+    evm: String,
+    api: String,
+    output: Output,
+    folder: DevFolder,
+}
+
+fn keys() -> impl Iterator<Item = dev::Key> {
+    (0..dev::ACCOUNTS).map(dev::Key::test)
+}
+
+/// Returns the test accounts, as `cluster.chain_accounts` lists them.
+pub(crate) fn accounts() -> Vec<String> {
+    keys().map(|key| format!("{}={ETHER}", key.address())).collect()
+}
+
+impl DevChain {
+    pub(crate) fn new(common: &Common, dev: Dev) -> anyhow::Result<Self> {
+        let Dev { evm, api, chain_id, parameters } = dev;
+        let funded = keys().map(|key| (key.address(), U256::from(ETHER * 10_u128.pow(18))));
+        let mut config = ChainConfig::new(chain_id);
+        let accounts = sum_balances(funded.chain(parameters.fund).map(Ok));
+        config.accounts = accounts.map_err(anyhow::Error::msg)?;
+        config.gas_price = parameters.gas_price;
+        config.gas_limit = parameters.gas_limit;
+        config.governor = parameters.governor;
+        config.history = parameters.history;
+        config.check()?;
+        let key = aether_core::SecretKey::from_bytes(*b"the public key of aether evm dev");
+        let folder = DevFolder::new(common, &key, "another node")?;
+        Ok(Self { config, evm, api, output: common.output, folder })
+    }
+
+    /// Returns the setting overrides that make this a standalone node.
+    pub(crate) fn settings(&self) -> Vec<Override> {
+        let mut overrides = self.folder.settings("evm dev", "evm-dev");
+        overrides.push(Override::flag("--evm", "evm.listen", self.evm.clone()));
+        overrides.push(Override::flag("--api", "api.listen", self.api.clone()));
+        overrides
+    }
+
+    /// Founds or resumes the chain, and prints how to use it.
+    pub(crate) async fn start(
+        &self,
+        node: &Node,
+        features: &Features,
+        file: &ApiFile,
+    ) -> anyhow::Result<()> {
+        let EvmFeature { groups, url } = features.get().expect("chains are registered");
+        let genesis = Genesis {
+            mesh: node.mesh(),
+            name: NAME.to_owned(),
+            time: 0,
+            validators: Validators::new([Validator { key: node.secret_key().public(), stake: 1 }])?,
+            application: self.config.encode(),
+        };
+        ensure!(
+            groups.get(NAME).await.ok().is_none_or(|earlier| earlier.genesis() == Some(&genesis)),
+            "the chain in {} was started with other flags: repeat those, or choose another folder",
+            self.folder.path.display()
+        );
+        let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
+        let joined = groups.join(&ticket, false).await?;
+        rpc_of(&joined).map_err(|problem| anyhow::anyhow!(problem.detail))?;
+        self.print(url.as_deref().unwrap_or_default(), &file.api)
+    }
+
+    fn print(&self, rpc: &str, api: &str) -> anyhow::Result<()> {
+        let chain_id = self.config.chain_id;
+        if self.output == Output::Json {
+            let account = |key: dev::Key| {
+                let address = key.address().to_string();
+                json!({ "address": address, "key": key.secret() })
+            };
+            let accounts: Vec<_> = keys().map(account).collect();
+            let data = &self.folder.path;
+            let all = json!({
+                "rpc": rpc,
+                "chain_id": chain_id,
+                "api": api,
+                "data": data,
+                "accounts": accounts,
+            });
+            return Ok(output::json(&all)?);
+        }
+        let rows: Vec<_> =
+            keys().map(|key| format!("{} {}", key.address(), key.secret())).collect();
+        let first = dev::Key::test(0).secret();
+        let second = dev::Key::test(1).address();
+        Ok(output::line(&format!(
+            "\n{:<43}PRIVATE KEY\n{}\n\n\
+             Each started with {ETHER} ether. These are anvil's and Hardhat's keys, which everyone \
+             knows.\n\
+             \n\
+             rpc        {rpc}, also as a WebSocket\n\
+             chain id   {chain_id}\n\
+             explorer   {api}/explorer/evm\n\
+             data       {}\n\
+             \n\
+             try        cast send {second} --value 1ether --rpc-url {rpc} --private-key {first}\n\
+             stop       Ctrl-C\n",
+            "ADDRESS",
+            rows.join("\n"),
+            self.folder,
+        ))?)
+    }
+}
