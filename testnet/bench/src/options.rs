@@ -1,9 +1,11 @@
 //! The command line.
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode, sync::LazyLock, time::Duration};
 
 use anyhow::Context as _;
+use clap::{ValueEnum, builder::PossibleValue};
 
+use self::Workload::Named;
 use crate::{
     report::Report,
     works::{
@@ -17,7 +19,7 @@ use crate::{
 #[command(name = "aether-bench", version)]
 pub struct Options {
     /// The workload to measure
-    name: Name,
+    name: Workload,
     /// Write the rows to this file, as a JSON array
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -42,7 +44,7 @@ pub struct Options {
 }
 
 /// The name of a workload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Name {
     /// Topics, compared with plain gossipsub.
     Gossip,
@@ -58,8 +60,6 @@ pub enum Name {
     Consensus,
     /// The ledger: signed payments per second, compared with signature verification alone.
     Ledger,
-    /// The EVM chain, compared with revm alone, and with anvil if installed.
-    Evm,
     /// The key-value store, compared with etcd.
     Kv,
     /// The broker, compared with nats-server, RabbitMQ and beanstalkd.
@@ -94,7 +94,6 @@ impl Name {
             Self::Documents => &["documents"],
             Self::Consensus => &["consensus"],
             Self::Ledger => &["ledger"],
-            Self::Evm => &["evm"],
             Self::Kv => &["kv"],
             Self::Queue => &["queue"],
             Self::Cdn => &["cdn"],
@@ -116,6 +115,39 @@ impl Name {
     }
 }
 
+/// A workload. Programs can match on [`Name`], so newer ones are listed here.
+#[derive(Clone, Copy, Debug)]
+enum Workload {
+    Named(Name),
+    Evm,
+}
+
+impl Workload {
+    fn workloads(self) -> &'static [&'static str] {
+        match self {
+            Self::Named(name) => name.workloads(),
+            Self::Evm => &["evm"],
+        }
+    }
+}
+
+impl ValueEnum for Workload {
+    fn value_variants<'a>() -> &'a [Self] {
+        static ALL: LazyLock<Vec<Workload>> = LazyLock::new(|| {
+            Name::value_variants().iter().copied().map(Named).chain([Workload::Evm]).collect()
+        });
+        &ALL
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        let help = "The EVM chain, compared with revm alone, and with anvil if installed";
+        match self {
+            Self::Named(name) => name.to_possible_value(),
+            Self::Evm => Some(PossibleValue::new("evm").help(help)),
+        }
+    }
+}
+
 const UNKNOWN: &str = "invalid trial: it is not from this release";
 
 /// Runs the selected benchmarks. The exit status is 1 if a goal was not measured.
@@ -127,10 +159,12 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     if let Some(host) = &options.host {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         match options.name {
-            Name::Kv => runtime.block_on(kv::member::run(serde_json::from_str(host)?))?,
-            Name::Queue => runtime.block_on(queue::member::run(serde_json::from_str(host)?))?,
-            Name::Shards => runtime.block_on(shards::host(serde_json::from_str(host)?))?,
-            Name::Kills => {
+            Named(Name::Kv) => runtime.block_on(kv::member::run(serde_json::from_str(host)?))?,
+            Named(Name::Queue) => {
+                runtime.block_on(queue::member::run(serde_json::from_str(host)?))?
+            }
+            Named(Name::Shards) => runtime.block_on(shards::host(serde_json::from_str(host)?))?,
+            Named(Name::Kills) => {
                 runtime.block_on(consensus::writers::run(&serde_json::from_str(host)?))?
             }
             _ => {
@@ -144,9 +178,9 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         let length = Duration::try_from_secs_f64(options.minutes * 60.0)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let is_steady = match options.name {
-            Name::Soak => runtime.block_on(soak::measure(length)),
-            Name::Backlog => runtime.block_on(queue::backlog::measure(options.quick))?,
-            Name::Kills => runtime.block_on(consensus::kills::measure(length))?,
+            Named(Name::Soak) => runtime.block_on(soak::measure(length)),
+            Named(Name::Backlog) => runtime.block_on(queue::backlog::measure(options.quick))?,
+            Named(Name::Kills) => runtime.block_on(consensus::kills::measure(length))?,
             _ => runtime.block_on(shards::measure(options.quick))?,
         };
         return Ok(if is_steady { ExitCode::SUCCESS } else { ExitCode::FAILURE });
@@ -187,8 +221,12 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
 }
 
 /// Runs one trial in this process and returns its sample as JSON.
-fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
+fn sample(workload: Workload, trial: &str) -> anyhow::Result<String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let Named(name) = workload else {
+        let trial = serde_json::from_str(trial).context(UNKNOWN)?;
+        return Ok(serde_json::to_string(&runtime.block_on(evm::trial::run(&trial))?)?);
+    };
     Ok(match name {
         Name::Gossip => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
@@ -217,10 +255,6 @@ fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
         Name::Ledger => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(ledger::trial::run(&trial))?)
-        }
-        Name::Evm => {
-            let trial = serde_json::from_str(trial).context(UNKNOWN)?;
-            serde_json::to_string(&runtime.block_on(evm::trial::run(&trial))?)
         }
         Name::Kv => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
