@@ -1,7 +1,7 @@
 //! Type inference for a table's columns: the cells of a column are all numbers or all text.
 //! Inferring per cell would mix types, such as the number 123 among the strings 007 and 12a.
 
-use std::net::Ipv4Addr;
+use std::{collections::BTreeMap, net::Ipv4Addr};
 
 use serde_json::{Value, json};
 
@@ -57,6 +57,10 @@ pub(crate) struct Column {
     ambiguous: Option<Cell>,
     /// A number with an exponent, which may have been rounded or may not be meant as a number.
     scientific: Option<(Cell, Value)>,
+    /// By the number before the point, whether the first cell with it was like 1.10 or like 1.9.
+    majors: BTreeMap<u8, bool>,
+    /// A cell that shows both of those forms: as numbers, 1.10 would be less than 1.9.
+    version: Option<Cell>,
 }
 
 impl Column {
@@ -93,6 +97,11 @@ impl Column {
         if boolean(cell).is_none() {
             keep(&mut self.no_bool);
         }
+        if let Some((major, is_tenth)) = version(cell)
+            && *self.majors.entry(major).or_insert(is_tenth) != is_tenth
+        {
+            keep(&mut self.version);
+        }
     }
 
     /// Whether all cells are JSON.
@@ -109,8 +118,16 @@ impl Column {
         }
     }
 
+    /// Whether the cells could all be numbers, but look like versions.
+    const fn is_versions(&self) -> bool {
+        self.version.is_some() && self.no_number[0].is_none()
+    }
+
     /// Infers the column's type, using `decimal` for ambiguous numbers.
     pub(crate) fn kind(&self, decimal: Option<Decimal>) -> Result<Kind, Diagnostic> {
+        if self.is_versions() {
+            return Ok(Kind::Text);
+        }
         if let [None, None] = &self.no_number {
             return match (&self.ambiguous, decimal) {
                 (None, _) => Ok(Kind::Number(Decimal::Point)),
@@ -138,6 +155,13 @@ impl Column {
 
     /// Returns a warning if reading the cells as `kind` may surprise the user.
     pub(crate) fn warning(&self, kind: Kind) -> Option<Diagnostic> {
+        if let Some((at, cell)) = self.version.as_ref().filter(|_| self.is_versions()) {
+            let why = format!(
+                "{cell} looks like a version, so the column is imported as text; give numbers the \
+                 same count of decimals"
+            );
+            return (kind == Kind::Text).then(|| Diagnostic::new(*at, why));
+        }
         match (kind, &self.number, &self.scientific) {
             (Kind::Text, Some((_, number)), _) => {
                 // For each decimal separator, some cell is not a number. Report the later of those
@@ -158,6 +182,16 @@ impl Column {
             }
             _ => None,
         }
+    }
+}
+
+/// For a cell like 1.10 or 1.9, returns the major version, and whether it is of the first form.
+fn version(cell: &str) -> Option<(u8, bool)> {
+    let (major, minor) = cell.trim().split_once('.')?;
+    match minor.as_bytes() {
+        [b'1'..=b'9', b'0'] => Some((major.parse().ok()?, true)),
+        [b'0'..=b'9'] => Some((major.parse().ok()?, false)),
+        _ => None,
     }
 }
 
@@ -215,6 +249,20 @@ mod tests {
     use Decimal::{Comma, Point};
 
     use super::*;
+
+    #[test]
+    fn versions_stay_text_and_prices_do_not() {
+        for (cells, kind) in [
+            (["1.9", "2.0", "1.10"], Kind::Text),
+            (["1.90", "2.00", "1.10"], Kind::Number(Point)),
+            (["1.9", "12", "3.50"], Kind::Number(Point)),
+        ] {
+            let mut column = Column::default();
+            cells.iter().for_each(|cell| column.observe(0, cell));
+            assert_eq!(column.kind(None).ok(), Some(kind), "{cells:?}");
+            assert_eq!(column.warning(kind).is_some(), kind == Kind::Text);
+        }
+    }
 
     #[test]
     fn numbers_are_read_as_people_write_them() {
