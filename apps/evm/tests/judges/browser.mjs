@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 
 import { chromium } from "playwright-core";
 
-import { accounts, contracts, require, run, wallet } from "./support.mjs";
+import { contracts, payee, require, run, wallet } from "./support.mjs";
 
 // A wallet as EIP-1193 describes it: it keeps the key, and passes all else on to the node.
 function provider(target) {
@@ -39,7 +39,7 @@ async function pay(tab, target, tea) {
   await tab.goto(
     `http://127.0.0.1:${server.address().port}/?token=${tea.address}&rpc=${target.url}`,
   );
-  await tab.getByLabel("To").fill(accounts[9].address);
+  await tab.getByLabel("To").fill(payee);
   await tab.getByLabel("Amount").fill("2.5");
   await tab.getByRole("button").click();
   await tab.getByRole("status").getByText("999997.5 TEA").waitFor();
@@ -60,7 +60,7 @@ async function explore(tab, target, tea) {
   await reads("dd", "succeeded");
   await tab.locator("dt:text-is('Block') + dd a").click();
   await reads("h1", /Block \d/);
-  await search(accounts[9].address);
+  await search(payee);
   await reads("section", /Tokens received.*2,500,000/);
   await search("<b>");
   await reads("p", "“<b>” is no block");

@@ -4,9 +4,8 @@ import assert from "node:assert/strict";
 
 import { concat, encodeAbiParameters, encodeFunctionData, parseEventLogs, zeroAddress } from "viem";
 
-import { accounts, contracts, require, wallet } from "./support.mjs";
+import { accounts, contracts, payee, require, wallet } from "./support.mjs";
 
-const payee = accounts[9].address;
 const MUCH = 10n ** 21n;
 
 export async function uniswap(target) {

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { basename, join } from "node:path";
 
-import { accounts, compile, contracts, rpc, start, wallet } from "./support.mjs";
+import { accounts, compile, contracts, payee, rpc, start, wallet } from "./support.mjs";
 
 const COMPILED = [
   "apps/evm/src/contracts/Governance",
@@ -24,7 +24,7 @@ export function sources({ root }) {
 export async function commands(target) {
   const { on, account, consortium } = target;
   const tea = await wallet(target, account).deploy(contracts().Tea, account.address);
-  const { transactionHash } = await tea.write("transfer", accounts[9].address, 5n);
+  const { transactionHash } = await tea.write("transfer", payee, 5n);
   const ticket = await on("evm", "ticket", "shop");
   const folder = mkdtempSync(join(homedir(), "proofs-"));
   const verify = (name) =>

@@ -18,6 +18,8 @@ const MNEMONIC = "test test test test test test test test test test test junk";
 export const accounts = [...Array(10).keys()].map((addressIndex) =>
   mnemonicToAccount(MNEMONIC, { addressIndex }),
 );
+/** An account that never sends, and has no code. */
+export const payee = "0x9999999999999999999999999999999999999999";
 export const keyOf = (account) => toHex(account.getHdKey().privateKey);
 
 /** Returns the path of forge, cast or anvil. */

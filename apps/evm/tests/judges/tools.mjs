@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 
-import { accounts, contracts, foundry, keyOf, run, start, until, wallet } from "./support.mjs";
+import { contracts, foundry, keyOf, payee, run, start, until, wallet } from "./support.mjs";
 
 export async function forge({ url, viem, account }) {
   cpSync("node_modules/@openzeppelin", "project/lib/@openzeppelin", { recursive: true });
@@ -22,14 +22,14 @@ export async function forge({ url, viem, account }) {
     Array(6).fill("0x1"),
   );
   const tea = transactions[0].contractAddress;
-  const payee = "0x0000000000000000000000000000000000001005";
+  const holder = "0x0000000000000000000000000000000000001005";
   const sent = JSON.parse(
-    await cast("send", tea, "transfer(address,uint256)", payee, "4", "--json", ...key),
+    await cast("send", tea, "transfer(address,uint256)", holder, "4", "--json", ...key),
   );
-  assert.equal(await cast("call", tea, "balanceOf(address)(uint256)", payee), "9");
+  assert.equal(await cast("call", tea, "balanceOf(address)(uint256)", holder), "9");
   const before = String(BigInt(sent.blockNumber) - 1n);
   assert.equal(
-    await cast("call", tea, "balanceOf(address)(uint256)", payee, "--block", before),
+    await cast("call", tea, "balanceOf(address)(uint256)", holder, "--block", before),
     "5",
   );
   const replayed = await cast("run", sent.transactionHash, "--evm-version", "osaka");
@@ -79,7 +79,7 @@ export async function ponder(target) {
   const { client, deploy } = wallet(target, target.account);
   const startBlock = Number(await client.getBlockNumber());
   const tea = await deploy(contracts().Tea, target.account.address);
-  await tea.write("transfer", accounts[9].address, 1n);
+  await tea.write("transfer", payee, 1n);
   const config = {
     chains: { shop: { id: target.viem.id, rpc: target.url } },
     contracts: { Tea: { chain: "shop", abi: tea.abi, address: tea.address, startBlock } },
@@ -103,7 +103,7 @@ export async function ponder(target) {
   const read = async () => (await fetch(`http://127.0.0.1:${indexer.match[1]}/amounts`)).text();
   const shows = (text) => until(text, async () => (await read().catch(() => "")) === text);
   await shows(`1,${10n ** 24n}`);
-  await tea.write("transfer", accounts[9].address, 2n);
+  await tea.write("transfer", payee, 2n);
   await shows(`1,2,${10n ** 24n}`);
   indexer.child.kill();
 }
