@@ -146,8 +146,14 @@ async function play([ours, theirs], round, checked) {
     await rpc(theirs, "eth_sendRawTransaction", signed.get(hash));
     await rpc(theirs, "evm_mine");
   }
-  for (const invalid of round.filter(({ isValid }) => !isValid))
-    assert((await batch(theirs, [send(invalid)]))[0].error);
+  for (const invalid of round.filter(({ isValid }) => !isValid)) {
+    // anvil's pool takes some that it then can't execute.
+    const [{ result: hash }] = await batch(theirs, [send(invalid)]);
+    if (!hash) continue;
+    await rpc(theirs, "evm_mine");
+    assert.equal(await rpc(theirs, "eth_getTransactionReceipt", hash), null, invalid.raw);
+    await rpc(theirs, "anvil_dropTransaction", hash);
+  }
   const questions = (hash) => [
     ["eth_getTransactionByHash", hash],
     ["eth_getTransactionReceipt", hash],
