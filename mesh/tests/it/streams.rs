@@ -290,7 +290,8 @@ async fn frames_are_length_prefixed_and_bounded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_reader_learns_that_its_own_node_closed_the_connection() {
     let tcp = || builder("closing").listen(["/ip4/127.0.0.1/tcp/0"]).spawn();
-    let (first, second) = (tcp().await.unwrap(), tcp().await.unwrap());
+    let first = tcp().await.unwrap();
+    let second = tcp().await.unwrap();
     let mut incoming = first.accept_streams("talk").await.unwrap();
     second.dial(first.addresses().await.unwrap().remove(0)).await.unwrap();
     all_know_all(&[first.clone(), second.clone()]).await;
