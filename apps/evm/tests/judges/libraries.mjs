@@ -6,7 +6,7 @@ import { ContractFactory, JsonRpcProvider, Wallet, WebSocketProvider } from "eth
 import { createPublicClient, encodeFunctionData, webSocket } from "viem";
 import { generatePrivateKey, privateKeyToAccount } from "viem/accounts";
 
-import { accounts, contracts, keyOf, payee, run, until, wallet } from "./support.mjs";
+import { contracts, keyOf, payee, run, until, wallet } from "./support.mjs";
 
 export async function viem(target) {
   const { account } = target;
