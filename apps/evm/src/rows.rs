@@ -11,6 +11,8 @@
 //! | `x`, hash | the number and index of the transaction with this hash | |
 //! | `l`, address, number | empty: the block has a log of this contract | |
 //! | `o`, topic, number | empty: the block has a log with this first topic | |
+//! | `i`, address, number | the account's nonce after a block that involves it | |
+//! | `r`, address | the number and index of the transaction that created this contract | |
 //! | `p`, key of an account or slot, number | its value before that block; empty if it had none | |
 //! | `q`, number | the keys that have such a row for that block | |
 //! | `H` | the [`Head`] | |
@@ -23,7 +25,7 @@ use alloy_consensus::{Header, Receipt, ReceiptEnvelope, TxType};
 use alloy_primitives::{Address, B256, Bytes, KECCAK256_EMPTY, Log, U256, keccak256};
 use alloy_rlp::{Decodable, RlpDecodable, RlpEncodable};
 
-use crate::transaction::{self, Transaction};
+use crate::transaction::Transaction;
 
 pub(crate) const ACCOUNT: u8 = b'a';
 pub(crate) const SLOT: u8 = b's';
@@ -67,6 +69,14 @@ pub(crate) fn logs_by_address(address: &Address) -> Vec<u8> {
 
 pub(crate) fn logs_by_topic(topic: &B256) -> Vec<u8> {
     [b"o", topic.as_slice()].concat()
+}
+
+pub(crate) fn blocks_involving(address: &Address) -> Vec<u8> {
+    [b"i", address.as_slice()].concat()
+}
+
+pub(crate) fn creation_key(address: &Address) -> Vec<u8> {
+    [b"r", address.as_slice()].concat()
 }
 
 pub(crate) fn past_values(key: &[u8]) -> Vec<u8> {
@@ -147,14 +157,14 @@ pub(crate) struct Executed {
     /// The index of its first log in the block.
     pub(crate) first_log: u64,
     pub(crate) logs: Vec<Log>,
+    /// The accounts besides its sender that it involves, in order: its recipient, and those that it
+    /// called, paid, created or delegated without reverting.
+    pub(crate) involved: Vec<Address>,
 }
 
 impl Executed {
     pub(crate) fn transaction(&self) -> Transaction {
-        let envelope = transaction::decode(&self.raw).expect("an executed transaction decodes");
-        let raw = self.raw.clone();
-        let hash = keccak256(&self.raw);
-        Transaction { raw, hash, sender: self.sender, envelope }
+        Transaction::checked(self.raw.clone(), keccak256(&self.raw), self.sender)
     }
 
     pub(crate) fn receipt(&self) -> ReceiptEnvelope {

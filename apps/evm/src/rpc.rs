@@ -9,6 +9,7 @@ mod error;
 mod fees;
 mod filters;
 mod logs;
+mod otterscan;
 mod params;
 mod reading;
 mod sending;
@@ -84,6 +85,17 @@ fn read_method(name: &str) -> Option<(Read, Cost, Option<usize>)> {
         "debug_traceTransaction" => (traces::transaction, Heavy, None),
         "debug_traceBlockByNumber" | "debug_traceBlockByHash" => (traces::block, Heavy, Some(0)),
         "debug_traceCall" => (traces::call, Heavy, Some(1)),
+        "erigon_getHeaderByNumber" => (otterscan::header, Light, Some(0)),
+        "ots_hasCode" => (otterscan::has_code, Light, Some(1)),
+        "ots_getBlockDetails" | "ots_getBlockDetailsByHash" => (otterscan::block, Light, Some(0)),
+        "ots_getBlockTransactions" => (otterscan::block_transactions, Light, Some(0)),
+        "ots_getTransactionBySenderAndNonce" => (otterscan::by_nonce, Light, None),
+        "ots_searchTransactionsBefore" => (otterscan::search_before, Heavy, None),
+        "ots_searchTransactionsAfter" => (otterscan::search_after, Heavy, None),
+        "ots_getContractCreator" => (otterscan::creator, Heavy, None),
+        "ots_getInternalOperations" => (otterscan::operations, Heavy, None),
+        "ots_getTransactionError" => (otterscan::revert_data, Heavy, None),
+        "ots_traceTransaction" => (otterscan::trace, Heavy, None),
         _ => return None,
     })
 }
@@ -253,6 +265,7 @@ impl Rpc {
             }
             "web3_clientVersion" => answer(concat!("Aether/v", env!("CARGO_PKG_VERSION"))),
             "web3_sha3" => answer(alloy_primitives::keccak256(params.bytes(0)?)),
+            "ots_getApiLevel" => answer(otterscan::API_LEVEL),
             "eth_accounts" => answer([(); 0]),
             "eth_syncing" => answer(false),
             "eth_blockNumber" => answer(U64::from(self.chain.snapshot().await?.head.number)),

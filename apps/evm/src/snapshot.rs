@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aether_consensus::{Group, ReadRows, Reader, SubmitError};
+use aether_consensus::{Group, Reader, SubmitError, View};
 use tokio::sync::watch;
 
 use crate::{
@@ -20,10 +20,10 @@ impl Snapshot {
     /// Reads rows on a thread that may block.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        ask: impl FnOnce(&dyn ReadRows) -> T + Send + 'static,
+        ask: impl FnOnce(&View<'_>) -> T + Send + 'static,
     ) -> Result<T, SubmitError> {
         let reader = self.reader.clone();
-        let task = tokio::task::spawn_blocking(move || reader.read(|view| ask(view)));
+        let task = tokio::task::spawn_blocking(move || reader.read(ask));
         task.await.unwrap_or_else(|error| Err(SubmitError::Read { reason: error.to_string() }))
     }
 }

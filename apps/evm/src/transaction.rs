@@ -25,6 +25,12 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
+    /// Decodes a transaction that has been [opened](Senders::open) before.
+    pub(crate) fn checked(raw: Bytes, hash: B256, sender: Address) -> Self {
+        let envelope = TxEnvelope::decode_2718_exact(&raw).expect("it was decoded before");
+        Self { raw, hash, sender, envelope }
+    }
+
     /// Returns the most that the sender may pay, in wei.
     pub(crate) fn cost(&self) -> U256 {
         let signed = &self.envelope;
@@ -56,7 +62,7 @@ impl Transaction {
 }
 
 /// Decodes a transaction. Only the canonical encoding is accepted, so that it has one hash.
-pub(crate) fn decode(raw: &[u8]) -> Result<TxEnvelope, Refusal> {
+fn decode(raw: &[u8]) -> Result<TxEnvelope, Refusal> {
     if raw.len() > MAX_TRANSACTION {
         let size = raw.len();
         let reason = format!("oversized data: transaction size {size}, limit {MAX_TRANSACTION}");
@@ -93,13 +99,13 @@ pub(crate) struct Senders(Mutex<[B256Map<Address>; 2]>);
 impl Senders {
     /// Decodes a transaction and verifies its signature.
     pub(crate) fn open(&self, raw: Bytes) -> Result<Transaction, Refusal> {
-        let envelope = decode(&raw)?;
         let hash = keccak256(&raw);
         let lock = || self.0.lock().expect("no panic holds the lock");
         let known = lock().iter().find_map(|generation| generation.get(&hash).copied());
         if let Some(sender) = known {
-            return Ok(Transaction { raw, hash, sender, envelope });
+            return Ok(Transaction::checked(raw, hash, sender));
         }
+        let envelope = decode(&raw)?;
         let sender = recover(&envelope).ok_or_else(|| Refusal::invalid("invalid sender"))?;
         let [young, old] = &mut *lock();
         if young.len() >= GENERATION {

@@ -8,15 +8,16 @@ use alloy_eips::eip2935::{HISTORY_SERVE_WINDOW, HISTORY_STORAGE_ADDRESS};
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use quick_cache::sync::Cache;
 use revm::{
-    Context, DatabaseRef, ExecuteEvm as _, MainBuilder as _, MainContext as _,
+    DatabaseRef, ExecuteEvm as _,
     bytecode::Bytecode,
     context::{
-        BlockEnv, CfgEnv, TxEnv,
+        BlockEnv, CfgEnv, Evm, FrameStack, TxEnv,
         result::{EVMError, ResultAndState},
     },
     database::WrapDatabaseRef,
     handler::{
-        MainnetContext,
+        EthPrecompiles, MainnetContext, MainnetEvm,
+        instructions::EthInstructions,
         validation::{validate_initial_tx_gas, validate_tx_env},
     },
     primitives::hardfork::SpecId,
@@ -126,7 +127,10 @@ pub(crate) fn context<'a>(
     block: &BlockEnv,
     state: Database<'a>,
 ) -> MainnetContext<WrapDatabaseRef<Database<'a>>> {
-    Context::mainnet().with_cfg(cfg.clone()).with_block(block.clone()).with_ref_db(state)
+    let mut context = MainnetContext::new(WrapDatabaseRef(state), SPEC);
+    context.cfg.clone_from(cfg);
+    context.block.clone_from(block);
+    context
 }
 
 /// Executes a transaction, and returns its changes without applying them.
@@ -136,7 +140,15 @@ pub(crate) fn execute(
     state: Database<'_>,
     transaction: TxEnv,
 ) -> Result<ResultAndState, Refusal> {
-    context(cfg, block, state).build_mainnet().transact(transaction).map_err(refusal)
+    // `build_mainnet` would allocate eight frames, which costs more than executing a transfer.
+    let mut evm: MainnetEvm<_> = Evm {
+        ctx: context(cfg, block, state),
+        inspector: (),
+        instruction: EthInstructions::new_mainnet_with_spec(SPEC),
+        precompiles: EthPrecompiles::new(SPEC),
+        frame_stack: FrameStack::new(),
+    };
+    evm.transact(transaction).map_err(refusal)
 }
 
 pub(crate) fn refusal(error: EVMError<Infallible>) -> Refusal {

@@ -3,7 +3,7 @@
 use aether_consensus::{Context, State};
 use alloy_consensus::{EMPTY_OMMER_ROOT_HASH, EMPTY_ROOT_HASH, Header, Transaction as _};
 use alloy_eips::{eip2718::Encodable2718 as _, eip7685::EMPTY_REQUESTS_HASH};
-use alloy_primitives::{Address, B256, Bloom, Bytes, U256, keccak256};
+use alloy_primitives::{Address, B256, Bloom, Bytes, U256, keccak256, map::AddressMap};
 use alloy_trie::root::ordered_trie_root_encoded;
 use revm::{context::BlockEnv, state::EvmState};
 
@@ -23,6 +23,8 @@ pub(super) struct OpenBlock {
     pub(super) is_due: bool,
     env: BlockEnv,
     changed: Changed,
+    /// The accounts that its transactions involve, with their latest nonces.
+    nonces: AddressMap<u64>,
     /// The encoded transactions and receipts so far.
     transactions: Vec<Bytes>,
     receipts: Vec<Vec<u8>>,
@@ -38,6 +40,7 @@ impl OpenBlock {
             is_due: false,
             env: vm.next_block(&parent, context.time),
             changed: Changed::default(),
+            nonces: AddressMap::default(),
             transactions: Vec::new(),
             receipts: Vec::new(),
             bloom: Bloom::ZERO,
@@ -83,6 +86,7 @@ impl OpenBlock {
         }
         let before = vm.state(state).building_on(self.parent.number);
         let done = vm::execute(&vm.cfg, &self.env, &before, transaction.env())?;
+        let involved = self.involve(&transaction, &done.state);
         self.commit(state, done.state);
         let success = done.result.is_success();
         let gas_used = done.result.tx_gas_used();
@@ -95,22 +99,42 @@ impl OpenBlock {
             cumulative_gas_used: self.gas_used,
             first_log: self.logs,
             logs: if success { done.result.into_logs() } else { Vec::new() },
+            involved,
         };
         self.record(state, &transaction.hash, executed);
         self.is_due = true;
         Ok(())
     }
 
+    /// Notes the accounts that a transaction involves. Returns them without its sender.
+    fn involve(&mut self, transaction: &Transaction, accounts: &EvmState) -> Vec<Address> {
+        let mut others = Vec::new();
+        for (&address, account) in accounts {
+            // Every transaction touches the account that takes the tips.
+            let is_called = account.is_touched() && address != self.env.beneficiary;
+            if is_called || transaction.envelope.to() == Some(address) {
+                self.nonces.insert(address, account.info.nonce);
+                others.extend((address != transaction.sender).then_some(address));
+            }
+        }
+        others.sort_unstable();
+        others
+    }
+
+    /// Returns the place of the transaction that is being executed.
+    fn position(&self) -> Position {
+        Position { number: self.number(), index: self.transactions.len() as u64 }
+    }
+
     /// Stores an executed transaction, and indexes it and its logs.
     fn record(&mut self, state: &mut State<'_>, hash: &B256, executed: Executed) {
-        let number = self.number();
-        let position = Position { number, index: self.transactions.len() as u64 };
+        let position = self.position();
         state.put(&position.key(), alloy_rlp::encode(&executed));
         state.put(&rows::transaction_hash_key(hash), alloy_rlp::encode(position));
         for log in &executed.logs {
             let by_topic = log.topics().first().map(rows::logs_by_topic);
             for prefix in by_topic.into_iter().chain([rows::logs_by_address(&log.address)]) {
-                state.put(&rows::numbered(&prefix, number), Vec::new());
+                state.put(&rows::numbered(&prefix, position.number), Vec::new());
             }
             self.logs += 1;
         }
@@ -128,6 +152,9 @@ impl OpenBlock {
             if account.is_selfdestructed() {
                 self.set_account(state, &address, Account::EMPTY);
                 continue;
+            }
+            if account.is_created() {
+                state.put(&rows::creation_key(&address), alloy_rlp::encode(self.position()));
             }
             let info = &account.info;
             if let Some(code) = info.code.as_ref().filter(|code| !code.is_empty())
@@ -165,6 +192,10 @@ impl OpenBlock {
         let hash = keccak256(&header);
         state.put(&rows::header_key(number), header);
         state.put(&rows::block_hash_key(&hash), alloy_rlp::encode(number));
+        for (address, nonce) in &self.nonces {
+            let key = rows::numbered(&rows::blocks_involving(address), number);
+            state.put(&key, alloy_rlp::encode(nonce));
+        }
         let written = if number > 0 { self.changed.keep(number, state) } else { 0 };
         let expired = self.env.timestamp.to::<u64>().saturating_sub(vm.config.history.as_secs());
         let is_empty = self.transactions.is_empty();

@@ -35,7 +35,11 @@ pub(super) fn unexecuted(transaction: &Transaction) -> json::Transaction {
     }
 }
 
-fn in_block(header: &SealedHeader, index: u64, transaction: &Transaction) -> json::Transaction {
+pub(super) fn in_block(
+    header: &SealedHeader,
+    index: u64,
+    transaction: &Transaction,
+) -> json::Transaction {
     json::Transaction {
         block_hash: Some(header.hash()),
         block_number: Some(header.number),
@@ -64,7 +68,11 @@ pub(super) fn logs_of(header: &SealedHeader, index: u64, executed: &Executed) ->
     (executed.first_log..).zip(&executed.logs).map(located).collect()
 }
 
-fn receipt_of(header: &SealedHeader, index: u64, executed: &Executed) -> json::TransactionReceipt {
+pub(super) fn receipt_of(
+    header: &SealedHeader,
+    index: u64,
+    executed: &Executed,
+) -> json::TransactionReceipt {
     let Transaction { hash, sender, envelope, .. } = executed.transaction();
     let mut logs = logs_of(header, index, executed).into_iter();
     json::TransactionReceipt {
@@ -105,8 +113,14 @@ pub(super) fn receipt(reading: &Reading<'_>, params: &Params) -> Answer {
 
 pub(super) fn block(reading: &Reading<'_>, params: &Params) -> Answer {
     let is_full = params.optional(1)?.unwrap_or(false);
-    let Some(header) = named(reading, params)? else { return answer(()) };
-    let all = rows::transactions(reading.rows, header.number);
+    answer(named(reading, params)?.map(|header| {
+        let all = rows::transactions(reading.rows, header.number);
+        block_of(header, &all, is_full)
+    }))
+}
+
+/// Returns a block with its transactions, or with their hashes.
+pub(super) fn block_of(header: SealedHeader, all: &[Executed], is_full: bool) -> json::Block {
     let all: Vec<Transaction> = all.iter().map(Executed::transaction).collect();
     let transactions = match is_full {
         true => {
@@ -123,7 +137,7 @@ pub(super) fn block(reading: &Reading<'_>, params: &Params) -> Answer {
     };
     let size = U256::from(alloy_consensus::Block::rlp_length_for(header.inner(), &body));
     let header = json::Header::from_consensus(header, None, Some(size));
-    answer(json::Block { header, uncles: Vec::new(), transactions, withdrawals })
+    json::Block { header, uncles: Vec::new(), transactions, withdrawals }
 }
 
 pub(super) fn receipts(reading: &Reading<'_>, params: &Params) -> Answer {

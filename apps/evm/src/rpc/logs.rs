@@ -2,7 +2,7 @@
 
 use std::{iter::Peekable, ops::RangeInclusive, time::Duration};
 
-use aether_consensus::KeyValues;
+use aether_consensus::{KeyValues, ReadRows};
 use alloy_eips::BlockId;
 use alloy_rpc_types_eth::{Filter, FilterBlockOption, Log};
 
@@ -38,7 +38,7 @@ impl<'a> Candidates<'a> {
         let index = |prefix: Vec<u8>| {
             let start = rows::numbered(&prefix, *blocks.start());
             let end = rows::numbered(&prefix, blocks.end() + 1);
-            (prefix.len(), reading.rows.range(&start..&end).peekable())
+            (prefix.len(), ReadRows::range(reading.rows, &start..&end).peekable())
         };
         Self(prefixes.into_iter().map(index).collect())
     }

@@ -1,6 +1,6 @@
 //! Finding the block and the state that a request names, and the methods that read one account.
 
-use aether_consensus::ReadRows;
+use aether_consensus::View;
 use alloy_consensus::Header;
 use alloy_eips::{BlockId, BlockNumberOrTag};
 use alloy_primitives::{Address, B256, U256};
@@ -13,7 +13,7 @@ use crate::{
 
 /// A snapshot that is being read.
 pub(super) struct Reading<'a> {
-    pub(super) rows: &'a dyn ReadRows,
+    pub(super) rows: &'a View<'a>,
     pub(super) vm: &'a Vm,
     pub(super) head: Head,
 }

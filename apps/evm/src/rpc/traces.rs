@@ -5,7 +5,7 @@ mod gauge;
 use alloy_eips::BlockId;
 use alloy_primitives::B256;
 use alloy_rpc_types_trace::geth::{
-    GethDebugTracingCallOptions, GethDebugTracingOptions, GethTrace,
+    CallConfig, CallFrame, GethDebugTracingCallOptions, GethDebugTracingOptions, GethTrace,
 };
 use revm::{
     DatabaseCommit as _, InspectEvm as _, MainBuilder as _,
@@ -90,20 +90,20 @@ struct Traced {
     result: Box<RawValue>,
 }
 
-/// Executes a block again, and traces the transaction at `only`, or else all.
+/// Executes a block again, and traces the transaction at `only`, or else all. Gives each trace to
+/// `keep`, with the transaction's hash.
 fn replay(
     reading: &Reading<'_>,
     header: &SealedHeader,
     only: Option<u64>,
     options: &GethDebugTracingOptions,
-) -> Result<Vec<Traced>, Error> {
+    mut keep: impl FnMut(B256, GethTrace) -> Result<(), Error>,
+) -> Result<(), Error> {
     let parent = header.number.checked_sub(1);
     let parent = parent.ok_or_else(|| Error::failed("genesis is not traceable"))?;
     let mut state = CacheDB::new(reading.state(BlockId::number(parent))?.building_on(parent));
     let cfg = &reading.vm.cfg;
     let block = &reading.vm.past_block(header);
-    let mut traces = Vec::new();
-    let mut size = 0;
     let all = (0..).zip(rows::transactions(reading.rows, header.number));
     for (index, executed) in all.take_while(|(index, _)| only.is_none_or(|only| *index <= only)) {
         let transaction = executed.transaction();
@@ -119,26 +119,56 @@ fn replay(
         let env = transaction.env();
         let (trace, done) = trace((cfg, block), &mut state, &env, Some(place), options.clone())?;
         state.commit(done.state);
-        let result = answer(trace)?;
-        size += result.get().len();
-        if size > MAX_RESPONSE {
-            return Err(too_large());
-        }
-        traces.push(Traced { tx_hash: transaction.hash, result });
+        keep(transaction.hash, trace)?;
     }
-    Ok(traces)
+    Ok(())
+}
+
+fn trace_of(
+    reading: &Reading<'_>,
+    hash: &B256,
+    options: &GethDebugTracingOptions,
+) -> Result<GethTrace, Error> {
+    let missing = || Error::failed("transaction not found");
+    let (header, index, _) = blocks::locate(reading, hash).ok_or_else(missing)?;
+    let mut found = None;
+    replay(reading, &header, Some(index), options, |_, trace| {
+        found = Some(trace);
+        Ok(())
+    })?;
+    found.ok_or_else(missing)
+}
+
+/// Returns all calls of a transaction in the order in which they began, each with its depth.
+pub(super) fn calls_of(reading: &Reading<'_>, hash: &B256) -> Result<Vec<(u32, CallFrame)>, Error> {
+    let options = GethDebugTracingOptions::call_tracer(CallConfig::default());
+    let outermost = trace_of(reading, hash, &options)?.try_into_call_frame();
+    let mut open = vec![(0, outermost.map_err(Error::internal)?)];
+    let mut calls = Vec::new();
+    while let Some((depth, mut call)) = open.pop() {
+        open.extend(call.calls.drain(..).rev().map(|inner| (depth + 1, inner)));
+        calls.push((depth, call));
+    }
+    Ok(calls)
 }
 
 pub(super) fn transaction(reading: &Reading<'_>, params: &Params) -> Answer {
-    let missing = || Error::failed("transaction not found");
-    let (header, index, _) = blocks::locate(reading, &params.required(0)?).ok_or_else(missing)?;
     let options = params.optional(1)?.unwrap_or_default();
-    Ok(replay(reading, &header, Some(index), &options)?.pop().ok_or_else(missing)?.result)
+    let trace = answer(trace_of(reading, &params.required(0)?, &options)?)?;
+    if trace.get().len() > MAX_RESPONSE { Err(too_large()) } else { Ok(trace) }
 }
 
 pub(super) fn block(reading: &Reading<'_>, params: &Params) -> Answer {
     let header = SealedHeader::new(reading.header(params.required(0)?)?);
-    answer(replay(reading, &header, None, &params.optional(1)?.unwrap_or_default())?)
+    let mut traces = Vec::new();
+    let mut size = 0;
+    replay(reading, &header, None, &params.optional(1)?.unwrap_or_default(), |tx_hash, trace| {
+        let result = answer(trace)?;
+        size += result.get().len();
+        traces.push(Traced { tx_hash, result });
+        if size > MAX_RESPONSE { Err(too_large()) } else { Ok(()) }
+    })?;
+    answer(traces)
 }
 
 pub(super) fn call(reading: &Reading<'_>, params: &Params) -> Answer {

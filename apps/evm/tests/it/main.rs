@@ -2,5 +2,6 @@
 
 mod chain;
 mod machine;
+mod otterscan;
 mod rpc;
 mod support;
