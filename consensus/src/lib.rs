@@ -129,7 +129,7 @@ pub use self::{
         handle::{Group, Sent},
         joining::PendingGroup,
         options::Options,
-        status::{Progress, Status},
+        status::{Halt, Progress, Status},
         subscriptions::{AppliedCommands, Blocks},
     },
 };

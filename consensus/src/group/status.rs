@@ -55,6 +55,22 @@ pub struct Progress {
     /// Whether this validator has lost votes, with its disk or by a restored backup. It votes again
     /// once a quorum of the others has gone on for a few views.
     pub is_abstaining: bool,
+    /// How long this member has known of later final blocks without getting the next one, if that
+    /// is more than ten seconds. It may be fetching a snapshot.
+    pub behind_for: Option<Duration>,
+    /// Why this member has halted, if it has. It still answers local queries.
+    pub halt: Option<Halt>,
+}
+
+/// The reason why a member takes no part in its group until it is reopened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Halt {
+    /// It failed to store or to apply a block. The log has the error.
+    Failure,
+    /// Other members have a different history, which a quorum has signed too. This happens if a
+    /// quorum of the validators lose their disks and start over.
+    Fork,
 }
 
 impl Status {

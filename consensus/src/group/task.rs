@@ -115,6 +115,8 @@ struct Driver<S: StateMachine> {
     gather_until: Option<Instant>,
     /// The time at which to try again to apply the finalized blocks.
     stalled_until: Option<Instant>,
+    /// The height at which this member lacks later final blocks, and since when.
+    behind_since: Option<(u64, Instant)>,
     search: Option<Search>,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
@@ -227,6 +229,7 @@ impl<S: StateMachine> Driver<S> {
             pacing: ProposalPacing::default(),
             gather_until: None,
             stalled_until: None,
+            behind_since: None,
             search: None,
             wants_block: false,
             failed: None,
@@ -345,6 +348,7 @@ impl<S: StateMachine> Driver<S> {
             self.apply();
             self.prune_backlog();
             self.search_on_tick();
+            self.note_lag();
             let status = self.status();
             self.metrics.update(&status);
             let is_alone = self.peers.is_alone(self.config.me);

@@ -24,7 +24,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 use self::registry::init::RegistryInit;
 pub(crate) use self::{
-    application::{Application, BallotResult, Member},
+    application::{Application, BallotResult, ElectiveMember, Member},
     dev::DevFolder,
     entry::GroupEntry,
     health::GROUP,

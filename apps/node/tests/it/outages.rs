@@ -298,9 +298,8 @@ async fn a_group_without_a_quorum_makes_its_node_unready() {
     assert_eq!(probe(&a, "/health/ready?local=true").await, 200);
 }
 
-/// Founds a group of `count` validators and writes to it. Then the last one loses its disk, and
-/// joins again with its old key.
-async fn group_with_a_wiped_validator(mesh: &str, count: usize) -> Vec<Node> {
+/// Founds a group of `count` validators and writes to it. Returns its nodes and its ticket.
+async fn group(mesh: &str, count: usize) -> (Vec<Node>, String) {
     let mut nodes = vec![Node::start(mesh, &[]).await];
     let ticket = ok(&nodes[0], &format!("group create sales --validators {count}"));
     for _ in 1..count {
@@ -313,6 +312,12 @@ async fn group_with_a_wiped_validator(mesh: &str, count: usize) -> Vec<Node> {
     }
     ok(&nodes[0], "group put sales tea 1");
     let ticket = ok(&nodes[0], "group ticket sales");
+    (nodes, ticket)
+}
+
+/// Returns a group whose last validator has lost its disk, and has joined again with its old key.
+async fn group_with_a_wiped_validator(mesh: &str, count: usize) -> Vec<Node> {
+    let (mut nodes, ticket) = group(mesh, count).await;
     let wiped = start(wipe(nodes.pop().expect("there are some")), &nodes[0]).await;
     ok(&wiped, &format!("group join {ticket}"));
     nodes.push(wiped);
@@ -336,6 +341,46 @@ async fn a_wiped_validator_of_an_idle_group_votes_again() {
     until_state(&nodes[3], ReplicationState::Healthy).await;
     drop(nodes.remove(0));
     until("a write", || async { run(&nodes[0], "group put sales tea 2").status.success() }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quorum_that_started_over_is_found_out_and_the_survivor_restores_the_group() {
+    let (mut nodes, ticket) = group("outages-fork", 4).await;
+    for _ in 0..60 {
+        ok(&nodes[0], "group add sales sold 1");
+    }
+    let join = format!("group join {ticket}");
+    let mut survivor = nodes.remove(0);
+    survivor.program.signal("TERM");
+    survivor.program.ended().await;
+    let mut homes: Vec<_> = nodes.into_iter().map(wipe).collect();
+    let mut empty = vec![Node::start_in(homes.remove(0), "outages-fork", &[]).await];
+    for home in homes {
+        empty.push(start(home, &empty[0]).await);
+    }
+    for node in &empty {
+        ok(node, &join);
+    }
+    until("a write", || async { run(&empty[0], "group put sales sold 0").status.success() }).await;
+
+    let survivor = start(survivor.home, &empty[0]).await;
+    let is_truthful = |summary: String| summary.contains("history") || summary.contains("behind");
+    for node in &empty {
+        until("the fork to show", || async { is_truthful(health(node).await.summary) }).await;
+        assert_eq!(probe(node, "/health/ready").await, 503);
+    }
+
+    let homes: Vec<_> = empty.into_iter().map(wipe).collect();
+    let mut restored = Vec::new();
+    for home in homes {
+        let node = start(home, &survivor).await;
+        ok(&node, &join);
+        let sold = || stdout(&run(&node, "group get sales sold --local"));
+        until("the survivor's history", || async { sold().trim() == "60" }).await;
+        restored.push(node);
+    }
+    until_state(&survivor, ReplicationState::Healthy).await;
+    assert_eq!(ok(&restored[2], "group add sales sold 1").trim(), "61");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -83,6 +83,7 @@ impl<S: StateMachine> Driver<S> {
             _ => {}
         }
         self.step(Input::Message { from, message });
+        self.halt_on_fork();
         if is_chunk && self.simplex.tip().height > height {
             self.search_on_blocks(from);
         }

@@ -1,12 +1,20 @@
-//! Noticing that the group has stalled, although the validators may all be linked.
+//! Noticing that the group has stalled or forked, although the validators may all be linked.
 
 use std::time::Duration;
 
 use super::Driver;
-use crate::{execution::machine::StateMachine, group::status::Progress};
+use crate::{
+    env::now,
+    execution::machine::StateMachine,
+    group::status::{Halt, Progress},
+};
 
 /// A view that has lasted less than this is never a stall.
 const MIN_STALL: Duration = Duration::from_secs(10);
+
+#[derive(Debug, thiserror::Error)]
+#[error("a quorum has signed another block at height {0}")]
+struct Fork(u64);
 
 impl<S: StateMachine> Driver<S> {
     pub(super) fn progress(&self) -> Progress {
@@ -15,7 +23,29 @@ impl<S: StateMachine> Driver<S> {
             .simplex
             .view_timer(self.clock.now())
             .and_then(|(waited, timeout)| (waited > MIN_STALL.max(2 * timeout)).then_some(waited));
-        Progress { stalled_for, is_abstaining: self.simplex.is_abstaining() }
+        let behind_for = self.behind_since.map(|(_, since)| now() - since);
+        let halt = if self.simplex.has_seen_fork() { Halt::Fork } else { Halt::Failure };
+        Progress {
+            stalled_for,
+            is_abstaining: self.simplex.is_abstaining(),
+            behind_for: behind_for.filter(|waited| *waited > MIN_STALL),
+            halt: self.failed.as_ref().map(|_| halt),
+        }
+    }
+
+    /// Records since when this member has been behind at its current height.
+    pub(super) fn note_lag(&mut self) {
+        let height = self.simplex.tip().height;
+        let earlier = self.behind_since.filter(|(at, _)| *at == height);
+        self.behind_since = self.simplex.is_behind().then(|| earlier.unwrap_or((height, now())));
+    }
+
+    /// Halts on a fork, so that this member neither extends its history nor replaces it with a
+    /// snapshot of the other one. Which to keep is for the operators to say.
+    pub(super) fn halt_on_fork(&mut self) {
+        if self.simplex.has_seen_fork() && self.failed.is_none() {
+            self.fail("the group has forked", &Fork(self.simplex.tip().height));
+        }
     }
 
     /// Gives an idle group something to agree on while this validator abstains. The others then

@@ -340,6 +340,7 @@ pub struct Simplex<S> {
     finalization: Option<Certificate>,
     /// Whether the tip ends its epoch, and the next epoch has not started.
     is_epoch_over: bool,
+    has_seen_fork: bool,
     /// A peer that is in a later epoch.
     ahead: Option<PeerAhead>,
     view: u64,
@@ -393,6 +394,7 @@ impl<S: Scheme> Simplex<S> {
             tip,
             finalization,
             is_epoch_over: false,
+            has_seen_fork: false,
             ahead: None,
             view: tip.view + 1,
             since: None,
@@ -463,6 +465,12 @@ impl<S: Scheme> Simplex<S> {
     /// the latest.
     pub fn is_voting(&self) -> bool {
         self.config.me.is_some() && self.permit.is_accepted()
+    }
+
+    /// Whether a peer has proved that a quorum finalized another block at the height of the tip. A
+    /// third of the stake must have lied or lost its logs for that, and the driver should halt.
+    pub const fn has_seen_fork(&self) -> bool {
+        self.has_seen_fork
     }
 
     /// Whether this validator abstains in the current view, because it has lost its log.

@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
-use aether_consensus::{
-    Group, Options, Progress, Status, SubmitError,
-    proto::ballots::{Election, Motion},
-};
-use aether_evm::{Chain, ChainConfig, ConfigError, Machine, Rpc};
+use aether_consensus::{Group, Options};
+use aether_evm::{Chain, ChainConfig, ConfigError, Machine, Refusal, Rpc};
 use aether_light::Genesis;
 use aether_mesh::Node;
 use futures::future::{BoxFuture, FutureExt as _};
 
 use crate::{
     errors::error_chain,
-    features::groups::{Application, BallotResult, GROUP, Member},
+    features::groups::{Application, ElectiveMember, GROUP, Member},
     replication::{Kind, ReplicationKind},
 };
 
@@ -53,39 +50,12 @@ impl Application for ChainApplication {
 /// This node's running member of a chain.
 pub(super) struct ChainMember(pub(super) Rpc);
 
-impl ChainMember {
+impl ElectiveMember for ChainMember {
+    type Machine = Machine;
+    type Accepted = ();
+    type Refused = Refusal;
+
     fn group(&self) -> &Group<Machine> {
         self.0.chain().group()
-    }
-}
-
-impl Member for ChainMember {
-    fn status(&self) -> BoxFuture<'_, Result<Status, SubmitError>> {
-        self.group().status().boxed()
-    }
-
-    fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>> {
-        self.group().progress().boxed()
-    }
-
-    fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult> {
-        async move { Ok(self.group().vote(motion).await?.map_err(|refusal| refusal.to_string())) }
-            .boxed()
-    }
-
-    fn consent(&self, wants_vote: bool) -> BoxFuture<'_, BallotResult> {
-        async move {
-            let reply = if wants_vote { self.group().consent().await? } else { None };
-            Ok(reply.unwrap_or(Ok(())).map_err(|refusal| refusal.to_string()))
-        }
-        .boxed()
-    }
-
-    fn election(&self, _epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>> {
-        self.group().election().boxed()
-    }
-
-    fn shutdown(&self) -> BoxFuture<'_, ()> {
-        self.group().clone().shutdown().boxed()
     }
 }

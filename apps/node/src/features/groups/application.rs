@@ -3,15 +3,15 @@
 //! The `application` field of a group's genesis selects an [`Application`], which opens this node's
 //! [`Member`] of the group.
 
-use std::{any::Any, sync::Arc};
+use std::{any::Any, fmt::Display, sync::Arc};
 
 use aether_consensus::{
-    Options, Progress, Status, SubmitError,
+    Elective, Group, Options, Progress, Status, SubmitError,
     proto::ballots::{Election, Motion},
 };
 use aether_light::Genesis;
 use aether_mesh::Node;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 
 use crate::replication::Kind;
 
@@ -69,3 +69,46 @@ pub(crate) trait Member: Any + Send + Sync {
 /// The outcome of submitting a ballot. The inner error says why the ballot was received but not
 /// counted.
 pub(crate) type BallotResult = Result<Result<(), String>, SubmitError>;
+
+/// A member whose state machine takes each ballot as a command. That makes it a [`Member`].
+pub(crate) trait ElectiveMember: Any + Send + Sync {
+    type Machine: Elective<Command: Sync, Reply = Result<Self::Accepted, Self::Refused>>;
+    type Accepted: Send;
+    type Refused: Display + Send;
+
+    fn group(&self) -> &Group<Self::Machine>;
+}
+
+impl<M: ElectiveMember> Member for M {
+    fn status(&self) -> BoxFuture<'_, Result<Status, SubmitError>> {
+        self.group().status().boxed()
+    }
+
+    fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>> {
+        self.group().progress().boxed()
+    }
+
+    fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult> {
+        async move {
+            let reply = self.group().vote(motion).await?;
+            Ok(reply.map(drop).map_err(|refused| refused.to_string()))
+        }
+        .boxed()
+    }
+
+    fn consent(&self, wants_vote: bool) -> BoxFuture<'_, BallotResult> {
+        async move {
+            let reply = if wants_vote { self.group().consent().await? } else { None };
+            Ok(reply.transpose().map(drop).map_err(|refused| refused.to_string()))
+        }
+        .boxed()
+    }
+
+    fn election(&self, _epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>> {
+        self.group().election().boxed()
+    }
+
+    fn shutdown(&self) -> BoxFuture<'_, ()> {
+        self.group().clone().shutdown().boxed()
+    }
+}

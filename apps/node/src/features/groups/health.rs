@@ -1,6 +1,6 @@
 //! The health of a group, from its progress and the validators that this node is connected to.
 
-use aether_consensus::{Progress, Status};
+use aether_consensus::{Halt, Progress, Status};
 use aether_mesh::identity::peer_id;
 use futures::future::{BoxFuture, FutureExt as _};
 
@@ -27,6 +27,11 @@ pub(crate) const GROUP: Kind = Kind {
 const FOUND_ANEW: &str = "put this node's latest data folder back; if that is lost, the group \
     can't go on: found a new one from another member's state, with four or more validators";
 
+/// The advice for a member whose history is not the only one.
+const CHOOSE_HISTORY: &str = "validators have lost their disks and started over: stop all nodes \
+    and copy their data folders, start the one whose history you keep, and let the others join it \
+    one at a time with only their keys";
+
 impl Replicated for GroupEntry {
     fn cluster(&self) -> Cluster<'_> {
         Cluster { kind: self.kind(), name: self.name() }
@@ -46,10 +51,13 @@ impl Replicated for GroupEntry {
     fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, Replication> {
         async move {
             match (self.status().await, self.next_step()) {
-                (Some(status), _) => match follows_too_few(self, &status).await {
-                    Some(verdict) => subject.report(verdict),
-                    None => describe(subject, &status, self.progress().await),
-                },
+                (Some(status), _) => {
+                    let progress = self.progress().await;
+                    match out_of_step(progress).or(follows_too_few(self, &status).await) {
+                        Some(verdict) => subject.report(verdict),
+                        None => describe(subject, &status, progress),
+                    }
+                }
                 (None, Some(next_step)) => founding(subject, next_step),
                 (None, None) => subject.stopped(self.failure().unwrap_or("see the node's log")),
             }
@@ -61,6 +69,24 @@ impl Replicated for GroupEntry {
 /// Describes a group that has not started, given the step that it is waiting for.
 fn founding(subject: Subject<'_>, next_step: String) -> Replication {
     subject.report(Verdict::new(ReplicationState::Joining, "not started yet").advise(next_step))
+}
+
+/// Describes a member that doesn't keep up with its group, however many validators are connected.
+fn out_of_step(progress: Progress) -> Option<Verdict> {
+    let unavailable = |summary: &str| Verdict::new(ReplicationState::Unavailable, summary);
+    Some(match (progress.halt, progress.behind_for) {
+        (Some(Halt::Fork), _) => {
+            unavailable("halted: other members have a different history").advise(CHOOSE_HISTORY)
+        }
+        (Some(_), _) => unavailable("halted: failed to store or to apply a block")
+            .advise("mend the cause that the node's log names, and restart the node"),
+        (None, Some(waited)) => {
+            let waited = output::duration(waited.as_secs_f64());
+            unavailable(&format!("behind the others, and has got no block for {waited}"))
+                .advise("it may be fetching a snapshot; if this lasts, check the other validators")
+        }
+        (None, None) => return None,
+    })
 }
 
 /// A follower may be unable to reach validators that work, so it asks the mesh's roster whether too

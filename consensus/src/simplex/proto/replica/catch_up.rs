@@ -196,7 +196,8 @@ impl<S: Scheme> Simplex<S> {
         }
     }
 
-    /// Handles a chunk, which must extend the tip and end with a finalized block.
+    /// Handles a chunk, which must end with a finalized block. It extends the tip, or else proves a
+    /// fork.
     pub(super) fn on_chunk(&mut self, from: Peer, chunk: Chunk) {
         let Chunk { blocks, finalization } = chunk;
         let vote = *finalization.vote();
@@ -205,7 +206,9 @@ impl<S: Scheme> Simplex<S> {
         if is_old || vote.epoch != self.config.epoch || self.is_epoch_over {
             return;
         }
-        let new = blocks.iter().position(|block| block.header().parent == self.tip.hash);
+        let new = blocks.iter().position(|block| {
+            block.header().parent == self.tip.hash || block.header().height == self.tip.height + 1
+        });
         let Some(new) = new else { return };
         let is_chain = |pair: &[Arc<Block>]| {
             pair[1].header().parent == *pair[0].hash()
@@ -219,6 +222,10 @@ impl<S: Scheme> Simplex<S> {
             && finalization.verify(of.group, of.set, of.scheme).is_ok();
         if !is_valid {
             return self.penalize(from, Fault::Chunk);
+        }
+        if new[0].header().parent != self.tip.hash {
+            self.has_seen_fork = true;
+            return;
         }
         self.finalize_chain(vote.view, new, finalization);
         self.continue_catch_up();

@@ -3,21 +3,19 @@
 
 use std::sync::Arc;
 
-use aether_consensus::{
-    Group, Options, Progress, Status, SubmitError,
-    proto::ballots::{Election, Motion},
-};
+use aether_consensus::{Group, Options};
 use aether_light::Genesis;
 use aether_mesh::Node;
 use futures::future::{BoxFuture, FutureExt as _};
 
 use super::{
-    Registry,
+    Change, Registry,
+    error::Refused,
     init::{RegistryInit, RegistryInitError},
 };
 use crate::{
     errors::error_chain,
-    features::groups::{Application, BallotResult, GROUP, Member},
+    features::groups::{Application, ElectiveMember, GROUP, Member},
     replication::Kind,
 };
 
@@ -55,36 +53,12 @@ impl Application for RegistryApplication {
     }
 }
 
-impl Member for Group<Registry> {
-    fn status(&self) -> BoxFuture<'_, Result<Status, SubmitError>> {
-        self.status().boxed()
-    }
+impl ElectiveMember for Group<Registry> {
+    type Machine = Registry;
+    type Accepted = Change;
+    type Refused = Refused;
 
-    fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>> {
-        self.progress().boxed()
-    }
-
-    fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult> {
-        async move {
-            let reply = self.vote(motion).await?;
-            Ok(reply.map(drop).map_err(|refused| refused.to_string()))
-        }
-        .boxed()
-    }
-
-    fn consent(&self, wants_vote: bool) -> BoxFuture<'_, BallotResult> {
-        async move {
-            let reply = if wants_vote { self.consent().await? } else { None };
-            Ok(reply.transpose().map(drop).map_err(|refused| refused.to_string()))
-        }
-        .boxed()
-    }
-
-    fn election(&self, _epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>> {
-        self.election().boxed()
-    }
-
-    fn shutdown(&self) -> BoxFuture<'_, ()> {
-        self.clone().shutdown().boxed()
+    fn group(&self) -> &Self {
+        self
     }
 }

@@ -69,6 +69,22 @@ fn a_chunk_follows_on_the_tip_without_a_gap_and_is_finalized() {
 }
 
 #[test]
+fn only_a_finalized_chain_beside_the_tip_proves_a_fork() {
+    let ours = block(1, b"ours");
+    let theirs = child(3, 2, &block(2, b"theirs"), b"next");
+    let mut script = Script::new();
+    let finalization = certificate(1, Choice::Finalize(*ours.hash()), &[1, 2, 3]);
+    script.hear(1, Message::Chunk(Chunk { blocks: vec![ours], finalization }));
+    for (signers, is_proof) in [(&[1, 2][..], false), (&[1, 2, 3], true)] {
+        let finalization = certificate(3, Choice::Finalize(*theirs.hash()), signers);
+        let blocks = vec![Arc::clone(&theirs)];
+        let outputs = script.hear(1, Message::Chunk(Chunk { blocks, finalization }));
+        assert!(finals(&outputs).is_empty());
+        assert_eq!(script.simplex.has_seen_fork(), is_proof);
+    }
+}
+
+#[test]
 fn final_blocks_are_asked_for_though_the_others_go_on_faster_than_anybody_loses_patience() {
     let mut script = Script::new();
     let missed = block(1, b"missed");
