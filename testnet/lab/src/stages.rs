@@ -6,6 +6,7 @@ mod churn;
 mod crash;
 mod drill;
 mod edge;
+mod evm;
 mod flood;
 mod form;
 mod kills;
@@ -85,6 +86,8 @@ pub enum Stage {
     /// A simulated operator runs the guide's procedures for a store, a sharded map or a broker in
     /// seeded random order while a client writes. Checks for lost writes. Not run by default.
     Drill,
+    /// Accounts of an EVM chain call a contract through all nodes, and a validator is killed.
+    Evm,
 }
 
 impl Stage {
@@ -95,7 +98,13 @@ impl Stage {
         let flood = cfg!(target_os = "linux").then_some(Self::Flood);
         let usual = [Self::Form, Self::Publish, Self::Restart, Self::Serve, Self::Spread];
         let state = [Self::Maps, Self::Type, Self::Kills, Self::Agree, Self::Pay, Self::Store];
-        usual.into_iter().chain(state).chain([Self::Edge]).chain(flood).chain(churn).collect()
+        usual
+            .into_iter()
+            .chain(state)
+            .chain([Self::Edge, Self::Evm])
+            .chain(flood)
+            .chain(churn)
+            .collect()
     }
 
     /// Returns the stage's name, in lower case.
@@ -119,6 +128,7 @@ impl Stage {
             Self::Shards => "shards",
             Self::Queue => "queue",
             Self::Drill => "drill",
+            Self::Evm => "evm",
         }
     }
 
@@ -144,6 +154,7 @@ impl Stage {
             Self::Shards => shards::run(lab).await,
             Self::Queue => store::run(lab, self.name(), Subject::Broker).await,
             Self::Drill => drill::run(lab).await,
+            Self::Evm => evm::run(lab).await,
         }
     }
 }
@@ -171,6 +182,15 @@ pub async fn tour(lab: &mut Lab, stages: &[Stage]) {
             return;
         }
     }
+}
+
+/// Restarts a node with other settings, and waits until the mesh has formed again.
+async fn restart_with(lab: &mut Lab, node: usize, settings: &[(&str, String)]) -> Result<()> {
+    lab.kill(&[node])?;
+    lab.cluster.configure(node, settings);
+    let timeout = lab.timeout();
+    lab.cluster.launch(&[node], timeout).await?;
+    form::wait(lab).await.map(drop)
 }
 
 /// Waits until a node's consensus state for a group satisfies `is_wanted`.

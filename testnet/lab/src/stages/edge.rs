@@ -149,11 +149,11 @@ async fn open(lab: &mut Lab, nodes: &[usize], origin: &str) -> Result<Vec<String
     let (first, others) = nodes.split_first().context("no edge nodes")?;
     let listen = ("AETHER_CDN__LISTEN", "127.0.0.1:0".to_owned());
     let from = ("AETHER_CDN__ORIGIN", origin.to_owned());
-    restart(lab, *first, &[listen.clone(), from]).await?;
+    super::restart_with(lab, *first, &[listen.clone(), from]).await?;
     let ticket = lab.cluster.nodes()[*first].api()?.site().await?.ticket;
     let settings = [listen, ("AETHER_CDN__SITE", ticket)];
     for node in others {
-        restart(lab, *node, &settings).await?;
+        super::restart_with(lab, *node, &settings).await?;
     }
     let (started, timeout) = (now(), lab.timeout());
     let mut urls = Vec::new();
@@ -178,14 +178,6 @@ async fn open(lab: &mut Lab, nodes: &[usize], origin: &str) -> Result<Vec<String
         }
     }
     Ok(urls)
-}
-
-async fn restart(lab: &mut Lab, node: usize, settings: &[(&str, String)]) -> Result<()> {
-    lab.kill(&[node])?;
-    lab.cluster.configure(node, settings);
-    let timeout = lab.timeout();
-    lab.cluster.launch(&[node], timeout).await?;
-    form::wait(lab).await.map(drop)
 }
 
 /// Fetches all pages from all edges, each client in a different order. Returns the number of wrong
