@@ -4,14 +4,19 @@ use aether_consensus::{Ticket, TicketTarget};
 use aether_evm::{ChainConfig, U256, dev};
 use aether_light::{Genesis, Validator, Validators};
 use aether_mesh::Node;
-use anyhow::ensure;
+use anyhow::bail;
 use serde_json::json;
 
 use crate::{
     client::ApiFile,
     feature::Features,
     features::{
-        evm::{EvmFeature, cli::Dev, config::sum_balances, listener::rpc_of},
+        evm::{
+            EvmFeature,
+            cli::Dev,
+            config::sum_balances,
+            listener::{chains, rpc_of},
+        },
         groups::DevFolder,
     },
     settings::Override,
@@ -38,6 +43,23 @@ fn keys() -> impl Iterator<Item = dev::Key> {
 /// Returns the test accounts, as `cluster.chain_accounts` lists them.
 pub(crate) fn accounts() -> Vec<String> {
     keys().map(|key| format!("{}={ETHER}", key.address())).collect()
+}
+
+/// Returns the flags of the `earlier` chain in which it differs from the `wanted` one.
+fn other_flags(earlier: &ChainConfig, wanted: &ChainConfig) -> String {
+    let flags = |config: &ChainConfig| {
+        [
+            format!("--chain-id {}", config.chain_id),
+            format!("--gas-price {}wei", config.gas_price),
+            format!("--gas-limit {}", config.gas_limit),
+            format!("--history {}s", config.history.as_secs()),
+            config.governor.map_or("no --governor".to_owned(), |who| format!("--governor {who}")),
+        ]
+    };
+    let wanted_flags = flags(wanted);
+    let other = flags(earlier).into_iter().filter(|flag| !wanted_flags.contains(flag));
+    let funds = (earlier.accounts != wanted.accounts).then(|| "another --fund".to_owned());
+    other.chain(funds).collect::<Vec<_>>().join(" and ")
 }
 
 impl DevChain {
@@ -80,15 +102,23 @@ impl DevChain {
             validators: Validators::new([Validator { key: node.secret_key().public(), stake: 1 }])?,
             application: self.config.encode(),
         };
-        ensure!(
-            groups.get(NAME).await.ok().is_none_or(|earlier| earlier.genesis() == Some(&genesis)),
-            "the chain in {} was started with other flags: repeat those, or choose another folder",
-            self.folder.path.display()
-        );
+        if let Ok(earlier) = groups.get(NAME).await
+            && earlier.genesis() != Some(&genesis)
+        {
+            let config = earlier.genesis().map(|earlier| ChainConfig::decode(&earlier.application));
+            let flags =
+                config.and_then(Result::ok).map(|config| other_flags(&config, &self.config));
+            bail!(
+                "the chain in {} was started with {}: repeat that, or choose another folder",
+                self.folder.path.display(),
+                flags.filter(|flags| !flags.is_empty()).unwrap_or("another command".to_owned())
+            );
+        }
         let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
         let joined = groups.join(&ticket, false).await?;
         rpc_of(&joined).map_err(|problem| anyhow::anyhow!(problem.detail))?;
-        self.print(url.as_deref().unwrap_or_default(), &file.api)
+        let path = if chains(groups).await.len() > 1 { format!("/{NAME}") } else { String::new() };
+        self.print(&(url.clone().unwrap_or_default() + &path), &file.api)
     }
 
     fn print(&self, rpc: &str, api: &str) -> anyhow::Result<()> {
