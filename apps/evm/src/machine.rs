@@ -8,7 +8,9 @@
 //! executed or a tick was due.
 
 mod block;
+mod changes;
 mod history;
+mod logs;
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -130,7 +132,12 @@ impl StateMachine for Machine {
         let mut open = self.open.borrow_mut();
         let block = open.as_mut().expect("`begin` has opened a block");
         match command {
-            Command::Transaction(raw) => block.execute(&self.vm, self.vm.senders.open(raw)?, state),
+            Command::Transaction(raw) => {
+                let transaction = self.vm.senders.open(raw)?;
+                block.execute(&self.vm, &transaction, state)?;
+                self.vm.senders.forget(&transaction);
+                Ok(())
+            }
             Command::Tick => {
                 block.is_due |= context.time >= next_tick(&block.parent);
                 Ok(())

@@ -92,8 +92,7 @@ impl Mempool {
         let checked = checked.await?;
         let mut queue = self.queue();
         let time = wall();
-        let mut insert = |(transaction, next): (Transaction, u64)| {
-            let transaction = Arc::new(transaction);
+        let mut insert = |(transaction, next): (Arc<Transaction>, u64)| {
             Ok((queue.insert(Arc::clone(&transaction), next, time)?, transaction))
         };
         let inserted: Vec<_> = checked.into_iter().map(|checked| insert(checked?)).collect();

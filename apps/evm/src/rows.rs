@@ -6,7 +6,7 @@
 //! | `s`, address, slot | the word, without leading zeros; no row for zero | yes |
 //! | `h`, number | the block's header | yes |
 //! | `c`, code hash | the code | |
-//! | `t`, number, index | an [`Executed`] transaction | by the header |
+//! | `t`, number, index / 16 | up to 16 [`Executed`] transactions | by the header |
 //! | `n`, hash | the number of the block with this hash | |
 //! | `x`, hash | the number and index of the transaction with this hash | |
 //! | `l`, address, number | empty: the block has a log of this contract | |
@@ -20,9 +20,12 @@
 //!
 //! Structured values are RLP.
 
-use aether_consensus::ReadRows;
-use alloy_consensus::{Header, Receipt, ReceiptEnvelope, TxType};
-use alloy_primitives::{Address, B256, Bytes, KECCAK256_EMPTY, Log, U256, keccak256};
+use aether_consensus::{ReadRows, State};
+use alloy_consensus::{Header, Receipt, ReceiptEnvelope, ReceiptWithBloom, TxEnvelope, TxType};
+use alloy_eips::eip2718::Decodable2718 as _;
+use alloy_primitives::{
+    Address, B256, Bloom, Bytes, KECCAK256_EMPTY, Log, U256, keccak256, logs_bloom,
+};
 use alloy_rlp::{Decodable, RlpDecodable, RlpEncodable};
 
 use crate::transaction::Transaction;
@@ -33,6 +36,9 @@ pub(crate) const HEADER: u8 = b'h';
 pub(crate) const HEAD: &[u8] = b"H";
 pub(crate) const ELECTION: &[u8] = b"v";
 pub(crate) const TRANSACTIONS: &[u8] = b"t";
+
+/// The number of transactions in a row. Fewer rows cost less to write, and shorter ones to read.
+const PER_ROW: usize = 16;
 
 /// Returns the key of a row that is named by a prefix and a block number.
 pub(crate) fn numbered(prefix: &[u8], number: u64) -> Vec<u8> {
@@ -103,7 +109,26 @@ pub(crate) fn block_hash(rows: &dyn ReadRows, number: u64) -> Option<B256> {
 /// Returns the transactions of a block, in order.
 pub(crate) fn transactions(rows: &dyn ReadRows, number: u64) -> Vec<Executed> {
     let found = rows.scan(&numbered(TRANSACTIONS, number));
-    found.into_values().filter_map(|value| alloy_rlp::decode_exact(value).ok()).collect()
+    let decode = |value| alloy_rlp::decode_exact::<Vec<Executed>>(value).unwrap_or_default();
+    found.into_values().flat_map(decode).collect()
+}
+
+pub(crate) fn transaction(rows: &dyn ReadRows, at: Position) -> Option<Executed> {
+    let index = usize::try_from(at.index).ok()?;
+    let row: Vec<Executed> = read(rows, &transactions_key(at.number, index / PER_ROW))?;
+    row.into_iter().nth(index % PER_ROW)
+}
+
+pub(crate) fn write_transactions(state: &mut State<'_>, number: u64, all: &[Executed]) {
+    for (row, some) in all.chunks(PER_ROW).enumerate() {
+        let mut value = Vec::new();
+        alloy_rlp::encode_list::<_, Executed>(some, &mut value);
+        state.put(&transactions_key(number, row), value);
+    }
+}
+
+fn transactions_key(number: u64, row: usize) -> Vec<u8> {
+    numbered(&numbered(TRANSACTIONS, number), row as u64)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, RlpEncodable, RlpDecodable)]
@@ -140,12 +165,6 @@ pub(crate) struct Position {
     pub(crate) index: u64,
 }
 
-impl Position {
-    pub(crate) fn key(self) -> Vec<u8> {
-        numbered(&numbered(TRANSACTIONS, self.number), self.index)
-    }
-}
-
 /// A transaction in a block, with its outcome.
 #[derive(Clone, Debug, RlpEncodable, RlpDecodable)]
 pub(crate) struct Executed {
@@ -164,16 +183,27 @@ pub(crate) struct Executed {
 
 impl Executed {
     pub(crate) fn transaction(&self) -> Transaction {
-        Transaction::checked(self.raw.clone(), keccak256(&self.raw), self.sender)
+        let envelope = TxEnvelope::decode_2718_exact(&self.raw).expect("it was executed");
+        let raw = self.raw.clone();
+        let hash = keccak256(&self.raw);
+        Transaction { raw, hash, sender: self.sender, envelope }
     }
 
     pub(crate) fn receipt(&self) -> ReceiptEnvelope {
+        self.receipt_with(logs_bloom(&self.logs))
+    }
+
+    /// Returns the receipt, given the bloom of its logs.
+    pub(crate) fn receipt_with(&self, bloom: Bloom) -> ReceiptEnvelope {
         let kind = self.raw.first().and_then(|first| TxType::try_from(*first).ok());
         let receipt = Receipt {
             status: self.success.into(),
             cumulative_gas_used: self.cumulative_gas_used,
             logs: self.logs.clone(),
         };
-        ReceiptEnvelope::from_typed(kind.unwrap_or(TxType::Legacy), receipt.with_bloom())
+        ReceiptEnvelope::from_typed(
+            kind.unwrap_or(TxType::Legacy),
+            ReceiptWithBloom::new(receipt, bloom),
+        )
     }
 }

@@ -1,10 +1,11 @@
 //! Signed transactions, and the recovery of their senders.
 
-use std::sync::Mutex;
+use std::sync::Arc;
 
 use alloy_consensus::{Transaction as _, TxEnvelope};
 use alloy_eips::eip2718::{Decodable2718 as _, Encodable2718 as _};
-use alloy_primitives::{Address, B256, Bytes, U256, keccak256, map::B256Map};
+use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
+use quick_cache::{Weighter, sync::Cache};
 use revm::{context::TxEnv, context_interface::either::Either, precompile::secp256k1::ecrecover};
 
 use crate::refusal::Refusal;
@@ -12,8 +13,8 @@ use crate::refusal::Refusal;
 /// The maximum size of an encoded transaction, as in geth.
 pub(crate) const MAX_TRANSACTION: usize = 128 << 10;
 
-/// The number of senders in each of the two generations of the cache.
-const GENERATION: usize = 1 << 16;
+/// The most memory for opened transactions, which is enough for several full mempools of transfers.
+const CACHE_BYTES: u64 = 64 << 20;
 
 /// A transaction whose signature is valid.
 #[derive(Clone, Debug)]
@@ -25,12 +26,6 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
-    /// Decodes a transaction that has been [opened](Senders::open) before.
-    pub(crate) fn checked(raw: Bytes, hash: B256, sender: Address) -> Self {
-        let envelope = TxEnvelope::decode_2718_exact(&raw).expect("it was decoded before");
-        Self { raw, hash, sender, envelope }
-    }
-
     /// Returns the most that the sender may pay, in wei.
     pub(crate) fn cost(&self) -> U256 {
         let signed = &self.envelope;
@@ -91,28 +86,36 @@ fn recover(envelope: &TxEnvelope) -> Option<Address> {
     word.ok().map(Address::from_word)
 }
 
-/// The senders of recent transactions. Recovering one costs more than executing a transfer, so each
-/// member does it once, and off the thread that votes.
-#[derive(Debug, Default)]
-pub(crate) struct Senders(Mutex<[B256Map<Address>; 2]>);
+/// The transactions that were opened and not executed yet, by their bytes. Recovering a sender
+/// costs more than executing a transfer, so each member does it once, off the thread that votes.
+#[derive(Debug)]
+pub(crate) struct Senders(Cache<Bytes, Arc<Transaction>, Size>);
+
+#[derive(Clone, Debug)]
+struct Size;
+
+impl Weighter<Bytes, Arc<Transaction>> for Size {
+    fn weight(&self, raw: &Bytes, _: &Arc<Transaction>) -> u64 {
+        // The decoded transaction has a copy of the input.
+        (size_of::<Transaction>() + 2 * raw.len()) as u64
+    }
+}
 
 impl Senders {
+    pub(crate) fn new() -> Self {
+        Self(Cache::with_weighter(1024, CACHE_BYTES, Size))
+    }
+
     /// Decodes a transaction and verifies its signature.
-    pub(crate) fn open(&self, raw: Bytes) -> Result<Transaction, Refusal> {
-        let hash = keccak256(&raw);
-        let lock = || self.0.lock().expect("no panic holds the lock");
-        let known = lock().iter().find_map(|generation| generation.get(&hash).copied());
-        if let Some(sender) = known {
-            return Ok(Transaction::checked(raw, hash, sender));
-        }
-        let envelope = decode(&raw)?;
-        let sender = recover(&envelope).ok_or_else(|| Refusal::invalid("invalid sender"))?;
-        let [young, old] = &mut *lock();
-        if young.len() >= GENERATION {
-            std::mem::swap(young, old);
-            young.clear();
-        }
-        young.insert(hash, sender);
-        Ok(Transaction { raw, hash, sender, envelope })
+    pub(crate) fn open(&self, raw: Bytes) -> Result<Arc<Transaction>, Refusal> {
+        self.0.get_or_insert_with(&raw, || {
+            let envelope = decode(&raw)?;
+            let sender = recover(&envelope).ok_or_else(|| Refusal::invalid("invalid sender"))?;
+            Ok(Arc::new(Transaction { raw: raw.clone(), hash: keccak256(&raw), sender, envelope }))
+        })
+    }
+
+    pub(crate) fn forget(&self, transaction: &Transaction) {
+        self.0.remove(&transaction.raw);
     }
 }

@@ -1,6 +1,6 @@
 //! revm, over the state after any block.
 
-use std::{convert::Infallible, fmt};
+use std::{convert::Infallible, fmt, sync::Arc};
 
 use aether_consensus::ReadRows;
 use alloy_consensus::{Header, Transaction as _};
@@ -58,7 +58,7 @@ impl fmt::Debug for Vm {
 impl Vm {
     pub(crate) fn new(config: ChainConfig) -> Self {
         let cfg = CfgEnv::new_with_spec(SPEC).with_chain_id(config.chain_id);
-        Self { config, senders: Senders::default(), cfg, contracts: Cache::new(CACHED_CONTRACTS) }
+        Self { config, senders: Senders::new(), cfg, contracts: Cache::new(CACHED_CONTRACTS) }
     }
 
     /// Returns the latest state in `rows`.
@@ -93,7 +93,7 @@ impl Vm {
         &self,
         rows: &dyn ReadRows,
         raw: Bytes,
-    ) -> Result<(Transaction, u64), Refusal> {
+    ) -> Result<(Arc<Transaction>, u64), Refusal> {
         let transaction = self.senders.open(raw)?;
         let want = self.config.chain_id;
         if let Some(have) = transaction.envelope.chain_id().filter(|id| *id != want) {
@@ -161,6 +161,13 @@ pub(crate) fn refusal(error: EVMError<Infallible>) -> Refusal {
 /// Returns the contract and slot in which the next block records the hash of this one (EIP-2935).
 pub(crate) fn block_hash_slot(number: u64) -> (Address, U256) {
     (HISTORY_STORAGE_ADDRESS, U256::from(number) % U256::from(HISTORY_SERVE_WINDOW))
+}
+
+/// Returns an account as revm takes it, if it exists.
+pub(crate) fn account_info(account: Account) -> Option<AccountInfo> {
+    let Account { nonce, balance, code_hash } = account;
+    let info = || AccountInfo { nonce, balance, code_hash, code: None, ..Default::default() };
+    (account != Account::EMPTY).then(info)
 }
 
 /// Analyses code, which may be a delegation (EIP-7702).
@@ -237,10 +244,7 @@ impl DatabaseRef for StateAt<'_> {
     type Error = Infallible;
 
     fn basic_ref(&self, address: Address) -> Result<Option<AccountInfo>, Infallible> {
-        let account = self.account(&address);
-        let Account { nonce, balance, code_hash } = account;
-        let info = || AccountInfo { nonce, balance, code_hash, code: None, ..Default::default() };
-        Ok((account != Account::EMPTY).then(info))
+        Ok(account_info(self.account(&address)))
     }
 
     fn code_by_hash_ref(&self, hash: B256) -> Result<Bytecode, Infallible> {

@@ -6,6 +6,10 @@ use aether_store::{Keyspace, ReadError, Snapshot};
 
 use super::source::{Changes, RowIter, RowSource, Span};
 
+/// The number of rows from which a layer is left as it is. Readers share it, so merging would copy
+/// it, and few such layers come between two writes.
+const LARGE_LAYER: usize = 512;
+
 /// Changes that may not be in the store yet, in layers that readers can share.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layers {
@@ -14,12 +18,12 @@ pub(super) struct Layers {
 }
 
 impl Layers {
-    /// Adds a block's changes. Layers of similar size are merged, so that there are few. Those up
-    /// to `flushed` are left alone, so that they can be dropped once they are written.
+    /// Adds a block's changes. Small layers of similar size are merged, so that there are few.
+    /// Those up to `flushed` are left alone, so that they can be dropped once they are written.
     pub(super) fn push(&mut self, height: u64, mut changes: Changes, flushed: u64) {
         while let Some((last, below)) = self.layers.back()
             && *last > flushed
-            && below.len() <= 2 * changes.len()
+            && below.len() <= LARGE_LAYER.min(2 * changes.len())
         {
             let (_, below) = self.layers.pop_back().expect("there is a last layer");
             let mut merged = Arc::unwrap_or_clone(below);

@@ -3,11 +3,11 @@
 use aether_consensus::{Context, State};
 use alloy_consensus::{EMPTY_OMMER_ROOT_HASH, EMPTY_ROOT_HASH, Header, Transaction as _};
 use alloy_eips::{eip2718::Encodable2718 as _, eip7685::EMPTY_REQUESTS_HASH};
-use alloy_primitives::{Address, B256, Bloom, Bytes, U256, keccak256, map::AddressMap};
+use alloy_primitives::{Address, B256, U256, keccak256, map::AddressMap};
 use alloy_trie::root::ordered_trie_root_encoded;
 use revm::{context::BlockEnv, state::EvmState};
 
-use super::history::{self, Changed};
+use super::{changes::Changes, history, logs::Logs};
 use crate::{
     contracts,
     refusal::Refusal,
@@ -22,15 +22,14 @@ pub(super) struct OpenBlock {
     /// Whether the block is to be sealed.
     pub(super) is_due: bool,
     env: BlockEnv,
-    changed: Changed,
+    changes: Changes,
     /// The accounts that its transactions involve, with their latest nonces.
     nonces: AddressMap<u64>,
-    /// The encoded transactions and receipts so far.
-    transactions: Vec<Bytes>,
+    transactions: Vec<Executed>,
+    /// The encoded receipts.
     receipts: Vec<Vec<u8>>,
-    bloom: Bloom,
     gas_used: u64,
-    logs: u64,
+    logs: Logs,
 }
 
 impl OpenBlock {
@@ -39,13 +38,12 @@ impl OpenBlock {
             parent,
             is_due: false,
             env: vm.next_block(&parent, context.time),
-            changed: Changed::default(),
+            changes: Changes::default(),
             nonces: AddressMap::default(),
             transactions: Vec::new(),
             receipts: Vec::new(),
-            bloom: Bloom::ZERO,
             gas_used: 0,
-            logs: 0,
+            logs: Logs::default(),
         }
     }
 
@@ -55,17 +53,17 @@ impl OpenBlock {
         let state_root = B256::from(state.group().as_hash().as_bytes());
         let mut block = Self::after(vm, Head { state_root, ..Head::default() }, context);
         block.env.number = U256::ZERO;
-        for (address, &balance) in &vm.config.accounts {
-            block.set_account(state, address, Account { balance, ..Account::EMPTY });
+        for (&address, &balance) in &vm.config.accounts {
+            block.changes.set_account(address, Account { balance, ..Account::EMPTY });
         }
         for (address, code) in contracts::all() {
-            let balance = vm.state(state).account(&address).balance;
+            let balance = vm.config.accounts.get(&address).copied().unwrap_or_default();
             let code_hash = keccak256(&code);
             state.put(&rows::code_key(&code_hash), code.into());
-            block.set_account(state, &address, Account { nonce: 1, balance, code_hash });
+            block.changes.set_account(address, Account { nonce: 1, balance, code_hash });
         }
         let governor = vm.config.governor.unwrap_or_default().into_word().into();
-        block.set_slot(state, &contracts::GOVERNANCE, contracts::GOVERNOR_SLOT, governor);
+        block.changes.set_slot(contracts::GOVERNANCE, contracts::GOVERNOR_SLOT, governor);
         block.seal(vm, context, state)
     }
 
@@ -77,27 +75,27 @@ impl OpenBlock {
     pub(super) fn execute(
         &mut self,
         vm: &Vm,
-        transaction: Transaction,
+        transaction: &Transaction,
         state: &mut State<'_>,
     ) -> Result<(), Refusal> {
         let gas_limit = transaction.envelope.gas_limit();
         if gas_limit <= self.env.gas_limit && gas_limit > self.env.gas_limit - self.gas_used {
             return Err(Refusal::BlockFull);
         }
-        let before = vm.state(state).building_on(self.parent.number);
+        let before = self.changes.over(vm.state(state).building_on(self.parent.number));
         let done = vm::execute(&vm.cfg, &self.env, &before, transaction.env())?;
-        let involved = self.involve(&transaction, &done.state);
+        let involved = self.involve(transaction, &done.state);
         self.commit(state, done.state);
         let success = done.result.is_success();
         let gas_used = done.result.tx_gas_used();
         self.gas_used += gas_used;
         let executed = Executed {
-            raw: transaction.raw,
+            raw: transaction.raw.clone(),
             sender: transaction.sender,
             success,
             gas_used,
             cumulative_gas_used: self.gas_used,
-            first_log: self.logs,
+            first_log: self.logs.count,
             logs: if success { done.result.into_logs() } else { Vec::new() },
             involved,
         };
@@ -126,31 +124,21 @@ impl OpenBlock {
         Position { number: self.number(), index: self.transactions.len() as u64 }
     }
 
-    /// Stores an executed transaction, and indexes it and its logs.
+    /// Adds an executed transaction, and indexes it and its logs.
     fn record(&mut self, state: &mut State<'_>, hash: &B256, executed: Executed) {
-        let position = self.position();
-        state.put(&position.key(), alloy_rlp::encode(&executed));
-        state.put(&rows::transaction_hash_key(hash), alloy_rlp::encode(position));
-        for log in &executed.logs {
-            let by_topic = log.topics().first().map(rows::logs_by_topic);
-            for prefix in by_topic.into_iter().chain([rows::logs_by_address(&log.address)]) {
-                state.put(&rows::numbered(&prefix, position.number), Vec::new());
-            }
-            self.logs += 1;
-        }
-        let receipt = executed.receipt();
-        self.bloom |= *receipt.logs_bloom();
+        state.put(&rows::transaction_hash_key(hash), alloy_rlp::encode(self.position()));
+        let receipt = executed.receipt_with(self.logs.add(&executed.logs));
         self.receipts.push(receipt.encoded_2718());
-        self.transactions.push(executed.raw);
+        self.transactions.push(executed);
     }
 
-    /// Writes a transaction's changes. Each goes to its own row, so their order doesn't matter.
+    /// Takes a transaction's changes. Each is to another row, so their order doesn't matter.
     fn commit(&mut self, state: &mut State<'_>, accounts: EvmState) {
         for (address, account) in accounts.into_iter().filter(|(_, account)| account.is_touched()) {
             // Only a contract created by the same transaction can be destroyed (EIP-6780), so it
             // has no stored slots.
             if account.is_selfdestructed() {
-                self.set_account(state, &address, Account::EMPTY);
+                self.changes.set_account(address, Account::EMPTY);
                 continue;
             }
             if account.is_created() {
@@ -165,29 +153,22 @@ impl OpenBlock {
             let nonce = info.nonce;
             let balance = info.balance;
             let code_hash = info.code_hash;
-            self.set_account(state, &address, Account { nonce, balance, code_hash });
+            self.changes.set_account(address, Account { nonce, balance, code_hash });
             for (slot, value) in account.changed_storage_slots() {
-                self.set_slot(state, &address, *slot, value.present_value);
+                self.changes.set_slot(address, *slot, value.present_value);
             }
         }
     }
 
-    fn set_account(&mut self, state: &mut State<'_>, address: &Address, account: Account) {
-        let value = (account != Account::EMPTY).then(|| alloy_rlp::encode(account));
-        self.changed.set(state, rows::account_key(address), value);
-    }
-
-    fn set_slot(&mut self, state: &mut State<'_>, address: &Address, slot: U256, word: U256) {
-        let value = (!word.is_zero()).then(|| word.to_be_bytes_trimmed_vec());
-        self.changed.set(state, rows::slot_key(address, slot), value);
-    }
-
-    /// Writes the header, and makes this block the head.
+    /// Writes the block and its changes, and makes it the head.
     pub(super) fn seal(mut self, vm: &Vm, context: &Context<'_>, state: &mut State<'_>) -> Head {
         let number = self.number();
         let (contract, slot) = vm::block_hash_slot(self.parent.number);
-        self.set_slot(state, &contract, slot, self.parent.hash.into());
-        let state_root = self.changed.root(&self.parent.state_root, state);
+        self.changes.set_slot(contract, slot, self.parent.hash.into());
+        let (written, state_root) =
+            history::write(state, number, &self.parent.state_root, self.changes.rows());
+        rows::write_transactions(state, number, &self.transactions);
+        self.logs.write_index(state, number);
         let header = alloy_rlp::encode(self.header(state_root, context.height));
         let hash = keccak256(&header);
         state.put(&rows::header_key(number), header);
@@ -196,7 +177,6 @@ impl OpenBlock {
             let key = rows::numbered(&rows::blocks_involving(address), number);
             state.put(&key, alloy_rlp::encode(nonce));
         }
-        let written = if number > 0 { self.changed.keep(number, state) } else { 0 };
         let expired = self.env.timestamp.to::<u64>().saturating_sub(vm.config.history.as_secs());
         let is_empty = self.transactions.is_empty();
         let head = Head {
@@ -212,14 +192,15 @@ impl OpenBlock {
     }
 
     fn header(&self, state_root: B256, height: u64) -> Header {
+        let transactions: Vec<_> = self.transactions.iter().map(|one| &one.raw).collect();
         Header {
             parent_hash: self.parent.hash,
             ommers_hash: EMPTY_OMMER_ROOT_HASH,
             beneficiary: self.env.beneficiary,
             state_root,
-            transactions_root: ordered_trie_root_encoded(&self.transactions),
+            transactions_root: ordered_trie_root_encoded(&transactions),
             receipts_root: ordered_trie_root_encoded(&self.receipts),
-            logs_bloom: self.bloom,
+            logs_bloom: self.logs.bloom,
             number: self.number(),
             gas_limit: self.env.gas_limit,
             gas_used: self.gas_used,

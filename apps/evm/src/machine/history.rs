@@ -10,46 +10,41 @@ use crate::rows;
 /// The number of rows that a block may prune beyond as many as it wrote.
 const PRUNE_BUDGET: usize = 4096;
 
-/// The accounts and slots that a block has changed, each with its value before the block. An empty
-/// value stands for no row.
-#[derive(Debug, Default)]
-pub(super) struct Changed(BTreeMap<Vec<u8>, Vec<u8>>);
-
-impl Changed {
-    /// Writes or removes a row.
-    pub(super) fn set(&mut self, state: &mut State<'_>, key: Vec<u8>, value: Option<Vec<u8>>) {
-        let before = state.get(&key);
+/// Writes the accounts and slots of a block, and keeps the values that they had. An empty value
+/// stands for no row.
+///
+/// Returns the number of rows that changed, and the block's `stateRoot`: the hash of its parent's,
+/// and of those rows in order.
+pub(super) fn write(
+    state: &mut State<'_>,
+    number: u64,
+    parent_root: &B256,
+    changes: BTreeMap<Vec<u8>, Vec<u8>>,
+) -> (usize, B256) {
+    let mut hasher = Keccak256::new();
+    hasher.update(parent_root);
+    let mut keys = Vec::new();
+    for (key, value) in changes {
+        let before = state.get(&key).unwrap_or_default();
         if before == value {
-            return;
+            continue;
         }
-        match value {
-            Some(value) => state.put(&key, value),
-            None => state.remove(&key),
+        hasher.update(&key);
+        hasher.update(alloy_rlp::encode(&value[..]));
+        match value.is_empty() {
+            true => state.remove(&key),
+            false => state.put(&key, value),
         }
-        self.0.entry(key).or_insert(before.unwrap_or_default());
-    }
-
-    /// Returns the block's `stateRoot`: the hash of its parent's, and of the changed rows in order.
-    pub(super) fn root(&self, parent: &B256, state: &State<'_>) -> B256 {
-        let mut hasher = Keccak256::new();
-        hasher.update(parent);
-        for key in self.0.keys() {
-            hasher.update(key);
-            hasher.update(alloy_rlp::encode(&state.get(key).unwrap_or_default()[..]));
-        }
-        hasher.finalize()
-    }
-
-    /// Stores the overwritten values, and returns their number.
-    pub(super) fn keep(self, number: u64, state: &mut State<'_>) -> usize {
-        let mut keys = Vec::new();
-        for (key, before) in self.0 {
+        // No state comes before the genesis.
+        if number > 0 {
             state.put(&rows::numbered(&rows::past_values(&key), number), before);
             keys.push(Bytes::from(key));
         }
-        state.put(&rows::changed_keys_key(number), alloy_rlp::encode(&keys));
-        keys.len()
     }
+    if number > 0 {
+        state.put(&rows::changed_keys_key(number), alloy_rlp::encode(&keys));
+    }
+    (keys.len(), hasher.finalize())
 }
 
 /// Removes the values that were overwritten before the timestamp `expired`, oldest first, and

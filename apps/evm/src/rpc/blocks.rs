@@ -94,7 +94,7 @@ pub(super) fn receipt_of(
 /// Returns the block of a transaction, its index there, and the transaction.
 pub(super) fn locate(reading: &Reading<'_>, hash: &B256) -> Option<(SealedHeader, u64, Executed)> {
     let position: Position = rows::read(reading.rows, &rows::transaction_hash_key(hash))?;
-    let executed = rows::read(reading.rows, &position.key())?;
+    let executed = rows::transaction(reading.rows, position)?;
     Some((sealed(reading, position.number)?, position.index, executed))
 }
 
@@ -155,8 +155,8 @@ pub(super) fn transaction_count(reading: &Reading<'_>, params: &Params) -> Answe
 pub(super) fn transaction_at(reading: &Reading<'_>, params: &Params) -> Answer {
     let index = params.required::<U64>(1)?.to();
     answer(named(reading, params)?.and_then(|header| {
-        let key = Position { number: header.number, index }.key();
-        Some(in_block(&header, index, &rows::read::<Executed>(reading.rows, &key)?.transaction()))
+        let executed = rows::transaction(reading.rows, Position { number: header.number, index })?;
+        Some(in_block(&header, index, &executed.transaction()))
     }))
 }
 

@@ -120,7 +120,7 @@ pub(super) fn revert_data(reading: &Reading<'_>, params: &Params) -> Answer {
 pub(super) fn creator(reading: &Reading<'_>, params: &Params) -> Answer {
     let contract: Address = params.required(0)?;
     let position = rows::read::<Position>(reading.rows, &rows::creation_key(&contract));
-    let executed = position.and_then(|at| rows::read::<Executed>(reading.rows, &at.key()));
+    let executed = position.and_then(|at| rows::transaction(reading.rows, at));
     let Some(executed) = executed else { return answer(()) };
     let hash = keccak256(&executed.raw);
     // Only a factory has to be found by a trace, which needs the state of that time.

@@ -1,7 +1,8 @@
 //! Chains of several validators.
 
+use aether_consensus::Options;
 use aether_evm::{
-    GOVERNANCE, U256,
+    Chain, GOVERNANCE, Rpc, U256,
     proofs::{Fact, Subject},
 };
 use aether_light::LightClient;
@@ -10,7 +11,7 @@ use alloy_primitives::keccak256;
 use serde_json::json;
 
 use crate::support::{
-    Member, RECORDER, address, call, config, deploy, pay, sign, soon, until, word,
+    Member, RECORDER, address, call, config, deploy, nodes, pay, sign, soon, until, word,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -66,6 +67,27 @@ async fn full_blocks_large_transactions_and_copies_at_two_nodes_all_land_once() 
         let balance = async || member.ask("eth_getBalance", json!([address(9)])).await == "0x1c4";
         until("452 payments", balance).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_starts_from_a_snapshot_has_all_receipts_and_past_state() {
+    let nodes = nodes("late", 2).await;
+    let first = Member::start_on(&nodes[..1], "late", &config()).await.remove(0);
+    let old = first.send(0, pay(0)).await;
+    let large =
+        |nonce| TxEip1559 { gas_limit: 1_500_000, ..call(nonce, address(8), &[0; 130_000]) };
+    first.execute((1..40).map(|nonce| sign(0, large(nonce))).collect()).await;
+    let group = first.0.chain().group();
+    until("a checkpoint", async || group.status().await.unwrap().checkpoint > 0).await;
+
+    let chain = Chain::open(&nodes[1], group.genesis(), Options::default()).await.unwrap();
+    let late = Member(Rpc::new(chain.clone()));
+    let last = first.0.chain().block_number();
+    until("the latest block", async || chain.block_number() >= last).await;
+    assert!(chain.group().status().await.unwrap().begins_after > 0);
+    assert_eq!(late.ask("eth_getTransactionReceipt", json!([old["transactionHash"]])).await, old);
+    assert_eq!(late.send(0, pay(40)).await["status"], "0x1");
+    assert_eq!(late.ask("eth_getBalance", json!([address(9), old["blockNumber"]])).await, "0x1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

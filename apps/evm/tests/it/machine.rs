@@ -226,7 +226,7 @@ proptest! {
         let mut command = |(kind, bytes): &(u8, Vec<u8>)| hostile(*kind, bytes, &mut nonce);
         let blocks = blocks.iter().map(|block| block.iter().map(&mut command).collect()).collect();
         let outcome = run(&config(), 300, blocks);
-        prop_assert_eq!(outcome.with_prefix(b't').count() as u64, nonce);
+        prop_assert_eq!(outcome.with_prefix(b'x').count() as u64, nonce);
         let headers = outcome.headers();
         prop_assert!(headers.windows(2).all(|pair| pair[1].parent_hash == pair[0].hash_slow()));
     }

@@ -75,21 +75,30 @@ pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     soon(what, polling).await;
 }
 
-/// A validator, and a client of it.
+/// Starts connected nodes.
+pub(crate) async fn nodes(name: &str, count: usize) -> Vec<Node> {
+    let mut nodes: Vec<Node> = Vec::new();
+    for _ in 0..count {
+        let node = Node::builder(Preset::Local).mesh(name).spawn().await.expect("it starts");
+        for other in &nodes {
+            let address = other.addresses().await.expect("it runs").remove(0);
+            node.dial(address).await.expect("it runs");
+        }
+        nodes.push(node);
+    }
+    nodes
+}
+
+/// A member, and a client of it.
 pub(crate) struct Member(pub(crate) Rpc);
 
 impl Member {
     /// Starts a chain's validators.
     pub(crate) async fn start(name: &str, count: usize, config: &ChainConfig) -> Vec<Self> {
-        let mut nodes: Vec<Node> = Vec::new();
-        for _ in 0..count {
-            let node = Node::builder(Preset::Local).mesh(name).spawn().await.expect("it starts");
-            for other in &nodes {
-                let address = other.addresses().await.expect("it runs").remove(0);
-                node.dial(address).await.expect("it runs");
-            }
-            nodes.push(node);
-        }
+        Self::start_on(&nodes(name, count).await, name, config).await
+    }
+
+    pub(crate) async fn start_on(nodes: &[Node], name: &str, config: &ChainConfig) -> Vec<Self> {
         let keys = nodes.iter().map(|node| Validator { key: node.secret_key().public(), stake: 1 });
         let genesis = Genesis {
             mesh: nodes[0].mesh(),
@@ -99,7 +108,7 @@ impl Member {
             application: config.encode(),
         };
         let mut members = Vec::new();
-        for node in &nodes {
+        for node in nodes {
             let chain = Chain::open(node, &genesis, Options::default()).await.expect("it opens");
             members.push(Self(Rpc::new(chain)));
         }
