@@ -17,14 +17,16 @@ if ! command -v cargo-fuzz >/dev/null; then
     cargo install --quiet --locked cargo-fuzz
 fi
 if [ $# -eq 0 ]; then
-    for target in {mesh,crdt,consensus}/fuzz/targets/*.rs; do
-        set -- "$@" "${target%%/*}/$(basename "$target" .rs)"
+    for target in {mesh,crdt,consensus,apps/evm}/fuzz/targets/*.rs; do
+        set -- "$@" "${target%/fuzz/*}/$(basename "$target" .rs)"
     done
 fi
+# The chain is fuzzed with the very revm and alloy that the program has.
+cp Cargo.lock apps/evm/fuzz
 for target in "$@"; do
     printf '\n==> %s, %s seconds\n' "$target" "$seconds" >&2
     # 288 KiB: what the largest frame of the mesh has.
-    (cd "${target%/*}" && cargo +nightly fuzz run "${target#*/}" -- -max_total_time="$seconds" \
+    (cd "${target%/*}" && cargo +nightly fuzz run "${target##*/}" -- -max_total_time="$seconds" \
         -max_len=294912 -rss_limit_mb=1024 -print_final_stats=1)
 done
 echo "no findings in $# targets" >&2
