@@ -120,6 +120,7 @@ impl Name {
 enum Workload {
     Named(Name),
     Evm,
+    EvmGrowth,
 }
 
 impl Workload {
@@ -127,6 +128,7 @@ impl Workload {
         match self {
             Self::Named(name) => name.workloads(),
             Self::Evm => &["evm"],
+            Self::EvmGrowth => &[],
         }
     }
 }
@@ -134,15 +136,19 @@ impl Workload {
 impl ValueEnum for Workload {
     fn value_variants<'a>() -> &'a [Self] {
         static ALL: LazyLock<Vec<Workload>> = LazyLock::new(|| {
-            Name::value_variants().iter().copied().map(Named).chain([Workload::Evm]).collect()
+            let named = Name::value_variants().iter().copied().map(Named);
+            named.chain([Workload::Evm, Workload::EvmGrowth]).collect()
         });
         &ALL
     }
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
         let help = "The EVM chain, compared with revm alone, and with anvil if installed";
+        let growth = "An EVM chain of 10 million transactions. The exit status is 1 if its memory \
+                      or the time of a call has grown by half since the first million";
         match self {
             Self::Named(name) => name.to_possible_value(),
+            Self::EvmGrowth => Some(PossibleValue::new("evm-growth").help(growth)),
             Self::Evm => Some(PossibleValue::new("evm").help(help)),
         }
     }
@@ -181,6 +187,9 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             Named(Name::Soak) => runtime.block_on(soak::measure(length)),
             Named(Name::Backlog) => runtime.block_on(queue::backlog::measure(options.quick))?,
             Named(Name::Kills) => runtime.block_on(consensus::kills::measure(length))?,
+            Workload::EvmGrowth => {
+                tokio::runtime::Runtime::new()?.block_on(evm::growth::measure(options.quick))?
+            }
             _ => runtime.block_on(shards::measure(options.quick))?,
         };
         return Ok(if is_steady { ExitCode::SUCCESS } else { ExitCode::FAILURE });

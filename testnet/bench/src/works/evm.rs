@@ -11,6 +11,7 @@
 //!   reading threads busy.
 
 mod client;
+pub(crate) mod growth;
 mod heavy;
 mod load;
 pub mod trial;

@@ -16,7 +16,7 @@ use revm::{
     state::AccountInfo,
 };
 
-const ACCOUNTS: usize = 256;
+pub(super) const ACCOUNTS: usize = 256;
 /// The number of connections. Each account always uses the same one.
 pub(super) const LANES: usize = 8;
 pub(super) const ETHER: u128 = 10_u128.pow(18);
@@ -36,7 +36,7 @@ pub(super) struct Senders {
     lanes: [Vec<Bytes>; LANES],
 }
 
-fn input(signature: &str, arguments: &[B256]) -> Bytes {
+pub(super) fn input(signature: &str, arguments: &[B256]) -> Bytes {
     [&keccak256(signature)[..4], &arguments.iter().flat_map(|word| word.0).collect::<Vec<_>>()]
         .concat()
         .into()
@@ -88,29 +88,35 @@ impl Senders {
         Ok(address)
     }
 
-    /// Returns phases that fund all accounts, give them tokens, and move ether and then tokens.
-    pub(super) fn phases(&mut self, count: u64) -> anyhow::Result<[Phase; 4]> {
-        let token = self.deploy(&hex::decode(include_str!("Token.hex").trim())?)?.into();
+    /// Returns the address of a token, and phases that fund all accounts and give them tokens.
+    pub(super) fn fund(&mut self) -> anyhow::Result<(Address, [Phase; 2])> {
+        let token = self.deploy(&hex::decode(include_str!("Token.hex").trim())?)?;
         for payee in 1..ACCOUNTS {
             self.sign(0, self.addresses[payee].into(), 21_000, 10 * ETHER, Bytes::new());
         }
         let fund = self.phase();
-        (0..ACCOUNTS).for_each(|sender| self.sign(sender, token, 60_000, 0, input("mint()", &[])));
-        let mint = self.phase();
-        let [ether, tokens] = [false, true].map(|is_token| {
+        for sender in 0..ACCOUNTS {
+            self.sign(sender, token.into(), 60_000, 0, input("mint()", &[]));
+        }
+        Ok((token, [fund, self.phase()]))
+    }
+
+    /// Signs a transfer of one wei, or of one unit of a token with this gas limit.
+    pub(super) fn transfer(&mut self, sender: usize, token: Option<(Address, u64)>, to: Address) {
+        let Some((token, gas_limit)) = token else {
+            return self.sign(sender, to.into(), 21_000, 1, Bytes::new());
+        };
+        let input = input("transfer(address,uint256)", &[to.into_word(), U256::ONE.into()]);
+        self.sign(sender, token.into(), gas_limit, 0, input);
+    }
+
+    /// Returns phases that fund all accounts, give them tokens, and move ether and then tokens.
+    pub(super) fn phases(&mut self, count: u64) -> anyhow::Result<[Phase; 4]> {
+        let (token, [fund, mint]) = self.fund()?;
+        let [ether, tokens] = [None, Some((token, 40_000))].map(|token| {
             for (sender, _) in (0..ACCOUNTS).cycle().zip(0..count) {
                 let payee = self.addresses[self.rng.random_range(0..ACCOUNTS)];
-                let arguments = [payee.into_word(), U256::ONE.into()];
-                match is_token {
-                    true => self.sign(
-                        sender,
-                        token,
-                        40_000,
-                        0,
-                        input("transfer(address,uint256)", &arguments),
-                    ),
-                    false => self.sign(sender, payee.into(), 21_000, 1, Bytes::new()),
-                }
+                self.transfer(sender, token, payee);
             }
             self.phase()
         });

@@ -88,7 +88,7 @@ impl runs::Sample for Sample {
 }
 
 #[expect(clippy::disallowed_methods, reason = "a bench measures time")]
-fn now() -> Instant {
+pub(super) fn now() -> Instant {
     Instant::now()
 }
 
@@ -100,7 +100,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     let anvil = anvil(&phases).await?;
     let folder = tempfile::tempdir_in(".")?;
     let mut servers = JoinSet::new();
-    let (chains, addresses) = start(folder.path(), &mut servers).await?;
+    let (chains, addresses) = start(folder.path(), VALIDATORS, &mut servers).await?;
     let aether = time_phases(&addresses, &phases).await?;
     let rate = |seconds: f64| if seconds > 0.0 { trial.transactions as f64 / seconds } else { 0.0 };
     let rates = |phase: usize| Rates {
@@ -127,13 +127,14 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
 }
 
 /// Starts the validators, and returns them with the addresses of their listeners.
-async fn start(
+pub(super) async fn start(
     folder: &Path,
+    validators: usize,
     servers: &mut JoinSet<()>,
 ) -> anyhow::Result<(Vec<Chain>, Vec<SocketAddr>)> {
     let mut nodes = Vec::new();
     let mut seeds = Vec::new();
-    for index in 0..VALIDATORS {
+    for index in 0..validators {
         let data = folder.join(index.to_string());
         let builder = Node::builder(Preset::Local).mesh("bench").data(data).seeds(seeds.clone());
         let node = builder.spawn().await?;
@@ -160,7 +161,9 @@ async fn start(
         chains.push(chain);
     }
     for chain in &chains {
-        while chain.group().status().await?.linked.len() < VALIDATORS - 1 {
+        while chain.block_number().is_none()
+            || chain.group().status().await?.linked.len() < validators - 1
+        {
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -168,7 +171,7 @@ async fn start(
 }
 
 /// Sends a phase's transactions, and returns the seconds until every node has executed all.
-async fn play(addresses: &[SocketAddr], phase: &Phase) -> anyhow::Result<f64> {
+pub(super) async fn play(addresses: &[SocketAddr], phase: &Phase) -> anyhow::Result<f64> {
     let began = now();
     let send = async |(lane, address): (&Vec<Bytes>, &SocketAddr)| {
         Client::connect(*address).await?.send(lane).await
