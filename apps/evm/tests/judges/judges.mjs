@@ -8,14 +8,14 @@ import { page } from "./browser.mjs";
 import { Consortium } from "./consortium.mjs";
 import { safe, uniswap } from "./contracts.mjs";
 import { ethers, viem, web3py } from "./libraries.mjs";
-import { commands, sources } from "./own.mjs";
+import { commands, hang, sources, tls } from "./own.mjs";
 import { accounts } from "./support.mjs";
 import { forge, hardhat, ponder } from "./tools.mjs";
 
 const [aether, root, ...asked] = process.argv.slice(2);
 const isAll = asked.includes("all");
 // The comparison with anvil needs a chain that nobody has used.
-const once = { sources, anvil, commands };
+const once = { sources, anvil, commands, tls, hang };
 const repeated = { forge, hardhat, viem, ethers, web3py, ponder, uniswap, safe, page };
 if (parseInt(process.versions.node) < 22) {
   console.log("hardhat: skipped, Node.js 22 is needed");
@@ -51,15 +51,17 @@ async function hear(name, node, condition = "") {
 for (const [at, name] of names.filter((name) => name !== "faults").entries())
   await hear(name, consortium.nodes[at % 4]);
 
-// Each validator in turn is killed while a quarter of the judges use its neighbour. The last is replaced.
+// Each validator in turn is killed while all tools use its neighbour. The last is replaced.
 for (let turn = 0; names.includes("faults") && turn < 4; turn++) {
   const [victim, node] = [turn, (turn + 1) % 4].map((at) => consortium.nodes[at]);
   const fault = sleep(1000).then(async () => {
     await consortium.kill(victim);
     if (turn === 3) await consortium.replace(victim);
   });
-  const share = Object.keys(repeated).filter((_, at) => at % 4 === turn);
-  for (const name of share) await hear(name, node, `, without validator ${turn + 1}`);
+  // Another tool is in the middle of its work at each kill.
+  const tools = Object.keys(repeated);
+  for (const name of [...tools.slice(turn), ...tools.slice(0, turn)])
+    await hear(name, node, `, without validator ${turn + 1}`);
   await fault;
   if (turn < 3) await consortium.start(victim);
   await consortium.untilHealthy();

@@ -6,7 +6,7 @@
 #   run.sh all        with 10,000 transactions, and then again under faults
 #   run.sh JUDGE...   some of them: see judges.mjs
 #
-# Needs Node.js 20 with npm, Python 3 with venv, `chromium`, and cargo. Hardhat needs Node.js 22, or
+# Needs Node.js 20 with npm, Python 3 with venv, `chromium`, `openssl` and cargo. Hardhat needs Node.js 22, or
 # micromamba to install it, and is skipped without. Exits with 0 on success, and with 77 if a
 # prerequisite is missing. All traffic is on loopback, except for installation. AETHER_BUILT names a
 # folder with an `aether` that is built already, JUDGES_CACHE one in which the judges stay installed.
