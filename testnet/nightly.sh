@@ -19,7 +19,8 @@
 #             the test suites of etcd's clients; and the same histories on openraft
 #   queue     200 histories of a broker under faults; the test suites of NATS's clients;
 #             and ten million messages that wait
-#   evm       Ethereum's tools under faults, 10,000 transactions beside anvil, and hostile blocks
+#   evm       Ethereum's tools under faults, 10,000 transactions beside anvil, hostile blocks, ten
+#             million transactions, and the program without the chain
 #   web       10,000 histories through three edges; real web applications, bare and behind edges
 #   tour      all of the tour, with 5, 25 and 50 nodes
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
@@ -98,7 +99,9 @@ queue() {
 
 evm() {
     ./apps/evm/tests/judges/run.sh all &&
-        AETHER_SEEDS=1000 cargo test --locked -p aether-evm --test it no_proposal
+        AETHER_SEEDS=1000 cargo test --locked -p aether-evm --test it no_proposal &&
+        cargo run --release --locked -p aether-bench -- evm-growth &&
+        cargo clippy --locked -p aether-node --no-default-features -- -D warnings
 }
 
 web() {
