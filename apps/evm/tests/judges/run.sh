@@ -6,10 +6,10 @@
 #   run.sh all        with 10,000 transactions, and then again under faults
 #   run.sh JUDGE...   some of them: see judges.mjs
 #
-# Needs Node.js 20 with npm, Python 3 with venv, `chromium`, `openssl` and cargo. Hardhat needs Node.js 22, or
-# micromamba to install it, and is skipped without. Exits with 0 on success, and with 77 if a
-# prerequisite is missing. All traffic is on loopback, except for installation. AETHER_BUILT names a
-# folder with an `aether` that is built already, JUDGES_CACHE one in which the judges stay installed.
+# Needs Node.js 20 with npm, Python 3 with venv, `chromium`, `openssl` and cargo. Hardhat needs
+# Node.js 22, or micromamba to install it, and is skipped without. Exits with 0 on success, and with
+# 77 if a prerequisite is missing. All traffic is on loopback, except for installation. AETHER_BUILT
+# names a folder with an `aether` that is built already, JUDGES_CACHE one in which the judges stay.
 # With a clone of ethereum/execution-apis in EXECUTION_APIS, answers are checked against its schemas.
 # shellcheck source-path=SCRIPTDIR
 here=$(cd "$(dirname "$0")" && pwd)
