@@ -181,18 +181,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if options.name.workloads().is_empty() {
-        let length = Duration::try_from_secs_f64(options.minutes * 60.0)?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let is_steady = match options.name {
-            Named(Name::Soak) => runtime.block_on(soak::measure(length)),
-            Named(Name::Backlog) => runtime.block_on(queue::backlog::measure(options.quick))?,
-            Named(Name::Kills) => runtime.block_on(consensus::kills::measure(length))?,
-            Workload::EvmGrowth => {
-                tokio::runtime::Runtime::new()?.block_on(evm::growth::measure(options.quick))?
-            }
-            _ => runtime.block_on(shards::measure(options.quick))?,
-        };
-        return Ok(if is_steady { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        return Ok(if is_steady(&options)? { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
     let effort = Effort { runs: options.runs, quick: options.quick };
     let works = options.name.workloads();
@@ -227,6 +216,22 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         eprintln!("the goal {goal} has no row: the lines above say which runs failed");
     }
     Ok(if missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Runs a workload that has limits instead of rows, and returns whether it stayed within them.
+fn is_steady(options: &Options) -> anyhow::Result<bool> {
+    let length = Duration::try_from_secs_f64(options.minutes * 60.0)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    match options.name {
+        Named(Name::Soak) => Ok(runtime.block_on(soak::measure(length))),
+        Named(Name::Backlog) => runtime.block_on(queue::backlog::measure(options.quick)),
+        Named(Name::Kills) => runtime.block_on(consensus::kills::measure(length)),
+        // Its validator runs in this process, and needs all cores.
+        Workload::EvmGrowth => {
+            tokio::runtime::Runtime::new()?.block_on(evm::growth::measure(options.quick))
+        }
+        _ => runtime.block_on(shards::measure(options.quick)),
+    }
 }
 
 /// Runs one trial in this process and returns its sample as JSON.
