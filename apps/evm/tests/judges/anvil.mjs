@@ -33,6 +33,12 @@ function comparable(value) {
   return JSON.parse(JSON.stringify(value, keep));
 }
 
+// Returns random code without BLOCKHASH, TIMESTAMP, NUMBER and PREVRANDAO, which depend on blocks.
+function randomCode(seed) {
+  const bytes = keccak256(toHex(seed), "bytes");
+  return toHex(bytes.filter((byte) => ![0x40, 0x42, 0x43, 0x44].includes(byte)));
+}
+
 class Generator {
   nonces = accounts.map(() => 0);
   draws = 0;
@@ -77,7 +83,7 @@ class Generator {
       { to: this.probe, data: act, gas: 45_000n },
       { to: accounts[(from + 1) % 10].address, data: store },
       { data: Child.bytecode + toHex(number % 2n, { size: 32 }).slice(2), value: number },
-      { data: keccak256(toHex(number)) },
+      { data: randomCode(number) },
     ]);
   }
 
