@@ -100,7 +100,8 @@ queue() {
 evm() {
     ./apps/evm/tests/judges/run.sh all &&
         AETHER_SEEDS=1000 cargo test --locked -p aether-evm --test it no_proposal &&
-        cargo clippy --locked -p aether-node --no-default-features -- -D warnings &&
+        cargo clippy --locked -p aether-node -p aether-lab -p aether-bench --no-default-features \
+            -- -D warnings &&
         cargo run --release --locked -p aether-bench -- evm-growth
 }
 

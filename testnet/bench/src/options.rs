@@ -6,11 +6,13 @@ use anyhow::Context as _;
 use clap::{ValueEnum, builder::PossibleValue};
 
 use self::Workload::Named;
+#[cfg(feature = "evm")]
+use crate::works::evm;
 use crate::{
     report::Report,
     works::{
-        Effort, blob, cdn, consensus, crdt, documents, evm, gossip, kv, ledger, queue, service,
-        shards, soak,
+        Effort, blob, cdn, consensus, crdt, documents, gossip, kv, ledger, queue, service, shards,
+        soak,
     },
 };
 
@@ -106,6 +108,7 @@ impl Name {
                 "documents",
                 "consensus",
                 "ledger",
+                #[cfg(feature = "evm")]
                 "evm",
                 "kv",
                 "queue",
@@ -119,7 +122,9 @@ impl Name {
 #[derive(Clone, Copy, Debug)]
 enum Workload {
     Named(Name),
+    #[cfg(feature = "evm")]
     Evm,
+    #[cfg(feature = "evm")]
     EvmGrowth,
 }
 
@@ -127,7 +132,9 @@ impl Workload {
     fn workloads(self) -> &'static [&'static str] {
         match self {
             Self::Named(name) => name.workloads(),
+            #[cfg(feature = "evm")]
             Self::Evm => &["evm"],
+            #[cfg(feature = "evm")]
             Self::EvmGrowth => &[],
         }
     }
@@ -137,19 +144,26 @@ impl ValueEnum for Workload {
     fn value_variants<'a>() -> &'a [Self] {
         static ALL: LazyLock<Vec<Workload>> = LazyLock::new(|| {
             let named = Name::value_variants().iter().copied().map(Named);
-            named.chain([Workload::Evm, Workload::EvmGrowth]).collect()
+            #[cfg(feature = "evm")]
+            let named = named.chain([Workload::Evm, Workload::EvmGrowth]);
+            named.collect()
         });
         &ALL
     }
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
-        let help = "The EVM chain, compared with revm alone, and with anvil if installed";
-        let growth = "An EVM chain of 10 million transactions. The exit status is 1 if its memory \
-                      or the time of a call has grown by half since the first million";
         match self {
             Self::Named(name) => name.to_possible_value(),
-            Self::EvmGrowth => Some(PossibleValue::new("evm-growth").help(growth)),
-            Self::Evm => Some(PossibleValue::new("evm").help(help)),
+            #[cfg(feature = "evm")]
+            Self::EvmGrowth => Some(PossibleValue::new("evm-growth").help(
+                "An EVM chain of 10 million transactions. The exit status is 1 if its memory or \
+                 the time of a call has grown by half since the first million",
+            )),
+            #[cfg(feature = "evm")]
+            Self::Evm => Some(
+                PossibleValue::new("evm")
+                    .help("The EVM chain, compared with revm alone, and with anvil if installed"),
+            ),
         }
     }
 }
@@ -199,6 +213,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             }
             "consensus" => runtime.block_on(consensus::measure(effort, &mut report)),
             "ledger" => runtime.block_on(ledger::measure(effort, &mut report)),
+            #[cfg(feature = "evm")]
             "evm" => runtime.block_on(evm::measure(effort, &mut report)),
             "kv" => runtime.block_on(kv::measure(effort, &mut report)),
             "queue" => runtime.block_on(queue::measure(effort, &mut report)),
@@ -227,6 +242,7 @@ fn is_steady(options: &Options) -> anyhow::Result<bool> {
         Named(Name::Backlog) => runtime.block_on(queue::backlog::measure(options.quick)),
         Named(Name::Kills) => runtime.block_on(consensus::kills::measure(length)),
         // Its validator runs in this process, and needs all cores.
+        #[cfg(feature = "evm")]
         Workload::EvmGrowth => {
             tokio::runtime::Runtime::new()?.block_on(evm::growth::measure(options.quick))
         }
@@ -237,6 +253,9 @@ fn is_steady(options: &Options) -> anyhow::Result<bool> {
 /// Runs one trial in this process and returns its sample as JSON.
 fn sample(workload: Workload, trial: &str) -> anyhow::Result<String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    #[cfg(not(feature = "evm"))]
+    let Named(name) = workload;
+    #[cfg(feature = "evm")]
     let Named(name) = workload else {
         let trial = serde_json::from_str(trial).context(UNKNOWN)?;
         return Ok(serde_json::to_string(&runtime.block_on(evm::trial::run(&trial))?)?);

@@ -5,6 +5,7 @@ pub mod cdn;
 pub mod consensus;
 pub mod crdt;
 pub mod documents;
+#[cfg(feature = "evm")]
 pub mod evm;
 pub mod gossip;
 pub mod kv;

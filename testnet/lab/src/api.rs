@@ -4,6 +4,7 @@
 //! fields it needs, so that it can also drive nodes of other releases. The node's own client shares
 //! its types with the server, so it would never notice a breaking change.
 
+#[cfg(feature = "evm")]
 mod chains;
 mod documents;
 mod groups;
@@ -20,18 +21,19 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
-pub(crate) use self::{
-    chains::Rpc,
-    replication::Replication,
-    shardmaps::MapStatus,
-    stores::{BROKER, Paths, STORE, StoreStatus},
-};
+#[cfg(feature = "evm")]
+pub(crate) use self::chains::Rpc;
 pub use self::{
     documents::Document,
     groups::{Accused, Agreed, Group, GroupStatus},
     ledgers::{LedgerAccount, Submitted},
     maps::{MapPage, SpaceState},
     sites::{Purged, Site},
+};
+pub(crate) use self::{
+    replication::Replication,
+    shardmaps::MapStatus,
+    stores::{BROKER, Paths, STORE, StoreStatus},
 };
 use crate::sse::{SseEvent, SseParser};
 

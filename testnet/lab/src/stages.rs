@@ -6,6 +6,7 @@ mod churn;
 mod crash;
 mod drill;
 mod edge;
+#[cfg(feature = "evm")]
 mod evm;
 mod flood;
 mod form;
@@ -87,6 +88,7 @@ pub enum Stage {
     /// seeded random order while a client writes. Checks for lost writes. Not run by default.
     Drill,
     /// Accounts of an EVM chain call a contract through all nodes, and a validator is killed.
+    #[cfg(feature = "evm")]
     Evm,
 }
 
@@ -101,7 +103,11 @@ impl Stage {
         usual
             .into_iter()
             .chain(state)
-            .chain([Self::Edge, Self::Evm])
+            .chain([
+                Self::Edge,
+                #[cfg(feature = "evm")]
+                Self::Evm,
+            ])
             .chain(flood)
             .chain(churn)
             .collect()
@@ -128,6 +134,7 @@ impl Stage {
             Self::Shards => "shards",
             Self::Queue => "queue",
             Self::Drill => "drill",
+            #[cfg(feature = "evm")]
             Self::Evm => "evm",
         }
     }
@@ -154,6 +161,7 @@ impl Stage {
             Self::Shards => shards::run(lab).await,
             Self::Queue => store::run(lab, self.name(), Subject::Broker).await,
             Self::Drill => drill::run(lab).await,
+            #[cfg(feature = "evm")]
             Self::Evm => evm::run(lab).await,
         }
     }
