@@ -98,7 +98,7 @@ impl StateMachine for Machine {
             for command in commands {
                 if let Command::Transaction(raw) = command {
                     // This only fills the cache: `apply` refuses what is invalid.
-                    let _ = vm.senders.open(raw.clone());
+                    let _ = vm.transactions.open(raw.clone());
                 }
             }
         }))
@@ -133,9 +133,9 @@ impl StateMachine for Machine {
         let block = open.as_mut().expect("`begin` has opened a block");
         match command {
             Command::Transaction(raw) => {
-                let transaction = self.vm.senders.open(raw)?;
+                let transaction = self.vm.transactions.open(raw)?;
                 block.execute(&self.vm, &transaction, state)?;
-                self.vm.senders.forget(&transaction);
+                self.vm.transactions.forget(&transaction);
                 Ok(())
             }
             Command::Tick => {

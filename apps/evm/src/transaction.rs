@@ -89,7 +89,7 @@ fn recover(envelope: &TxEnvelope) -> Option<Address> {
 /// The transactions that were opened and not executed yet, by their bytes. Recovering a sender
 /// costs more than executing a transfer, so each member does it once, off the thread that votes.
 #[derive(Debug)]
-pub(crate) struct Senders(Cache<Bytes, Arc<Transaction>, Size>);
+pub(crate) struct TransactionCache(Cache<Bytes, Arc<Transaction>, Size>);
 
 #[derive(Clone, Debug)]
 struct Size;
@@ -101,7 +101,7 @@ impl Weighter<Bytes, Arc<Transaction>> for Size {
     }
 }
 
-impl Senders {
+impl TransactionCache {
     pub(crate) fn new() -> Self {
         Self(Cache::with_weighter(1024, CACHE_BYTES, Size))
     }

@@ -28,7 +28,7 @@ use crate::{
     config::ChainConfig,
     refusal::Refusal,
     rows::{self, Account, Head},
-    transaction::{Senders, Transaction},
+    transaction::{Transaction, TransactionCache},
 };
 
 /// The fork of rules version 1.
@@ -44,7 +44,7 @@ const CACHED_CONTRACTS: usize = 1024;
 /// so they can't change a result.
 pub(crate) struct Vm {
     pub(crate) config: ChainConfig,
-    pub(crate) senders: Senders,
+    pub(crate) transactions: TransactionCache,
     pub(crate) cfg: CfgEnv,
     contracts: Cache<B256, Bytecode>,
 }
@@ -58,7 +58,12 @@ impl fmt::Debug for Vm {
 impl Vm {
     pub(crate) fn new(config: ChainConfig) -> Self {
         let cfg = CfgEnv::new_with_spec(SPEC).with_chain_id(config.chain_id);
-        Self { config, senders: Senders::new(), cfg, contracts: Cache::new(CACHED_CONTRACTS) }
+        Self {
+            config,
+            transactions: TransactionCache::new(),
+            cfg,
+            contracts: Cache::new(CACHED_CONTRACTS),
+        }
     }
 
     /// Returns the latest state in `rows`.
@@ -94,7 +99,7 @@ impl Vm {
         rows: &dyn ReadRows,
         raw: Bytes,
     ) -> Result<(Arc<Transaction>, u64), Refusal> {
-        let transaction = self.senders.open(raw)?;
+        let transaction = self.transactions.open(raw)?;
         let want = self.config.chain_id;
         if let Some(have) = transaction.envelope.chain_id().filter(|id| *id != want) {
             return Err(Refusal::Invalid(format!(

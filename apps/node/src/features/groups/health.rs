@@ -24,8 +24,9 @@ pub(crate) const GROUP: Kind = Kind {
 };
 
 /// The advice for a validator that has lost its votes, when all the others are too few to go on.
-const FOUND_ANEW: &str = "put this node's latest data folder back; if that is lost, the group \
-    can't go on: found a new one from another member's state, with four or more validators";
+const RESTORE: &str = "put this node's latest data folder back; if that is lost, restore a \
+    group of four or more validators from one of them (\"Too many lost disks\" in docs/groups.md); \
+    for a smaller one, found a new one from another member's state";
 
 /// The advice for a member whose history is not the only one.
 const CHOOSE_HISTORY: &str = "validators have lost their disks and started over: stop all nodes \
@@ -118,7 +119,7 @@ fn describe(subject: Subject<'_>, status: &Status, progress: Progress) -> Replic
     let absent: Vec<_> =
         absent.iter().map(|(_, validator)| peer_id(&validator.key).to_string()).collect();
     let advice = match absent.is_empty() {
-        true if progress.is_abstaining => FOUND_ANEW.to_owned(),
+        true if progress.is_abstaining => RESTORE.to_owned(),
         true => "run `aether doctor` on each validator: a disk may be full or lost".to_owned(),
         false => format!(
             "start these validators, or check the connection to them: {}",
