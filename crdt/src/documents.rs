@@ -7,9 +7,13 @@ mod copy;
 #[cfg(feature = "net")]
 mod draft;
 #[cfg(feature = "net")]
+mod exchange;
+#[cfg(feature = "net")]
 mod handle;
 #[cfg(feature = "net")]
 mod history;
+#[cfg(feature = "net")]
+mod lanes;
 #[cfg(feature = "net")]
 mod open_document;
 pub mod proto;
@@ -22,6 +26,8 @@ mod task;
 pub use self::{
     copy::CopyError,
     draft::{Draft, MergeError},
+    exchange::{ChangeBatch, ChangeBatches},
     handle::{ChangeError, Document, DocumentError, Missed, PatchEvent, Patches},
     history::Revision,
+    lanes::{Lane, LaneError},
 };

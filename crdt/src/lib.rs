@@ -97,8 +97,8 @@ mod spaces;
 #[cfg(feature = "net")]
 pub use self::{
     documents::{
-        ChangeError, CopyError, Document, DocumentError, Draft, MergeError, Missed, PatchEvent,
-        Patches, Revision,
+        ChangeBatch, ChangeBatches, ChangeError, CopyError, Document, DocumentError, Draft, Lane,
+        LaneError, MergeError, Missed, PatchEvent, Patches, Revision,
     },
     log::proto::space::{Mode, Role},
     maps::{

@@ -3,7 +3,7 @@
 //!
 //! Direct edits use one slot and each draft uses its own, because two writers in one slot would
 //! assign the same sequence number to different changes. A draft may reuse a slot only if the draft
-//! contains every change written in that slot.
+//! contains every change written in that slot. The highest slots may be [lanes](super::lanes).
 
 use std::{
     collections::BTreeSet,
@@ -17,6 +17,8 @@ struct State {
     /// The lowest slot available to drafts, and the highest slot ever used.
     first: u8,
     last: u8,
+    /// The lowest slot that is a lane.
+    lanes_from: Option<u8>,
 }
 
 /// The actor slots of one document task.
@@ -49,6 +51,15 @@ impl ActorSlots {
         if state.leased.contains(&slot) { state.fresh().unwrap_or(slot) } else { slot }
     }
 
+    /// Keeps direct edits and drafts below these slots.
+    pub(super) fn reserve(&self, lanes: impl Iterator<Item = u8>) {
+        self.state().lanes_from = lanes.min();
+    }
+
+    pub(super) fn is_lane(&self, slot: u8) -> bool {
+        self.state().is_lane(slot)
+    }
+
     /// Returns the highest slot ever used.
     pub(super) fn last(&self) -> u8 {
         self.state().last
@@ -59,7 +70,7 @@ impl ActorSlots {
     /// the older slots contain.
     pub(super) fn renew(&self) -> u8 {
         let mut state = self.state();
-        let fresh = state.fresh().unwrap_or(u8::MAX);
+        let fresh = state.fresh().unwrap_or(state.last);
         state.first = fresh;
         fresh
     }
@@ -82,9 +93,13 @@ impl ActorSlots {
 }
 
 impl State {
+    fn is_lane(&self, slot: u8) -> bool {
+        self.lanes_from.is_some_and(|lowest| slot >= lowest)
+    }
+
     /// Allocates a slot above all used ones.
     fn fresh(&mut self) -> Option<u8> {
-        self.last = self.last.checked_add(1)?;
+        self.last = self.last.checked_add(1).filter(|slot| !self.is_lane(*slot))?;
         Some(self.last)
     }
 }

@@ -354,7 +354,7 @@ impl Document {
         Ok(Patches { events })
     }
 
-    async fn send(&self, command: Command) -> Result<(), DocumentError> {
+    pub(super) async fn send(&self, command: Command) -> Result<(), DocumentError> {
         self.commands.send(command).await.map_err(|_| DocumentError::Closed)
     }
 

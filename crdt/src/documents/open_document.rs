@@ -9,9 +9,10 @@ use aether_core::{
 use aether_store::ReadError;
 
 use super::{
-    DocumentError, MergeError,
+    ChangeBatch, DocumentError, LaneError, MergeError,
     actor_slots::ActorSlots,
     draft::Branch,
+    lanes::Leases,
     proto::{
         ActorId, Change, ChangeHash,
         body::{Broken, Settings},
@@ -55,6 +56,15 @@ pub(super) struct DocumentContext {
     pub(super) slots: ActorSlots,
 }
 
+impl DocumentContext {
+    /// Reads the current leases, and keeps this node's own edits out of their slots.
+    fn reserve_lanes(&self) -> Result<Leases, DocumentError> {
+        let leases = Leases::read(&self.space, &self.writer.feed)?;
+        self.slots.reserve(leases.slots());
+        Ok(leases)
+    }
+}
+
 pub(super) struct OpenDocument {
     context: DocumentContext,
     state: Document,
@@ -87,6 +97,7 @@ impl OpenDocument {
         now: Time,
         wall: Wall,
     ) -> Result<Self, DocumentError> {
+        context.reserve_lanes()?;
         let mut slot = 0;
         loop {
             let mut open_doc = Self::open_in(context.clone(), stored, slot, now, wall)?;
@@ -216,7 +227,7 @@ impl OpenDocument {
 
     /// Encodes a local change by actor `by` as an entry operation.
     pub(super) fn op(&self, by: &ActorId, chunk: &[u8]) -> Vec<u8> {
-        let mut slots = std::iter::once(self.slot).chain(0..=u8::MAX);
+        let mut slots = std::iter::once(self.slot).chain((0..=u8::MAX).rev());
         let slot = slots.find(|slot| actor(&self.context, *slot) == *by);
         write_op(slot.unwrap_or(self.slot), chunk)
     }
@@ -226,6 +237,7 @@ impl OpenDocument {
         if self.is_broken() {
             return Err(DocumentError::Broken);
         }
+        self.context.reserve_lanes()?;
         let draft = self.state.draft(at);
         let (Some(mut draft), Some(body)) = (draft, self.state.body()) else {
             let broken = self.is_broken();
@@ -249,6 +261,31 @@ impl OpenDocument {
         }
         let merged = self.state.merge(self.now, &mut branch.draft);
         Ok(merged.ok_or(DocumentError::Broken)??)
+    }
+
+    /// Accepts the changes of a lane's holder, up to the first invalid one.
+    pub(super) fn submit(&mut self, holder: &str, changes: Vec<Vec<u8>>) -> Result<(), LaneError> {
+        let slot = self.context.reserve_lanes()?.slot_of(holder).ok_or(LaneError::NotLeased)?;
+        if slot <= self.context.slots.last() {
+            return Err(LaneError::Exhausted);
+        }
+        let actor = actor(&self.context, slot);
+        for (index, change) in changes.into_iter().enumerate() {
+            let adopted = self.state.adopt(self.now, change, actor);
+            adopted.map_err(|source| LaneError::Refused { index, source })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the changes that a version lacks, and the position of the last entry read.
+    pub(super) fn changes_since(
+        &mut self,
+        since: &[ChangeHash],
+    ) -> Result<(ChangeBatch, Position), DocumentError> {
+        self.catch_up(self.now)?;
+        let version = self.version()?;
+        let changes = self.state.body().and_then(|body| body.changes_since(since).ok());
+        Ok((ChangeBatch { changes: changes.ok_or(DocumentError::Broken)?, version }, self.at))
     }
 
     /// Receives all stored entries that haven't been received yet.
@@ -310,6 +347,7 @@ impl OpenDocument {
             };
             let actor = ActorId::of(&self.context.space.id(), of, &feed, slot);
             if feed == self.context.writer.feed
+                && !self.context.slots.is_lane(slot)
                 && let Ok(change) = Change::decode(chunk, &actor)
             {
                 self.own.push((slot, change.hash));
@@ -353,9 +391,11 @@ impl OpenDocument {
         self.snapshot_len = 0;
         self.state.flush();
         // Keep the local changes that aren't stored yet.
-        let own = actor(&self.context, self.slot);
+        let leases = self.context.reserve_lanes()?;
+        let own = leases.slots().chain([self.slot]);
+        let own: Vec<_> = own.map(|slot| actor(&self.context, slot)).collect();
         let fresh = self.context.slots.renew();
-        let is_own = |hash: &ChangeHash, of: &ActorId| *of == own && !counted.contains(hash);
+        let is_own = |hash: &ChangeHash, of: &ActorId| own.contains(of) && !counted.contains(hash);
         let moved = self.state.recount(
             |hash, of| counted.contains(hash) || is_own(hash, of),
             actor(&self.context, fresh),

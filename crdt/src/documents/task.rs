@@ -68,6 +68,8 @@ pub(super) enum Command {
     Commit(Run, Waiter),
     /// Replies once all edits so far are durable.
     Durable(Waiter),
+    /// Unloads the document if it was opened with another feed than this one.
+    UseFeed(FeedId),
 }
 
 type Waiter = oneshot::Sender<Result<(), ChangeError>>;
@@ -78,6 +80,7 @@ impl fmt::Debug for Command {
             Self::Run(_) => "Run",
             Self::Commit(..) => "Commit",
             Self::Durable(_) => "Durable",
+            Self::UseFeed(_) => "UseFeed",
         })
     }
 }
@@ -242,6 +245,12 @@ impl DocumentTask {
                 }
                 Err(error) => run(Err(error)),
             },
+            Command::UseFeed(feed) if self.feed == Some(feed) => {}
+            Command::UseFeed(_) => {
+                self.with_document(OpenDocument::flush).await;
+                self.drain();
+                self.discard();
+            }
             Command::Durable(waiter) => {
                 if self.open_doc.is_some() {
                     self.with_document(OpenDocument::flush).await;

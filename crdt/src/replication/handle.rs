@@ -32,6 +32,8 @@ pub(crate) struct DriverHandle {
     pub(crate) presences: TaskSet<SpaceId>,
     /// The memory budget for loading documents, in MiB.
     pub(crate) loading: Arc<Semaphore>,
+    /// Held while a lane is leased.
+    pub(crate) leasing: tokio::sync::Mutex<()>,
 }
 
 impl DriverHandle {
@@ -76,7 +78,8 @@ impl DriverHandle {
         runtime.spawn(links.run(incoming, fault_rx).instrument(links_span));
         let (node, presences) = (node.clone(), TaskSet::default());
         let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
-        Ok(Arc::new(Self { node, requests, runtime, presences, loading }))
+        let leasing = tokio::sync::Mutex::default();
+        Ok(Arc::new(Self { node, requests, runtime, presences, loading, leasing }))
     }
 
     /// Sends a request to the driver and waits for the reply.

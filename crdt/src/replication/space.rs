@@ -197,6 +197,11 @@ impl Space {
         let _ = self.driver.requests.send(request).await;
     }
 
+    /// Returns the lock that is held while a lane is leased.
+    pub(crate) fn leasing(&self) -> &tokio::sync::Mutex<()> {
+        &self.driver.leasing
+    }
+
     /// Returns the memory budget for loading documents.
     pub(crate) fn loading(&self) -> Arc<Semaphore> {
         self.driver.loading.clone()

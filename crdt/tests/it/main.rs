@@ -13,6 +13,8 @@ mod documents;
 #[cfg(feature = "net")]
 mod embedding;
 mod hostile;
+#[cfg(feature = "net")]
+mod lanes;
 mod mutants;
 mod oracle;
 #[cfg(feature = "net")]

@@ -10,7 +10,10 @@ pub(crate) mod types;
 
 use aether_crdt::Spaces;
 
-use self::{cache::DocumentCache, presence::routes::PresenceCache};
+use self::{
+    cache::DocumentCache,
+    presence::{rooms::Rooms, routes::PresenceCache},
+};
 use crate::{
     feature::Feature,
     server::{self, Routes},
@@ -22,6 +25,7 @@ pub(crate) struct DocumentsFeature {
     spaces: Spaces,
     documents: DocumentCache,
     presence: PresenceCache,
+    rooms: Rooms,
 }
 
 impl DocumentsFeature {
@@ -30,6 +34,7 @@ impl DocumentsFeature {
             spaces: spaces.clone(),
             documents: DocumentCache::default(),
             presence: PresenceCache::default(),
+            rooms: Rooms::default(),
         }
     }
 }

@@ -321,6 +321,19 @@ impl Body {
         Ok(changes.into_iter().filter_map(own).collect())
     }
 
+    /// Returns the applied changes that aren't in the past of `heads`, in causal order. Unknown
+    /// heads are ignored. Local edits must be committed first.
+    #[cfg(feature = "net")]
+    pub(crate) fn changes_since(&self, heads: &[ChangeHash]) -> Result<Vec<Committed>, Broken> {
+        let Core::Idle(document) = &self.core else { return Err(Broken) };
+        let heads: Vec<_> = heads.iter().map(to_automerge).collect();
+        let encode = |change: &automerge::Change| Committed {
+            hash: ChangeHash(change.hash().0),
+            bytes: change.raw_bytes().to_vec(),
+        };
+        guarded(|| document.get_changes(&heads).iter().map(encode).collect())
+    }
+
     /// Returns the applied changes that no other applied change depends on, ascending.
     pub fn heads(&self) -> Result<Vec<ChangeHash>, Broken> {
         let heads = match &self.core {

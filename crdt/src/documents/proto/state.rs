@@ -392,6 +392,32 @@ impl Document {
         })
     }
 
+    /// Accepts a change that was written in a lane of this node, and emits it unless it is known.
+    /// Unlike a remote change, it leaves no trace if it is invalid or lacks a dependency.
+    #[cfg(feature = "net")]
+    pub(crate) fn adopt(
+        &mut self,
+        now: Time,
+        bytes: Vec<u8>,
+        actor: ActorId,
+    ) -> Result<(), Refused> {
+        let body = self.body.as_mut().ok_or(Broken)?;
+        let before = body.taken();
+        let taken = body.take(&bytes, &actor, |_| true);
+        if body.is_broken() {
+            self.on_broken();
+            return Err(Broken.into());
+        }
+        let hash = taken?;
+        if body.taken() > before {
+            self.outputs.push_back(Output::Append(actor, super::body::Committed { hash, bytes }));
+            self.schedule_apply(now);
+            self.release(vec![hash]);
+            self.apply_if_many();
+        }
+        Ok(())
+    }
+
     fn schedule_apply(&mut self, now: Time) {
         if self.body.as_ref().is_some_and(|body| body.taken() > 0) {
             self.apply_at.get_or_insert(now + self.config.gather);

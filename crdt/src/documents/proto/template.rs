@@ -7,7 +7,7 @@
 
 use super::{
     ActorId, ChangeHash, Kind as Object,
-    body::{Body, CommitError, Settings},
+    body::{Body, CommitError, Refused, Settings},
     content::{ObjId, TextUnit},
     edit::{Edit, EditError},
     weight::DEFAULT_LIMIT,
@@ -54,6 +54,16 @@ impl Template {
             Err(CommitError::Refused(_)) => Err(EditError::TooLarge),
             Err(CommitError::Broken(broken)) => Err(broken.into()),
         }
+    }
+
+    /// Creates a template from its first change, which another Automerge wrote as [`ACTOR`].
+    ///
+    /// # Errors
+    /// The change is invalid, has dependencies, or has another actor.
+    pub fn from_change(change: &[u8]) -> Result<Self, Refused> {
+        let settings = Settings { actor: ACTOR, unit: TextUnit::default(), limit: DEFAULT_LIMIT };
+        let hash = Body::new(settings).take(change, &ACTOR, |_| true)?;
+        Ok(Self { change: Some((hash, change.to_vec())) })
     }
 
     /// Returns the collection id of the document with this name and template.

@@ -11,7 +11,7 @@ use std::{
 
 use aether_crdt::{
     Document, Space,
-    proto::{document::template::Template, id::SpaceId},
+    proto::{document::template::Template, entry::Collection, id::SpaceId},
 };
 use lru::LruCache;
 
@@ -19,7 +19,7 @@ use lru::LruCache;
 const MAX_CACHED: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
 /// Handles of the most recently used documents.
-pub(crate) struct DocumentCache(Mutex<LruCache<(SpaceId, String), (Space, Document)>>);
+pub(crate) struct DocumentCache(Mutex<LruCache<(SpaceId, Collection), (Space, Document)>>);
 
 impl Default for DocumentCache {
     fn default() -> Self {
@@ -28,16 +28,20 @@ impl Default for DocumentCache {
 }
 
 impl DocumentCache {
-    /// Opens a document whose initial content is an empty text. A full cache evicts the least
-    /// recently used handle.
+    /// Opens a document whose initial content is an empty text.
     pub(super) fn open(&self, space: &Space, name: &str) -> Document {
+        self.open_from(space, name, &Template::text())
+    }
+
+    /// Opens a document. A full cache evicts the least recently used handle.
+    pub(super) fn open_from(&self, space: &Space, name: &str, template: &Template) -> Document {
         let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (space.id(), name.to_owned());
+        let key = (space.id(), template.document(name));
         // A cached handle is stale if its space was closed and reopened.
         if let Some((_, document)) = cache.get(&key).filter(|(space, _)| !space.is_left()) {
             return document.clone();
         }
-        let document = space.document_from(name, &Template::text());
+        let document = space.document_from(name, template);
         cache.put(key, (space.clone(), document.clone()));
         document
     }

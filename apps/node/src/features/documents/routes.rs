@@ -3,6 +3,7 @@
 //!
 //! Open documents have their own task and threads, so these handlers never block.
 
+mod changes;
 mod content;
 mod copy;
 mod etag;
@@ -59,6 +60,9 @@ pub(super) fn table() -> Routes<DocumentsFeature> {
         .reader(routes!(text))
         .reader(routes!(history))
         .reader(routes!(events::events))
+        .reader(routes!(changes::follow))
+        .writer(routes!(changes::lease))
+        .with(Role::Writer, Input::LARGE, routes!(changes::submit))
         .writer(routes!(copy::copy))
         .writer(routes!(undo))
         .writer(routes!(redo))

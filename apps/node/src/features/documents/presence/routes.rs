@@ -23,7 +23,10 @@ use lru::LruCache;
 use serde_json::Value;
 use utoipa_axum::routes;
 
-use super::types::{PresenceEvent, Present};
+use super::{
+    pages,
+    types::{PresenceEvent, Present},
+};
 use crate::{
     errors::error_chain,
     features::{
@@ -44,7 +47,13 @@ const TAG: Tag =
 
 /// Adds this module's routes to a route table.
 pub(crate) fn add_to(routes: Routes<DocumentsFeature>) -> Routes<DocumentsFeature> {
-    routes.tag(&TAG).reader(routes!(others)).reader(routes!(events)).writer(routes!(say, clear))
+    routes
+        .tag(&TAG)
+        .reader(routes!(others))
+        .reader(routes!(events))
+        .writer(routes!(say, clear))
+        .reader(routes!(pages::events))
+        .writer(routes!(pages::set, pages::clear))
 }
 
 type CacheKey = (SpaceId, String);
@@ -188,7 +197,7 @@ fn describe(PeerPresence { peer, value: AnyJson(value) }: PeerPresence<AnyJson>)
     Present { peer, value }
 }
 
-fn problem(error: PresenceError) -> Problem {
+pub(super) fn problem(error: PresenceError) -> Problem {
     let status = match error {
         PresenceError::Closed | PresenceError::Topic(_) => StatusCode::SERVICE_UNAVAILABLE,
         PresenceError::Left => StatusCode::CONFLICT,

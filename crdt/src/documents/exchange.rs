@@ -1,0 +1,117 @@
+//! Exchanging encoded changes with an editor that has its own Automerge.
+
+use tokio::sync::broadcast::{self, error::RecvError};
+
+use super::{
+    ChangeError, Document, DocumentError, Lane, LaneError, Patches, lanes,
+    open_document::OpenDocument,
+    proto::{ActorId, ChangeHash, body::Committed, state::Origin},
+    task::Command,
+};
+use crate::{
+    log::proto::{id::Position, store},
+    replication::SpaceEvent,
+};
+
+/// The changes that bring a copy of a document to a version.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ChangeBatch {
+    /// Valid changes in Automerge's format, each after its dependencies.
+    pub changes: Vec<Committed>,
+    /// The document's version on this node.
+    pub version: Vec<ChangeHash>,
+}
+
+/// A subscription to a document's changes. See [`Document::changes_since`].
+#[derive(Debug)]
+pub struct ChangeBatches {
+    document: Document,
+    events: broadcast::Receiver<SpaceEvent>,
+    patches: Patches,
+    version: Vec<ChangeHash>,
+    /// The last entry that the previous batch covers, if there was a batch.
+    at: Option<Position>,
+}
+
+impl Document {
+    /// Returns the Automerge actor that a lane writes as in this document.
+    pub fn actor_of(&self, lane: &Lane) -> ActorId {
+        lane.actor(&self.space, &self.collection)
+    }
+
+    /// Validates, applies and signs changes that were written in `holder`'s
+    /// [lane](crate::Space::lease_lane), in order. Returns once they are durable on this node.
+    /// Changes that the document has already are skipped, so retrying is safe.
+    ///
+    /// # Errors
+    /// The lease has ended, a change is invalid, or the changes can't be stored.
+    pub async fn submit(&self, holder: &str, changes: Vec<Vec<u8>>) -> Result<(), LaneError> {
+        // The lease may be in a newer feed than the one that the document was opened with.
+        self.send(Command::UseFeed(lanes::own_feed(&self.space).await?)).await?;
+        let holder = holder.to_owned();
+        // Wait for durability after a refusal too, for the changes before it.
+        let submit = move |open_doc: &mut OpenDocument| {
+            Ok::<_, LaneError>(open_doc.submit(&holder, changes))
+        };
+        self.run_durably(submit).await??
+    }
+
+    /// Subscribes to the changes that a version lacks, now and in future. Hashes that this node
+    /// doesn't know are ignored. Only changes that are durable on this node are delivered.
+    ///
+    /// # Errors
+    /// The document can't be opened.
+    pub async fn changes_since(
+        &self,
+        version: Vec<ChangeHash>,
+    ) -> Result<ChangeBatches, DocumentError> {
+        let events = self.space.subscribe();
+        let patches = self.patches().await?;
+        Ok(ChangeBatches { document: self.clone(), events, patches, version, at: None })
+    }
+}
+
+impl ChangeBatches {
+    /// Returns the first batch at once, even if it is empty, and later ones when the version has
+    /// changed. A slow reader gets larger batches and misses nothing. Not cancel safe.
+    ///
+    /// # Errors
+    /// The document can't be read any more, or edits were rolled back. Subscribe again.
+    pub async fn next(&mut self) -> Result<ChangeBatch, ChangeError> {
+        loop {
+            if let Some(at) = self.at {
+                self.wait_for_entry(at).await?;
+            }
+            let since = self.version.clone();
+            let read = move |open_doc: &mut OpenDocument| open_doc.changes_since(&since);
+            let (batch, at) = self.document.run_durably(read).await??;
+            if self.at.replace(at).is_none() || batch.version != self.version {
+                self.version.clone_from(&batch.version);
+                return Ok(batch);
+            }
+        }
+    }
+
+    /// Waits until the document has an entry after `at`, or is rebuilt. Patches alone won't do:
+    /// they are delayed for batching, and a change may have none.
+    async fn wait_for_entry(&mut self, at: Position) -> Result<(), DocumentError> {
+        loop {
+            tokio::select! {
+                event = self.events.recv() => if event == Err(RecvError::Closed) {
+                    return Err(DocumentError::Closed);
+                },
+                event = self.patches.next() => match event.ok_or(DocumentError::Closed)? {
+                    Ok(event) if event.origin != Origin::Rebuilt => continue,
+                    _ => return Ok(()),
+                },
+            }
+            let Document { space, collection, .. } = self.document.clone();
+            let has_entry =
+                move || store::changes(space.storage(), &collection, at).next().is_some();
+            if tokio::task::spawn_blocking(has_entry).await.map_err(|_| DocumentError::Closed)? {
+                return Ok(());
+            }
+        }
+    }
+}
