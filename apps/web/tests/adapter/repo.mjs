@@ -1,0 +1,3 @@
+export { generateAutomergeUrl, parseAutomergeUrl } from "@automerge/automerge-repo";
+
+export { SpaceRepo as Repo } from "../../dist/documents.js";
