@@ -9,8 +9,8 @@ mod statement;
 use aether_consensus::{SubmitError, View};
 use aether_ledger::{
     Account, Address, CallError, Event, GenesisConfig, Ledger as Machine, Mempool, MempoolError,
-    Pending, Prices, Receipt, Refused, Staking, Transaction, TransactionId,
-    tokens::{Refusal, Tokens, TransferEvent, holdings},
+    Pending, Prices, Receipt, Refused, Staking, Transaction, TransactionId, row_key,
+    tokens::{Refusal, Symbol, Tokens, TransferEvent, holding, holdings},
 };
 use aether_light::Genesis;
 use aether_mesh::{access::Role, identity::peer_id};
@@ -72,6 +72,7 @@ pub(super) fn table() -> Routes<LedgersFeature> {
         .reader(routes!(payments))
         .reader(routes!(statement::statement))
         .reader(routes!(prove))
+        .reader(routes!(prove_token))
         .reader(routes!(events::watch_account))
         .reader(routes!(transaction))
         .reader(routes!(blocks::signed))
@@ -270,6 +271,32 @@ async fn prove(
     Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
 ) -> Result<impl IntoResponse, Problem> {
     row_proof(&api, &ledger, Account::row(&parse_address(&address)?), deadline_seconds).await
+}
+
+/// Returns a proof of an account's balance of a token, which reflects all that was final on this
+/// node before the call. The npm package verifies it.
+#[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/tokens/{token}/proof",
+    params(
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("address" = String, Path, description = "The account's address."),
+        ("token" = String, Path, description = "The token's symbol."),
+        LedgerQuery,
+    ),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
+        (status = 404, description = "No such ledger.", body = Problem),
+        (status = 422, description = "Invalid address or symbol.", body = Problem),
+        (status = 504, description = "No block was finalized in time.", body = Problem),
+    ))]
+async fn prove_token(
+    State(api): State<Api>,
+    Path((ledger, address, token)): Path<(String, String, String)>,
+    Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
+) -> Result<impl IntoResponse, Problem> {
+    let token = Symbol::try_from(token)
+        .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error))?;
+    let key = row_key(&holding(&token, &parse_address(&address)?));
+    row_proof(&api, &ledger, key, deadline_seconds).await
 }
 
 /// Returns a proof of a row, with the validator set handovers from the genesis to the validators

@@ -1,0 +1,54 @@
+import { type Live, live } from "../live.js";
+import type { Context } from "../types.js";
+import { sleep } from "../util.js";
+import { Unproved } from "./bytes.js";
+
+/** The least time between two proofs of a watch, and the time after one that failed. */
+const PAUSE_MS = 200;
+const RETRY_MS = 1000;
+
+/**
+ * Proves a value again after each block with transactions. An account's own events wouldn't do:
+ * fees, stakes and minting change a balance without any.
+ */
+export function watchProved<T>(
+  { routes, closed }: Context,
+  base: string,
+  prove: () => Promise<T>,
+): Live<T | undefined> {
+  let isStale = false;
+  let isProving = false;
+  let isWatched = false;
+
+  async function refresh(): Promise<void> {
+    isStale = true;
+    if (isProving) return;
+    isProving = true;
+    while (isStale && isWatched && !closed.aborted) {
+      isStale = false;
+      try {
+        update(await prove());
+        await sleep(PAUSE_MS);
+      } catch (error) {
+        if (error instanceof Unproved) update(undefined);
+        isStale = true;
+        await sleep(RETRY_MS);
+      }
+    }
+    isProving = false;
+  }
+
+  const update = (next: T | undefined) => next !== value.get() && set(next);
+  const [value, set] = live<T | undefined>(undefined, () => {
+    isWatched = true;
+    const stop = routes.watch<{ transactions: number }>(`${base}/events`, {
+      opened: refresh,
+      event: (block) => void (block.transactions > 0 && refresh()),
+    });
+    return () => {
+      isWatched = false;
+      stop();
+    };
+  });
+  return value;
+}
