@@ -8,6 +8,7 @@ pub(super) mod explorer;
 mod routes;
 pub(crate) mod types;
 mod wallet;
+pub(crate) mod wallet_page;
 
 use aether_ledger::GenesisConfig;
 

@@ -142,21 +142,18 @@ export async function checkCalls(browser, { api, ledger, accounts }) {
 
 // In the page: a transaction's id.
 async function idOf(signed) {
-  const { hash } = await import("/explorer/blake3.js");
-  const { hex, unhex } = await import("/explorer/light.js");
+  const { hash, hex, unhex } = await import("/explorer/light.js");
   return hex(hash("aether 2026-12 ledger transaction v1", unhex(signed)));
 }
 
 // In the page: the bytes of addresses.
 async function bytesOf(addresses) {
-  const { readAddress } = await import("/explorer/ledger.js");
-  const { hex } = await import("/explorer/light.js");
+  const { readAddress, hex } = await import("/explorer/light.js");
   return addresses.map((address) => hex(readAddress(address)));
 }
 
 // In the page: a call as JSON.
 async function read(cbor) {
-  const { readCall } = await import("/explorer/ledger.js");
-  const { unhex } = await import("/explorer/light.js");
+  const { readCall, unhex } = await import("/explorer/light.js");
   return JSON.stringify(readCall(unhex(cbor)), (_, it) => (typeof it === "bigint" ? `${it}` : it));
 }

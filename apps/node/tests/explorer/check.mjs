@@ -122,21 +122,20 @@ function forgetEd25519() {
 // Runs in the page: verifies each input with every byte altered in turn, and truncated there.
 async function alter({ ledger, paid, address }) {
   const light = await import("/explorer/light.js");
-  const rows = await import("/explorer/ledger.js");
   const get = async (path) =>
     new Uint8Array(await (await fetch(`/v1/ledgers/${ledger}/${path}`)).arrayBuffer());
   const [id, chain] = [light.unhex(paid), light.unhex(ledger)];
   const begun = await get("genesis");
   const genesis = light.readGenesis(begun, chain);
   const rowOf = (key) => (bytes) => light.readProof(genesis, bytes, key);
-  const account = rows.accountRow(rows.readAddress(address));
+  const account = light.accountRow(light.readAddress(address));
   const checks = {
     genesis: [begun, async (bytes) => light.readGenesis(bytes, chain)],
     transaction: [
       await get(`transactions/${paid}/signed`),
-      (bytes) => rows.readTransaction(bytes, chain, id),
+      (bytes) => light.readTransaction(bytes, chain, id),
     ],
-    receipt: [await get(`transactions/${paid}/proof`), rowOf(rows.receiptRow(id))],
+    receipt: [await get(`transactions/${paid}/proof`), rowOf(light.receiptRow(id))],
     account: [await get(`accounts/${address}/proof`), rowOf(account)],
   };
   const wrongly = [];

@@ -11,6 +11,10 @@ use crate::server::Problem;
 
 pub(crate) const HTML: &str = "text/html; charset=utf-8";
 pub(crate) const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
+pub(crate) const CSS: &str = "text/css; charset=utf-8";
+
+/// The style sheet that the node's pages share.
+pub(crate) const STYLE: &str = include_str!("explorer/style.css");
 
 /// A static file of the explorer.
 struct Asset {
@@ -25,9 +29,9 @@ impl Asset {
     }
 }
 
-const ASSETS: [Asset; 16] = [
+const ASSETS: [Asset; 13] = [
     Asset::new("", HTML, include_str!("explorer/index.html")),
-    Asset::new("style.css", "text/css; charset=utf-8", include_str!("explorer/style.css")),
+    Asset::new("style.css", CSS, STYLE),
     Asset::new("app.js", JAVASCRIPT, include_str!("explorer/app.js")),
     Asset::new("frame.js", JAVASCRIPT, include_str!("explorer/frame.js")),
     Asset::new("overview.js", JAVASCRIPT, include_str!("explorer/overview.js")),
@@ -37,10 +41,7 @@ const ASSETS: [Asset; 16] = [
     Asset::new("calls.js", JAVASCRIPT, include_str!("explorer/calls.js")),
     Asset::new("ask.js", JAVASCRIPT, include_str!("explorer/ask.js")),
     Asset::new("parts.js", JAVASCRIPT, include_str!("explorer/parts.js")),
-    Asset::new("ledger.js", JAVASCRIPT, include_str!("explorer/ledger.js")),
-    Asset::new("light.js", JAVASCRIPT, include_str!("explorer/light.js")),
-    Asset::new("blake3.js", JAVASCRIPT, include_str!("explorer/blake3.js")),
-    Asset::new("cbor.js", JAVASCRIPT, include_str!("explorer/cbor.js")),
+    Asset::new("light.js", JAVASCRIPT, include_str!("../../../../web/built/explorer.js")),
     Asset::new("nacl-fast.js", JAVASCRIPT, include_str!("explorer/tweetnacl/nacl-fast.js")),
 ];
 

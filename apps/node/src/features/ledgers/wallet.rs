@@ -104,7 +104,8 @@ impl Wallet {
         Ok(address(&file))
     }
 
-    fn read(&self, name: &str) -> anyhow::Result<KeyFile> {
+    /// Reads a key's file, without decrypting it.
+    pub(super) fn read(&self, name: &str) -> anyhow::Result<KeyFile> {
         let path = self.file(name)?;
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => bail!(

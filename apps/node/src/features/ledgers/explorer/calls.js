@@ -53,7 +53,8 @@ export function callFacts(place, call) {
   if (call.pay) {
     const line = ([address, paid]) =>
       make("div", `${coins(paid, call.pay.token)} to `, wholeParty(place, address));
-    return [["Pays", call.pay.to.map(line)]];
+    const memo = call.pay.memo ? [["Memo", make("bdi", call.pay.memo)]] : [];
+    return [["Pays", call.pay.to.map(line)], ...memo];
   }
   const facts = [];
   if (call.hold) {

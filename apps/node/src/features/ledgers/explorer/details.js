@@ -3,15 +3,18 @@
 import { follow, json, octets } from "./ask.js";
 import { CALL_COLUMNS, callFacts, callRow } from "./calls.js";
 import {
+  Unproved,
   accountRow,
   addressOf,
   readAccount,
   readAddress,
+  readGenesis,
+  readProof,
   readReceipt,
   readTransaction,
   receiptRow,
-} from "./ledger.js";
-import { Unproved, readGenesis, readProof, unhex } from "./light.js";
+  unhex,
+} from "./light.js";
 import { party, wholeParty } from "./names.js";
 import {
   age,

@@ -3,8 +3,7 @@
 // `make("td.number", ...)` creates an element with classes. The remaining arguments are child nodes
 // and strings, or objects with properties to set.
 
-import { hash } from "./blake3.js";
-import { Unproved } from "./light.js";
+import { Unproved, hash } from "./light.js";
 
 export function make(tag, ...children) {
   const [name, ...classes] = tag.split(".");

@@ -1,0 +1,45 @@
+// The light client of the explorer, which the node serves as /explorer/light.js. Unlike apps, the
+// explorer also verifies where the browser offers no Ed25519.
+
+import { type Bytes, toInteger } from "../src/ledger/bytes.js";
+import { readCall } from "../src/ledger/calls.js";
+import { type Verify, verifyByWebCrypto } from "../src/ledger/ed25519.js";
+import * as light from "../src/ledger/light.js";
+import { readSigned } from "../src/ledger/transaction.js";
+import { sleep } from "../src/util.js";
+
+export { addressOf, readAddress } from "../src/ledger/address.js";
+export { hash } from "../src/ledger/blake3.js";
+export { Unproved, fromHex as unhex } from "../src/ledger/bytes.js";
+export { readGenesis } from "../src/ledger/light.js";
+export { accountRow, readAccount, readReceipt, receiptRow } from "../src/ledger/rows.js";
+export { toHex as hex } from "../src/util.js";
+export { readCall };
+
+const GROUP_ORDER = 2n ** 252n + 27742317777372353535851937790883648493n;
+
+declare const nacl: {
+  sign: { detached: { verify(message: Bytes, signature: Bytes, key: Bytes): boolean } };
+};
+
+const verifyByTweetNaCl: Verify = async (key, signature, digest) => {
+  await import(new URL("nacl-fast.js", import.meta.url).href);
+  // A proof may have hundreds of signatures: yield between them to keep the page responsive.
+  await sleep(0);
+  // Unlike nodes and browsers, TweetNaCl accepts an unreduced scalar (RFC 8032, 5.1.7).
+  const scalar = toInteger(signature.slice(32).reverse());
+  return scalar < GROUP_ORDER && nacl.sign.detached.verify(digest, signature, key);
+};
+
+// `crypto.subtle` is unavailable on pages loaded over plain HTTP from another machine, and lacks
+// Ed25519 in older browsers.
+const verify: Verify = (...signed) =>
+  verifyByWebCrypto(...signed).catch(() => verifyByTweetNaCl(...signed));
+
+export const readProof = (genesis: light.Genesis, bytes: Bytes, key: Bytes) =>
+  light.readProof(genesis, bytes, key, verify);
+
+export async function readTransaction(bytes: Bytes, ledger: Bytes, id: Bytes) {
+  const transaction = await readSigned(bytes, ledger, id, verify);
+  return { ...transaction, call: readCall(transaction.call) };
+}
