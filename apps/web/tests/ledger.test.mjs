@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { NodeError, Unproved, memoryStorage, openLedger, until } from "../dist/index.js";
+import { NodeError, Unproved, memoryStorage, until } from "../dist/index.js";
+import { openLedger } from "../dist/ledger.js";
 import { startLedger } from "./dev-ledger.mjs";
 import { client, eventually, publish } from "./support.mjs";
 
