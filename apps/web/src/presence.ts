@@ -12,8 +12,8 @@ export interface Present<T> {
 /** The other open pages, at any node. Nothing is stored, and the list is empty while offline. */
 export interface Presence<T> extends Live<Present<T>[]> {
   /** Shows a value until the page closes. Others may skip values, but get the latest. */
-  set(this: void, value: T): void;
-  clear(this: void): void;
+  set: (value: T) => void;
+  clear: () => void;
 }
 
 export function openPresence<T>({ routes }: Context, grant: Grant, name: string): Presence<T> {

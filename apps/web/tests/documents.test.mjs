@@ -8,6 +8,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 
 import * as A from "@automerge/automerge";
+import { generateAutomergeUrl } from "@automerge/automerge-repo";
 import WebSocket from "ws";
 
 import {
@@ -178,6 +179,15 @@ test("at one node", async (t) => {
     await node.untilText(page.notes.doc().text);
   });
 
+  await t.test("200 documents are sent at once, and no more are opened", async (t) => {
+    const { repo } = await openNotes(t, node);
+    const handles = Array.from({ length: 199 }, (_, number) => repo.create({ number }));
+    assert.throws(() => repo.create(), /too many/);
+    await Promise.all(handles.map(flushDocument));
+    await repo.removeFromCache(handles[7].documentId);
+    assert.equal((await repo.find(handles[7].url)).doc().number, 7);
+  });
+
   await t.test("a paste of 200,000 letters arrives", async () => {
     const { space } = await openNotes(t, node);
     const long = await openDocument(space, "long", { text: "" });
@@ -230,6 +240,7 @@ test("edits wait while a restored node lacks their past", async (t) => {
   rmSync(node.data, { recursive: true });
   cpSync(backup, node.data, { recursive: true });
   page.type("and found");
+  await assert.rejects(page.repo.find(generateAutomergeUrl()), /unavailable/);
   await node.start();
   await assert.rejects(flushDocument(page.notes), /lacks changes/);
   await node.aether("space", "import", archive);

@@ -1,7 +1,7 @@
 //! Lanes: actor slots that this node leases to editors with their own Automerge, such as web pages.
 //!
 //! A lane is the same slot in every document of a space, so its holder can create documents
-//! offline. Lanes are taken from the highest slot down, and the node's own slots from the lowest up.
+//! offline. Lanes are taken from the highest slot down, the node's own slots from the lowest up.
 //!
 //! The leases of a feed are a register that is written to that feed, so they last as long as it
 //! does. Leases only avoid conflicts. Safety doesn't depend on them, since each change is validated

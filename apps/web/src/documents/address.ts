@@ -62,7 +62,7 @@ export function addressOfId(id: DocumentId): Address {
   return { id, name, template: "", collection: collectionOf(name) };
 }
 
-/** Returns a lane's actor in a document. Without a lane, any unique actor does for the time being. */
+/** Returns a lane's actor in a document. Without a lane, any unique actor does for now. */
 export function actorOf(space: string, { collection }: Address, lane?: string): string {
   const writer = lane ? fromHex(lane) : crypto.getRandomValues(new Uint8Array(16));
   const actor = hash("aether 2026-11 document actor v1", fromHex(space), collection, writer);

@@ -1,4 +1,4 @@
-// A page's copy of a document: changes from the node, and on top of them one actor's unsent changes.
+// A page's copy of a document: changes from the node, followed by one actor's unsent changes.
 //
 // A change is unsent until it comes back from the node, which has then synced it. It is rewritten
 // only when the node can no longer accept it as it is, and the rewritten change is stored before it
@@ -99,7 +99,7 @@ export class Replica {
     }
   }
 
-  /** Continues in a lane. All that the node accepted in the previous one must have been received. */
+  /** Continues in a lane. All that the node accepted in the old one must have been received. */
   moveTo(lane: string): void {
     const actor = actorOf(this.store.seat.space.grant.id, this.store.address, lane);
     if (actor === this.#actor) return;

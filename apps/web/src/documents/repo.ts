@@ -21,6 +21,8 @@ import { Store } from "./store.js";
 
 /** How long `find` waits for a document that the node lacks, since it may be on its way. */
 const ARRIVAL_MS = 5000;
+/** Each document has a watch. With 256 of them, the node would take no call from the page. */
+const MAX_OPEN = 200;
 
 export interface SpaceRepoConfig {
   network: [SpaceAdapter];
@@ -58,7 +60,9 @@ export class SpaceRepo extends Repo {
         : undefined;
     });
     adapter.connect(this.peerId);
-    for (const address of adapter.unfinished) this.#open(address).started.catch(console.error);
+    for (const address of adapter.unfinished.slice(0, MAX_OPEN)) {
+      this.#open(address).started.catch(console.error);
+    }
   }
 
   /** Opens a document by its name and initial content. See `openDocument`. */
@@ -130,6 +134,10 @@ export class SpaceRepo extends Repo {
   #open(address: Address, isNew = false): Opened {
     const known = this.#opened.get(address.id);
     if (known) return known;
+    if (this.#opened.size >= MAX_OPEN) {
+      const advice = "close some with repo.removeFromCache()";
+      throw new RangeError(`too many open documents: the limit is ${MAX_OPEN}; ${advice}`);
+    }
     const { handle } = super.findWithProgress(address.id);
     // The repo would give up at once, since it has no peer to ask.
     handle.unavailable = () => {};
@@ -148,7 +156,7 @@ export class SpaceRepo extends Repo {
     this.#opened.delete(id);
   }
 
-  /** Marks a document as unavailable unless it turns up. It still becomes ready if it does later. */
+  /** Marks a document as unavailable unless it turns up. It can still become ready later. */
   async #search({ handle, link, started }: Opened): Promise<void> {
     const isFollowed = () =>
       link.until(({ isCurrent, error }) => isCurrent || error, this.#adapter.online);

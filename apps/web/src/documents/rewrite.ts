@@ -1,5 +1,5 @@
-// Turns any Automerge changes into ones that a node accepts: one actor's chain of changes of limited
-// size. The operations stay the same, under new ids.
+// Turns any Automerge changes into ones that a node accepts: one actor's chain of changes of
+// limited size. The operations stay the same, under new ids.
 
 import * as A from "@automerge/automerge/slim";
 
