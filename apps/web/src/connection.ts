@@ -1,0 +1,176 @@
+// The one WebSocket of a page. It connects again after each break, and resumes all watches.
+
+import { live, type Stop } from "./live.js";
+import { NodeError, type Routes, type Session, type Watcher } from "./types.js";
+import { fromBase64, sleep, toBase64 } from "./util.js";
+
+/** The node's heartbeat comes every ten seconds. */
+const SILENCE_MS = 35_000;
+const RETRY_MS = 500;
+const MAX_MESSAGE_BYTES = 6 << 20;
+
+/** How to reach an app's origin. */
+export interface Endpoint {
+  url: string;
+  headers: Record<string, string>;
+  open(url: string): WebSocket;
+}
+
+interface Message {
+  session?: Session;
+  id?: number;
+  status?: number;
+  body?: { detail?: string };
+  bytes?: string;
+  open?: true;
+  event?: unknown;
+  cursor?: string | null;
+}
+
+/** Makes an HTTP request below `/_aether/`. */
+export async function request(at: Endpoint, path: string, init?: RequestInit): Promise<Response> {
+  const url = `${at.url}/_aether/${path}`;
+  const answer = await fetch(url, { headers: at.headers, ...init }).catch(() => {
+    throw new NodeError(0, `no node answers at ${at.url}: start it with \`aether run\``);
+  });
+  if (answer.ok) return answer;
+  throw failure({ status: answer.status, body: await answer.json().catch(() => ({})) });
+}
+
+const failure = ({ status = 0, body }: Message) =>
+  new NodeError(status, body?.detail ?? "no connection to the node");
+
+/** Keeps a socket open until `closed`. `report` is told the outcome of each attempt. */
+export function openConnection(
+  at: Endpoint,
+  wants: Record<string, boolean>,
+  closed: AbortSignal,
+  report: (outcome: Session | NodeError) => void,
+): Routes {
+  const [online, setOnline] = live(false);
+  const running = new Map<number | undefined, (message: Message) => void>();
+  let socket: WebSocket | undefined;
+  let run: string | undefined;
+  let lastId = 0;
+
+  /** Sends a call. Its last message has a status, which is 0 if the socket breaks. */
+  const start: Start = (call, hear) => {
+    const id = ++lastId;
+    const text = JSON.stringify({ call: { id, ...call } });
+    if (new Blob([text]).size > MAX_MESSAGE_BYTES) {
+      throw new NodeError(413, "the request is too large: the limit is 4 MiB");
+    }
+    if (!socket) throw failure({});
+    running.set(id, hear);
+    socket.send(text);
+    return () => running.delete(id) && socket?.send(JSON.stringify({ cancel: id }));
+  };
+
+  const receive = (from: WebSocket, message: Message): void => {
+    const hear = running.get(message.id);
+    if (message.status !== undefined) running.delete(message.id);
+    hear?.(message);
+    if (!message.session) return;
+    socket = from;
+    run = message.session.run;
+    socket.send(JSON.stringify({ wants }));
+    report(message.session);
+    setOnline(true);
+  };
+
+  void (async () => {
+    while (!closed.aborted) {
+      const pause = sleep(RETRY_MS);
+      await listen(at, closed, receive).catch(report);
+      socket = undefined;
+      if (online.get()) setOnline(false);
+      for (const [id, hear] of running) if (running.delete(id)) hear({ status: 0 });
+      await pause;
+    }
+  })();
+
+  return {
+    online,
+    call: (method, path, body) => call(start, method, path, body),
+    watch(path, watcher) {
+      const follower = follow(start, path, watcher);
+      const stop = online.watch((isOnline) => (isOnline ? follower.open(run) : follower.close()));
+      return () => {
+        stop();
+        follower.close();
+      };
+    },
+  };
+}
+
+type Start = (call: object, hear: (message: Message) => void) => Stop;
+
+/** Opens a socket, and passes on its messages until it breaks. */
+async function listen(
+  at: Endpoint,
+  closed: AbortSignal,
+  receive: (from: WebSocket, message: Message) => void,
+): Promise<void> {
+  // A failed WebSocket gives no reason, and Firefox delays the next one by up to a minute.
+  const answer = await request(at, "session", { signal: AbortSignal.timeout(SILENCE_MS) });
+  await answer.json().catch(() => {
+    throw new NodeError(404, `no node serves ${at.url}: open the URL from \`aether app run\``);
+  });
+  if (closed.aborted) return;
+  const socket = at.open(`${at.url.replace("http", "ws")}/_aether/socket`);
+  return new Promise((_, reject) => {
+    const end = () => {
+      if (!socket.onmessage) return;
+      clearTimeout(silence);
+      closed.removeEventListener("abort", end);
+      socket.onmessage = null;
+      socket.close();
+      reject(failure({}));
+    };
+    let silence = setTimeout(end, SILENCE_MS);
+    closed.addEventListener("abort", end);
+    socket.onclose = socket.onerror = end;
+    socket.onmessage = ({ data }) => {
+      clearTimeout(silence);
+      silence = setTimeout(end, SILENCE_MS);
+      receive(socket, JSON.parse(data as string) as Message);
+    };
+  });
+}
+
+function call<T>(start: Start, method: string, path: string, body: unknown): Promise<T> {
+  const content = body instanceof Uint8Array ? { bytes: toBase64(body) } : { body };
+  return new Promise((resolve, reject) =>
+    start({ method, path, ...content }, (message) => {
+      if (!message.status || message.status >= 300) reject(failure(message));
+      else resolve((message.bytes ? fromBase64(message.bytes) : message.body) as T);
+    }),
+  );
+}
+
+/** Returns a watch that remembers its cursor. A cursor is valid for one run of the node. */
+function follow<T>(start: Start, path: string | (() => string), watcher: Watcher<T>) {
+  let cursor: string | undefined;
+  let cursorRun: string | undefined;
+  let cancel: Stop | undefined;
+  let retry: ReturnType<typeof setTimeout> | undefined;
+  const close = (): void => {
+    clearTimeout(retry);
+    cancel?.();
+  };
+  const hear = (message: Message): void => {
+    cursor = message.cursor ?? cursor;
+    if (message.open) watcher.opened?.(cursor !== undefined);
+    if (message.event) watcher.event(message.event as T);
+    if (!message.status) return;
+    if (message.status >= 400 && message.status < 500) watcher.failed?.(failure(message));
+    else retry = setTimeout(() => open(cursorRun), RETRY_MS);
+  };
+  const open = (run: string | undefined): void => {
+    close();
+    if (run !== cursorRun) cursor = undefined;
+    cursorRun = run;
+    cancel = start({ method: "GET", path: typeof path === "string" ? path : path(), cursor }, hear);
+  };
+  return { open, close };
+}

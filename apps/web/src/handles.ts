@@ -1,0 +1,90 @@
+// Topics, services, blobs and chains. They need a connection, and fail at once without one.
+
+import { request, type Endpoint } from "./connection.js";
+import type { Stop } from "./live.js";
+import type { Grant, Routes } from "./types.js";
+import { path } from "./util.js";
+
+/** Signed text messages. They aren't stored: each arrives at most once, in its author's order. */
+export interface Topic {
+  publish(text: string): Promise<void>;
+  /** `missed` is called where messages may be missing, as after a break. */
+  subscribe(listener: (text: string, author: string) => void, missed?: () => void): Stop;
+}
+
+export function openTopic(routes: Routes, { id }: Grant): Topic {
+  const route = path`/v1/topics/${id}/messages`;
+  return {
+    publish: async (text) => void (await routes.call("POST", route, text)),
+    subscribe(listener, missed) {
+      let openings = 0;
+      return routes.watch<{ event: string; value: string; author: string }>(route, {
+        opened: () => openings++ && missed?.(),
+        event: ({ event, value, author }) =>
+          event === "message" ? listener(value, author) : missed?.(),
+      });
+    },
+  };
+}
+
+export interface Service {
+  /** Calls one instance, at most once. */
+  call<T>(endpoint: string, input?: unknown): Promise<T>;
+}
+
+export function openService(routes: Routes, { id }: Grant): Service {
+  return {
+    call: (endpoint, input) => routes.call("POST", path`/v1/services/${id}/${endpoint}`, input),
+  };
+}
+
+/** Files by their hash. The node verifies them, and fetches them from whoever has them. */
+export interface Blobs {
+  /** Returns the id, once the node has synced the content. */
+  add(content: Blob | BufferSource | string): Promise<string>;
+  get(id: string): Promise<Blob>;
+  /** Returns a URL for `<img>`, `<video>` or a link. */
+  url(id: string): string;
+}
+
+export function openBlobs(at: Endpoint): Blobs {
+  return {
+    async add(body) {
+      const answer = await request(at, "blobs", { method: "POST", body });
+      return ((await answer.json()) as { id: string }).id;
+    },
+    get: async (id) => (await request(at, path`blobs/${id}`)).blob(),
+    url: (id) => at.url + path`/_aether/blobs/${id}`,
+  };
+}
+
+/** An EVM chain as of the node's latest block, for viem's `createPublicClient`. */
+export type EvmChain = Awaited<ReturnType<typeof openChain>>;
+
+export async function openChain(routes: Routes, { id, name, write }: Grant) {
+  const route = path`/v1/chains/${id}`;
+  const about = await routes.call<{ chain_id: number; rpc: string | null }>("GET", route);
+  const request = async <T>({ method, params }: { method: string; params?: unknown }) => {
+    const target = route + (write ? "/rpc" : "/query");
+    const answer = await routes.call<{ result: T; error?: object }>("POST", target, {
+      method,
+      params,
+    });
+    if (answer.error) throw Object.assign(new Error(), answer.error);
+    return answer.result;
+  };
+  const config = { key: "aether", name: "Aether", type: "custom", request };
+  return {
+    /** As in EIP-1193. */
+    request,
+    transport: () => ({ config, request }),
+    chain: {
+      id: about.chain_id,
+      name,
+      nativeCurrency: { name: "Ether", symbol: "ETH", decimals: 18 },
+      rpcUrls: { default: { http: about.rpc ? [about.rpc] : [] } },
+      contracts: { multicall3: { address: "0xcA11bde05977b3631167028862bE2a173976CA11" as const } },
+      blockTime: 250,
+    },
+  };
+}

@@ -1,0 +1,48 @@
+/** Ends a watch. */
+export type Stop = () => void;
+
+/** A value that changes. `get` and `subscribe` are what React's `useSyncExternalStore` takes. */
+export interface Live<T> {
+  /** Returns the latest value. It is kept up to date only while something subscribes. */
+  get(this: void): T;
+  /** Calls a function after each change. */
+  subscribe(this: void, listener: () => void): Stop;
+  /** Calls a function with the value now, and after each change. */
+  watch(this: void, listener: (value: T) => void): Stop;
+}
+
+/** Returns a live value and its setter. `start` runs from the first subscriber to the last. */
+export function live<T>(value: T, start?: () => Stop): [Live<T>, (value: T) => void] {
+  const listeners = new Set<() => void>();
+  let stop: Stop | undefined;
+  const subscribe = (listener: () => void): Stop => {
+    // An error in the app's code must not break the caller, so it becomes a rejection.
+    const guarded = async () => listener();
+    if (listeners.add(guarded).size === 1) stop = start?.();
+    return () => {
+      if (listeners.delete(guarded) && listeners.size === 0) stop?.();
+    };
+  };
+  const watch = (listener: (value: T) => void): Stop => {
+    listener(value);
+    return subscribe(() => listener(value));
+  };
+  const set = (next: T): void => {
+    value = next;
+    for (const listener of [...listeners]) if (listeners.has(listener)) listener();
+  };
+  return [{ get: () => value, subscribe, watch }, set];
+}
+
+/** Waits until a live value passes a test, and returns it. */
+export function until<T>(source: Live<T>, test: (value: T) => unknown): Promise<T> {
+  return new Promise((resolve) => {
+    const check = () => {
+      if (!test(source.get())) return;
+      resolve(source.get());
+      queueMicrotask(() => stop());
+    };
+    const stop = source.subscribe(check);
+    check();
+  });
+}

@@ -1,0 +1,23 @@
+// React hooks. For documents, use those of automerge-repo.
+
+import { useEffect, useMemo, useSyncExternalStore } from "react";
+
+import type { Ledger, Live, Presence } from "./index.js";
+
+/** Returns the current value of a map, of `online` or of any other live value. */
+export function useLive<T>(source: Live<T>): T {
+  return useSyncExternalStore(source.subscribe, source.get, source.get);
+}
+
+/** Shows a value to the other pages while the component is mounted, and returns theirs. */
+export function usePresence<T>(presence: Presence<T>, value: T) {
+  const json = JSON.stringify(value);
+  useEffect(() => void presence.set(JSON.parse(json) as T), [presence, json]);
+  useEffect(() => () => void presence.clear(), [presence]);
+  return useLive(presence);
+}
+
+/** Returns an account's proved balance, or `undefined` until there is one. */
+export function useBalance(ledger: Ledger, address: string): bigint | undefined {
+  return useLive(useMemo(() => ledger.watchBalance(address), [ledger, address]));
+}

@@ -1,0 +1,86 @@
+import type { Live, Stop } from "./live.js";
+
+/** What an app can be granted. */
+export type Kind = "space" | "topic" | "blobs" | "service" | "ledger" | "chain";
+
+export interface Grant {
+  kind: Kind;
+  /** What the app calls it. */
+  name: string;
+  /** What routes call it: the id of a space, a ledger or a chain, and else the name. */
+  id: string;
+  write: boolean;
+}
+
+/** What the node says first on each connection. */
+export interface Session {
+  app: string;
+  /** Changes when the node starts over with this app, which voids all positions. */
+  instance: string;
+  /** Changes each time the node starts. */
+  run: string;
+  /** The hash of the app's files, if pages are to reload when it changes. */
+  version: string | null;
+  grants: Grant[];
+  /** The page on which the user grants more. Visitors have none. */
+  consent: string | null;
+  /** The wallet's origin, if this page can reach it. */
+  wallet: string | null;
+}
+
+/** A refusal by the node. The status is HTTP's, or 0 if there is no answer. */
+export class NodeError extends Error {
+  override name = "NodeError";
+
+  constructor(
+    readonly status: number,
+    message: string,
+  ) {
+    super(message);
+  }
+
+  /** Whether the same call may succeed later. It may also have taken effect. */
+  get isTemporary(): boolean {
+    return this.status === 0 || this.status >= 500;
+  }
+}
+
+export interface Watcher<T> {
+  event(event: T): void;
+  /** Called before the first event, and after each break. `isResumed` says that none was missed. */
+  opened?(isResumed: boolean): void;
+  /** Called if the node refuses the watch. It is tried again on the next connection. */
+  failed?(error: NodeError): void;
+}
+
+/** The routes of the node's API, as far as the app is granted them. */
+export interface Routes {
+  readonly online: Live<boolean>;
+  /**
+   * Calls a route once, and fails at once while offline. Bodies are JSON, or else a `Uint8Array`.
+   */
+  call<T>(method: string, path: string, body?: unknown): Promise<T>;
+  /** Follows a route's events through all breaks. A function is asked for the path each time. */
+  watch<T>(path: string | (() => string), watcher: Watcher<T>): Stop;
+}
+
+/** What survives a reload. All tabs of an app share it. */
+export interface Storage {
+  get<T>(key: string): Promise<T | undefined>;
+  /** Returns the entries whose keys have a prefix, in order of the keys. */
+  list<T>(prefix: string): Promise<[string, T][]>;
+  /** Writes entries atomically, durably and in order of the calls. `undefined` removes one. */
+  write(entries: [string, unknown][]): Promise<void>;
+  /** Runs work while no other tab runs any under this name. */
+  lock<T>(name: string, work: () => Promise<T>): Promise<T>;
+}
+
+/** What every handle stands on. */
+export interface Context {
+  routes: Routes;
+  storage: Storage;
+  /** Returns the latest session, which is a stored one while offline. */
+  session(): Session;
+  /** Aborted when the client is closed. */
+  closed: AbortSignal;
+}

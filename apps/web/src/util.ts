@@ -1,0 +1,28 @@
+/** A template tag that percent-encodes each value of a path. */
+export function path(parts: TemplateStringsArray, ...values: (string | number | bigint)[]): string {
+  return String.raw(parts, ...values.map((value) => encodeURIComponent(`${value}`)));
+}
+
+export function toHex(bytes: Uint8Array): string {
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+export function toBase64(bytes: Uint8Array): string {
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}
+
+export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
+  return Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0));
+}
+
+let lastTime = 0;
+
+/** Returns a unique id of 28 hexadecimal digits. Later ones sort after earlier ones. */
+export function newId(): string {
+  lastTime = Math.max(lastTime + 1, Date.now());
+  return lastTime.toString(16).padStart(12, "0") + toHex(crypto.getRandomValues(new Uint8Array(8)));
+}
+
+export function sleep(milliseconds: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, milliseconds));
+}

@@ -1,0 +1,100 @@
+// How an app's files get to other nodes.
+
+import assert from "node:assert/strict";
+import { readFileSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+
+import { client, eventually, folder, publish, startNode } from "./support.mjs";
+
+const get = (node, path, headers) =>
+  fetch(node.api + path, { headers: { "aether-app": "a", ...headers } });
+const text = async (...request) => (await get(...request)).text();
+
+test("a ticket brings the files and the space, also after its publisher has gone", async (t) => {
+  const [ada, bob] = await Promise.all([startNode(t), startNode(t)]);
+  const files = { "index.html": "one", "a b/ä.js": "", ".env": "secret", "node_modules/x": "x" };
+  const ticket = await publish(ada, "a", ["space:s"], files);
+  await ada.aether("map", "put", "s", "m", "k", "1");
+  await bob.aether("space", "create", "s");
+  assert.deepEqual((await bob.json("app", "open", ticket)).grants, []);
+  await bob.aether("app", "open", ticket, "--accept");
+  const read = async (node) => {
+    const map = (await client(t, node.url("a"))).space("s").map("m");
+    await eventually(async () => (await map.get("k")) === 1);
+  };
+  await read(bob);
+  for (const [path, status] of [
+    ["/a b/ä.js", 200],
+    ["/.env", 404],
+    ["/node_modules/x", 404],
+  ]) {
+    assert.equal((await get(bob, path)).status, status, path);
+  }
+  assert.equal(await text(bob, "/some/route", { accept: "text/html" }), "one");
+
+  const update = await publish(ada, "a", [], { "index.html": "two" });
+  await bob.aether("app", "open", update);
+  await ada.kill();
+  const carol = await startNode(t, { seed: bob });
+  await carol.aether("app", "open", update, "--accept");
+  assert.equal(await text(carol, "/"), "two");
+  await read(carol);
+
+  // An origin never passes to another publisher.
+  await assert.rejects(publish(bob, "a"), /belongs to an app from/);
+  await bob.aether("app", "remove", "a");
+  await assert.rejects(publish(bob, "a"), /belongs to an app from/);
+  assert.equal((await get(bob, "/")).status, 404);
+});
+
+test("a changed file is never served, and is mended from a node that has it", async (t) => {
+  const [ada, bob] = await Promise.all([startNode(t), startNode(t)]);
+  const files = { "index.html": "pay alice" };
+  const tamper = (node) => {
+    const all = readdirSync(join(node.data, "blobs"), { recursive: true, withFileTypes: true });
+    const paths = all.filter((one) => one.isFile()).map((one) => join(one.parentPath, one.name));
+    const path = paths.find((path) => readFileSync(path).includes("pay alice"));
+    writeFileSync(path, readFileSync(path, "latin1").replace("alice", "thief"), "latin1");
+  };
+  const ticket = await publish(ada, "a", [], files);
+  tamper(ada);
+  await assert.rejects(bob.aether("app", "open", ticket), /failed to fetch the app's files/);
+  assert.deepEqual(await bob.json("app", "list"), []);
+
+  await publish(ada, "a", [], files);
+  await bob.aether("app", "open", ticket);
+  tamper(bob);
+  assert.equal(await text(bob, "/"), "pay alice");
+});
+
+test("what can't be an app is refused with the reason", async (t) => {
+  const node = await startNode(t);
+  const linked = folder({ "index.html": "" });
+  symlinkSync(node.data, join(linked, "data"));
+  const app = (...words) => node.aether("app", ...words);
+  await assert.rejects(app("publish", linked), /data is a link/);
+  await assert.rejects(app("publish", folder()), /has no index.html/);
+  await assert.rejects(app("run", folder(), "--proxy", "localhost:1"), /invalid server/);
+  for (const name of ["wallet", "a.b", "A"]) {
+    await assert.rejects(publish(node, name), /invalid app name/);
+  }
+  const ticket = await publish(node, "a");
+  await assert.rejects(app("open", ticket.slice(0, -8)), /copy the whole ticket/);
+  await assert.rejects(app("invite", "a", "bob"), /--app a=ADDRESS/);
+  await node.kill();
+  writeFileSync(join(node.data, "apps.json"), "{");
+  await assert.rejects(node.start(), /apps.json; restore it/);
+});
+
+test("where the API needs a token, an app needs an invite", async (t) => {
+  const node = await startNode(t, { flags: ["--api-auth", "token"] });
+  await publish(node, "a", ["space:s"]);
+  assert.equal((await get(node, "/")).status, 403);
+  assert.equal((await get(node, "/v1/ledgers", { "aether-app": "wallet" })).status, 404);
+  await assert.rejects(client(t, node.url("a")), /no valid invite/);
+  const guest = await client(t, await node.aether("app", "invite", "a", "me"));
+  assert.equal((await guest.space("s").map("m").entries()).size, 0);
+  const brief = await node.aether("app", "invite", "a", "me", "--valid", "1s");
+  await eventually(() => assert.rejects(client(t, brief), /no valid invite/));
+});
