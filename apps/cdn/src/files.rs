@@ -22,7 +22,7 @@ const _: () = assert!(CHUNK_SIZE <= MAX_READ);
 
 /// The files of a [`Collection`], each fetched from any peer that has it and verified by hash.
 #[derive(Clone)]
-pub(crate) struct Files {
+pub struct Files {
     blobs: Blobs,
     root: BlobId,
     list: Arc<OnceCell<Collection>>,
@@ -35,7 +35,8 @@ impl fmt::Debug for Files {
 }
 
 impl Files {
-    pub(crate) fn new(blobs: Blobs, root: BlobId) -> Self {
+    /// Serves the collection with the id `root`.
+    pub fn new(blobs: Blobs, root: BlobId) -> Self {
         Self { blobs: blobs.within(root), root, list: Arc::default() }
     }
 

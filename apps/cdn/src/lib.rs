@@ -89,6 +89,7 @@ pub use self::{
         PathRule, Place, Receipt, Rule, Source, WarmReport,
     },
     figures::Figures,
+    files::Files,
 };
 pub use aether_mesh::proto::blob::Eviction;
 pub use ipnet::IpNet;

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use hyper::server::conn::http1;
 use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
     server::conn::auto::Builder,
@@ -35,6 +36,14 @@ pub fn builder() -> Builder<TokioExecutor> {
     http2.keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_TIMEOUT);
     http2.initial_stream_window_size(STREAM_WINDOW);
     http2.initial_connection_window_size(CONNECTION_WINDOW);
+    builder
+}
+
+/// Returns a builder for HTTP/1.1 alone, with the same limits. The other [`builder`] can't refuse
+/// HTTP/2 on connections that may be upgraded.
+pub fn http1_builder() -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(MAX_HEAD);
     builder
 }
 

@@ -2,7 +2,7 @@
 
 mod file;
 mod options;
-mod sse;
+pub(crate) mod sse;
 
 use std::{error::Error, pin::Pin, sync::Arc, time::Duration};
 

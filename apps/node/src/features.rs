@@ -27,6 +27,7 @@
 //! | `groups` | Byzantine consensus, with a registry |
 //! | `ledgers` | accounts and tokens in a group, and the explorer |
 //! | `evm` | chains that run Solidity contracts, with Ethereum's JSON-RPC |
+//! | `apps` | web apps: their origins, grants and visitors |
 //! | `kv` | key-value stores and sharded maps |
 //! | `queues` | the broker's tasks and streams |
 //! | `sites` | the edge cache |
@@ -34,6 +35,7 @@
 //! | `testnet` | a cluster on this machine |
 
 pub(crate) mod access;
+pub(crate) mod apps;
 pub(crate) mod blobs;
 pub(crate) mod documents;
 #[cfg(feature = "evm")]

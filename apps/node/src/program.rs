@@ -25,8 +25,8 @@ use crate::features::evm;
 use crate::{
     feature::{Endpoint, Startup},
     features::{
-        access, blobs, documents, groups, kv, ledgers, maintenance, node, pmaps, queues, services,
-        sites, spaces, testnet, topics,
+        access, apps, blobs, documents, groups, kv, ledgers, maintenance, node, pmaps, queues,
+        services, sites, spaces, testnet, topics,
     },
     replication::Kind,
     settings::{self, Flags, Override, Schema},
@@ -39,6 +39,7 @@ pub(crate) const SECTIONS: &[Schema] = &[
     Schema::of::<groups::config::Groups>(),
     #[cfg(feature = "evm")]
     Schema::of::<evm::config::EvmSettings>(),
+    Schema::of::<apps::config::AppsSettings>(),
     Schema::of::<kv::config::Kv>(),
     Schema::of::<queues::config::nats::Nats>(),
     Schema::of::<queues::config::Queue>(),
@@ -78,6 +79,8 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
         let evm = evm::EvmFeature::open(start, &groups).await?;
         start.add(evm);
     }
+    let apps = apps::AppsFeature::open(start, &spaces, &groups).await?;
+    start.add(apps);
     let kv = kv::KvFeature::open(start).await?;
     start.add(kv);
     let queues = queues::QueuesFeature::open(start).await?;
@@ -181,6 +184,9 @@ enum Command {
     #[cfg(feature = "evm")]
     #[command(subcommand)]
     Evm(Box<evm::cli::Evm>),
+    /// Serve, publish and open web apps, and choose what they may use
+    #[command(subcommand)]
+    App(Box<apps::cli::AppCommand>),
     /// Serve a site from an edge cache, alone or together with other nodes
     #[command(subcommand)]
     Cdn(sites::cli::Cdn<Run>),
@@ -225,6 +231,8 @@ struct Run {
     #[command(flatten)]
     evm: evm::cli::EvmFlags,
     #[command(flatten)]
+    apps: apps::cli::AppFlags,
+    #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
     log: LogFlags,
@@ -238,6 +246,7 @@ impl Run {
             self.queues.flags(),
             #[cfg(feature = "evm")]
             self.evm.flags(),
+            self.apps.flags(),
             self.api.flags(),
             self.log.flags(),
         ];
@@ -292,6 +301,7 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
         },
         #[cfg(feature = "evm")]
         Command::Evm(command) => run_evm(common, *command),
+        Command::App(app) => block_on(apps::commands::app(common, *app)),
         Command::Cdn(sites::cli::Cdn::Run(serve)) => {
             let flags = [serve.node.overrides(), serve.flags().into_overrides()].concat();
             run::run(runtime()?, common, &flags, banner::print)

@@ -5,7 +5,7 @@ mod auth;
 pub(crate) mod conditions;
 mod drain;
 pub(crate) mod form;
-mod guard;
+pub(crate) mod guard;
 pub(crate) mod json;
 pub(crate) mod limiter;
 pub(crate) mod listeners;
@@ -25,14 +25,19 @@ use std::sync::Arc;
 use aether_mesh::Node;
 use axum::{
     Extension, Router,
-    http::{HeaderValue, header},
+    http::{HeaderMap, HeaderValue, header},
     middleware,
     response::Response,
 };
 use utoipa_axum::router::OpenApiRouter;
 
 pub use self::problem::Problem;
-use self::{auth::Auth, guard::Allowed, state::Shared, tokens::ApiTokens};
+use self::{
+    auth::Auth,
+    guard::{Allowed, OtherHosts},
+    state::Shared,
+    tokens::ApiTokens,
+};
 pub(crate) use self::{
     listeners::Listeners,
     media::{Binary, binary, download},
@@ -44,6 +49,11 @@ pub(crate) use self::{
 };
 use crate::settings;
 
+/// Maximum concurrent event streams of the API's clients.
+const MAX_STREAMS: usize = 64;
+/// The same for the [unguarded](Server::unguarded) routes, whose streams share connections.
+const MAX_UNGUARDED_STREAMS: usize = 4096;
+
 /// The API while it is being assembled.
 pub(crate) struct Server {
     shared: Arc<Shared>,
@@ -52,6 +62,9 @@ pub(crate) struct Server {
     compresses: bool,
     router: OpenApiRouter,
     routes: Vec<Route>,
+    /// The same routes without checks of roles, and the limits that only their callers share.
+    unguarded: Router,
+    unguarded_shared: Arc<Shared>,
 }
 
 impl Server {
@@ -63,14 +76,19 @@ impl Server {
     ) -> Self {
         let tokens = Arc::new(tokens);
         let needs_token = settings.auth == settings::Auth::Token;
+        let shared = |streams| {
+            Arc::new(Shared::new(node.clone(), Arc::clone(&tokens), shutdown.clone(), streams))
+        };
         Self {
             auth: Auth::new(node.clone(), Arc::clone(&tokens), needs_token),
-            shared: Arc::new(Shared::new(node.clone(), tokens, shutdown)),
-            allowed: Allowed { hosts: settings.hosts.clone(), pages: Vec::new() },
+            shared: shared(MAX_STREAMS),
+            allowed: Allowed { hosts: settings.hosts.clone(), ..Allowed::default() },
             // On loopback, compressing a response takes longer than sending it.
             compresses: !settings.listen.ip().is_loopback(),
             router: OpenApiRouter::default(),
             routes: Vec::new(),
+            unguarded: Router::new(),
+            unguarded_shared: shared(MAX_UNGUARDED_STREAMS),
         }
     }
 
@@ -78,9 +96,25 @@ impl Server {
     pub(crate) fn mount<F: Send + Sync + 'static>(&mut self, routes: Routes<F>, feature: Arc<F>) {
         self.routes.extend_from_slice(&routes.table);
         self.allowed.pages.extend_from_slice(&routes.pages);
+        let state = Api::new(Arc::clone(&self.unguarded_shared), Arc::clone(&feature));
+        let unguarded = routes.unguarded().with_state(state);
+        self.unguarded = std::mem::take(&mut self.unguarded).merge(unguarded);
         let state = Api::new(Arc::clone(&self.shared), feature);
         let router = routes.into_router(&self.auth).with_state(state);
         self.router = std::mem::take(&mut self.router).merge(router);
+    }
+
+    /// Hands the requests that `claims` accepts to another router, unless their host is one of
+    /// `api.hosts`.
+    pub(crate) fn mount_hosts(&mut self, claims: fn(&HeaderMap) -> bool, router: Router) {
+        self.allowed.others = Some(OtherHosts { claims, router });
+    }
+
+    /// Returns the routes that are mounted so far, for a caller that authorizes requests itself.
+    /// They have their own limits, so that they can't lock the operator out.
+    pub(crate) fn unguarded(&self) -> Router {
+        let router = self.unguarded.clone().layer(middleware::from_fn(memory::reserve_response));
+        router.layer(middleware::map_response(problem::unify))
     }
 
     /// Returns all routes that were mounted.

@@ -3,7 +3,14 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::ok, stream};
+
+/// An event, or only a new id.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Event {
+    pub(crate) id: Option<String>,
+    pub(crate) data: Option<String>,
+}
 
 /// A reader that extracts each event's data from a byte stream. Event names are ignored, because
 /// the data repeats them.
@@ -23,10 +30,14 @@ where
 
     /// Returns a stream of each event's data.
     pub(crate) fn into_stream(self) -> impl Stream<Item = Result<String, E>> {
+        self.with_ids().try_filter_map(|event| ok(event.data))
+    }
+
+    pub(crate) fn with_ids(self) -> impl Stream<Item = Result<Event, E>> {
         stream::try_unfold(self, |mut reader| async move {
             loop {
-                if let Some(data) = reader.parser.ready.pop_front() {
-                    return Ok(Some((data, reader)));
+                if let Some(event) = reader.parser.ready.pop_front() {
+                    return Ok(Some((event, reader)));
                 }
                 match reader.bytes.next().await {
                     Some(bytes) => reader.parser.push(&bytes?),
@@ -40,8 +51,8 @@ where
 #[derive(Debug, Default)]
 struct Parser {
     line: Vec<u8>,
-    data: Option<String>,
-    ready: VecDeque<String>,
+    event: Event,
+    ready: VecDeque<Event>,
 }
 
 impl Parser {
@@ -59,15 +70,18 @@ impl Parser {
         let line = String::from_utf8_lossy(&line);
         let line = line.strip_suffix('\r').unwrap_or(&line);
         if line.is_empty() {
-            self.ready.extend(self.data.take());
+            let event = std::mem::take(&mut self.event);
+            self.ready.extend((event != Event::default()).then_some(event));
+        } else if let Some(id) = line.strip_prefix("id:") {
+            self.event.id = Some(id.trim_start().to_owned());
         } else if let Some(value) = line.strip_prefix("data:") {
             let value = value.strip_prefix(' ').unwrap_or(value);
-            match &mut self.data {
+            match &mut self.event.data {
                 Some(data) => {
                     data.push('\n');
                     data.push_str(value);
                 }
-                None => self.data = Some(value.to_owned()),
+                None => self.event.data = Some(value.to_owned()),
             }
         }
     }
@@ -84,7 +98,8 @@ mod tests {
         for size in 1..=text.len() {
             let mut parser = Parser::default();
             text.as_bytes().chunks(size).for_each(|chunk| parser.push(chunk));
-            assert_eq!(parser.ready, ["{\"ä\":1}", "a\nb"], "chunks of {size}");
+            let data: Vec<_> = parser.ready.into_iter().map(|event| event.data.unwrap()).collect();
+            assert_eq!(data, ["{\"ä\":1}", "a\nb"], "chunks of {size}");
         }
     }
 }

@@ -9,6 +9,7 @@
 pub(crate) mod cli;
 pub(crate) mod commands;
 mod control;
+mod examples;
 mod layout;
 pub(crate) mod node;
 mod summary;

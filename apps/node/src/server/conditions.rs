@@ -63,7 +63,7 @@ pub(crate) fn check(headers: &HeaderMap, tag: Option<&HeaderValue>) -> Result<()
 /// Middleware that adds entity tags to responses and returns 304 if the client is up to date. If
 /// the handler would ignore a request's preconditions, the request is rejected, because the client
 /// relies on them.
-pub(super) async fn evaluate(request: Request, next: Next) -> Response {
+pub(crate) async fn evaluate(request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let headers = request.headers().clone();
     if matches!(method, Method::PUT | Method::DELETE)

@@ -10,15 +10,20 @@
 //!   the API's own.
 //! - `Sec-Fetch-Site`, which browsers also send for images and links, must not indicate another
 //!   site. Links to the node's own pages are exempt.
+//!
+//! Requests for [other hosts](OtherHosts) never reach the API, and have their own checks.
 
 use std::{net::IpAddr, sync::Arc};
 
 use axum::{
+    Router,
     extract::{Request, State},
     http::{HeaderMap, HeaderName, StatusCode, Uri, header},
     middleware::Next,
     response::{IntoResponse, Response},
 };
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
 
 use super::Problem;
 
@@ -31,6 +36,14 @@ pub(super) struct Allowed {
     pub(super) hosts: Vec<String>,
     /// The path prefixes of the node's web pages.
     pub(super) pages: Vec<&'static str>,
+    pub(super) others: Option<OtherHosts>,
+}
+
+/// Hosts that share the API's port.
+#[derive(Debug)]
+pub(super) struct OtherHosts {
+    pub(super) claims: fn(&HeaderMap) -> bool,
+    pub(super) router: Router,
 }
 
 pub(super) async fn guard(
@@ -38,6 +51,15 @@ pub(super) async fn guard(
     request: Request,
     next: Next,
 ) -> Response {
+    let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
+    let name = host_name(host.unwrap_or_default());
+    if let Some(OtherHosts { claims, router }) = &allowed.others
+        && claims(request.headers())
+        && !is_probe(request.uri())
+        && !allowed.hosts.iter().any(|own| own.eq_ignore_ascii_case(name))
+    {
+        return TowerToHyperService::new(router.clone()).call(request).await.into_response();
+    }
     match check(request.headers(), request.uri(), &allowed) {
         Ok(()) => next.run(request).await,
         Err(detail) => Problem::new(StatusCode::FORBIDDEN, detail).into_response(),
@@ -72,7 +94,7 @@ pub(super) fn is_probe(uri: &Uri) -> bool {
 }
 
 /// Strips the port, and the brackets of an IPv6 address, from a host.
-fn host_name(host: &str) -> &str {
+pub(crate) fn host_name(host: &str) -> &str {
     match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or_default(),
         None => host.split(':').next().unwrap_or_default(),
@@ -85,7 +107,7 @@ fn is_allowed(name: &str, allowed: &[String]) -> bool {
         || allowed.iter().any(|one| one.eq_ignore_ascii_case(name))
 }
 
-fn is_same_origin(origin: &str, host: &str) -> bool {
+pub(crate) fn is_same_origin(origin: &str, host: &str) -> bool {
     let bare = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
     bare.is_some_and(|origin| origin.eq_ignore_ascii_case(host))
 }
@@ -95,7 +117,7 @@ mod tests {
     use super::*;
 
     fn allowed() -> Allowed {
-        Allowed { hosts: vec!["node1.example".to_owned()], pages: vec!["/explorer"] }
+        Allowed { hosts: vec!["node1.example".to_owned()], pages: vec!["/explorer"], others: None }
     }
 
     fn checked(host: &str, origin: Option<&str>) -> bool {

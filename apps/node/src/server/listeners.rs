@@ -4,11 +4,12 @@ use std::convert::Infallible;
 
 use aether_listener::Accepted;
 use axum::{extract::Request, response::Response};
+use futures::future::BoxFuture;
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    sync::watch,
+    sync::{mpsc, watch},
     task::JoinSet,
 };
 
@@ -52,6 +53,22 @@ impl Listeners {
     }
 }
 
+/// Hands an upgraded connection back to its task, so that it stays within its listener's limits.
+#[derive(Clone)]
+pub(crate) struct Upgrades(mpsc::Sender<BoxFuture<'static, ()>>);
+
+impl Upgrades {
+    pub(crate) fn of(request: &Request) -> Self {
+        request.extensions().get().cloned().expect("`serve_http` has added it")
+    }
+
+    /// Runs a protocol once HTTP has ended, until the listener stops.
+    pub(crate) fn run(self, protocol: impl Future<Output = ()> + Send + 'static) {
+        // The connection may have failed.
+        let _ = self.0.try_send(Box::pin(protocol));
+    }
+}
+
 /// Serves HTTP/1.1 on a connection, until the connection closes or its listener stops.
 pub(crate) async fn serve_http<F>(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -60,15 +77,21 @@ pub(crate) async fn serve_http<F>(
 ) where
     F: Future<Output = Result<Response, Infallible>> + Send + 'static,
 {
-    let service = service_fn(|request| {
+    let (upgrades, mut upgraded) = mpsc::channel(1);
+    let service = service_fn(move |mut request: Request<Incoming>| {
         accepted.set_established();
+        request.extensions_mut().insert(Upgrades(upgrades.clone()));
         answer(request)
     });
-    let builder = aether_listener::http::builder().http1_only();
-    let connection = builder.serve_connection(TokioIo::new(stream), service);
+    let builder = aether_listener::http::http1_builder();
+    let connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
     let stop = accepted.stopping();
     let served = aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
     if let Err(error) = served.await {
         tracing::debug!(peer = %accepted.peer(), %error, "connection failed");
+    }
+    tokio::select! {
+        () = async { if let Some(protocol) = upgraded.recv().await { protocol.await } } => {}
+        () = accepted.stopping() => {}
     }
 }

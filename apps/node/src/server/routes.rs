@@ -180,6 +180,11 @@ impl<F: Send + Sync + 'static> Routes<F> {
         self
     }
 
+    /// Returns a router that checks no role.
+    pub(super) fn unguarded(&self) -> Router<Api<F>> {
+        self.by_role.values().cloned().fold(Router::new(), Router::merge)
+    }
+
     /// Returns a router in which each route checks for its required role.
     pub(super) fn into_router(self, auth: &Auth) -> OpenApiRouter<Api<F>> {
         let guarded = self.by_role.into_iter().map(|(role, router)| match role {

@@ -13,9 +13,6 @@ use tokio::sync::{Mutex, MutexGuard, OwnedSemaphorePermit};
 
 use super::{Problem, Shutdown, conditions, limiter::Limiter, tokens::ApiTokens};
 
-/// Maximum concurrent event streams. Each kind of request has a separate limit, so that a slow
-/// download never delays a write.
-const MAX_STREAMS: usize = 64;
 /// Maximum concurrent requests that read or write a lot of data; further ones wait.
 const MAX_WORK: usize = 64;
 /// Maximum concurrent client-paced uploads and downloads; further ones wait.
@@ -23,23 +20,31 @@ const MAX_TRANSFERS: usize = 64;
 /// Interval between keep-alives on an idle stream.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
+/// Each kind of request has a separate limit, so that a slow download never delays a write.
 pub(super) struct Shared {
     node: Node,
     tokens: Arc<ApiTokens>,
     shutdown: Shutdown,
     streams: Limiter,
+    max_streams: usize,
     work: Limiter,
     transfers: Limiter,
     conditional: Mutex<()>,
 }
 
 impl Shared {
-    pub(super) fn new(node: Node, tokens: Arc<ApiTokens>, shutdown: Shutdown) -> Self {
+    pub(super) fn new(
+        node: Node,
+        tokens: Arc<ApiTokens>,
+        shutdown: Shutdown,
+        max_streams: usize,
+    ) -> Self {
         Self {
             node,
             tokens,
             shutdown,
-            streams: Limiter::new(MAX_STREAMS),
+            streams: Limiter::new(max_streams),
+            max_streams,
             work: Limiter::new(MAX_WORK),
             transfers: Limiter::new(MAX_TRANSFERS),
             conditional: Mutex::default(),
@@ -87,7 +92,8 @@ impl<F> Api<F> {
     /// Reserves a slot for an event stream, or fails if none is free.
     pub(crate) fn stream_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
         self.shared.streams.try_acquire().ok_or_else(|| {
-            Problem::busy(format!("too many event streams: the limit is {MAX_STREAMS}; close one"))
+            let limit = self.shared.max_streams;
+            Problem::busy(format!("too many event streams: the limit is {limit}; close one"))
         })
     }
 

@@ -56,6 +56,8 @@ def typed(command, output):
         return f"test -x {shlex.quote(str(ROOT / project['script']))}" if project["script"] else ":"
     if SERVER.match(command):
         return f"serve {command}"
+    if command.startswith("aether app run"):
+        return f'serve {command}; kill -INT "$serving"; wait "$serving"; unset serving'
     if command.endswith("after a moment"):
         return f"after_a_moment {shlex.quote(command)} {shlex.quote(pattern(output))}"
     return command

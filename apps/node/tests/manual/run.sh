@@ -27,5 +27,5 @@ PATH=$built:$scratch/venv/bin:$PATH:/usr/sbin
 
 ruff check --quiet --no-cache "$here"
 ruff format --check --quiet --no-cache --line-length 100 "$here"
-shellcheck "$here"/*.sh "$here/../../../../testnet/tour.sh"
+shellcheck "$here"/*.sh "$here/../../../../testnet/tour.sh" "$here/../../../web/tests/run.sh"
 python3 "$here/pages.py" "$@"

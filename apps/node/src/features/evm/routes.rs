@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aether_consensus::SubmitError;
 use aether_evm::{
-    ChainConfig, ChainError,
+    ChainConfig, ChainError, Rpc,
     proofs::Subject,
     text::{parse_address, parse_amount},
 };
@@ -38,7 +38,8 @@ pub(super) fn table() -> Routes<EvmFeature> {
     Routes::new(&TAG)
         .reader(routes!(list))
         .reader(routes!(show))
-        .reader(routes!(query))
+        .with(Role::Reader, Input::LARGE, routes!(query))
+        .with(Role::Writer, Input::LARGE, routes!(rpc))
         .reader(routes!(prove))
         .with(Role::Admin, Input::LARGE, routes!(create))
         .pages("/explorer/evm", explorer::pages())
@@ -124,11 +125,27 @@ async fn show(State(api): State<Api>, Path(chain): Path<String>) -> Result<Json<
 async fn query(
     State(api): State<Api>,
     Path(chain): Path<String>,
-    Json(ChainQuery { method, params }): Json<ChainQuery>,
+    Json(query): Json<ChainQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    let rpc = rpc_of(&find(&api.groups, Some(&chain)).await?)?.read_only();
+    Ok(answer(rpc_of(&find(&api.groups, Some(&chain)).await?)?.read_only(), query).await)
+}
+
+/// Like `query`, but also sends signed transactions.
+#[utoipa::path(post, path = "/v1/chains/{chain}/rpc", operation_id = "callChain",
+    request_body = ChainQuery,
+    params(("chain" = String, Path, description = "The id, or the name if it is unique.")),
+    responses((status = 200, body = serde_json::Value)))]
+async fn rpc(
+    State(api): State<Api>,
+    Path(chain): Path<String>,
+    Json(query): Json<ChainQuery>,
+) -> Result<impl IntoResponse, Problem> {
+    Ok(answer(rpc_of(&find(&api.groups, Some(&chain)).await?)?, query).await)
+}
+
+async fn answer(rpc: Rpc, ChainQuery { method, params }: ChainQuery) -> impl IntoResponse {
     let request = json!({ "id": 1, "method": method, "params": params }).to_string();
-    Ok(([(header::CONTENT_TYPE, "application/json")], rpc.handle(request.as_bytes()).await))
+    ([(header::CONTENT_TYPE, "application/json")], rpc.handle(request.as_bytes()).await)
 }
 
 #[derive(Deserialize, utoipa::IntoParams)]

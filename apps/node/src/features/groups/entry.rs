@@ -60,7 +60,7 @@ impl GroupEntry {
     }
 
     /// Returns the group id or, before the group has started, the id of its draft genesis.
-    pub(super) fn id(&self) -> Hash {
+    pub(crate) fn id(&self) -> Hash {
         self.record.id()
     }
 

@@ -190,7 +190,7 @@ impl Groups {
     }
 
     /// Returns a ticket for the group.
-    pub(super) async fn ticket(&self, which: &str) -> Result<Ticket, GroupsError> {
+    pub(crate) async fn ticket(&self, which: &str) -> Result<Ticket, GroupsError> {
         let ticket = self.get(which).await?.record.ticket(&self.0.node).await;
         Ok(ticket.map_err(FoundingError::from)?)
     }

@@ -10,6 +10,7 @@ mod events;
 mod lifecycle;
 mod members;
 mod page;
+mod retry;
 pub(crate) mod value;
 
 use aether_crdt::{
@@ -276,11 +277,20 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Query parameters for writing a batch.
+#[derive(Debug, Deserialize)]
+pub(super) struct WriteQuery {
+    unless_changed_after: Option<u64>,
+}
+
 /// Applies a batch of changes to a map, atomically and durably on this node.
 #[utoipa::path(post, path = "/v1/spaces/{space}/maps/{map}", operation_id = "writeSpaceMap",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
         ("map" = String, Path, description = "The map's name. The first write creates the map."),
+        ("unless_changed_after" = Option<u64>, Query,
+            description = "Skip the keys that have changed after this position. To repeat a batch \
+                safely, give this node's `status.entries` from before the first attempt."),
     ),
     request_body = MapBatch,
     responses(
@@ -297,10 +307,15 @@ async fn remove(
 async fn write(
     State(api): State<Api>,
     Path((space, name)): Path<(String, String)>,
-    ExactJson(MapBatch { put, remove }): ExactJson<MapBatch>,
+    Query(query): Query<WriteQuery>,
+    ExactJson(batch): ExactJson<MapBatch>,
 ) -> Result<StatusCode, Problem> {
     let space = open(&api.spaces, &space).await?;
     let map: Map<String, AnyJson> = space.map(&name);
+    let MapBatch { put, remove } = match query.unless_changed_after {
+        Some(position) => retry::skip_changed(&map, position, batch).await?,
+        None => batch,
+    };
     let has_puts = !put.is_empty();
     if let Some(key) = remove.iter().find(|key| put.contains_key(*key)) {
         let detail = format!("invalid batch: key {key:?} is in both `put` and `remove`");

@@ -20,6 +20,7 @@ use tokio::{
 use super::{
     cli::{Shape, Testnet, TestnetCommand, Up},
     control::{NodeState, Process, Request, ask},
+    examples,
     layout::{self, Folder, Manifest},
     summary::{self, obstacles, print_nodes},
     supervisor::Supervisor,
@@ -182,6 +183,7 @@ async fn announce(format: Output, folder: &Folder, is_detached: bool) -> anyhow:
     }
 }
 
+/// Waits until all nodes are ready, and serve the example apps.
 async fn until_ready(folder: &Folder) -> anyhow::Result<Vec<NodeState>> {
     let mut waiting_for = String::new();
     let ready = timeout(READY_TIMEOUT, async {
@@ -195,7 +197,10 @@ async fn until_ready(folder: &Folder) -> anyhow::Result<Vec<NodeState>> {
             let reasons = join_all(states.iter().map(|state| obstacles(&manifest, state))).await;
             match states.iter().zip(reasons).find(|(_, reasons)| !reasons.is_empty()) {
                 Some((state, why)) => waiting_for = format!("node {}: {}", state.node, why[0]),
-                None => return Ok(states),
+                None => {
+                    examples::install(&manifest).await.context("failed to serve the examples")?;
+                    return Ok(states);
+                }
             }
             sleep(POLL_INTERVAL).await;
         }

@@ -12,7 +12,7 @@ use aether_store::files::{self, Readers};
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::cli::Shape;
+use super::{cli::Shape, examples::EXAMPLES};
 use crate::{
     features::ledgers::commands::dev,
     founding::node_key,
@@ -114,6 +114,7 @@ impl Manifest {
         let seeds: Vec<_> = others.map(|to| format!("{}/p2p/{}", mesh(to), peer(to))).collect();
         let members: Vec<_> = (1..=self.founders).map(name).collect();
         let accounts = ACCOUNTS.map(|name| format!("{}={COINS}", dev::address(name))).to_vec();
+        let spaces: Vec<_> = EXAMPLES.iter().map(|app| app.name).chain(["notes"]).collect();
         let table = toml::toml! {
             preset = "local"
             mesh = "testnet"
@@ -132,7 +133,7 @@ impl Manifest {
             broker = true
             ledgers = ["dev"]
             accounts = accounts
-            spaces = ["notes"]
+            spaces = spaces
         };
         #[cfg(feature = "evm")]
         let table = with_chain(table, at(Listener::Evm));

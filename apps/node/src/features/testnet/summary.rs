@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::{
     control::{NodeState, Process},
+    examples::EXAMPLES,
     layout::{self, ACCOUNTS, COINS, Folder, Listener, Manifest},
 };
 use crate::{
@@ -139,6 +140,8 @@ pub(super) fn print_advice(folder: &Folder, is_detached: bool) -> anyhow::Result
     let accounts = ACCOUNTS.join(", ");
     let api = manifest.address(1, Listener::Api);
     let site = manifest.address(1, Listener::Site);
+    let apps = EXAMPLES.iter().map(|app| format!("http://{}.localhost:{}", app.name, api.port()));
+    let apps = apps.collect::<Vec<_>>().join("  ");
     let stop = if is_detached { format!("{program} down") } else { "Ctrl-C".to_owned() };
     let chain = match HAS_CHAIN {
         true => "\nTheir EVM chain has the id 31337, and anvil's ten test accounts.",
@@ -150,6 +153,7 @@ pub(super) fn print_advice(folder: &Folder, is_detached: bool) -> anyhow::Result
          and the ledger dev, where {accounts} started with {COINS} coins each.{chain}\n\
          \n\
          explorer   http://{api}/explorer\n\
+         apps       {apps}\n\
          try        eval \"$({program} env)\"\n\
          \x20          aether ledger send dev bob 5 --from alice\n\
          \x20          etcdctl put greeting hello\n\

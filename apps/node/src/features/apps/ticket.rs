@@ -1,0 +1,99 @@
+//! App tickets.
+//!
+//! As text: `app-`, then lower-case base32 of the version (one byte), a [`Ticket`] in CBOR, and the
+//! publisher's signature of both. The signature lets a later ticket replace the app's files, and
+//! finds typos too.
+
+use std::collections::BTreeMap;
+
+use aether_core::{Domain, PublicKey, SecretKey, Signature};
+use data_encoding::BASE32_NOPAD;
+use minicbor::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+
+const PREFIX: &str = "app-";
+const VERSION: u8 = 1;
+const SIGNED: Domain = Domain::new("aether 2026-12 app ticket v1");
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Ticket {
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub(super) publisher: [u8; 32],
+    #[n(1)]
+    pub(super) name: String,
+    /// The id of the collection of its files.
+    #[cbor(n(2), with = "minicbor::bytes")]
+    pub(super) files: [u8; 32],
+    #[cbor(n(3), with = "minicbor::bytes")]
+    pub(super) mesh: [u8; 32],
+    /// The publisher's addresses.
+    #[n(4)]
+    pub(super) seeds: Vec<String>,
+    /// What the publisher has granted the app, by `KIND:NAME`.
+    #[n(5)]
+    pub(super) offers: BTreeMap<String, Offer>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+pub(super) struct Offer {
+    #[n(0)]
+    pub(super) write: bool,
+    /// The ticket of the space, ledger or chain; empty for other kinds.
+    #[n(1)]
+    pub(super) ticket: String,
+}
+
+impl Ticket {
+    pub(super) fn sign(&self, key: &SecretKey) -> String {
+        let mut bytes = vec![VERSION];
+        minicbor::encode(self, &mut bytes).expect("a vector takes all bytes");
+        bytes.extend_from_slice(key.sign(&SIGNED.hash(&bytes)).as_bytes());
+        format!("{PREFIX}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+    }
+
+    /// Parses and verifies a ticket. Mail may have wrapped it, so blanks are ignored.
+    pub(super) fn open(text: &str) -> Result<Self, &'static str> {
+        const TORN: &str = "the ticket is truncated or changed; copy the whole ticket";
+        let text = text.split_whitespace().collect::<String>().to_ascii_lowercase();
+        let other = "invalid app ticket: expected the prefix \"app-\"; see `aether app publish`";
+        let text = text.strip_prefix(PREFIX).ok_or(other)?.to_ascii_uppercase();
+        let bytes = BASE32_NOPAD.decode(text.as_bytes()).map_err(|_| TORN)?;
+        let (signed, signature) = bytes.split_last_chunk().ok_or(TORN)?;
+        let (&version, body) = signed.split_first().ok_or(TORN)?;
+        if version != VERSION {
+            return Err("unsupported ticket version; upgrade to a newer release");
+        }
+        let ticket: Self = minicbor::decode(body).map_err(|_| TORN)?;
+        let signature = Signature::from_bytes(*signature);
+        let publisher = PublicKey::from_bytes(ticket.publisher);
+        publisher.verify(&SIGNED.hash(signed), &signature).map_err(|_| TORN)?;
+        Ok(ticket)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ticket_opens_only_as_its_publisher_signed_it() {
+        let key = SecretKey::from_bytes([1; 32]);
+        let ticket = Ticket {
+            publisher: *key.public().as_bytes(),
+            name: "flat".into(),
+            files: [2; 32],
+            mesh: [3; 32],
+            seeds: vec!["/ip4/127.0.0.1/tcp/1".into()],
+            offers: [("blobs".into(), Offer { write: true, ticket: String::new() })].into(),
+        };
+        let text = ticket.sign(&key);
+        for at in 0..text.len() {
+            let (front, back) = text.split_at(at);
+            let other = if back.starts_with('a') { 'b' } else { 'a' };
+            assert_eq!(Ticket::open(&format!("{front}\r\n {back}")).as_ref(), Ok(&ticket));
+            assert!(Ticket::open(&format!("{front}{other}{}", &back[1..])).is_err(), "{at}");
+            assert!(Ticket::open(front).is_err(), "{at}");
+        }
+        assert!(Ticket::open(&ticket.sign(&SecretKey::from_bytes([9; 32]))).is_err());
+    }
+}
