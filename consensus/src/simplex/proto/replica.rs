@@ -366,6 +366,9 @@ pub struct Simplex<S> {
     offenders: BTreeSet<u16>,
     /// A counter that rotates requests among peers.
     turn: u16,
+    /// The same for the fetch timer. With one counter for both timers, each would skip every other
+    /// peer for ever.
+    fetch_turn: u16,
     now: Time,
     outputs: VecDeque<Output>,
 }
@@ -409,6 +412,7 @@ impl<S: Scheme> Simplex<S> {
             late: BTreeSet::new(),
             offenders: BTreeSet::new(),
             turn: 0,
+            fetch_turn: 0,
             now: Time::ZERO,
             outputs: VecDeque::new(),
         };
@@ -570,7 +574,7 @@ impl<S: Scheme> Simplex<S> {
     fn on_timeout(&mut self) {
         if self.fetch_at.is_some_and(|at| at <= self.now) {
             self.fetch_at = Some(self.now + self.pacemaker.timeout());
-            self.turn = self.turn.wrapping_add(1);
+            self.fetch_turn = self.fetch_turn.wrapping_add(1);
             self.fetch_final();
         }
         if self.since.is_none() || self.now < self.due {
@@ -594,6 +598,7 @@ impl<S: Scheme> Simplex<S> {
                 self.nullify();
                 self.rebroadcast();
                 self.fetch();
+                self.fetch_final_from_non_signer();
             }
         }
     }

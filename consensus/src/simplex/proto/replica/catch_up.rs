@@ -114,7 +114,7 @@ impl<S: Scheme> Simplex<S> {
         self.fetch_ahead();
         let missing = self.missing().into_iter().take(MAX_WANTED);
         let wanted: Vec<(Hash, Option<Peer>)> =
-            missing.map(|(hash, it)| (hash, self.pick_signer(it))).collect();
+            missing.map(|(hash, it)| (hash, self.pick_signer(it, self.turn))).collect();
         for (block, peer) in wanted {
             let to = peer.map_or(To::Validators, To::Peer);
             self.send(to, Message::Want { block });
@@ -126,18 +126,36 @@ impl<S: Scheme> Simplex<S> {
 
     /// Requests missing finalized blocks.
     pub(super) fn fetch_final(&mut self) {
-        let newest = self.rounds.values().rev().find_map(|round| round.finalization.as_ref());
-        if let Some(peer) = newest.and_then(|newest| self.pick_signer(newest)) {
+        let newest = self.newest_finalization();
+        if let Some(peer) = newest.and_then(|newest| self.pick_signer(newest, self.fetch_turn)) {
             let after = self.tip.height;
             self.send_to(peer, Message::Range { after });
         }
     }
 
+    /// Requests missing finalized blocks from a validator that didn't sign for them, in case all
+    /// that did have lost their disks.
+    pub(super) fn fetch_final_from_non_signer(&mut self) {
+        let Some(newest) = self.newest_finalization() else { return };
+        let places = (0..).take(self.config.validators.len());
+        let rest = places.filter(|place| newest.votes().all(|vote| vote.signer != *place));
+        if let Some(peer) = self.pick_other(rest, self.turn) {
+            self.send_to(peer, Message::Range { after: self.tip.height });
+        }
+    }
+
+    fn newest_finalization(&self) -> Option<&Certificate> {
+        self.rounds.values().rev().find_map(|round| round.finalization.as_ref())
+    }
+
     /// Picks one of a certificate's signers, round-robin. Every signer has the certified block.
-    fn pick_signer(&self, certificate: &Certificate) -> Option<Peer> {
-        let others = certificate.votes().map(|vote| vote.signer);
-        let others: Vec<u16> = others.filter(|place| Some(*place) != self.config.me).collect();
-        let at = usize::from(self.turn).checked_rem(others.len())?;
+    fn pick_signer(&self, certificate: &Certificate, turn: u16) -> Option<Peer> {
+        self.pick_other(certificate.votes().map(|vote| vote.signer), turn)
+    }
+
+    pub(super) fn pick_other(&self, places: impl Iterator<Item = u16>, turn: u16) -> Option<Peer> {
+        let others: Vec<u16> = places.filter(|place| Some(*place) != self.config.me).collect();
+        let at = usize::from(turn).checked_rem(others.len())?;
         Some(Peer::validator(others[at]))
     }
 

@@ -60,9 +60,7 @@ impl<S: Scheme> Simplex<S> {
     /// Picks another validator, in rotation.
     fn pick_validator(&self) -> Option<Peer> {
         let places = 0..u16::try_from(self.config.validators.len()).ok()?;
-        let others: Vec<u16> = places.filter(|place| Some(*place) != self.config.me).collect();
-        let at = usize::from(self.turn).checked_rem(others.len())?;
-        Some(Peer::validator(others[at]))
+        self.pick_other(places, self.turn)
     }
 
     /// Requests more blocks after some have arrived.

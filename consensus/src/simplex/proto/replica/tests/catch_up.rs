@@ -118,6 +118,23 @@ fn final_blocks_are_asked_for_though_the_others_go_on_faster_than_anybody_loses_
 }
 
 #[test]
+fn a_stalled_validator_keeps_asking_every_other_for_final_blocks() {
+    let mut script = Script::new();
+    // It signed for the block itself, and then lost its disk.
+    let finalization = certificate(1, Choice::Finalize(*block(1, b"lost").hash()), &[0, 1, 2]);
+    script.hear(3, Message::Certificate(finalization));
+    let outputs = (0..400).map(|_| script.wait(Duration::from_millis(50)));
+    let later: Vec<_> = outputs.collect::<Vec<_>>().split_off(200).into_iter().flatten().collect();
+    for peer in 1..4 {
+        let asks = |output: &Output| match output {
+            Output::Send { to, message: Message::Range { .. } } => *to == To::Peer(Peer(peer)),
+            _ => false,
+        };
+        assert!(later.iter().any(asks), "validator {peer} is never asked");
+    }
+}
+
+#[test]
 fn one_that_is_behind_is_helped_and_one_whose_vote_comes_late_is_not() {
     let mut script = Script::new();
     script.certify(1, Choice::Nullify);
