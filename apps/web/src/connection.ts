@@ -78,6 +78,9 @@ export function openConnection(
     setOnline(true);
   };
 
+  // A page that is kept for the back button would go on looking present.
+  globalThis.addEventListener?.("pagehide", () => socket?.close());
+
   void (async () => {
     while (!closed.aborted) {
       const pause = sleep(RETRY_MS);

@@ -58,12 +58,19 @@ export function openBlobs(at: Endpoint): Blobs {
   };
 }
 
+export interface ChainDefinition {
+  id: number;
+  name: string;
+  nativeCurrency: { name: string; symbol: string; decimals: number };
+  rpcUrls: { default: { http: string[]; webSocket: string[] } };
+}
+
 /** An EVM chain as of the node's latest block, for viem's `createPublicClient`. */
 export type EvmChain = Awaited<ReturnType<typeof openChain>>;
 
-export async function openChain(routes: Routes, { id, name, write }: Grant) {
+export async function openChain(routes: Routes, { id, write }: Grant) {
   const route = path`/v1/chains/${id}`;
-  const about = await routes.call<{ chain_id: number; rpc: string | null }>("GET", route);
+  const { viem } = await routes.call<{ viem: ChainDefinition }>("GET", route);
   const request = async <T>({ method, params }: { method: string; params?: unknown }) => {
     const target = route + (write ? "/rpc" : "/query");
     const answer = await routes.call<{ result: T; error?: object }>("POST", target, {
@@ -78,13 +85,6 @@ export async function openChain(routes: Routes, { id, name, write }: Grant) {
     /** As in EIP-1193. */
     request,
     transport: () => ({ config, request }),
-    chain: {
-      id: about.chain_id,
-      name,
-      nativeCurrency: { name: "Ether", symbol: "ETH", decimals: 18 },
-      rpcUrls: { default: { http: about.rpc ? [about.rpc] : [] } },
-      contracts: { multicall3: { address: "0xcA11bde05977b3631167028862bE2a173976CA11" as const } },
-      blockTime: 250,
-    },
+    chain: viem,
   };
 }

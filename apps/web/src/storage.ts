@@ -42,6 +42,8 @@ export async function browserStorage(): Promise<Storage> {
   const opening = indexedDB.open("aether", 1);
   opening.onupgradeneeded = () => opening.result.createObjectStore("entries");
   const database = await result(opening);
+  // The user has cleared the site's data.
+  database.onclose = () => location.reload();
   const open = (mode?: IDBTransactionMode) =>
     database.transaction("entries", mode, { durability: "strict" }).objectStore("entries");
   return {

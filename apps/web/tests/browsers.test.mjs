@@ -185,6 +185,25 @@ async function consent(browser, node) {
   await untilShown(app, "asks for");
 }
 
+async function leaving(browser, node) {
+  await publish(node, "room", ["space:room"]);
+  const watcher = await open(browser, node.url("room"));
+  const page = await open(browser, node.url("room"));
+  const untilPresent = (count) =>
+    eventually(() => watcher.evaluate((count) => window.count === count, count));
+  await watcher.evaluate(
+    () =>
+      void window.node
+        .space("room")
+        .presence("p")
+        .watch((all) => (window.count = all.length)),
+  );
+  await page.evaluate(() => window.node.space("room").presence("p").set(1));
+  await untilPresent(1);
+  await page.goto(`${node.url("room")}/elsewhere`);
+  await untilPresent(0);
+}
+
 for (const name of BROWSERS) {
   test(name, async (t) => {
     const [browser, node] = await Promise.all([launch(t, name), startNode(t)]);
@@ -192,6 +211,7 @@ for (const name of BROWSERS) {
       outages(browser, node),
     );
     await t.test("other origins read and write nothing", () => isolation(t, browser, node));
+    await t.test("a page that is left is no longer present", () => leaving(browser, node));
     await t.test("the user grants a space, and takes it back", () => consent(browser, node));
   });
 }

@@ -98,3 +98,22 @@ test("where the API needs a token, an app needs an invite", async (t) => {
   const brief = await node.aether("app", "invite", "a", "me", "--valid", "1s");
   await eventually(() => assert.rejects(client(t, brief), /no valid invite/));
 });
+
+test("a ticket that brings another space of the same name asks for it", async (t) => {
+  const [ada, bob] = await Promise.all([startNode(t), startNode(t)]);
+  await bob.aether("app", "open", await publish(ada, "a"));
+  await bob.aether("app", "grant", "a", "space:s");
+  const ticket = await publish(ada, "a", ["space:s"]);
+  assert.match(await bob.aether("app", "open", ticket), /asks for +space:s/);
+  const { grants, requests } = await bob.json("app", "open", ticket, "--accept");
+  assert.deepEqual([grants, requests], [(await ada.json("app", "show", "a")).grants, []]);
+});
+
+test("a folder of the same name doesn't take over an app", async (t) => {
+  const node = await startNode(t);
+  const files = { "a/index.html": "", "a/dist/index.html": "", "a/dist/about.html": "about" };
+  const project = join(folder(files), "a");
+  for (const path of [project, join(project, "dist")]) await node.aether("app", "publish", path);
+  await assert.rejects(node.aether("app", "publish", join(folder(files), "a")), /--name a/);
+  assert.equal(await text(node, "/about", { accept: "text/html" }), "about");
+});

@@ -8,7 +8,7 @@ import {
   updateText,
 } from "@automerge/automerge/slim";
 import { connect } from "aether-mesh";
-import { openDocument } from "aether-mesh/documents";
+import { documentStatus, openDocument, resetDocument } from "aether-mesh/documents";
 
 await initializeWasm("/vendor/automerge.wasm");
 const node = await connect({ wants: { space: "pad", ledger: "dev" } });
@@ -28,12 +28,27 @@ editor.oninput = () => pad.change((doc) => updateText(doc, ["text"], editor.valu
 pad.on("change", ({ doc, patchInfo: { before } }) => {
   if (editor.value === doc.text) return;
   // Keep the selection at its letters while others type.
-  const [start = 0, end = 0] = [editor.selectionStart, editor.selectionEnd].map((at) =>
-    getCursorPosition(doc, ["text"], getCursor(before, ["text"], at)),
-  );
+  const [start = 0, end = 0] = [editor.selectionStart, editor.selectionEnd].map((at) => {
+    try {
+      return getCursorPosition(doc, ["text"], getCursor(before, ["text"], at));
+    } catch {
+      // Unsent letters get new ids after the node has crashed.
+      return at;
+    }
+  });
   editor.value = doc.text;
   editor.setSelectionRange(start, end);
 });
+
+// Edits wait if the node refuses one, or has lost some that it had.
+documentStatus(pad).watch(({ error }) => {
+  if (error || !find("#recover").hidden) say(error?.message ?? "");
+  find("#recover").hidden = !error;
+});
+find("#recover").onclick = async () => {
+  const { text } = await resetDocument(pad);
+  pad.change((doc) => updateText(doc, ["text"], text));
+};
 
 // Payments are signed in the wallet's window, and proved in this page.
 const coins = node.ledger("dev");

@@ -61,6 +61,9 @@ function card(app: App, ownSpaces: string[]): HTMLElement {
   const route = ({ kind, name }: Access) =>
     path`/v1/apps/${app.name}/grants/${name ? `${kind}:${name}` : kind}`;
   const whose = ({ kind, name, is_offered }: Access) => {
+    if (app.grants.some((grant) => grant.kind === kind && grant.name === name)) {
+      return "The ticket brings another one than the app uses now. Nothing is copied to it";
+    }
     if (is_offered) return "Shared with all who have the app's ticket";
     if (kind !== "space") return "";
     return ownSpaces.includes(name) ? "Your existing space, with all in it" : "A new, empty space";

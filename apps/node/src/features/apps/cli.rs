@@ -72,7 +72,7 @@ pub(crate) enum AppCommand {
 pub(crate) struct FolderArgs {
     /// The folder with index.html; node_modules and names that start with a dot are left out
     pub(super) folder: PathBuf,
-    /// The app's name [default: the folder's, or its parent's for dist and build]
+    /// The app's name [default: the folder's, or its parent's for build, dist, out and public]
     #[arg(long)]
     pub(super) name: Option<String>,
     /// Grant this at once, e.g. space:notes; may be repeated

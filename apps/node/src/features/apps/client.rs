@@ -18,10 +18,16 @@ impl Client {
         self.json(self.request(Method::GET, &["apps", app], &[])?.timeout(TIMEOUT)).await
     }
 
-    /// Serves an app of the node's own, or replaces its files.
-    pub async fn serve_app(&self, app: &str, source: &AppSource) -> Result<App, ClientError> {
-        let request = self.request(Method::PUT, &["apps", app], &[])?;
-        self.json(request.json(source).timeout(TIMEOUT)).await
+    /// Serves an app of the node's own, or replaces its files. The node remembers `project`.
+    pub async fn serve_app(
+        &self,
+        app: &str,
+        source: &AppSource,
+        project: Option<&str>,
+    ) -> Result<App, ClientError> {
+        let mut url = self.path(["v1", "apps", app])?;
+        url.query_pairs_mut().extend_pairs(project.map(|project| ("project", project)));
+        self.json(self.http.put(url).json(source).timeout(TIMEOUT)).await
     }
 
     /// Returns a ticket for an app's files, and for all that it is granted.

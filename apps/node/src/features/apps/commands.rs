@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, ensure};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -31,7 +32,10 @@ pub(crate) async fn app(common: &Common, command: AppCommand) -> anyhow::Result<
     let node = Connected::new(common, remote)?;
     let is_endless = matches!(command, Run { proxy: None, .. });
     let done = until_stopped(is_endless, Box::pin(run(common.output, &node.client, command))).await;
-    done.or_else(|error| node.explain(Err(error.downcast::<ClientError>()?)))
+    done.or_else(|error| match error.downcast_ref() {
+        Some(ClientError::Unreachable { .. }) => node.explain(Err(error.downcast()?)),
+        _ => Err(error),
+    })
 }
 
 async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Result<()> {
@@ -78,7 +82,8 @@ async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Re
 
 async fn grant(client: &Client, app: &str, what: &[Target], write: bool) -> anyhow::Result<App> {
     for target in what {
-        client.grant_app(app, &target.to_string(), write).await?;
+        let granted = client.grant_app(app, &target.to_string(), write).await;
+        granted.with_context(|| format!("stopped at {target}; all before it has taken effect"))?;
     }
     Ok(client.app(app).await?)
 }
@@ -90,7 +95,14 @@ async fn serve(
     source: AppSource,
 ) -> anyhow::Result<App> {
     let name = args.name.clone().unwrap_or_else(|| folder.name());
-    client.serve_app(&name, &source).await?;
+    let project = folder.project().to_string_lossy();
+    let is_other = |app: &App| app.name == name && app.project.as_deref() != Some(&project);
+    ensure!(
+        args.name.is_some() || !client.apps().await?.iter().any(is_other),
+        "the node has an app {name:?} that is not from {project}: choose another name with --name, \
+         or replace that app and take over its grants with --name {name}"
+    );
+    client.serve_app(&name, &source, Some(&project)).await?;
     grant(client, &name, &args.grant, true).await
 }
 
@@ -122,7 +134,10 @@ async fn update(
 ) -> anyhow::Result<()> {
     let files = folder.list()?;
     if files != *served {
-        client.serve_app(app, &AppSource::Draft(folder.upload(client, &files).await?)).await?;
+        // This fails if the app was removed, which a saved file must not undo.
+        let project = client.app(app).await?.project;
+        let source = AppSource::Draft(folder.upload(client, &files).await?);
+        client.serve_app(app, &source, project.as_deref()).await?;
         output::note("the folder has changed: reloading");
         *served = files;
     }
@@ -174,9 +189,13 @@ fn show(format: Output, app: &App) -> anyhow::Result<()> {
     if format == Output::Json {
         return Ok(output::json(app)?);
     }
+    let url = match &app.source {
+        AppSource::Proxy(server) => format!("{}, from {server}", app.url),
+        _ => app.url.clone(),
+    };
     let asked = app.requests.iter().map(|request| access(&target(request), request.write));
     Ok(output::fields([
-        ("app", app.url.clone()),
+        ("app", url),
         ("publisher", app.publisher.to_string()),
         ("may use", granted(app)),
         ("asks for", join(asked)),

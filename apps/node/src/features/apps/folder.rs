@@ -29,11 +29,17 @@ impl Folder {
         Ok(Self(found))
     }
 
+    /// Returns the folder, or its parent if it is a build's output.
+    pub(super) fn project(&self) -> &Path {
+        let is_output =
+            ["build", "dist", "out", "public"].iter().any(|name| self.0.ends_with(name));
+        self.0.parent().filter(|_| is_output).unwrap_or(&self.0)
+    }
+
     /// Returns a name for the app.
     pub(super) fn name(&self) -> String {
-        let mut names = self.0.iter().rev().map(|name| name.to_string_lossy().to_lowercase());
-        let name = names.find(|name| name != "dist" && name != "build").unwrap_or_default();
-        name.replace([' ', '_', '.'], "-")
+        let name = self.project().file_name().unwrap_or_default();
+        name.to_string_lossy().to_lowercase().replace([' ', '_', '.'], "-")
     }
 
     pub(super) fn list(&self) -> anyhow::Result<Listing> {

@@ -34,6 +34,7 @@ pub(super) struct Record {
     /// Drawn when the app is added, so that its pages notice a node that has started over.
     pub(super) instance: String,
     pub(super) source: AppSource,
+    pub(super) project: Option<String>,
     pub(super) grants: Vec<AppGrant>,
     /// What its ticket brings.
     pub(super) offers: BTreeMap<Target, Offer>,
@@ -59,6 +60,12 @@ impl Invite {
 }
 
 impl Record {
+    /// Returns the grant of a target, unless the app's ticket brings another thing of that name.
+    pub(super) fn current_grant(&self, target: &Target) -> Option<&AppGrant> {
+        let grant = self.grants.iter().find(|grant| grant.target() == *target)?;
+        self.offers.get(target).is_none_or(|offer| offer.id == grant.id).then_some(grant)
+    }
+
     /// Returns the valid invite with a token. Hashes are compared, so that timing reveals nothing.
     pub(super) fn invite(&self, token: &str) -> Option<&Invite> {
         let hash = TOKEN.hash(token.as_bytes());
@@ -109,6 +116,7 @@ impl Apps {
             publisher,
             instance: random_id()?,
             source: source.clone(),
+            project: None,
             grants: Vec::new(),
             offers: BTreeMap::new(),
             invites: BTreeMap::new(),

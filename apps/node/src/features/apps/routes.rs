@@ -9,10 +9,11 @@ use aether_core::PublicKey;
 use aether_mesh::{BlobId, PeerId, access::Role, identity::peer_id};
 use axum::{
     Json, Router,
-    extract::{Path, State},
+    extract::{Path, Query, State},
     http::{HeaderMap, StatusCode},
     routing::get,
 };
+use serde::Deserialize;
 use utoipa_axum::routes;
 
 use super::{
@@ -57,7 +58,7 @@ pub(super) fn table() -> Routes<AppsFeature> {
 fn describe(api: &Api, name: &str, app: &Record, headers: &HeaderMap) -> App {
     let offered = app.offers.iter().map(|(target, offer)| (target.clone(), offer.write));
     let mut asked: BTreeMap<_, _> = offered.chain(app.wants.clone()).collect();
-    asked.retain(|target, _| app.grants.iter().all(|grant| grant.target() != *target));
+    asked.retain(|target, _| app.current_grant(target).is_none());
     let request = |(target, write): (Target, bool)| {
         let is_offered = app.offers.contains_key(&target);
         AppRequest { kind: target.kind, name: target.name, write, is_offered }
@@ -68,6 +69,7 @@ fn describe(api: &Api, name: &str, app: &Record, headers: &HeaderMap) -> App {
         url: api.urls.local(Some(name), host(headers)),
         publisher: app.publisher,
         source: app.source.clone(),
+        project: app.project.clone(),
         grants: app.grants.clone(),
         requests: asked.into_iter().map(request).collect(),
         guests: invited.map(|(guest, _)| guest.clone()).collect(),
@@ -98,9 +100,17 @@ async fn show(
     current(&api, &app, &headers)
 }
 
+#[derive(Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct ServeQuery {
+    /// The folder that the app is developed in. It is only remembered.
+    project: Option<String>,
+}
+
 /// Serves an app of this node's own, or replaces its files. It keeps its grants.
 #[utoipa::path(put, path = "/v1/apps/{app}", operation_id = "serveApp", request_body = AppSource,
-    params(("app" = String, Path, description = "The app's name.")),
+    params(("app" = String, Path, description = "The app's name."), ServeQuery),
     responses(
         (status = 200, body = App),
         (status = 409, description = "The name is another publisher's.", body = Problem),
@@ -110,13 +120,18 @@ async fn show(
 async fn serve(
     State(api): State<Api>,
     Path(app): Path<String>,
+    Query(ServeQuery { project }): Query<ServeQuery>,
     headers: HeaderMap,
     Json(source): Json<AppSource>,
 ) -> Result<Json<App>, Problem> {
     if let AppSource::Proxy(url) = &source {
         origin::proxy::address(url)?;
     }
-    install(&api, &app, api.node().id(), source, BTreeMap::new()).await?;
+    install(&api, &app, api.node().id(), source, |record| {
+        record.project = project;
+        record.offers.clear();
+    })
+    .await?;
     current(&api, &app, &headers)
 }
 
@@ -146,10 +161,11 @@ async fn open(
     }
     let offer = |(target, offer): (String, Offer)| Ok((target.parse()?, offer));
     let offers: Result<_, String> = ticket.offers.into_iter().take(MAX_GRANTS).map(offer).collect();
+    let offers = offers.map_err(invalid)?;
     let name = name.unwrap_or(ticket.name);
     let publisher = peer_id(&PublicKey::from_bytes(ticket.publisher));
     let source = AppSource::Files(BlobId::from_bytes(ticket.files).to_string());
-    install(&api, &name, publisher, source, offers.map_err(invalid)?).await?;
+    install(&api, &name, publisher, source, |record| record.offers = offers).await?;
     current(&api, &name, &headers)
 }
 
@@ -158,7 +174,7 @@ async fn install(
     name: &str,
     publisher: PeerId,
     source: AppSource,
-    offers: BTreeMap<Target, Offer>,
+    complete: impl FnOnce(&mut Record),
 ) -> Result<(), Problem> {
     api.registry.read(|apps| apps.check_free(name, publisher))?;
     let blobs = api.node().blobs().look_for(LOOKUP_TIMEOUT);
@@ -170,11 +186,7 @@ async fn install(
     if let Some(files) = files {
         Pin::Served.keep(&blobs, name, files).await?;
     }
-    let changed = api.registry.change(|apps| {
-        apps.serve(name, publisher, source)?.offers = offers;
-        Ok(())
-    });
-    changed.await?;
+    api.registry.change(|apps| apps.serve(name, publisher, source).map(complete)).await?;
     Pin::Served.release(&blobs, name, files).await;
     Ok(())
 }

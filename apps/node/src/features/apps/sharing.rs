@@ -70,6 +70,6 @@ impl Resources {
             }
             _ => String::new(),
         };
-        Ok(Offer { write: grant.write, ticket })
+        Ok(Offer { write: grant.write, ticket, id: grant.id.clone() })
     }
 }

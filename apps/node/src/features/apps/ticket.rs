@@ -41,6 +41,9 @@ pub(super) struct Offer {
     /// The ticket of the space, ledger or chain; empty for other kinds.
     #[n(1)]
     pub(super) ticket: String,
+    /// The id of the publisher's grant.
+    #[n(2)]
+    pub(super) id: String,
 }
 
 impl Ticket {
@@ -84,7 +87,8 @@ mod tests {
             files: [2; 32],
             mesh: [3; 32],
             seeds: vec!["/ip4/127.0.0.1/tcp/1".into()],
-            offers: [("blobs".into(), Offer { write: true, ticket: String::new() })].into(),
+            offers: [("blobs".into(), Offer { write: true, ticket: "t".into(), id: "i".into() })]
+                .into(),
         };
         let text = ticket.sign(&key);
         for at in 0..text.len() {

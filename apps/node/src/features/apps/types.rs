@@ -19,6 +19,8 @@ pub struct App {
     pub publisher: PeerId,
     /// What is served.
     pub source: AppSource,
+    /// The folder that the app is developed in, if that was given.
+    pub project: Option<String>,
     /// What it may use.
     pub grants: Vec<AppGrant>,
     /// What its pages or its ticket ask for, and it may not use yet.

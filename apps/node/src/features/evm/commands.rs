@@ -5,7 +5,7 @@ mod proofs;
 
 use std::time::Duration;
 
-use aether_evm::{MULTICALL3, U256, text::format_amount};
+use aether_evm::{U256, text::format_amount};
 use serde_json::json;
 
 use super::{
@@ -96,7 +96,6 @@ async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     if common.output == Output::Json {
         let mut object = json!(chain);
         object["health"] = json!(health);
-        object["viem"] = viem(&chain);
         return Ok(output::json(&object)?);
     }
     let no_listener = "none: start the node with --evm 127.0.0.1:8545";
@@ -117,18 +116,5 @@ async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     ] {
         table.add_row([name, &value]);
     }
-    Ok(output::line(&format!("{}\n\nFor viem:\ndefineChain({})", table.trim_fmt(), viem(&chain)))?)
-}
-
-/// Returns the argument of viem's `defineChain`.
-fn viem(chain: &Chain) -> serde_json::Value {
-    let sockets: Vec<_> = chain.rpc.iter().map(|url| url.replacen("http", "ws", 1)).collect();
-    json!({
-        "id": chain.chain_id,
-        "name": chain.name,
-        "nativeCurrency": { "name": "Ether", "symbol": "ETH", "decimals": 18 },
-        "rpcUrls": { "default": { "http": chain.rpc.as_slice(), "webSocket": sockets } },
-        "contracts": { "multicall3": { "address": MULTICALL3.to_string() } },
-        "blockTime": 250,
-    })
+    Ok(output::line(&format!("{}\n\nFor viem:\ndefineChain({})", table.trim_fmt(), chain.viem))?)
 }

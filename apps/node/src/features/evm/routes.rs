@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aether_consensus::SubmitError;
 use aether_evm::{
-    ChainConfig, ChainError, Rpc,
+    ChainConfig, ChainError, MULTICALL3, Rpc,
     proofs::Subject,
     text::{parse_address, parse_amount},
 };
@@ -88,8 +88,10 @@ fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain, Probl
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
     let path = if is_plain { name } else { &id };
     let url = |url: &String| if is_only { url.clone() } else { format!("{url}/{path}") };
+    let url = api.url.as_ref().map(url);
     Ok(Chain {
-        rpc: api.url.as_ref().map(url),
+        viem: viem(name, config.chain_id, url.as_deref()),
+        rpc: url,
         id,
         name: name.to_owned(),
         chain_id: config.chain_id,
@@ -98,6 +100,19 @@ fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain, Probl
         gas_limit: config.gas_limit,
         governor: config.governor.map(|governor| governor.to_string()),
         history_seconds: config.history.as_secs(),
+    })
+}
+
+/// Returns the argument of viem's `defineChain`.
+fn viem(name: &str, chain_id: u64, url: Option<&str>) -> serde_json::Value {
+    let sockets: Vec<_> = url.iter().map(|url| url.replacen("http", "ws", 1)).collect();
+    json!({
+        "id": chain_id,
+        "name": name,
+        "nativeCurrency": { "name": "Ether", "symbol": "ETH", "decimals": 18 },
+        "rpcUrls": { "default": { "http": url.as_slice(), "webSocket": sockets } },
+        "contracts": { "multicall3": { "address": MULTICALL3.to_string() } },
+        "blockTime": 250,
     })
 }
 

@@ -67,6 +67,8 @@ pub struct Chain {
     pub history_seconds: u64,
     /// The URL of its JSON-RPC at this node, if the node listens for that.
     pub rpc: Option<String>,
+    /// The argument of viem's `defineChain`.
+    pub viem: Value,
 }
 
 /// A call of Ethereum's JSON-RPC.

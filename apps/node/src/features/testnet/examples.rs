@@ -43,7 +43,7 @@ pub(super) async fn install(manifest: &Manifest) -> anyhow::Result<()> {
             if present.iter().all(|app| app.name != *name) {
                 let own = |&(path, text): &(&str, &str)| Ok((path.to_owned(), text.into()));
                 let source = AppSource::Files(upload(&client, files.iter().map(own)).await?);
-                client.serve_app(name, &source).await?;
+                client.serve_app(name, &source, None).await?;
                 for grant in *grants {
                     client.grant_app(name, grant, true).await?;
                 }

@@ -10,7 +10,7 @@ use aether_mesh::{BlobId, Blobs};
 use axum::{
     body::Body,
     extract::Request,
-    http::{HeaderMap, StatusCode, Uri, request::Parts},
+    http::{HeaderMap, StatusCode, request::Parts},
     response::Response,
 };
 use lru::LruCache;
@@ -40,16 +40,19 @@ impl Folders {
         recent.get_or_insert(id, || Files::new(self.blobs.clone(), id)).clone()
     }
 
-    /// Serves a file. A page that the folder lacks is its `index.html`, for apps with routes.
+    /// Serves a file. For a page that the folder lacks, it tries the name with `.html`, and then
+    /// `index.html`, for apps with routes.
     pub(super) async fn serve(&self, id: &str, request: Request) -> Result<Response, Problem> {
         let files = self.open(id.parse().map_err(invalid)?);
         let (mut head, _) = request.into_parts();
-        let response = fetch(&files, head.clone()).await?;
-        if response.status() != StatusCode::NOT_FOUND || !wants_page(&head.headers) {
-            return Ok(response);
+        let mut response = fetch(&files, head.clone()).await?;
+        for path in [format!("{}.html", head.uri.path()), "/".to_owned()] {
+            if response.status() == StatusCode::NOT_FOUND && wants_page(&head.headers) {
+                head.uri = path.parse().map_err(invalid)?;
+                response = fetch(&files, head.clone()).await?;
+            }
         }
-        head.uri = Uri::from_static("/");
-        fetch(&files, head).await
+        Ok(response)
     }
 }
 

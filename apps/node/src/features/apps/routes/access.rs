@@ -54,7 +54,7 @@ pub(super) async fn grant(
     let target: Target = target.parse().map_err(invalid)?;
     let _turn = api.turn.lock().await;
     let record = api.registry.get(&app)?;
-    let id = match record.grants.iter().find(|grant| grant.target() == target) {
+    let id = match record.current_grant(&target) {
         Some(granted) => granted.id.clone(),
         None if record.grants.len() >= MAX_GRANTS => {
             return Err(invalid(format!("{app} has {MAX_GRANTS} grants, the limit: revoke one")));
