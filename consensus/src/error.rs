@@ -128,7 +128,7 @@ pub enum SubmitError {
         reason: String,
     },
     /// The member's store failed. The command's outcome is unknown.
-    #[error("the group's store failed")]
+    #[error("the group's store failed, or this member has halted: see its log")]
     Store(#[from] CommitError),
     /// This node is no longer a member of the Raft group. The command's outcome is unknown.
     #[error("this node was removed from the group: join it again with a ticket")]

@@ -42,7 +42,10 @@ pub enum ChainError {
     #[error(transparent)]
     Member(#[from] SubmitError),
     /// The member has no block yet.
-    #[error("the chain has no block yet: more than two thirds of its validators must be connected")]
+    #[error(
+        "the chain has no block yet: more than two thirds of its validators must be connected, and \
+         this node must catch up with them"
+    )]
     NotStarted,
 }
 

@@ -50,7 +50,8 @@ pub struct Status {
 #[non_exhaustive]
 pub struct Progress {
     /// How long this member has waited for a quorum's votes, if that is more than ten seconds and
-    /// more than twice the view timeout. An idle group waits for nothing.
+    /// more than twice the view timeout. An idle group waits for nothing. Views that end without a
+    /// block count as one wait, once there are more of them than validators.
     pub stalled_for: Option<Duration>,
     /// Whether this validator has lost votes, with its disk or by a restored backup. It votes again
     /// once a quorum of the others has gone on for a few views.

@@ -117,6 +117,8 @@ struct Driver<S: StateMachine> {
     stalled_until: Option<Instant>,
     /// The height at which this member lacks later final blocks, and since when.
     behind_since: Option<(u64, Instant)>,
+    /// The same for waiting for the next block to become final.
+    waiting_since: Option<(u64, Instant)>,
     search: Option<Search>,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
@@ -230,6 +232,7 @@ impl<S: StateMachine> Driver<S> {
             gather_until: None,
             stalled_until: None,
             behind_since: None,
+            waiting_since: None,
             search: None,
             wants_block: false,
             failed: None,

@@ -19,10 +19,11 @@ struct Fork(u64);
 impl<S: StateMachine> Driver<S> {
     pub(super) fn progress(&self) -> Progress {
         // A view with a failed leader takes a whole timeout, and the group still works.
-        let stalled_for = self
-            .simplex
-            .view_timer(self.clock.now())
-            .and_then(|(waited, timeout)| (waited > MIN_STALL.max(2 * timeout)).then_some(waited));
+        let stalled_for =
+            self.simplex.view_timer(self.clock.now()).and_then(|(in_view, timeout)| {
+                let waited = self.time_in_empty_views().unwrap_or_default().max(in_view);
+                (waited > MIN_STALL.max(2 * timeout)).then_some(waited)
+            });
         let behind_for = self.behind_since.map(|(_, since)| now() - since);
         let halt = if self.simplex.has_seen_fork() { Halt::Fork } else { Halt::Failure };
         Progress {
@@ -33,11 +34,24 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    /// Records since when this member has been behind at its current height.
+    /// Returns how long views have ended without a block, if more have than there are validators.
+    /// Validators that lack blocks still help to end views, but can't vote for a new block.
+    fn time_in_empty_views(&self) -> Option<Duration> {
+        let tip = self.simplex.tip();
+        let (_, since) = self.waiting_since.filter(|(height, _)| *height == tip.height)?;
+        let ended = self.simplex.view().saturating_sub(tip.view + 1);
+        (ended > self.config.validators.len() as u64).then(|| now() - since)
+    }
+
+    /// Records since when this member has been behind, or waiting, at its current height.
     pub(super) fn note_lag(&mut self) {
         let height = self.simplex.tip().height;
-        let earlier = self.behind_since.filter(|(at, _)| *at == height);
-        self.behind_since = self.simplex.is_behind().then(|| earlier.unwrap_or((height, now())));
+        let since = |earlier: Option<(u64, _)>| {
+            earlier.filter(|(at, _)| *at == height).unwrap_or((height, now()))
+        };
+        let is_waiting = self.simplex.view_timer(self.clock.now()).is_some();
+        self.behind_since = self.simplex.is_behind().then(|| since(self.behind_since));
+        self.waiting_since = is_waiting.then(|| since(self.waiting_since));
     }
 
     /// Halts on a fork, so that this member neither extends its history nor replaces it with a
