@@ -21,7 +21,7 @@ const deafAtWrite = (isSent, reached) =>
       const isWrite = text.includes('"POST"');
       if (isSent || !isWrite) super.send(text);
       if (!isWrite) return;
-      this.onmessage = null;
+      this.onmessage = () => {};
       reached();
     }
   };

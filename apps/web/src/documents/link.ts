@@ -12,7 +12,6 @@ const RETRY_MS = 500;
 const REQUEST_BYTES = 2 << 20;
 /** Naming fewer heads only makes the node send more. */
 const MAX_HEADS = 32;
-const BUSY = 429;
 const DISK_FULL = 507;
 
 export interface DocumentStatus {
@@ -43,9 +42,7 @@ interface Attempt {
 }
 
 const isTemporary = (error: unknown) =>
-  error instanceof NodeError &&
-  (error.isTemporary || error.status === BUSY) &&
-  error.status !== DISK_FULL;
+  error instanceof NodeError && error.isTemporary && error.status !== DISK_FULL;
 
 export class Link {
   readonly status: Live<DocumentStatus>;
