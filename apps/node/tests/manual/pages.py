@@ -84,7 +84,7 @@ def script(page):
             has_server = any(SERVER.match(command) for command, _ in steps)
             lines.append("own_terminal" if has_server else "testnet_terminal")
         name = f"block-{number}"
-        lines += [f"exec >../{name}", *(typed(*step) for step in steps)]
+        lines += [f"exec >~/../{name}", *(typed(*step) for step in steps)]
         if all(output is not None for _, output in steps):
             expected[name] = "".join(output for _, output in steps)
     return lines, expected
