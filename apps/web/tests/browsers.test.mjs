@@ -95,7 +95,8 @@ async function reach(origin, api, blob) {
   const results = await Promise.allSettled(Object.values(ways).map(async (way) => way()));
   // These tell the page nothing, so the test looks for their effects.
   const blocked = () => new Promise((resolve) => (document.onsecuritypolicyviolation = resolve));
-  await Promise.race([loads(add("iframe", { src: `${origin}/#framed` })), blocked()]);
+  const frame = add("iframe", { src: `${origin}/#framed` });
+  await Promise.race([loads(frame), blocked()]).catch(() => {});
   const post = { method: "POST", mode: "no-cors", body: location.host };
   for (const url of [`${origin}/_aether/blobs`, `${api}/v1/blobs`])
     await fetch(url, post).catch(() => {});
