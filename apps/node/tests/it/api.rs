@@ -34,14 +34,15 @@ async fn every_route_is_described_and_answers() {
     assert_eq!(document["info"]["version"], env!("CARGO_PKG_VERSION"));
     let paths: Vec<_> = document["paths"].as_object().unwrap().keys().cloned().collect();
     // Skip routes that this generic check doesn't fit. Blob routes reject a bad id first, and an
-    // empty body is a valid blob but not a valid archive. No space, map, group, ledger, chain,
-    // site or broker exists yet, and the `namesakes` route needs a name.
+    // empty body is a valid blob but not a valid archive. No app, space, map, group, ledger,
+    // chain, site or broker exists yet, and the `namesakes` route needs a name.
     let named = |path: &str| {
         let is_archive = matches!(path, "/v1/spaces/import" | "/v1/groups/restore");
         is_archive
             || path.ends_with("/namesakes")
             || path.starts_with("/v1/blobs")
             || path.starts_with("/v1/cdn")
+            || path.contains("{app}")
             || path.contains("{space}")
             || path.contains("{map}")
             || path.contains("{group}")
