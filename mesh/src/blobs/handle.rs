@@ -174,16 +174,17 @@ impl Blobs {
         }
     }
 
-    /// Fetches a byte range of a blob, trying `from` first.
-    pub(crate) async fn fetch_range(
+    /// Stores the chunk groups that cover a byte range of any length, trying the peers in `from`
+    /// first. The range can then be [read](Self::read) locally, unless it is evicted.
+    pub async fn get_range(
         &self,
         id: BlobId,
         range: Range<u64>,
-        from: PeerId,
+        from: Vec<PeerId>,
     ) -> Result<(), GetError> {
         match self.status(&id) {
             BlobStatus::Complete { .. } => Ok(()),
-            _ => self.fetch(id, vec![from], Some(range), None).await,
+            _ => self.fetch(id, from, Some(range), None).await,
         }
     }
 

@@ -120,7 +120,7 @@ impl LargeMessages {
         let Reference { id, size } = reference;
         let is_user_blob = self.is_user_blob(blobs, &id);
         let pulled = tokio::time::timeout(PULL_TIMEOUT, async {
-            blobs.fetch_range(id, 0..size, author).await?;
+            blobs.get_range(id, 0..size, vec![author]).await?;
             // The size is verified by now.
             let found = match blobs.status(&id) {
                 BlobStatus::Complete { size } | BlobStatus::Partial { size, .. } => size,
