@@ -6,6 +6,7 @@ pub(crate) mod dead_letters;
 mod demands;
 mod maintenance;
 mod metrics;
+mod reserved;
 mod usage;
 mod waiting;
 
@@ -22,7 +23,7 @@ use tracing::Instrument as _;
 
 pub use self::backup::{Backup, RestoreError};
 pub(crate) use self::batcher::{Pending, max_fetches};
-use self::{batcher::Batcher, demands::Demands, usage::Usage};
+use self::{batcher::Batcher, demands::Demands, reserved::Names, usage::Usage};
 use crate::{
     error::Error,
     machine::{
@@ -69,7 +70,7 @@ pub struct Status {
 /// acknowledged write is synced to disk on a majority of the voters. After [`Error::Unavailable`] a
 /// write's outcome is unknown; give a message or task an id to make retrying safe.
 #[derive(Clone, Debug)]
-pub struct Broker(pub(crate) Arc<Inner>, Reads);
+pub struct Broker(pub(crate) Arc<Inner>, Reads, Names);
 
 /// The consistency of a handle's reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,6 +106,12 @@ impl BrokerSlot {
     /// Returns the broker, unless this node has been removed from it.
     pub fn get(&self) -> Option<Broker> {
         self.0.borrow().clone().filter(|broker| !broker.is_removed())
+    }
+
+    /// Returns a receiver that is told when the broker is [set](Self::set). Unlike
+    /// [`get`](Self::get), it also shows a broker from which this node has been removed.
+    pub fn watch(&self) -> watch::Receiver<Option<Broker>> {
+        self.0.subscribe()
     }
 }
 
@@ -229,7 +236,7 @@ impl Broker {
             runtime,
             _tasks,
         };
-        let broker = Self(Arc::new(inner), Reads::Linearizable);
+        let broker = Self(Arc::new(inner), Reads::Linearizable, Names::Ordinary);
         metrics::register(node, &broker);
         Ok(broker)
     }
@@ -340,17 +347,25 @@ impl Broker {
     /// unaffected.
     #[must_use]
     pub fn with_stale_reads(&self) -> Self {
-        Self(Arc::clone(&self.0), Reads::Stale)
+        Self(Arc::clone(&self.0), Reads::Stale, self.2)
+    }
+
+    /// Returns a handle that may use the streams, subjects and queues whose names start with
+    /// `$AETHER`, where jobs and pipelines keep their state. Other handles can neither see nor
+    /// change them. Don't give this handle to a listener or a gateway.
+    #[must_use]
+    pub fn with_reserved_names(&self) -> Self {
+        Self(Arc::clone(&self.0), self.1, Names::All)
     }
 
     /// Submits an operation, which is applied after those of earlier calls.
     pub(crate) fn submit(&self, op: &Op) -> Pending {
-        self.0.batcher.enqueue(Some(op))
+        self.0.batcher.enqueue(Some(op), self.2)
     }
 
     /// Waits until all previously submitted operations have been applied.
     pub(crate) fn barrier(&self) -> Pending {
-        self.0.batcher.enqueue(None)
+        self.0.batcher.enqueue(None, self.2)
     }
 
     /// Returns a snapshot that includes all earlier commits and all operations previously submitted
@@ -371,7 +386,7 @@ impl Broker {
     /// Like `local`, but also returns the log index of the state that was read.
     pub(crate) fn look<T>(&self, ask: impl FnOnce(&dyn Rows) -> T) -> Result<(T, u64), Error> {
         let snapshot = self.0.group.local_snapshot()?;
-        Ok((snapshot.read(|view| ask(view))?, snapshot.index()))
+        Ok((snapshot.read(|view| self.2.show(view, ask))?, snapshot.index()))
     }
 
     /// Reads a few rows, with the consistency of this handle.
@@ -379,7 +394,7 @@ impl Broker {
         &self,
         ask: impl FnOnce(&dyn Rows) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.snapshot().await?.read(|view| ask(view))?
+        self.snapshot().await?.read(|view| self.2.show(view, ask))?
     }
 
     /// Reads any number of rows, on a blocking thread.
@@ -388,7 +403,9 @@ impl Broker {
         ask: impl FnOnce(&dyn Rows) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let snapshot = self.snapshot().await?;
-        let scan = self.0.runtime.spawn_blocking(move || snapshot.read(|view| ask(view)));
+        let names = self.2;
+        let scan =
+            self.0.runtime.spawn_blocking(move || snapshot.read(|view| names.show(view, ask)));
         scan.await.map_err(|_| SubmitError::Closed)??
     }
 

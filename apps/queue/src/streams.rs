@@ -56,6 +56,9 @@ pub use crate::{
         },
     },
     status::{ConsumerStall, ConsumerStatus, StreamStatus},
+    subjects::{
+        is_storable as is_valid_pattern, matches as pattern_matches, overlaps as patterns_overlap,
+    },
 };
 
 /// Which of the matching messages a purge keeps.

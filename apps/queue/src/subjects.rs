@@ -32,17 +32,18 @@ pub(crate) fn is_literal(subject: &[u8]) -> bool {
 }
 
 /// Whether a pattern is valid, short enough to store, and safe to write in a NATS control line.
-pub(crate) fn is_storable(pattern: &str) -> bool {
+pub fn is_storable(pattern: &str) -> bool {
     let is_plain = pattern.bytes().all(|byte| byte > b' ' && byte != 0x7f);
     is_plain && pattern.len() <= MAX_STORED && is_pattern(pattern.as_bytes())
 }
 
 /// Whether some subject matches both patterns.
-pub(crate) fn overlaps(one: &str, other: &str) -> bool {
+pub fn overlaps(one: &str, other: &str) -> bool {
     compare(one, other, true)
 }
 
-pub(crate) fn matches(pattern: &str, subject: &str) -> bool {
+/// Whether a subject matches a pattern, in which `*` is any one token and a final `>` the rest.
+pub fn matches(pattern: &str, subject: &str) -> bool {
     compare(pattern, subject, false)
 }
 

@@ -13,8 +13,9 @@ use aether_consensus::{SubmitError, raft::RaftGroup};
 use aether_mesh::memory::Budget;
 use tokio::sync::{Notify, oneshot};
 
+use super::reserved::{Names, hidden_tasks};
 use crate::{
-    error::Error,
+    error::{Error, Kind, missing},
     machine::{
         Machine,
         op::{ConsumerOp, Op, Reply, Report, StreamOp, TaskOp, TaskReply},
@@ -73,6 +74,24 @@ struct Item {
     bytes: Vec<u8>,
     answer: Answer,
     is_fetch: bool,
+    /// The task that an ordinary handle refers to by id.
+    task: Option<u64>,
+}
+
+/// Returns a batch's command and its reply channels, with `false` for barriers. Operations on
+/// hidden tasks are answered at once.
+fn assemble(batch: Vec<Item>, hidden: &[u64]) -> (Vec<u8>, Vec<(bool, Answer)>) {
+    let mut command = Vec::with_capacity(batch.iter().map(|item| item.bytes.len()).sum());
+    let mut answers = Vec::with_capacity(batch.len());
+    for Item { bytes, answer, task, .. } in batch {
+        if let Some(id) = task.filter(|id| hidden.contains(id)) {
+            let _ = answer.send(Err(missing(Kind::Task, &id)));
+            continue;
+        }
+        command.extend_from_slice(&bytes);
+        answers.push((!bytes.is_empty(), answer));
+    }
+    (command, answers)
 }
 
 #[derive(Debug, Default)]
@@ -104,8 +123,15 @@ impl Batcher {
     }
 
     /// Queues an operation, or a barrier if `op` is `None`.
-    pub(super) fn enqueue(&self, op: Option<&Op>) -> Pending {
+    pub(super) fn enqueue(&self, op: Option<&Op>, names: Names) -> Pending {
         let (answer, reply) = oneshot::channel();
+        let task = match op.map_or(Ok(None), |op| names.check(op)) {
+            Ok(task) => task,
+            Err(error) => {
+                let _ = answer.send(Err(error));
+                return Pending { reply, is_write: true };
+            }
+        };
         let bytes = op.map(encode).unwrap_or_default();
         let max_bytes = MAX_QUEUED_BYTES.min(Budget::global().capacity() / 4);
         let mut queue = self.lock();
@@ -120,7 +146,7 @@ impl Batcher {
             let _ = answer.send(Err(Error::Busy));
         } else if !queue.is_closed {
             queue.bytes += bytes.len();
-            queue.items.push_back(Item { bytes, answer, is_fetch: op.is_some_and(is_fetch) });
+            queue.items.push_back(Item { bytes, answer, is_fetch: op.is_some_and(is_fetch), task });
             if !std::mem::replace(&mut queue.is_busy, true) {
                 self.filled.notify_one();
             }
@@ -128,38 +154,41 @@ impl Batcher {
         Pending { reply, is_write: op.is_some() }
     }
 
-    /// Takes the next batch. Returns the command, the reply channels (with `false` for barriers),
-    /// and the number of items still queued.
-    fn take(&self) -> (Vec<u8>, Vec<(bool, Answer)>, usize) {
+    /// Takes the next batch. Also returns the number of items still queued.
+    fn take(&self) -> (Vec<Item>, usize) {
         let mut queue = self.lock();
-        let mut answers = Vec::new();
-        let mut command = Vec::with_capacity(queue.bytes.min(FULL_COMMAND_BYTES));
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         let mut fetches = 0;
-        while answers.len() < MAX_COMMAND_OPS
+        while batch.len() < MAX_COMMAND_OPS
             && fetches < max_fetches()
-            && command.len() < FULL_COMMAND_BYTES
-            && let Some(Item { bytes, answer, is_fetch }) = queue.items.pop_front()
+            && bytes < FULL_COMMAND_BYTES
+            && let Some(item) = queue.items.pop_front()
         {
-            fetches += usize::from(is_fetch);
-            command.extend_from_slice(&bytes);
-            answers.push((!bytes.is_empty(), answer));
+            fetches += usize::from(item.is_fetch);
+            bytes += item.bytes.len();
+            batch.push(item);
         }
-        queue.bytes -= command.len();
-        queue.is_busy = !answers.is_empty();
-        (command, answers, queue.items.len())
+        queue.bytes -= bytes;
+        queue.is_busy = !batch.is_empty();
+        (batch, queue.items.len())
     }
 
     pub(super) async fn run(self: Arc<Self>, group: RaftGroup<Machine>) {
         let _closer = Closer(Arc::clone(&self));
         loop {
-            let (command, answers, left) = self.take();
-            if answers.is_empty() {
+            let (batch, left) = self.take();
+            if batch.is_empty() {
                 self.filled.notified().await;
                 continue;
             }
-            let applied = match command.is_empty() {
-                true => Ok(Vec::new()),
-                false => group.submit(&command.into()).await.map(|applied| applied.reply),
+            let tasks = batch.iter().filter_map(|item| item.task).collect();
+            let hidden = hidden_tasks(&group, tasks).await;
+            let (command, answers) = assemble(batch, hidden.as_deref().unwrap_or_default());
+            let applied = match hidden {
+                Err(error) => Err(error),
+                Ok(_) if command.is_empty() => Ok(Vec::new()),
+                Ok(_) => group.submit(&command.into()).await.map(|applied| applied.reply),
             };
             match applied {
                 Ok(replies) => self.answer(answers, replies),
@@ -179,7 +208,7 @@ impl Batcher {
             if let Err(Ok(Reply::Task(TaskReply::Tasks(tasks)))) = answer.send(reply) {
                 for task in tasks {
                     let op = TaskOp::Report(task.id, task.token, Report::Release(Duration::ZERO));
-                    self.enqueue(Some(&Op::Task(op)));
+                    self.enqueue(Some(&Op::Task(op)), Names::All);
                 }
             }
         }

@@ -53,7 +53,7 @@ async fn round(
         let due = Duration::from_millis(meta.next_due - now);
         let _ = timeout(due, signals.changed(group, &keys, index)).await;
     } else {
-        join_all(ops.iter().map(|op| batcher.enqueue(Some(op)))).await;
+        join_all(ops.iter().map(|op| batcher.enqueue(Some(op), super::Names::All))).await;
         sleep(PAUSE).await;
     }
     Ok(())

@@ -109,7 +109,7 @@ impl Collector for Brokers {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut samples = Vec::new();
         for inner in all.iter().filter_map(Weak::upgrade) {
-            let broker = Broker(inner, super::Reads::Stale);
+            let broker = Broker(inner, super::Reads::Stale, super::Names::Ordinary);
             let _ = broker.local(|rows| sample(broker.name(), rows, &mut samples));
         }
         for Family { name: family, help, kind } in FAMILIES {

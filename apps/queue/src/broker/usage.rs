@@ -55,7 +55,9 @@ impl Broker {
         }
         let (text, time) = &mut *self.0.usage.0.lock().unwrap_or_else(PoisonError::into_inner);
         if Clock::wall_millis().abs_diff(*time) > CACHE_MS {
-            let Ok(new) = self.local(describe) else { return error.to_string() };
+            let Ok(new) = self.with_reserved_names().local(describe) else {
+                return error.to_string();
+            };
             *text = new;
             *time = Clock::wall_millis();
         }

@@ -6,14 +6,15 @@ use aether_mesh::{Clock, memory::Reservation};
 use futures::future::join_all;
 
 use super::{
-    QueueConfig, QueueStatus, Schedule, ScheduleStatus, Signal, Task, TaskState, WorkerStatus,
+    Lease, QueueConfig, QueueStatus, Schedule, ScheduleStatus, Signal, Task, TaskState,
+    WorkerStatus,
 };
 use crate::{
     broker::Broker,
     error::{Error, Kind, missing},
     machine::{
         lists::{KeyRow, List},
-        op::{Action, TaskOp},
+        op::{Action, Report, TaskOp},
         queues::QueueRow,
         rows::{Key, Rows, decode},
         tasks::TaskRow,
@@ -114,6 +115,16 @@ impl Broker {
     /// Makes a dead or delayed task ready. A dead task's attempt count is reset.
     pub async fn redrive(&self, id: u64) -> Result<(), Error> {
         self.run(TaskOp::Act(id, None, Action::Redrive)).await.map(drop)
+    }
+
+    /// Ends a lease, and leases its task to another worker. Fails with [`Error::Stale`] if the
+    /// task has ended or is delayed, or if a third worker has got it.
+    pub async fn take_over(&self, lease: Lease, worker: &str) -> Result<Task, Error> {
+        let Lease { id, token } = lease;
+        // If the release fails, the claim finds the task taken, or is an ordinary lease.
+        drop(self.run(TaskOp::Report(id, token, Report::Release(Duration::ZERO))));
+        let claim = TaskOp::Act(id, Some(TaskState::Ready), Action::Claim(worker.to_owned()));
+        self.run(claim).await?.tasks()?.pop().ok_or_else(|| missing(Kind::Task, &id))
     }
 
     /// Deletes a task, whatever its state.

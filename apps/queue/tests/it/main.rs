@@ -9,6 +9,7 @@ mod dead_letters;
 mod door;
 mod jetstream;
 mod jobs;
+mod reserved;
 mod roles;
 
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
