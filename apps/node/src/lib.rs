@@ -41,7 +41,6 @@
 //! | `server` | the HTTP server: roles, limits, errors, event streams, OpenAPI |
 //! | `client` | the transport of the client |
 //! | `terminal` | common flags, input, output and exit codes of commands |
-//! | `child` | child processes |
 //! | `replication` | the health of whatever consensus replicates |
 //! | `founding` | founding and joining from settings |
 //! | `raft` | the lifecycle of Raft applications |
@@ -53,7 +52,6 @@
 //! | `config` | the public path of the settings |
 
 pub mod api;
-mod child;
 pub mod cli;
 mod client;
 pub mod config;

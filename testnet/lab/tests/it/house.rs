@@ -21,12 +21,14 @@ fn rank(folder: &str) -> Option<usize> {
         ["mesh/core", "consensus/light", "mesh/store", "mesh", "crdt", "consensus"];
     match folder.split_once('/') {
         // The node program bundles the other applications.
-        Some(("apps", "node")) => Some(LAYERS.len() + 1),
+        Some(("apps", "node")) => Some(LAYERS.len() + 2),
+        // Jobs stand on the broker.
+        Some(("apps", "jobs")) => Some(LAYERS.len() + 1),
         // These crates are shared by the applications and don't depend on the mesh.
-        Some(("apps", "listener" | "tables")) => Some(0),
+        Some(("apps", "listener" | "process" | "tables")) => Some(0),
         Some(("apps", _)) => Some(LAYERS.len()),
-        Some(("testnet", _)) => Some(LAYERS.len() + 2),
-        None if folder == "examples" => Some(LAYERS.len() + 2),
+        Some(("testnet", _)) => Some(LAYERS.len() + 3),
+        None if folder == "examples" => Some(LAYERS.len() + 3),
         _ => LAYERS.iter().position(|place| *place == folder),
     }
 }

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use aether_process::check_program;
 use anyhow::{Context as _, bail};
 use comfy_table::{Cell, Color};
 use futures::StreamExt as _;
@@ -19,7 +20,6 @@ use super::{
     types::{Blob as BlobInfo, BlobAdded, BlobEvent},
 };
 use crate::{
-    child::check_program,
     client::{ClientError, Events},
     terminal::{Common, Connected, NoNode, Output, Remote, output, until_stopped},
 };

@@ -26,7 +26,6 @@ use super::{
     supervisor::Supervisor,
 };
 use crate::{
-    child,
     features::{blobs::commands::follow, sites::types::SiteSource},
     terminal::{Common, Interrupted, Output, TimedOut, output, until_stopped},
 };
@@ -162,7 +161,8 @@ async fn detach(folder: &Folder, shape: Shape) -> anyhow::Result<()> {
     command.args(shape.port.map(|port| format!("--port={port}")));
     let log = File::create(folder.supervisor_log())?;
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-    let mut supervisor = child::spawn_detached(&mut command).context("can't start the testnet")?;
+    let mut supervisor =
+        aether_process::spawn_detached(&mut command).context("can't start the testnet")?;
     while ask(folder, &Request::Status).await.is_err() {
         if supervisor.try_wait()?.is_some() {
             let said = fs::read_to_string(folder.supervisor_log())?;

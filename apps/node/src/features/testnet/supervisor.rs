@@ -9,6 +9,7 @@ use std::{
 };
 
 use aether_mesh::identity;
+use aether_process::ProcessGroup;
 use aether_store::files::{self, Readers};
 use anyhow::{Context as _, ensure};
 use futures::future::join_all;
@@ -25,7 +26,7 @@ use super::{
     layout::{Folder, MAX_NODES, Manifest},
     node::Faults,
 };
-use crate::{child::ProcessGroup, system::Signals};
+use crate::system::Signals;
 
 /// How long a node may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);

@@ -9,6 +9,7 @@ use std::process::Stdio;
 use aether_core::{PublicKey, SecretKey, Signature};
 use aether_ledger::{SignError, Signer, Transaction, tokens::Call};
 use aether_light::GroupId;
+use aether_process::read_until_exit;
 use anyhow::Context as _;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout},
 };
 
-use crate::{child::read_until_exit, system, terminal::output};
+use crate::{system, terminal::output};
 
 /// The signer's first message.
 #[derive(Serialize, Deserialize)]

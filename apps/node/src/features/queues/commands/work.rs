@@ -23,7 +23,6 @@ use self::{
     program::{End, Run, alongside},
 };
 use crate::{
-    child,
     features::queues::{
         cli::WorkArgs,
         types::{Task, TaskDemand, TaskOutcome, TaskReport, WorkerBeat, WorkerSignal},
@@ -82,7 +81,8 @@ struct Worker<'a> {
 
 pub(super) async fn run(common: &Common, remote: &Remote, args: &WorkArgs) -> anyhow::Result<()> {
     let program = &args.program[0];
-    child::check_program(program).with_context(|| format!("can't run {}", program.display()))?;
+    aether_process::check_program(program)
+        .with_context(|| format!("can't run {}", program.display()))?;
     let mut signals = Signals::catch()?;
     let worker = Worker {
         link: Link::new(common, remote),
@@ -371,7 +371,7 @@ impl Worker<'_> {
             },
             // Requeue the task: by default, systemd sends SIGTERM to all processes of a service at
             // once, including the program.
-            End::Exited(status) if self.is_stopping() && child::was_terminated(status) => {
+            End::Exited(status) if self.is_stopping() && aether_process::was_terminated(status) => {
                 given_back()
             }
             End::Exited(status) if status.code() == Some(REJECTED) => {

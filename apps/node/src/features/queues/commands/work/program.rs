@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use aether_process::{ProcessGroup, read_until_exit};
 use aether_queue::MAX_PAYLOAD;
 use futures::future::maybe_done;
 use tokio::{
@@ -15,11 +16,7 @@ use tokio::{
     process::{ChildStderr, ChildStdout, Command},
 };
 
-use crate::{
-    child::{ProcessGroup, read_until_exit},
-    features::queues::types::Task,
-    terminal::output,
-};
+use crate::{features::queues::types::Task, terminal::output};
 
 /// The number of bytes at the end of stderr that are kept as the reason for a failure.
 const REASON: usize = 4096;

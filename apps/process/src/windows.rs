@@ -8,39 +8,43 @@ use tokio::{
 };
 
 /// A program that the console's Ctrl-C doesn't reach. It is killed when this is dropped.
-pub(crate) struct ProcessGroup {
-    pub(crate) leader: Child,
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ProcessGroup {
+    /// The program that was started.
+    pub leader: Child,
 }
 
 impl ProcessGroup {
-    pub(crate) fn spawn(command: &mut Command) -> io::Result<Self> {
+    /// Starts a program as the leader of a new group.
+    pub fn spawn(command: &mut Command) -> io::Result<Self> {
         const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
         let leader = command.creation_flags(CREATE_NEW_PROCESS_GROUP).kill_on_drop(true).spawn()?;
         Ok(Self { leader })
     }
 
     /// Kills the program, and waits up to `patience` for it to exit.
-    pub(crate) async fn stop(&mut self, patience: Duration) {
+    pub async fn stop(&mut self, patience: Duration) {
         let _ = timeout(patience, self.leader.kill()).await;
     }
 
     /// Fails: Windows has no signal that suspends a program.
-    pub(crate) fn set_paused(&self, _: bool) -> io::Result<()> {
+    pub fn set_paused(&self, _: bool) -> io::Result<()> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "Windows can't suspend a program"))
     }
 
     /// Does nothing: on Windows, the remaining processes always keep running.
-    pub(crate) const fn detach(&mut self) {}
+    pub const fn detach(&mut self) {}
 }
 
 /// Starts a program that outlives this one, and that Ctrl-C doesn't reach.
-pub(crate) fn spawn_detached(command: &mut Command) -> io::Result<Child> {
+pub fn spawn_detached(command: &mut Command) -> io::Result<Child> {
     const DETACHED_PROCESS: u32 = 0x8;
     command.creation_flags(DETACHED_PROCESS).spawn()
 }
 
 /// Whether SIGTERM ended a program. Windows has no such signal.
-pub(crate) const fn was_terminated(_: ExitStatus) -> bool {
+pub const fn was_terminated(_: ExitStatus) -> bool {
     false
 }
 

@@ -18,8 +18,6 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::terminal::output;
-
 /// How often a stopping group is checked for remaining processes.
 const POLL: Duration = Duration::from_millis(20);
 
@@ -29,8 +27,10 @@ const WATCHDOG: &str = r#"trap '' HUP INT QUIT TERM; read id && ! read over && k
 
 /// A program and its descendants, isolated from the terminal's Ctrl-C. All are killed when this is
 /// dropped or this process dies, unless they were [detached](Self::detach).
-pub(crate) struct ProcessGroup {
-    pub(crate) leader: Child,
+#[derive(Debug)]
+pub struct ProcessGroup {
+    /// The program that was started.
+    pub leader: Child,
     /// The group's id; `None` once the group is stopped or detached.
     id: Option<Pid>,
     /// The watchdog shell's stdin. The kernel closes this pipe however this process exits.
@@ -49,7 +49,7 @@ fn spawn_watchdog() -> io::Result<Option<PipeWriter>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let warning =
                 "/bin/sh not found: child programs will keep running if this process is killed";
-            WARNING.call_once(|| output::note(warning));
+            WARNING.call_once(|| tracing::warn!("{warning}"));
             Ok(None)
         }
         Err(error) => Err(error),
@@ -57,7 +57,8 @@ fn spawn_watchdog() -> io::Result<Option<PipeWriter>> {
 }
 
 impl ProcessGroup {
-    pub(crate) fn spawn(command: &mut Command) -> io::Result<Self> {
+    /// Starts a program as the leader of a new group.
+    pub fn spawn(command: &mut Command) -> io::Result<Self> {
         let watchdog = spawn_watchdog()?;
         let leader = command.process_group(0).spawn()?;
         let id = leader.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
@@ -69,7 +70,7 @@ impl ProcessGroup {
     }
 
     /// Sends SIGTERM to all processes, and SIGKILL to those that are left after `patience`.
-    pub(crate) async fn stop(&mut self, patience: Duration) {
+    pub async fn stop(&mut self, patience: Duration) {
         let Some(id) = self.id else { return };
         let _ = kill_process_group(id, Signal::TERM);
         if timeout(patience, self.emptied(id)).await.is_err() {
@@ -91,13 +92,13 @@ impl ProcessGroup {
     }
 
     /// Suspends or resumes all processes.
-    pub(crate) fn set_paused(&self, is_paused: bool) -> io::Result<()> {
+    pub fn set_paused(&self, is_paused: bool) -> io::Result<()> {
         let signal = if is_paused { Signal::STOP } else { Signal::CONT };
         self.id.map_or(Ok(()), |id| Ok(kill_process_group(id, signal)?))
     }
 
     /// Leaves the remaining processes running.
-    pub(crate) const fn detach(&mut self) {
+    pub const fn detach(&mut self) {
         self.id = None;
     }
 }
@@ -114,12 +115,12 @@ impl Drop for ProcessGroup {
 }
 
 /// Starts a program that outlives this one, and that Ctrl-C doesn't reach.
-pub(crate) fn spawn_detached(command: &mut Command) -> io::Result<Child> {
+pub fn spawn_detached(command: &mut Command) -> io::Result<Child> {
     command.process_group(0).spawn()
 }
 
 /// Whether SIGTERM ended the program or, if the program is a shell, the command that it ran.
-pub(crate) fn was_terminated(status: ExitStatus) -> bool {
+pub fn was_terminated(status: ExitStatus) -> bool {
     let signal = Signal::TERM.as_raw();
     status.signal() == Some(signal) || status.code() == Some(128 + signal)
 }
