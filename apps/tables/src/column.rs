@@ -17,6 +17,31 @@ pub enum Decimal {
     Comma,
 }
 
+impl Decimal {
+    /// Rewrites a number that uses this separator with a point and without grouping: `1.234,50`
+    /// becomes `1234.50`. Returns `None` if the part before the separator isn't a number. The rest
+    /// isn't checked.
+    pub fn normalize(self, cell: &str) -> Option<String> {
+        let cell = cell.trim().replace('\u{2212}', "-");
+        // 192.168.178.101 is far more often an address than 192 billion.
+        if cell.parse::<Ipv4Addr>().is_ok() {
+            return None;
+        }
+        let (sign, cell) = cell.strip_prefix('-').map_or(("", &cell[..]), |cell| ("-", cell));
+        let (cell, exponent) = cell.split_at(cell.find(['e', 'E']).unwrap_or(cell.len()));
+        let (mark, other) = match self {
+            Self::Point => ('.', ','),
+            Self::Comma => (',', '.'),
+        };
+        let (whole, fraction) = match cell.split_once(mark) {
+            Some((whole, fraction)) => (whole, format!(".{fraction}")),
+            None => (cell, String::new()),
+        };
+        let whole = ungrouped(whole, other)?;
+        Some(format!("{sign}{whole}{fraction}{exponent}"))
+    }
+}
+
 /// The byte offset of a cell's row, and the cell's text.
 type Cell = (u64, String);
 
@@ -203,27 +228,11 @@ fn boolean(cell: &str) -> Option<Value> {
 
 /// Parses a human-formatted number: `1234.5`, `1,234.50`, `1'234.5`, `1.2345E+03`. Rejects extra
 /// leading zeros and numbers that can't be stored exactly.
-fn number(cell: &str, decimal: Decimal) -> Option<Value> {
-    let cell = cell.trim().replace('\u{2212}', "-");
-    // 192.168.178.101 is far more often an address than 192 billion.
-    if cell.parse::<Ipv4Addr>().is_ok() {
-        return None;
-    }
-    let (sign, cell) = cell.strip_prefix('-').map_or(("", &cell[..]), |cell| ("-", cell));
-    let (cell, exponent) = cell.split_at(cell.find(['e', 'E']).unwrap_or(cell.len()));
-    let (mark, other) = match decimal {
-        Decimal::Point => ('.', ','),
-        Decimal::Comma => (',', '.'),
-    };
-    let (whole, fraction) = match cell.split_once(mark) {
-        Some((whole, fraction)) => (whole, format!(".{fraction}")),
-        None => (cell, String::new()),
-    };
-    let whole = ungrouped(whole, other)?;
-    let json = format!("{sign}{whole}{fraction}{exponent}");
+pub(crate) fn number(cell: &str, decimal: Decimal) -> Option<Value> {
+    let json = decimal.normalize(cell)?;
     let number = exact_json::value(json.as_bytes()).ok().filter(Value::is_number)?;
     // In a narrow column, a spreadsheet writes 36 as 3.6E+01.
-    let short = exponent.starts_with('E').then(|| number.as_f64()).flatten();
+    let short = json.contains('E').then(|| number.as_f64()).flatten();
     let short = short.filter(|number| number.fract() == 0.0 && number.abs() < 1e15);
     Some(short.map_or(number, |number| json!(number as i64)))
 }

@@ -8,7 +8,7 @@
 //! In reading order: [`Text`] decodes a file; [`Table`] finds the table in it and yields an
 //! [`Entry`] for each row; [`csv_writer`] writes tables; [`exact_json`] parses JSON. All I/O is
 //! blocking. Some messages name the flags of `aether map import`, which correspond to [`Options`]
-//! and [`Encoding`].
+//! and [`Encoding`]. For tables that are too large to copy, there are [`Decoder`] and [`Layout`].
 //!
 //! ```
 //! use aether_tables::{Options, Table, Text};
@@ -32,12 +32,14 @@ mod column;
 pub mod csv_writer;
 mod error;
 pub mod exact_json;
+mod layout;
 mod table;
 mod text;
 
 pub use self::{
     column::Decimal,
     error::Error,
-    table::{Entry, Options, Table},
-    text::{Encoding, Text},
+    layout::Layout,
+    table::{Entry, Options, Table, is_totals_label},
+    text::{Decoder, Encoding, Text, needs_decoder},
 };

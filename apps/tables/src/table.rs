@@ -3,7 +3,7 @@
 //! The separator and the header are detected automatically. The header is the first row that has
 //! the requested columns, regardless of the rows above it.
 
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 
 use csv::StringRecord;
 use serde_json::{Map, Value};
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The number of leading rows that are searched for the header.
-const HEADER_SEARCH_ROWS: usize = 20;
+pub(crate) const HEADER_SEARCH_ROWS: usize = 20;
 
 /// The candidate cell separators.
 const SEPARATORS: [u8; 4] = *b",;\t|";
@@ -24,6 +24,12 @@ const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Common labels of a final totals row.
 const TOTALS: [&str; 8] =
     ["total", "totals", "grand total", "sum", "summe", "gesamt", "somme", "totale"];
+
+/// Whether a cell is a common label of a final totals row.
+#[inline]
+pub fn is_totals_label(cell: &[u8]) -> bool {
+    TOTALS.iter().any(|label| cell.eq_ignore_ascii_case(label.as_bytes()))
+}
 
 /// Options that can't be inferred from a table. By default, the columns `key` and `value` are read.
 #[derive(Clone, Debug, Default)]
@@ -128,8 +134,7 @@ impl Table {
             }
         }
         warnings.extend(padded.map(|at| Diagnostic::new(at, "whitespace around keys is trimmed")));
-        let is_total = |(_, key): &(u64, String)| TOTALS.contains(&&*key.to_lowercase());
-        if let Some((at, key)) = last.filter(is_total) {
+        if let Some((at, key)) = last.filter(|(_, key)| is_totals_label(key.as_bytes())) {
             let why = format!("{key:?} is imported as a key, but looks like a totals row");
             warnings.push(Diagnostic::new(at, why));
         }
@@ -233,7 +238,7 @@ impl Header {
     fn find(text: &Text, options: &Options) -> Result<Self, Error> {
         let mut found = None::<Self>;
         let mut widest = StringRecord::new();
-        let separators = separators(text)?;
+        let separators = separators(text.reader()?)?;
         for &separator in &separators {
             let rows = rows(text, separator)
                 .map_err(|problem| text.error(&problem))?
@@ -324,7 +329,11 @@ impl Header {
 }
 
 /// Returns a column's index. Falls back to a case-insensitive match if that is unambiguous.
-fn column_index(at: u64, row: &StringRecord, wanted: &str) -> Result<Option<usize>, Diagnostic> {
+pub(crate) fn column_index(
+    at: u64,
+    row: &StringRecord,
+    wanted: &str,
+) -> Result<Option<usize>, Diagnostic> {
     let wanted = wanted.trim();
     let all = |is: &dyn Fn(&str) -> bool| -> Vec<usize> {
         let indices = row.iter().enumerate().filter(|(_, name)| is(name.trim()));
@@ -358,9 +367,9 @@ fn missing(widest: &StringRecord, options: &Options) -> Error {
 }
 
 /// Returns the candidate separators. Some spreadsheets declare theirs in the first line.
-fn separators(text: &Text) -> io::Result<Vec<u8>> {
+pub(crate) fn separators(text: impl Read) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
-    text.reader()?.take(6).read_to_end(&mut start)?;
+    text.take(6).read_to_end(&mut start)?;
     let start = start.strip_prefix(b"\"").unwrap_or(&start);
     let named = start.split_at_checked(4).filter(|(sep, _)| sep.eq_ignore_ascii_case(b"sep="));
     let named =

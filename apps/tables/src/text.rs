@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, BufReader, BufWriter, Read, Seek as _, Write as _},
+    io::{self, BufReader, Cursor, Read, Seek as _, Write as _},
     str::from_utf8,
 };
 
@@ -23,7 +23,7 @@ pub enum Encoding {
 #[derive(Debug)]
 pub(crate) struct Diagnostic {
     at: u64,
-    why: String,
+    pub(crate) why: String,
 }
 
 impl Diagnostic {
@@ -42,41 +42,12 @@ impl Text {
     ///
     /// # Errors
     /// The input can't be read or copied, or is not text in that encoding.
-    pub fn copy(mut from: impl Read, given: Option<Encoding>) -> Result<Self, Error> {
-        let file = tempfile::tempfile().map_err(Error::TempFile)?;
-        let mut to = BufWriter::new(&file);
-        let mut bytes = Vec::new();
-        let mut line = 1;
-        let mut charset = None;
-        let mut has_only_cr = false;
-        loop {
-            let is_last = from.by_ref().take(CHUNK).read_to_end(&mut bytes)? == 0;
-            let charset = match charset {
-                Some(charset) => charset,
-                None => *charset.insert(Charset::detect(&mut bytes, given)?),
-            };
-            let mut text = String::new();
-            let Some(used) = charset.decode(&bytes, is_last, &mut text) else {
-                let line = line + newlines(text.as_bytes());
-                if let Charset::Utf16 { .. } = charset {
-                    return Err(Error::InvalidUtf16 { line });
-                }
-                return Err(invalid_utf8(&bytes, line, text.len()));
-            };
-            // Old Mac programs end lines with a lone CR; elsewhere CR is part of CRLF.
-            has_only_cr |= line == 1 && text.contains('\r') && !text.contains('\n');
-            if has_only_cr {
-                text = text.replace('\r', "\n");
-            }
-            line += newlines(text.as_bytes());
-            to.write_all(text.as_bytes())?;
-            bytes.drain(..used);
-            if is_last {
-                break;
-            }
+    pub fn copy(from: impl Read, given: Option<Encoding>) -> Result<Self, Error> {
+        let mut file = tempfile::tempfile().map_err(Error::TempFile)?;
+        let mut decoder = Decoder::new(from, given);
+        while let Some(text) = decoder.next_chunk()? {
+            file.write_all(text.as_bytes())?;
         }
-        to.flush()?;
-        drop(to);
         Ok(Self(file))
     }
 
@@ -129,6 +100,90 @@ impl Text {
         }
         Ok(line)
     }
+}
+
+/// Reads a text as UTF-8 without a byte-order mark, and with line feeds if it has only carriage
+/// returns.
+#[derive(Debug)]
+pub struct Decoder<R> {
+    from: R,
+    given: Option<Encoding>,
+    charset: Option<Charset>,
+    undecoded: Vec<u8>,
+    decoded: Cursor<String>,
+    line: u64,
+    has_only_cr: bool,
+}
+
+impl<R: Read> Decoder<R> {
+    /// Decodes with the detected encoding, or else the `given` one.
+    pub const fn new(from: R, given: Option<Encoding>) -> Self {
+        Self {
+            from,
+            given,
+            charset: None,
+            undecoded: Vec::new(),
+            decoded: Cursor::new(String::new()),
+            line: 1,
+            has_only_cr: false,
+        }
+    }
+
+    fn next_chunk(&mut self) -> Result<Option<String>, Error> {
+        let bytes = &mut self.undecoded;
+        let is_last = self.from.by_ref().take(CHUNK).read_to_end(bytes)? == 0;
+        if bytes.is_empty() {
+            return Ok(None);
+        }
+        let charset = match self.charset {
+            Some(charset) => charset,
+            None => *self.charset.insert(Charset::detect(bytes, self.given)?),
+        };
+        let mut text = String::new();
+        let Some(used) = charset.decode(bytes, is_last, &mut text) else {
+            let line = self.line + newlines(text.as_bytes());
+            if let Charset::Utf16 { .. } = charset {
+                return Err(Error::InvalidUtf16 { line });
+            }
+            return Err(invalid_utf8(bytes, line, text.len()));
+        };
+        self.has_only_cr |= self.line == 1 && has_only_cr(text.as_bytes());
+        if self.has_only_cr {
+            text = text.replace('\r', "\n");
+        }
+        self.line += newlines(text.as_bytes());
+        bytes.drain(..used);
+        Ok(Some(text))
+    }
+}
+
+impl<R: Read> Read for Decoder<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.decoded.position() == self.decoded.get_ref().len() as u64 {
+            match self.next_chunk() {
+                Ok(Some(text)) => self.decoded = Cursor::new(text),
+                Ok(None) => break,
+                Err(Error::Io(error)) => return Err(error),
+                Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+            }
+        }
+        self.decoded.read(buffer)
+    }
+}
+
+/// Whether a text that starts with these bytes needs a [`Decoder`] before it can be cut at line
+/// feeds.
+///
+/// # Errors
+/// The file is a workbook.
+pub fn needs_decoder(start: &[u8]) -> Result<bool, Error> {
+    let charset = Charset::detect(&mut start[..start.len().min(4)].to_vec(), None)?;
+    Ok(charset != Charset::Utf8 || has_only_cr(start))
+}
+
+/// Old Mac programs end lines with a lone CR; elsewhere CR is part of CRLF.
+fn has_only_cr(start: &[u8]) -> bool {
+    start.contains(&b'\r') && !start.contains(&b'\n')
 }
 
 fn newlines(text: &[u8]) -> u64 {
@@ -195,7 +250,7 @@ impl Charset {
 }
 
 /// Decodes a byte of Windows-1252, which equals Latin-1 except for 0x80 to 0x9f.
-fn windows_1252(byte: u8) -> char {
+pub(crate) fn windows_1252(byte: u8) -> char {
     const OTHERS: [char; 32] = [
         '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž',
         '\u{8f}', '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}',
