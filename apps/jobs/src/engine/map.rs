@@ -1,0 +1,311 @@
+//! Runs a map on a split.
+
+use std::{
+    io::{BufRead as _, BufReader, Read, Write},
+    path::Path,
+};
+
+use regex::bytes::Regex;
+
+use super::{
+    BUFFER_BYTES, Engine, MapInput, Report, Result, Split, Task,
+    columns::Selector,
+    command::{FILE_VARIABLES, Invocation},
+    lines::{LineReader, LineWriter, MAX_LINE_BYTES, count_lines},
+    partitions::Run,
+    piece::{MAX_HEADER_BYTES, Piece, read_start},
+    repeat::Recipe,
+    rows, scan,
+    scratch::ScratchWriter,
+    sink::{Sink, Sorter},
+};
+use crate::program::{Format, Function, Map, TaskError};
+
+impl Engine {
+    /// Runs the map on one split. With a reduce, the output is sorted partitions and an index;
+    /// without, it is the plain lines. Equal input gives equal bytes, whatever the memory is.
+    ///
+    /// # Errors
+    /// The input is malformed or has changed, the map or the disk fails, or the task is cancelled.
+    /// Discard the output then.
+    pub fn map(&self, task: &Task, mut input: MapInput, out: &mut dyn Write) -> Result<Report> {
+        let split = input.split()?;
+        self.map_split(task, &split, input, out)
+            .map_err(|error| TaskError { split: Some(split.to_string()), ..error })
+    }
+
+    /// Runs the map on lines in memory.
+    pub(crate) fn map_bytes(
+        &self,
+        task: &Task,
+        mut input: &[u8],
+        out: &mut dyn Write,
+    ) -> Result<Report> {
+        let split = Split { pieces: vec![Piece::text("input", input.len() as u64)] };
+        self.map_split(task, &split, MapInput::Packed(&mut input), out)
+            .map_err(|error| TaskError { repeat: None, ..error })
+    }
+
+    fn map_split(
+        &self,
+        task: &Task,
+        split: &Split,
+        input: MapInput,
+        out: &mut dyn Write,
+    ) -> Result<Report> {
+        task.program.check().map_err(TaskError::permanent)?;
+        let mut mapper = Mapper {
+            engine: self,
+            task,
+            split,
+            report: Report::default(),
+            stdin: None,
+            regex: None,
+        };
+        let outcome = mapper.run(input, out);
+        mapper.report.conclude(outcome)
+    }
+}
+
+/// A running map task.
+struct Mapper<'a> {
+    engine: &'a Engine,
+    task: &'a Task<'a>,
+    split: &'a Split,
+    report: Report,
+    stdin: Option<Stdin>,
+    /// The pattern of `--grep`, once it is compiled.
+    regex: Option<Regex>,
+}
+
+/// The input that has been collected for the next run of the map command.
+struct Stdin {
+    file: ScratchWriter,
+    /// The header that its tables share. For other files, it is empty.
+    header: Vec<u8>,
+    recipe: Recipe,
+}
+
+impl Mapper<'_> {
+    fn run(&mut self, input: MapInput, out: &mut dyn Write) -> Result<()> {
+        let program = self.task.program;
+        if program.reduce.is_none() {
+            let mut lines = LineWriter::new(out);
+            self.read(input, &mut lines)?;
+            self.report.count("output lines", lines.finish()?);
+            return Ok(());
+        }
+        let partitions = if program.combine.is_some() { 1 } else { program.reducers };
+        let mut sorter = Sorter::new(self.engine, self.task, partitions);
+        self.read(input, &mut sorter)?;
+        self.report.count("mapped lines", sorter.lines);
+        match &program.combine {
+            Some(command) => self.combine(command, sorter, out),
+            None => sorter.finish(out, &mut self.report),
+        }
+    }
+
+    /// Runs the combiner once on all lines, so that the output doesn't depend on the spills.
+    fn combine(&mut self, command: &str, mapped: Sorter, out: &mut dyn Write) -> Result<()> {
+        let mut sorted = self.engine.scratch_file()?;
+        mapped.finish(&mut sorted, &mut self.report)?;
+        let mut stdin = self.engine.scratch_file()?;
+        let lines = sorted.finish()?;
+        copy(Run::open(&lines, 0, 1, self.task.cancel)?, &mut stdin)?;
+        drop(lines);
+        let invocation =
+            Invocation { role: "combine", command, stdin: stdin.finish()?, file: None };
+        let mut combined = Sorter::new(self.engine, self.task, self.task.program.reducers);
+        self.engine.run_command(self.task, &invocation, &mut self.report, &mut |line| {
+            combined.line(line)
+        })?;
+        combined.finish(out, &mut self.report)
+    }
+
+    fn read(&mut self, mut input: MapInput, sink: &mut impl Sink) -> Result<()> {
+        for piece in &self.split.pieces {
+            let (bytes, path) = input.open(piece).map_err(|error| error.at(piece))?;
+            let mut text = piece.decode(bytes, self.task.cancel)?;
+            let top = self.start_piece(piece, &mut text).map_err(|error| error.at(piece))?;
+            if let Map::Command(command) = &self.task.program.map {
+                let title = piece.table.as_ref().map_or(0, |table| table.header.start as usize);
+                let header = top.get(title..).unwrap_or_default();
+                if self.stdin.as_ref().is_some_and(|stdin| stdin.header != header) {
+                    self.run_command(None, sink)?;
+                }
+                self.collect(piece, &path, top.len(), header, text)
+                    .map_err(|error| error.at(piece))?;
+                if self.task.program.is_per_file
+                    || piece.format == Format::Whole
+                    || FILE_VARIABLES.iter().any(|variable| command.contains(variable))
+                {
+                    self.run_command(Some(&piece.name), sink)?;
+                }
+                continue;
+            }
+            let mut lines = 0;
+            self.map_piece(piece, text, &mut lines, sink).map_err(|error| {
+                match piece.range.start {
+                    0 => {
+                        error.at(format!("{}, line {}", piece.name, count_lines(&top) + lines + 1))
+                    }
+                    start => {
+                        error.at(format!("{}, line {} after byte {start}", piece.name, lines + 1))
+                    }
+                }
+            })?;
+            self.report.count("input lines", lines);
+        }
+        self.run_command(None, sink)
+    }
+
+    /// Reports what is left out of a piece, and reads up to the end of its header.
+    fn start_piece(&mut self, piece: &Piece, text: impl Read) -> Result<Vec<u8>> {
+        self.report.count("input bytes", piece.len());
+        if piece.is_unfinished {
+            self.report.count("unfinished lines", 1);
+            self.report.log(&format!(
+                "{}: the last line is left out: it has no line feed, and the file has just changed\n",
+                piece.name
+            ));
+        }
+        let Some(table) = &piece.table else { return Ok(Vec::new()) };
+        if piece.range.start == 0 {
+            self.report.count("rows above headers", table.title_rows);
+        }
+        Ok(read_start(text, table.header.end.min(MAX_HEADER_BYTES))?)
+    }
+
+    /// Runs a map that isn't a command. `lines` counts the lines that succeeded.
+    fn map_piece(
+        &mut self,
+        piece: &Piece,
+        text: impl Read,
+        lines: &mut u64,
+        sink: &mut impl Sink,
+    ) -> Result<()> {
+        match &self.task.program.map {
+            Map::Lines | Map::Command(_) => each_line(text, lines, |line| sink.line(line)),
+            Map::Words => {
+                let words = |block: &[u8]| {
+                    scan::words(block, |word| sink.record(word, &[]))?;
+                    *lines += count_lines(block);
+                    Ok(block.len())
+                };
+                LineReader::new(text).blocks(words).map(drop)
+            }
+            Map::Grep(pattern) => {
+                let regex = match &self.regex {
+                    Some(regex) => regex,
+                    None => self.regex.insert(Regex::new(pattern).map_err(TaskError::permanent)?),
+                };
+                each_line(
+                    text,
+                    lines,
+                    |line| if regex.is_match(line) { sink.line(line) } else { Ok(()) },
+                )
+            }
+            Map::Columns(columns) => {
+                let mut selector = Selector::new(self.task.program, columns, sink);
+                match &piece.table {
+                    Some(table) => selector.csv(text, piece, table, lines, &mut self.report),
+                    None => selector.json_lines(text, lines, &mut self.report),
+                }
+            }
+            Map::Function(name) => self.call_function(name, piece, text, lines, sink),
+        }
+    }
+
+    fn call_function(
+        &self,
+        name: &Function,
+        piece: &Piece,
+        text: impl Read,
+        lines: &mut u64,
+        sink: &mut impl Sink,
+    ) -> Result<()> {
+        let mut emit = |line: &[u8]| sink.line(line);
+        let mut map = self.engine.functions.start_map(name, &piece.name, &mut emit)?;
+        match (&piece.table, piece.format) {
+            (Some(table), _) => rows::read(text, table.separator, lines, |row| map(row.bytes())),
+            (None, Format::Whole) if piece.len() > MAX_LINE_BYTES as u64 => {
+                Err(TaskError::permanent(format!(
+                    "file too large for a function: the limit is {MAX_LINE_BYTES} bytes"
+                )))
+            }
+            (None, Format::Whole) => map(&read_start(text, piece.len())?),
+            (None, _) => each_line(text, lines, map),
+        }
+    }
+
+    /// Appends a piece to the command's input. `top` bytes, which end with `header`, have been read.
+    fn collect(
+        &mut self,
+        piece: &Piece,
+        path: &Path,
+        top: usize,
+        header: &[u8],
+        text: impl Read,
+    ) -> Result<()> {
+        let new_header = if self.stdin.is_none() { header } else { &[] };
+        let stdin = match &mut self.stdin {
+            Some(stdin) => stdin,
+            None => self.stdin.insert(Stdin {
+                file: self.engine.scratch_file()?,
+                header: header.to_vec(),
+                recipe: Recipe::default(),
+            }),
+        };
+        stdin.recipe.add(piece, path, (top - new_header.len()) as u64);
+        stdin.file.write_all(new_header)?;
+        let (mut lines, last) = copy(text, &mut stdin.file)?;
+        if last != b'\n' && piece.format != Format::Whole {
+            stdin.file.write_all(b"\n")?;
+            stdin.recipe.add_line_feed();
+            lines += 1;
+        }
+        self.report.count("input lines", lines);
+        Ok(())
+    }
+
+    /// Runs the map command on the input that has been collected, if any.
+    fn run_command(&mut self, file: Option<&str>, sink: &mut impl Sink) -> Result<()> {
+        let Map::Command(command) = &self.task.program.map else { return Ok(()) };
+        let Some(stdin) = self.stdin.take() else { return Ok(()) };
+        let invocation = Invocation { role: "map", command, stdin: stdin.file.finish()?, file };
+        self.engine
+            .run_command(self.task, &invocation, &mut self.report, &mut |line| sink.line(line))
+            .map_err(|error| TaskError {
+                repeat: stdin.recipe.line(&invocation, self.task.files),
+                ..error
+            })
+    }
+}
+
+fn each_line(
+    text: impl Read,
+    lines: &mut u64,
+    mut each: impl FnMut(&[u8]) -> Result<()>,
+) -> Result<()> {
+    let mut reader = LineReader::new(text);
+    while reader.advance()? {
+        each(reader.line())?;
+        *lines += 1;
+    }
+    Ok(())
+}
+
+/// Returns the number of line feeds copied, and the last byte, or a line feed if there is none.
+fn copy(from: impl Read, to: &mut ScratchWriter) -> Result<(u64, u8)> {
+    let mut from = BufReader::with_capacity(BUFFER_BYTES, from);
+    let mut lines = 0;
+    let mut last = b'\n';
+    while let bytes @ [.., end] = from.fill_buf()? {
+        to.write_all(bytes)?;
+        lines += count_lines(bytes);
+        last = *end;
+        let length = bytes.len();
+        from.consume(length);
+    }
+    Ok((lines, last))
+}

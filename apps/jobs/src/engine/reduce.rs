@@ -1,0 +1,71 @@
+//! Runs a reduce on one partition of the maps' outputs.
+
+use std::io::Write;
+
+use super::{
+    Engine, ReadAt, Report, Result, Task,
+    command::Invocation,
+    folding::{Group, key_fields},
+    lines::LineWriter,
+    merging::open_runs,
+    partitions::Run,
+    sink::Sink as _,
+};
+use crate::program::{Reduce, TaskError};
+
+impl Engine {
+    /// Runs the reduce on one partition. Of each map's output, it reads only the index and that
+    /// partition, and checks their form, their order and the number of lines.
+    ///
+    /// # Errors
+    /// An output is malformed, the reduce or the disk fails, or the task is cancelled. Discard what
+    /// was written then.
+    pub fn reduce(
+        &self,
+        task: &Task,
+        partition: u32,
+        maps: &[&dyn ReadAt],
+        out: &mut dyn Write,
+    ) -> Result<Report> {
+        task.program.check().map_err(TaskError::permanent)?;
+        let mut report = Report::default();
+        let outcome = open_runs(maps, partition, task.program.reducers, task.cancel)
+            .and_then(|runs| self.reduce_runs(task, &runs, out, &mut report));
+        report
+            .conclude(outcome)
+            .map_err(|error| TaskError { split: Some(format!("partition {partition}")), ..error })
+    }
+
+    fn reduce_runs(
+        &self,
+        task: &Task,
+        runs: &[Run],
+        out: &mut dyn Write,
+        report: &mut Report,
+    ) -> Result<()> {
+        let mut out = LineWriter::new(out);
+        match &task.program.reduce {
+            None => return Err(TaskError::permanent("the program has no reduce")),
+            Some(Reduce::Fold(folds)) => self.merge_runs(runs, task.cancel, |lines| {
+                let has_key = key_fields(task.program) > 0;
+                Group::for_each(lines, |group| out.line(group.result(folds, has_key)?))
+            })?,
+            Some(Reduce::Function(name)) => self.merge_runs(runs, task.cancel, |lines| {
+                self.functions.run_reduce(name, lines, &mut |line| out.line(line))
+            })?,
+            Some(Reduce::Command(command)) => {
+                let mut stdin = self.scratch_file()?;
+                let mut sorted = LineWriter::new(&mut stdin);
+                self.merge_runs(runs, task.cancel, |lines| {
+                    lines.for_each(|line| sorted.line(line))
+                })?;
+                sorted.finish()?;
+                let invocation =
+                    Invocation { role: "reduce", command, stdin: stdin.finish()?, file: None };
+                self.run_command(task, &invocation, report, &mut |line| out.line(line))?;
+            }
+        }
+        report.count("output lines", out.finish()?);
+        Ok(())
+    }
+}

@@ -1,0 +1,122 @@
+//! Sorts lines in memory, by partition and then by bytes.
+
+use super::{
+    Result,
+    lines::key_of,
+    partitions::{PartitionWriter, partition_of},
+};
+
+/// Groups up to this size are sorted by comparing whole lines.
+const SMALL_GROUP: usize = 4;
+/// Lines that share this many bytes are compared whole, which bounds the recursion.
+const MAX_DEPTH: usize = 256;
+
+/// A line in a buffer.
+#[derive(Clone, Copy)]
+pub(super) struct Item {
+    /// At first the partition, then the eight bytes that are being sorted by. Keeping them here
+    /// saves a cache miss for each comparison.
+    rank: u64,
+    pub(super) start: u32,
+    length: u32,
+}
+
+impl Item {
+    pub(super) const fn new(partition: u32, start: usize, length: usize) -> Self {
+        Self { rank: partition as u64, start: start as u32, length: length as u32 }
+    }
+
+    #[inline]
+    pub(super) fn line<'a>(&self, buffer: &'a [u8]) -> &'a [u8] {
+        &buffer[self.start as usize..][..self.length as usize]
+    }
+}
+
+/// Returns the first eight bytes as a number, padded with zeros. Lines whose prefixes differ are
+/// ordered like them.
+#[inline]
+pub(super) fn prefix(bytes: &[u8]) -> u64 {
+    match bytes.first_chunk() {
+        Some(first) => u64::from_be_bytes(*first),
+        None => bytes.iter().rev().fold(0, |prefix, byte| prefix >> 8 | u64::from(*byte) << 56),
+    }
+}
+
+/// Sorts items, and passes each on with its partition.
+pub(super) fn in_order(
+    buffer: &[u8],
+    items: &mut [Item],
+    mut each: impl FnMut(u32, &Item) -> Result<()>,
+) -> Result<()> {
+    items.sort_unstable_by_key(|item| item.rank);
+    for group in items.chunk_by_mut(|one, next| one.rank == next.rank) {
+        let partition = group[0].rank as u32;
+        sort_from(buffer, group, 0);
+        group.iter().try_for_each(|item| each(partition, item))?;
+    }
+    Ok(())
+}
+
+/// Sorts lines whose first `depth` bytes are equal, eight bytes at a time.
+fn sort_from(buffer: &[u8], items: &mut [Item], depth: usize) {
+    let has_ended = |item: &Item| item.length as usize <= depth;
+    if items.len() <= SMALL_GROUP || depth == MAX_DEPTH {
+        return items.sort_unstable_by_key(|item| item.line(buffer));
+    }
+    if items.iter().all(has_ended) {
+        // The lines differ at most in the number of zeros at their ends.
+        return items.sort_unstable_by_key(|item| item.length);
+    }
+    for item in &mut *items {
+        item.rank = prefix(item.line(buffer).get(depth..).unwrap_or_default());
+    }
+    items.sort_unstable_by_key(|item| item.rank);
+    for group in items.chunk_by_mut(|one, next| one.rank == next.rank) {
+        if group.len() > 1 {
+            sort_from(buffer, group, depth + 8);
+        }
+    }
+}
+
+/// Lines that wait to be sorted.
+pub(super) struct SortBuffer {
+    bytes: Vec<u8>,
+    items: Vec<Item>,
+    partitions: u32,
+    /// Whether a line without a tab gets one, so that no other key sorts between a key's lines.
+    adds_tabs: bool,
+}
+
+impl SortBuffer {
+    pub(super) fn new(memory: usize, partitions: u32, adds_tabs: bool) -> Self {
+        Self { bytes: Vec::with_capacity(memory), items: Vec::new(), partitions, adds_tabs }
+    }
+
+    pub(super) fn push(&mut self, line: &[u8]) {
+        let key = key_of(line);
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(line);
+        if self.adds_tabs && key.len() == line.len() {
+            self.bytes.push(b'\t');
+        }
+        self.items.push(Item::new(
+            partition_of(key, self.partitions),
+            start,
+            self.bytes.len() - start,
+        ));
+    }
+
+    /// Returns the memory in use. Items count twice, since their vector grows by doubling.
+    pub(super) const fn memory(&self) -> usize {
+        self.bytes.len() + 2 * self.items.len() * size_of::<Item>()
+    }
+
+    pub(super) fn drain(&mut self, out: &mut PartitionWriter) -> Result<()> {
+        in_order(&self.bytes, &mut self.items, |partition, item| {
+            out.write(partition, item.line(&self.bytes))
+        })?;
+        self.bytes.clear();
+        self.items.clear();
+        Ok(())
+    }
+}
