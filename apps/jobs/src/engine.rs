@@ -25,12 +25,13 @@
 //! | finding and cutting input | `files`, `splitter`, `splits`, `piece` |
 //! | reading it | `lines`, `scan`, `rows`, `json` |
 //! | running maps and reduces | `map`, `columns`, `reduce`, `command`, `repeat`, `functions` |
-//! | from a map to a reduce | `sink`, `folding`, `sort`, `partitions`, `merging`, `scratch` |
+//! | from a map to a reduce | `sink`, `fold_table`, `folding`, `sort`, `partitions`, `merging`, `scratch` |
 //! | all of it, without a node | `local` |
 
 mod columns;
 mod command;
 mod files;
+mod fold_table;
 mod folding;
 mod functions;
 pub(crate) mod json;
@@ -181,3 +182,6 @@ fn excerpt(bytes: &[u8]) -> String {
     let more = if start.len() < bytes.len() { "…" } else { "" };
     format!("{:?}{more}", String::from_utf8_lossy(start))
 }
+
+#[cfg(test)]
+mod tests;

@@ -28,6 +28,8 @@ use crate::program::TaskError;
 pub(super) const FILE_VARIABLES: [&str; 2] = ["mapreduce_map_input_file", "map_input_file"];
 /// The maximum number of counters that a task's commands add.
 const MAX_COUNTERS: usize = 20;
+/// The ends of bash's messages about a program that it can't start.
+const NOT_FOUND: [&str; 3] = [" not found", "No such file or directory", "Permission denied"];
 /// How long killed processes may take to end and to close stderr.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -125,13 +127,13 @@ fn check_status(
     let failed = format!("{command} exited with status {code}");
     // In `missing | grep x`, the status is grep's.
     let is_missing =
-        |line: &str| line.starts_with("bash: ") && line.ends_with(": command not found");
+        |line: &str| line.starts_with("bash: ") && NOT_FOUND.iter().any(|end| line.ends_with(end));
     let advice = match code {
         0 => return Ok(()),
         _ if matches!(code, 126 | 127) || stderr.lines().any(is_missing) => {
             return Err(TaskError::permanent(format!(
-                "{failed}: program not found or not executable; install it on the worker, or \
-                 send it by --with and call it as ./NAME"
+                "{failed}: file or program not found, or not usable: install it on the worker, \
+                 or send it by --with and call it as ./NAME"
             )));
         }
         _ if accepted.iter().any(|accepted| i32::from(*accepted) == code) => return Ok(()),

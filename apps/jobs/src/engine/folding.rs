@@ -1,23 +1,16 @@
-//! Folds by key: in a hash table during the map, and over sorted lines afterwards.
+//! Folds by key: in a [table](super::fold_table) during the map, and over sorted lines afterwards.
 //!
 //! Between the two, a key has one line: the key, a tab, the count, and for each column a space and
 //! its [`Partial`]. All keys have equally many tabs, so a key's lines sort next to each other.
 
-use std::{
-    hash::{BuildHasher as _, Hasher as _},
-    io::Write as _,
-};
-
-use hashbrown::{DefaultHashBuilder, HashTable};
+use std::io::Write as _;
 
 use super::{
     Result, excerpt,
     merging::{Merger, malformed},
-    partitions::{PartitionWriter, partition_of},
-    sort::{Item, in_order},
 };
 use crate::{
-    fold::{Decimal, FoldError, Partial},
+    fold::{FoldError, Partial},
     program::{Fold, MAX_COLUMNS, Map, Program, TaskError},
 };
 
@@ -42,147 +35,12 @@ pub(super) fn needs_numbers(program: &Program) -> bool {
 
 /// Checks that all lines have as many values as the first.
 #[inline]
-fn check_width(width: &mut Option<usize>, values: usize) -> Result<()> {
+pub(super) fn check_width(width: &mut Option<usize>, values: usize) -> Result<()> {
     match *width.get_or_insert(values) {
         expected if expected == values => Ok(()),
         expected => Err(TaskError::permanent(format!(
             "lines have {expected} and {values} values: print NA for a missing value"
         ))),
-    }
-}
-
-/// The bytes before each key: its count (8), its length (4), and its first partial's index (4).
-const HEADER: usize = 16;
-
-/// A key's place in the hash table.
-#[derive(Clone, Copy)]
-struct Slot {
-    hash: u32,
-    /// Where the key starts in the entries.
-    start: u32,
-}
-
-/// The folds of the keys that a map has printed since the last spill.
-pub(super) struct FoldTable {
-    slots: HashTable<Slot>,
-    hasher: DefaultHashBuilder,
-    /// For each key a [header](HEADER), the key and a tab, so that a lookup touches one place.
-    entries: Vec<u8>,
-    partials: Vec<Partial>,
-    width: Option<usize>,
-    partitions: u32,
-    /// The number of missing values in all that was drained.
-    pub(super) missing: u64,
-}
-
-#[inline]
-fn field<const N: usize>(entries: &[u8], at: usize) -> [u8; N] {
-    *entries[at..].first_chunk().expect("each key has a header")
-}
-
-#[inline]
-fn key_at(entries: &[u8], start: usize) -> &[u8] {
-    &entries[start..][..u32::from_le_bytes(field(entries, start - 8)) as usize]
-}
-
-/// Spreads a short hash over the bits that the table uses: the highest and the lowest.
-const fn widen(hash: u32) -> u64 {
-    (hash as u64) << 32 | hash as u64
-}
-
-impl FoldTable {
-    pub(super) fn new(memory: usize, partitions: u32) -> Self {
-        Self {
-            slots: HashTable::new(),
-            hasher: DefaultHashBuilder::default(),
-            entries: Vec::with_capacity(memory),
-            partials: Vec::new(),
-            width: None,
-            partitions,
-            missing: 0,
-        }
-    }
-
-    /// Counts a key and folds its values. Returns whether the key is new.
-    #[inline]
-    pub(super) fn add(&mut self, key: &[u8], values: &[Option<Decimal>]) -> Result<bool> {
-        let mut hasher = self.hasher.build_hasher();
-        hasher.write(key);
-        let hash = hasher.finish() as u32;
-        let found =
-            self.slots.find(widen(hash), |slot| key_at(&self.entries, slot.start as usize) == key);
-        let start = match found {
-            Some(slot) => slot.start as usize,
-            None => self.insert(hash, key, values.len()),
-        };
-        let count = self.count(start) + 1;
-        self.entries[start - HEADER..][..8].copy_from_slice(&count.to_le_bytes());
-        if !values.is_empty() {
-            self.fold(start, values)?;
-        }
-        Ok(count == 1)
-    }
-
-    fn fold(&mut self, start: usize, values: &[Option<Decimal>]) -> Result<()> {
-        check_width(&mut self.width, values.len())?;
-        let first = self.first_partial(start);
-        for (partial, value) in self.partials[first..].iter_mut().zip(values) {
-            partial.add(*value)?;
-        }
-        Ok(())
-    }
-
-    fn insert(&mut self, hash: u32, key: &[u8], width: usize) -> usize {
-        self.entries.extend(0_u64.to_le_bytes());
-        self.entries.extend((key.len() as u32).to_le_bytes());
-        self.entries.extend((self.partials.len() as u32).to_le_bytes());
-        let start = self.entries.len();
-        self.entries.extend_from_slice(key);
-        self.entries.push(b'\t');
-        self.partials.resize(self.partials.len() + width, Partial::default());
-        let slot = Slot { hash, start: start as u32 };
-        self.slots.insert_unique(widen(hash), slot, |slot| widen(slot.hash));
-        start
-    }
-
-    #[inline]
-    fn count(&self, start: usize) -> u64 {
-        u64::from_le_bytes(field(&self.entries, start - HEADER))
-    }
-
-    fn first_partial(&self, start: usize) -> usize {
-        u32::from_le_bytes(field(&self.entries, start - 4)) as usize
-    }
-
-    /// Returns the memory in use. What grows by doubling counts more than once. For sorting, items
-    /// take the place of the slots.
-    pub(super) fn memory(&self) -> usize {
-        self.entries.len()
-            + 3 * self.slots.len() * size_of::<Slot>()
-            + 2 * self.partials.len() * size_of::<Partial>()
-    }
-
-    pub(super) fn drain(&mut self, out: &mut PartitionWriter) -> Result<()> {
-        let keys = std::mem::take(&mut self.slots).len();
-        let mut items = Vec::with_capacity(keys);
-        let mut start = HEADER;
-        while start < self.entries.len() {
-            let key = key_at(&self.entries, start);
-            items.push(Item::new(partition_of(key, self.partitions), start, key.len() + 1));
-            start += key.len() + 1 + HEADER;
-        }
-        let mut line = Vec::new();
-        in_order(&self.entries, &mut items, |partition, item| {
-            let start = item.start as usize;
-            let partials = &self.partials[self.first_partial(start)..][..self.width.unwrap_or(0)];
-            line.clear();
-            line.extend_from_slice(item.line(&self.entries));
-            push_state(&mut line, self.count(start), partials)?;
-            out.write(partition, &line)
-        })?;
-        self.missing += self.partials.drain(..).map(|partial| partial.missing()).sum::<u64>();
-        self.entries.clear();
-        Ok(())
     }
 }
 
@@ -202,7 +60,7 @@ fn parse_count(digits: &[u8]) -> Option<u64> {
 }
 
 #[inline]
-fn push_state(line: &mut Vec<u8>, count: u64, partials: &[Partial]) -> Result<()> {
+pub(super) fn push_state(line: &mut Vec<u8>, count: u64, partials: &[Partial]) -> Result<()> {
     push_count(line, count);
     Ok(partials.iter().try_for_each(|partial| write!(line, " {partial}"))?)
 }

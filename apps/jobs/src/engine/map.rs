@@ -188,7 +188,7 @@ impl Mapper<'_> {
             Map::Lines | Map::Command(_) => each_line(text, lines, |line| sink.line(line)),
             Map::Words => {
                 let words = |block: &[u8]| {
-                    scan::words(block, |word| sink.record(word, &[]))?;
+                    scan::words(block, |words| sink.words(words))?;
                     *lines += count_lines(block);
                     Ok(block.len())
                 };

@@ -1,6 +1,6 @@
 //! Finds bytes that are only a few places apart, for which a call of `memchr` each is too slow.
 
-use super::Result;
+use super::{Result, sort::BATCH};
 
 /// The number of bytes that one mask covers.
 pub(super) const CHUNK: usize = 64;
@@ -27,9 +27,10 @@ pub(super) const fn take_lowest(mask: &mut u64) -> usize {
     place
 }
 
-/// Passes on each run of bytes between ASCII white space, in a block that ends with a line feed.
-#[inline]
-pub(super) fn words(block: &[u8], mut each: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+/// Passes on the runs of bytes between ASCII white space, up to [`BATCH`] at a time. The block
+/// ends with a line feed.
+pub(super) fn words(block: &[u8], mut each: impl FnMut(&[&[u8]]) -> Result<()>) -> Result<()> {
+    let mut batch = Vec::with_capacity(BATCH);
     // The start of a word that continues from an earlier chunk.
     let mut open = None;
     for (index, chunk) in block.chunks(CHUNK).enumerate() {
@@ -40,10 +41,14 @@ pub(super) fn words(block: &[u8], mut each: impl FnMut(&[u8]) -> Result<()>) -> 
             let start = open.take().unwrap_or_else(|| base + take_lowest(&mut edges));
             if edges == 0 {
                 open = Some(start);
-            } else {
-                each(&block[start..base + take_lowest(&mut edges)])?;
+                break;
+            }
+            batch.push(&block[start..base + take_lowest(&mut edges)]);
+            if batch.len() == BATCH {
+                each(&batch)?;
+                batch.clear();
             }
         }
     }
-    Ok(())
+    each(&batch)
 }

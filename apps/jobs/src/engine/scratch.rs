@@ -38,10 +38,17 @@ impl Engine {
     }
 
     pub(super) fn scratch_folder(&self) -> Result<TempDir> {
-        self.create(|builder| builder.tempdir_in(&self.scratch))
+        self.create(|builder| {
+            // A wrapper may run the command as another user, who must be able to enter.
+            #[cfg(unix)]
+            if self.wrapper.is_empty() {
+                builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+            }
+            builder.tempdir_in(&self.scratch)
+        })
     }
 
-    fn create<T>(&self, create: impl FnOnce(&Builder) -> io::Result<T>) -> Result<T> {
+    fn create<T>(&self, create: impl FnOnce(&mut Builder) -> io::Result<T>) -> Result<T> {
         let created =
             fs::create_dir_all(&self.scratch).and_then(|()| create(Builder::new().prefix(PREFIX)));
         created.map_err(|error| {

@@ -6,7 +6,8 @@ use memchr::memchr_iter;
 
 use super::{
     Engine, Report, Result, Task, excerpt,
-    folding::{FoldTable, Group, key_fields, needs_numbers},
+    fold_table::FoldTable,
+    folding::{Group, key_fields, needs_numbers},
     lines::LineWriter,
     merging::{as_outputs, open_runs},
     partitions::PartitionWriter,
@@ -26,6 +27,11 @@ pub(super) trait Sink {
     /// [needs numbers](needs_numbers).
     fn record(&mut self, key: &[u8], _values: &[Option<Decimal>]) -> Result<()> {
         self.line(key)
+    }
+
+    /// Takes a [batch](super::sort::BATCH) of lines without tabs.
+    fn words(&mut self, words: &[&[u8]]) -> Result<()> {
+        words.iter().try_for_each(|word| self.line(word))
     }
 }
 
@@ -156,9 +162,19 @@ impl Sink for Sorter<'_> {
                 lines.memory() > self.engine.memory()
             }
             Buffer::Folds(table) => {
-                table.add(key, values)? && table.memory() > self.engine.memory()
+                table.add(key, values)?;
+                table.memory() > self.engine.memory()
             }
         };
         if is_full { self.spill() } else { Ok(()) }
+    }
+
+    fn words(&mut self, words: &[&[u8]]) -> Result<()> {
+        let Buffer::Folds(table) = &mut self.buffer else {
+            return words.iter().try_for_each(|word| self.line(word));
+        };
+        self.lines += words.len() as u64;
+        table.count_all(words);
+        if table.memory() > self.engine.memory() { self.spill() } else { Ok(()) }
     }
 }

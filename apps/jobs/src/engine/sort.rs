@@ -6,6 +6,8 @@ use super::{
     partitions::{PartitionWriter, partition_of},
 };
 
+/// The number of lines whose memory is fetched at once.
+pub(super) const BATCH: usize = 64;
 /// Groups up to this size are sorted by comparing whole lines.
 const SMALL_GROUP: usize = 4;
 /// Lines that share this many bytes are compared whole, which bounds the recursion.
@@ -42,6 +44,15 @@ pub(super) fn prefix(bytes: &[u8]) -> u64 {
     }
 }
 
+/// Brings the bytes around some offsets into the cache.
+#[inline]
+pub(super) fn touch(buffer: &[u8], offsets: impl Iterator<Item = u32>) {
+    let Some(last) = buffer.len().checked_sub(1) else { return };
+    let byte = |offset: u32| buffer[last.min(offset as usize)];
+    let around = |offset: u32| byte(offset.wrapping_sub(16)) ^ byte(offset.wrapping_add(32));
+    std::hint::black_box(offsets.fold(0, |all, offset| all ^ around(offset)));
+}
+
 /// Sorts items, and passes each on with its partition.
 pub(super) fn in_order(
     buffer: &[u8],
@@ -52,7 +63,10 @@ pub(super) fn in_order(
     for group in items.chunk_by_mut(|one, next| one.rank == next.rank) {
         let partition = group[0].rank as u32;
         sort_from(buffer, group, 0);
-        group.iter().try_for_each(|item| each(partition, item))?;
+        for batch in group.chunks(BATCH) {
+            touch(buffer, batch.iter().map(|item| item.start));
+            batch.iter().try_for_each(|item| each(partition, item))?;
+        }
     }
     Ok(())
 }
@@ -68,7 +82,10 @@ fn sort_from(buffer: &[u8], items: &mut [Item], depth: usize) {
         return items.sort_unstable_by_key(|item| item.length);
     }
     for item in &mut *items {
-        item.rank = prefix(item.line(buffer).get(depth..).unwrap_or_default());
+        // Reading past the line's end and masking that out saves a branch that is hard to predict.
+        let bytes = prefix(buffer.get(item.start as usize + depth..).unwrap_or_default());
+        let length = item.length.saturating_sub(depth as u32).min(8);
+        item.rank = bytes & !u64::MAX.unbounded_shr(8 * length);
     }
     items.sort_unstable_by_key(|item| item.rank);
     for group in items.chunk_by_mut(|one, next| one.rank == next.rank) {

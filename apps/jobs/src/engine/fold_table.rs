@@ -1,0 +1,201 @@
+//! The hash table in which a map's lines are folded.
+//!
+//! With many keys, a lookup mostly waits for memory. Unlike a library's table, this one can fetch
+//! the memory of many lookups at once.
+
+use std::{
+    hash::{BuildHasher as _, Hasher as _},
+    mem,
+};
+
+use hashbrown::DefaultHashBuilder;
+
+use super::{
+    Result,
+    folding::{check_width, push_state},
+    partitions::{PartitionWriter, partition_of},
+    sort::{BATCH, Item, in_order, touch},
+};
+use crate::fold::{Decimal, Partial};
+
+/// The bytes before each key: its count (8), its length (4), and its first partial's index (4).
+const HEADER: usize = 16;
+
+/// A key's place in the hash table.
+#[derive(Clone, Copy, Default)]
+struct Slot {
+    hash: u32,
+    /// Where the key starts in the entries, or 0 if the slot is free.
+    start: u32,
+}
+
+/// The folds of the keys that a map has printed since the last spill.
+pub(super) struct FoldTable {
+    /// A power of two of them, probed one after the other.
+    slots: Vec<Slot>,
+    keys: usize,
+    hasher: DefaultHashBuilder,
+    /// For each key a [header](HEADER), the key and a tab, so that a lookup touches one place.
+    entries: Vec<u8>,
+    partials: Vec<Partial>,
+    width: Option<usize>,
+    partitions: u32,
+    /// The number of missing values in all that was drained.
+    pub(super) missing: u64,
+}
+
+#[inline]
+fn field<const N: usize>(entries: &[u8], at: usize) -> [u8; N] {
+    *entries[at..].first_chunk().expect("each key has a header")
+}
+
+#[inline]
+fn key_at(entries: &[u8], start: usize) -> &[u8] {
+    &entries[start..][..u32::from_le_bytes(field(entries, start - 8)) as usize]
+}
+
+impl FoldTable {
+    pub(super) fn new(memory: usize, partitions: u32) -> Self {
+        Self {
+            slots: vec![Slot::default()],
+            keys: 0,
+            hasher: DefaultHashBuilder::default(),
+            entries: Vec::with_capacity(memory),
+            partials: Vec::new(),
+            width: None,
+            partitions,
+            missing: 0,
+        }
+    }
+
+    /// Counts a key and folds its values.
+    #[inline]
+    pub(super) fn add(&mut self, key: &[u8], values: &[Option<Decimal>]) -> Result<()> {
+        let start = self.increment(self.hash(key), key, values.len());
+        if values.is_empty() { Ok(()) } else { self.fold(start, values) }
+    }
+
+    /// Counts up to [`BATCH`] keys. Touching their slots and entries first, in loops without
+    /// branches, lets the cache misses overlap.
+    pub(super) fn count_all(&mut self, keys: &[&[u8]]) {
+        let mut hashes = [0; BATCH];
+        for (hash, key) in hashes.iter_mut().zip(keys) {
+            *hash = self.hash(key);
+        }
+        let starts = hashes.map(|hash| self.slots[self.wrap(hash as usize)].start);
+        touch(&self.entries, starts.into_iter());
+        for (hash, key) in hashes.into_iter().zip(keys) {
+            self.increment(hash, key, 0);
+        }
+    }
+
+    #[inline]
+    fn hash(&self, key: &[u8]) -> u32 {
+        let mut hasher = self.hasher.build_hasher();
+        hasher.write(key);
+        // Linear probing needs well-mixed low bits.
+        (hasher.finish().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
+    }
+
+    #[inline]
+    const fn wrap(&self, index: usize) -> usize {
+        index & (self.slots.len() - 1)
+    }
+
+    /// Counts a key, and returns where it starts in the entries.
+    #[inline]
+    fn increment(&mut self, hash: u32, key: &[u8], width: usize) -> usize {
+        let mut index = self.wrap(hash as usize);
+        loop {
+            let slot = self.slots[index];
+            let start = slot.start as usize;
+            if start == 0 {
+                return self.insert(index, hash, key, width);
+            }
+            if slot.hash == hash && key_at(&self.entries, start) == key {
+                let count = self.count(start) + 1;
+                self.entries[start - HEADER..][..8].copy_from_slice(&count.to_le_bytes());
+                return start;
+            }
+            index = self.wrap(index + 1);
+        }
+    }
+
+    fn fold(&mut self, start: usize, values: &[Option<Decimal>]) -> Result<()> {
+        check_width(&mut self.width, values.len())?;
+        let first = self.first_partial(start);
+        for (partial, value) in self.partials[first..].iter_mut().zip(values) {
+            partial.add(*value)?;
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, index: usize, hash: u32, key: &[u8], width: usize) -> usize {
+        self.entries.extend(1_u64.to_le_bytes());
+        self.entries.extend((key.len() as u32).to_le_bytes());
+        self.entries.extend((self.partials.len() as u32).to_le_bytes());
+        let start = self.entries.len();
+        self.entries.extend_from_slice(key);
+        self.entries.push(b'\t');
+        self.partials.resize(self.partials.len() + width, Partial::default());
+        self.slots[index] = Slot { hash, start: start as u32 };
+        self.keys += 1;
+        if 2 * self.keys > self.slots.len() {
+            self.grow();
+        }
+        start
+    }
+
+    #[cold]
+    fn grow(&mut self) {
+        let larger = vec![Slot::default(); 2 * self.slots.len()];
+        for slot in mem::replace(&mut self.slots, larger).into_iter().filter(|slot| slot.start > 0)
+        {
+            let mut index = self.wrap(slot.hash as usize);
+            while self.slots[index].start > 0 {
+                index = self.wrap(index + 1);
+            }
+            self.slots[index] = slot;
+        }
+    }
+
+    #[inline]
+    fn count(&self, start: usize) -> u64 {
+        u64::from_le_bytes(field(&self.entries, start - HEADER))
+    }
+
+    fn first_partial(&self, start: usize) -> usize {
+        u32::from_le_bytes(field(&self.entries, start - 4)) as usize
+    }
+
+    /// Returns the memory in use. What grows by doubling counts more than once. For sorting, items
+    /// take the place of the slots.
+    pub(super) fn memory(&self) -> usize {
+        self.entries.len()
+            + 4 * self.keys * size_of::<Slot>()
+            + 2 * self.partials.len() * size_of::<Partial>()
+    }
+
+    pub(super) fn drain(&mut self, out: &mut PartitionWriter) -> Result<()> {
+        self.slots = vec![Slot::default()];
+        let mut items = Vec::with_capacity(mem::take(&mut self.keys));
+        let mut start = HEADER;
+        while start < self.entries.len() {
+            let key = key_at(&self.entries, start);
+            items.push(Item::new(partition_of(key, self.partitions), start, key.len() + 1));
+            start += key.len() + 1 + HEADER;
+        }
+        let mut line = Vec::new();
+        in_order(&self.entries, &mut items, |partition, item| {
+            let start = item.start as usize;
+            let partials = &self.partials[self.first_partial(start)..][..self.width.unwrap_or(0)];
+            line.clear();
+            line.extend_from_slice(item.line(&self.entries));
+            push_state(&mut line, self.count(start), partials)?;
+            out.write(partition, &line)
+        })?;
+        self.missing += self.partials.drain(..).map(|partial| partial.missing()).sum::<u64>();
+        self.entries.clear();
+        Ok(())
+    }
+}
