@@ -30,6 +30,8 @@
 //! | `apps` | web apps: their origins, grants and visitors |
 //! | `kv` | key-value stores and sharded maps |
 //! | `queues` | the broker's tasks and streams |
+//! | `jobs` | MapReduce |
+//! | `pipelines` | filters and windows over streams |
 //! | `sites` | the edge cache |
 //! | `maintenance` | starting the mesh node; the commands `key`, `config`, `doctor` and `repair` |
 //! | `testnet` | a cluster on this machine |
@@ -41,10 +43,12 @@ pub(crate) mod documents;
 #[cfg(feature = "evm")]
 pub(crate) mod evm;
 pub(crate) mod groups;
+pub(crate) mod jobs;
 pub(crate) mod kv;
 pub(crate) mod ledgers;
 pub(crate) mod maintenance;
 pub(crate) mod node;
+pub(crate) mod pipelines;
 pub(crate) mod pmaps;
 pub(crate) mod queues;
 pub(crate) mod services;

@@ -25,8 +25,8 @@ use crate::features::evm;
 use crate::{
     feature::{Endpoint, Startup},
     features::{
-        access, apps, blobs, documents, groups, kv, ledgers, maintenance, node, pmaps, queues,
-        services, sites, spaces, testnet, topics,
+        access, apps, blobs, documents, groups, jobs, kv, ledgers, maintenance, node, pipelines,
+        pmaps, queues, services, sites, spaces, testnet, topics,
     },
     replication::Kind,
     settings::{self, Flags, Override, Schema},
@@ -43,6 +43,7 @@ pub(crate) const SECTIONS: &[Schema] = &[
     Schema::of::<kv::config::Kv>(),
     Schema::of::<queues::config::nats::Nats>(),
     Schema::of::<queues::config::Queue>(),
+    Schema::of::<jobs::config::JobsSettings>(),
     Schema::of::<sites::config::Cdn>(),
     Schema::of::<sites::config::edge::EdgeSettings>(),
     Schema::of::<settings::Api>(),
@@ -84,7 +85,11 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     let kv = kv::KvFeature::open(start).await?;
     start.add(kv);
     let queues = queues::QueuesFeature::open(start).await?;
-    start.add(queues);
+    let broker = start.add(queues).slot.clone();
+    let jobs = jobs::JobsFeature::open(start, broker).await?;
+    let jobs = start.add(jobs);
+    let pipelines = pipelines::PipelinesFeature::open(start.node, &jobs)?;
+    start.add(pipelines);
     let sites = Box::pin(sites::SitesFeature::open(start, &spaces)).await?;
     start.add(sites);
     // These come last, because they report on the other features.
@@ -177,6 +182,10 @@ enum Command {
     Kv(Box<kv::cli::Kv>),
     /// Create and use task queues and streams, also from NATS, Faktory and beanstalkd clients
     Queue(Box<queues::cli::Queue>),
+    /// Run MapReduce jobs on the machines that hold the data, with any program as map and reduce
+    Job(Box<jobs::cli::Job>),
+    /// Filter and transform live streams, and sum them up in windows of time
+    Pipeline(Box<pipelines::cli::Pipeline>),
     /// Create and use ledgers: accounts with signed payments, and tokens that anyone can issue
     #[command(subcommand)]
     Ledger(Box<ledgers::cli::Ledger>),
@@ -227,6 +236,8 @@ struct Run {
     kv: kv::cli::EtcdFlags,
     #[command(flatten)]
     queues: queues::cli::ListenerFlags,
+    #[command(flatten)]
+    jobs: jobs::cli::WorkerFlags,
     #[cfg(feature = "evm")]
     #[command(flatten)]
     evm: evm::cli::EvmFlags,
@@ -244,6 +255,7 @@ impl Run {
             self.node.flags(),
             self.kv.flags(),
             self.queues.flags(),
+            self.jobs.flags(),
             #[cfg(feature = "evm")]
             self.evm.flags(),
             self.apps.flags(),
@@ -288,6 +300,8 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
             queue.check().unwrap_or_else(|error| error.exit());
             block_on(queues::commands::queue(common, *queue))
         }
+        Command::Job(job) => block_on_stdin(jobs::commands::job(common, *job)),
+        Command::Pipeline(args) => block_on(pipelines::commands::pipeline(common, *args)),
         Command::Ledger(ledger) => match *ledger {
             ledgers::cli::Ledger::Dev(dev) => {
                 let chain = ledgers::commands::dev::Chain::new(common, dev)?;

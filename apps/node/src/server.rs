@@ -2,6 +2,7 @@
 //! OpenAPI document. Features [mount](Server::mount) their [`Routes`] on it.
 
 mod auth;
+pub(crate) mod chunks;
 pub(crate) mod conditions;
 mod drain;
 pub(crate) mod form;

@@ -25,6 +25,8 @@ type Api = server::Api<QueuesFeature>;
 pub(crate) struct QueuesFeature {
     /// The node's broker. A node has at most one.
     brokers: Registry<Broker>,
+    /// That broker, for the features that build on it.
+    pub(crate) slot: BrokerSlot,
     endpoints: Vec<Endpoint>,
 }
 
@@ -39,7 +41,7 @@ impl QueuesFeature {
             brokers.found(&start.founding, broker::DEFAULT_BROKER).await?;
         }
         let endpoints = listeners::listen(start, &slot, &settings).await?;
-        Ok(Self { brokers, endpoints })
+        Ok(Self { brokers, slot, endpoints })
     }
 }
 

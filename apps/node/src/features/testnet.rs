@@ -6,6 +6,7 @@
 //! - `supervisor.rs`: starts and stops nodes. `node.rs`: applies network faults inside one.
 //! - `control.rs`: requests to the supervisor. `commands.rs`, `summary.rs`: the commands.
 
+mod access_log;
 pub(crate) mod cli;
 pub(crate) mod commands;
 mod control;

@@ -17,8 +17,8 @@ use toml::{Spanned, de::DeTable};
 use super::{Key, keys, values};
 
 /// `AETHER_*` variables that the program reads directly, and that aren't settings.
-const OTHER_VARIABLES: [&str; 8] =
-    ["API", "CA", "CERT", "CONFIG", "KEY", "PASSWORD", "TESTNET", "TOKEN"];
+const OTHER_VARIABLES: [&str; 9] =
+    ["API", "CA", "CERT", "CONFIG", "JOB_KEY", "KEY", "PASSWORD", "TESTNET", "TOKEN"];
 
 /// The last parts of the keys whose values are paths.
 const PATHS: [&str; 8] =

@@ -14,6 +14,16 @@ pub(crate) struct TimedOut(pub(crate) String);
 #[error("interrupted: the command may have taken effect")]
 pub(crate) struct Interrupted;
 
+/// Like [`Interrupted`], for a command that can say what became of its work.
+#[derive(Debug, thiserror::Error)]
+#[error("interrupted: {0}")]
+pub(crate) struct Signalled(pub(crate) String);
+
+/// The command line is invalid in a way that its parser can't see: exit code 2.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Usage(pub(crate) String);
+
 /// The doctor found a problem: exit code 5.
 #[derive(Debug, thiserror::Error)]
 #[error("problems found: see the lines marked !!")]
@@ -33,7 +43,7 @@ pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
 
 pub(crate) fn exit_code(error: &anyhow::Error) -> ExitCode {
     for cause in error.chain() {
-        if cause.is::<Interrupted>() {
+        if cause.is::<Interrupted>() || cause.is::<Signalled>() {
             return ExitCode::from(130);
         }
         if cause.is::<TimedOut>() {
@@ -45,7 +55,7 @@ pub(crate) fn exit_code(error: &anyhow::Error) -> ExitCode {
         if cause.is::<NetworkProblem>() {
             return ExitCode::from(5);
         }
-        if cause.is::<SettingsError>() {
+        if cause.is::<SettingsError>() || cause.is::<Usage>() {
             return ExitCode::from(2);
         }
         match cause.downcast_ref::<ClientError>() {

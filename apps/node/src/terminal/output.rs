@@ -106,6 +106,15 @@ pub(crate) fn sanitize(text: &str) -> String {
     text.chars().map(escape).collect()
 }
 
+/// Quotes a word for a POSIX shell, if necessary.
+pub(crate) fn quote(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/:._-".contains(c);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
 /// Formats a duration using its two largest units.
 pub(crate) fn duration(seconds: f64) -> String {
     let whole = Duration::try_from_secs_f64(seconds).unwrap_or_default().as_secs();

@@ -11,6 +11,7 @@ mod failures;
 mod golden;
 mod groups;
 mod http_compat;
+mod jobs;
 mod ledgers;
 mod listeners;
 #[cfg(target_os = "linux")]

@@ -246,7 +246,7 @@ fn print_variables(format: Output, folder: &Folder, node: u8) -> anyhow::Result<
         return Ok(output::json(&BTreeMap::from_iter(variables))?);
     }
     for (name, value) in variables {
-        output::line(&format!("export {name}={}", summary::quote(&value)))?;
+        output::line(&format!("export {name}={}", output::quote(&value)))?;
     }
     Ok(())
 }

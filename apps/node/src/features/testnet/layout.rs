@@ -12,12 +12,13 @@ use aether_store::files::{self, Readers};
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::{cli::Shape, examples::EXAMPLES};
+use super::{access_log, cli::Shape, examples::EXAMPLES};
 use crate::{
-    features::ledgers::commands::dev,
+    features::{jobs::key::KeyFlag, ledgers::commands::dev},
     founding::node_key,
     settings::{SettingsError, cluster, values},
     system,
+    terminal::output,
 };
 
 pub(super) const MAX_NODES: u8 = 30;
@@ -106,7 +107,7 @@ impl Manifest {
     }
 
     /// Returns the config file of a node.
-    fn settings(&self, node: u8) -> String {
+    fn settings(&self, node: u8, jobs: toml::Table) -> String {
         let at = |listener| self.address(node, listener).to_string();
         let mesh =
             |node| format!("/ip4/127.0.0.1/tcp/{}", self.address(node, Listener::Mesh).port());
@@ -124,6 +125,7 @@ impl Manifest {
             nats = { listen = (at(Listener::Nats)) }
             cdn = { listen = (at(Listener::Site)) }
             queue = { faktory = (at(Listener::Faktory)), beanstalkd = (at(Listener::Beanstalkd)) }
+            jobs = jobs
 
             [cluster]
             secret = SECRET
@@ -138,6 +140,21 @@ impl Manifest {
         #[cfg(feature = "evm")]
         let table = with_chain(table, at(Listener::Evm));
         table.to_string()
+    }
+}
+
+/// Returns the section `jobs`. Anyone can derive a testnet's keys, and every user of the machine
+/// can reach its APIs, so only the user's own key may run commands.
+fn job_settings(logs: &Path) -> toml::Table {
+    match KeyFlag::usual().load_or_create() {
+        Ok(key) => toml::toml! {
+            allow_commands = (vec![aether_jobs::Key::from(key.public()).to_string()])
+            shares = (vec![format!("logs={}", logs.display())])
+        },
+        Err(error) => {
+            output::note(&format!("the node will run no jobs: {error:#}"));
+            toml::Table::new()
+        }
     }
 }
 
@@ -270,10 +287,15 @@ impl Folder {
         Ok(files::replace(&self.0.join(MANIFEST), &serde_json::to_vec(manifest)?, Readers::Owner)?)
     }
 
-    /// Writes a node's config file, and the keys of the funded accounts.
+    /// Writes a node's config file, its shared log, and the keys of the funded accounts.
     pub(super) fn prepare(&self, manifest: &Manifest, node: u8) -> anyhow::Result<()> {
-        fs::write(self.config(node), manifest.settings(node))?;
         files::create_private_dir(&self.data(node))?;
+        let logs = self.data(node).join("logs");
+        if !logs.exists() {
+            fs::create_dir(&logs)?;
+            fs::write(logs.join("access.log"), access_log::sample(node))?;
+        }
+        fs::write(self.config(node), manifest.settings(node, job_settings(&logs)))?;
         dev::write_keys(&self.data(node), &ACCOUNTS)
     }
 

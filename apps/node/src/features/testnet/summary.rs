@@ -14,7 +14,10 @@ use super::{
 use crate::{
     client::Client,
     features::ledgers::commands::dev,
-    terminal::{Output, output},
+    terminal::{
+        Output,
+        output::{self, quote},
+    },
 };
 
 /// How long a node may take to say whether it is ready.
@@ -57,14 +60,6 @@ pub(super) fn variables(
         ("API_URL", url("http", Listener::Api)),
         ("SITE_URL", url("http", Listener::Site)),
     ]
-}
-
-/// Quotes a word for a POSIX shell, if necessary.
-pub(super) fn quote(word: &str) -> String {
-    match word.chars().all(|c| c.is_ascii_alphanumeric() || "/:._-".contains(c)) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
 
 fn node_json(folder: &Folder, manifest: &Manifest, state: &NodeState, reasons: &[String]) -> Value {
@@ -156,6 +151,7 @@ pub(super) fn print_advice(folder: &Folder, is_detached: bool) -> anyhow::Result
          apps       {apps}\n\
          try        eval \"$({program} env)\"\n\
          \x20          aether ledger send dev bob 5 --from alice\n\
+         \x20          aether job run --on logs --map \"cut -d' ' -f9\" --fold count\n\
          \x20          etcdctl put greeting hello\n\
          \x20          nats pub greetings hello\n\
          \x20          curl http://{site}/\n\

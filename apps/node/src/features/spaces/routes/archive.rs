@@ -1,24 +1,17 @@
 //! Export and import of space archives.
 
-use std::{
-    io::{self, Write},
-    mem,
-    time::Duration,
-};
+use std::io;
 
 use aether_crdt::{ExportError, ImportError, Imported};
 use axum::{
     Json,
-    body::{Body, Bytes},
+    body::Body,
     extract::{Path, State},
     http::{StatusCode, header},
     response::{IntoResponse as _, Response},
 };
 use futures::stream;
-use tokio::{
-    runtime::Handle,
-    sync::mpsc::{self, error::SendTimeoutError},
-};
+use tokio::sync::mpsc;
 
 use super::{describe, open, open_problem};
 use crate::{
@@ -27,18 +20,11 @@ use crate::{
         blobs::routes::body::BodyReader,
         spaces::{Api, types::SpaceImported},
     },
-    server::Problem,
+    server::{
+        Problem,
+        chunks::{ChunkWriter, MAX_CHUNKS},
+    },
 };
-
-/// Approximate number of bytes sent at a time.
-const CHUNK_SIZE: usize = 64 * 1024;
-
-/// Maximum number of chunks buffered for a slow client.
-const MAX_CHUNKS: usize = 4;
-
-/// Maximum time for which a client may stop reading. It is limited because overwritten data stays
-/// on disk for as long as the export runs.
-const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Exports the node's current copy of a space as an archive: a backup that another node can import.
 /// The archive has an end record, without which it is incomplete.
@@ -56,9 +42,7 @@ pub(super) async fn archive(
     let permit = api.transfer_permit().await?;
     let space = open(&api.spaces, &space).await?;
     let (chunks, mut taken) = mpsc::channel(MAX_CHUNKS);
-    let runtime = Handle::current();
-    let writer =
-        ChunkWriter { runtime, chunks: chunks.clone(), chunk: Vec::with_capacity(CHUNK_SIZE) };
+    let writer = ChunkWriter::new(chunks.clone());
     #[expect(
         clippy::disallowed_methods,
         reason = "the task ends when the response body is dropped"
@@ -76,35 +60,6 @@ pub(super) async fn archive(
     });
     let body = Body::from_stream(stream::poll_fn(move |context| taken.poll_recv(context)));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
-}
-
-/// A writer that sends chunks to a channel, for use on a blocking thread.
-struct ChunkWriter {
-    runtime: Handle,
-    chunks: mpsc::Sender<io::Result<Bytes>>,
-    chunk: Vec<u8>,
-}
-
-impl Write for ChunkWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.chunk.extend_from_slice(bytes);
-        if self.chunk.len() >= CHUNK_SIZE {
-            self.flush()?;
-        }
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        if self.chunk.is_empty() {
-            return Ok(());
-        }
-        let chunk = mem::replace(&mut self.chunk, Vec::with_capacity(CHUNK_SIZE));
-        let sent = self.chunks.send_timeout(Ok(chunk.into()), SEND_TIMEOUT);
-        self.runtime.block_on(sent).map_err(|error| match error {
-            SendTimeoutError::Timeout(_) => io::ErrorKind::TimedOut.into(),
-            SendTimeoutError::Closed(_) => io::ErrorKind::BrokenPipe.into(),
-        })
-    }
 }
 
 /// Imports an archive: opens its space and adds the missing entries, validating them like entries

@@ -1,0 +1,116 @@
+//! Client methods for jobs. Each has the consistency of its namesake in [`aether_jobs::Jobs`].
+
+use std::{io, time::Duration};
+
+use aether_jobs::{Blob, Consent, Draft, JobId, Key, NodeId, SignedJob};
+use aether_mesh::PeerId;
+use bytes::Bytes;
+use data_encoding::BASE64;
+use futures::{Stream, TryStreamExt as _};
+use reqwest::{Body, Method};
+
+use super::types::{Job, JobBlob, JobDraft, JobNode, NewJob, NewJobDraft};
+use crate::{
+    client::{Client, ClientError, Events, TIMEOUT},
+    features::blobs::types::BlobFile,
+};
+
+impl Client {
+    /// Lists the newest 500 jobs.
+    pub async fn jobs(&self) -> Result<Vec<Job>, ClientError> {
+        self.json(self.get("/v1/jobs").timeout(TIMEOUT)).await
+    }
+
+    /// Returns a job's status when it has ended, or else after `wait`.
+    pub async fn job(&self, id: JobId, wait: Duration) -> Result<Job, ClientError> {
+        let request = self.get(&format!("/v1/jobs/{id}?wait_seconds={}", wait.as_secs_f64()));
+        self.json(request.timeout(TIMEOUT.saturating_add(wait))).await
+    }
+
+    /// Checks that a job could run, and returns the draft to sign it with.
+    pub async fn prepare_job(
+        &self,
+        job: &aether_jobs::Job,
+        key: Key,
+    ) -> Result<Draft, ClientError> {
+        let body = NewJobDraft { job: BASE64.encode(&job.to_bytes()), key: key.to_string() };
+        let request = self.request(Method::POST, &["jobs", "drafts"], &[])?;
+        let draft: JobDraft = self.json(request.json(&body).timeout(TIMEOUT)).await?;
+        let node = |text: &String| text.parse::<PeerId>().map(NodeId::from);
+        match (draft.id.parse(), draft.coordinators.iter().map(node).collect()) {
+            (Ok(id), Ok(coordinators)) => Ok(Draft::new(id, coordinators)),
+            _ => Err(self.foreign(format!("malformed {draft:?}"))),
+        }
+    }
+
+    /// Uploads a packed split or a file for a job that will be submitted to this node.
+    pub async fn stage_job_blob(
+        &self,
+        id: JobId,
+        content: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Result<Blob, ClientError> {
+        let request = self.request(Method::POST, &["jobs", &id.to_string(), "blobs"], &[])?;
+        let blob: JobBlob = self.json(request.body(Body::wrap_stream(content))).await?;
+        let id = blob.id.parse().map_err(|_| self.foreign(format!("malformed {blob:?}")))?;
+        Ok(Blob::new(id, blob.size))
+    }
+
+    /// Submits a job. Submitting it again has no effect.
+    pub async fn submit_job(&self, job: &SignedJob) -> Result<Job, ClientError> {
+        let body = NewJob { signed: BASE64.encode(&job.to_bytes()) };
+        self.json(self.request(Method::POST, &["jobs"], &[])?.json(&body).timeout(TIMEOUT)).await
+    }
+
+    /// Streams a job's result as one text. If that is cut short, the stream ends with an error.
+    pub async fn job_result(&self, id: JobId) -> Result<Events<Bytes>, ClientError> {
+        let response = self.send(self.get(&format!("/v1/jobs/{id}/result"))).await?;
+        let client = self.clone();
+        Ok(Box::pin(response.bytes_stream().map_err(move |source| client.broken(source))))
+    }
+
+    /// Fetches a job's result to the node, and lists its files.
+    pub async fn job_parts(&self, id: JobId) -> Result<Vec<BlobFile>, ClientError> {
+        self.json(self.get(&format!("/v1/jobs/{id}/parts"))).await
+    }
+
+    /// Cancels a job, unless it has ended. A member of the broker needs no consent.
+    pub async fn cancel_job(
+        &self,
+        id: JobId,
+        consent: Option<&Consent>,
+    ) -> Result<Job, ClientError> {
+        self.with_consent(Method::POST, &["jobs", &id.to_string(), "cancel"], consent).await
+    }
+
+    /// Deletes a job's result. A member of the broker needs no consent.
+    pub async fn delete_job_result(
+        &self,
+        id: JobId,
+        consent: Option<&Consent>,
+    ) -> Result<Job, ClientError> {
+        self.with_consent(Method::DELETE, &["jobs", &id.to_string(), "result"], consent).await
+    }
+
+    async fn with_consent(
+        &self,
+        method: Method,
+        path: &[&str],
+        consent: Option<&Consent>,
+    ) -> Result<Job, ClientError> {
+        let request = match consent.map(|consent| BASE64.encode(&consent.to_bytes())) {
+            Some(consent) => self.request(method, path, &[("consent", &consent)])?,
+            None => self.request(method, path, &[])?,
+        };
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Lists the workers, and the absent nodes that have shared a folder.
+    pub async fn job_nodes(&self) -> Result<Vec<JobNode>, ClientError> {
+        self.json(self.get("/v1/jobs/nodes").timeout(TIMEOUT)).await
+    }
+
+    /// Forgets an absent node's shared folders.
+    pub async fn forget_job_node(&self, node: PeerId) -> Result<(), ClientError> {
+        self.done(self.request(Method::DELETE, &["jobs", "nodes", &node.to_string()], &[])?).await
+    }
+}
