@@ -1,0 +1,76 @@
+//! Reading a job's result.
+
+use std::io::{self, BufRead, BufReader, Write};
+
+use aether_mesh::GetError;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::Jobs;
+use crate::{
+    engine,
+    error::Error,
+    ids::{Blob, JobId, names},
+    proto::Source,
+    status::{JobResult, JobState},
+    storage::Hold,
+};
+
+const FETCHES_AT_ONCE: usize = 8;
+
+/// A job's result, stored on this node. It isn't removed while this value exists.
+#[derive(Debug)]
+pub struct JobOutput {
+    /// The result's description.
+    pub result: JobResult,
+    parts: Vec<Blob>,
+    hold: Hold,
+}
+
+impl Jobs {
+    /// Fetches the result of a job that has succeeded. This node then keeps it too.
+    pub async fn output(&self, job: JobId) -> Result<JobOutput, Error> {
+        let status = self.status(job).await?;
+        let result = status.result.ok_or_else(|| match (status.state, status.failure) {
+            (JobState::Succeeded, _) => Error::NotFound(format!(
+                "the result of job {job} has expired or was deleted: run the job again"
+            )),
+            (_, Some(failure)) => Error::Conflict(format!("job {job} failed: {}", failure.details)),
+            (state, None) => Error::Conflict(format!("job {job} is {state}, and has no result")),
+        })?;
+        let hold = self.inner.storage.hold(job).await;
+        fetch(&hold, &result, result.collection).await?;
+        let collection = self.inner.node.blobs().collection(result.collection.id()).await;
+        let collection = collection.map_err(|error| Error::Storage(error.to_string()))?;
+        let parts =
+            Vec::from_iter(collection.iter().map(|(_, file)| Blob::new(file.id, file.size)));
+        let fetches = stream::iter(parts.clone()).map(|part| fetch(&hold, &result, part));
+        fetches.buffer_unordered(FETCHES_AT_ONCE).try_collect::<()>().await?;
+        Ok(JobOutput { result, parts, hold })
+    }
+}
+
+async fn fetch(hold: &Hold, result: &JobResult, blob: Blob) -> Result<(), Error> {
+    let source = Source { blob, holders: result.holders.iter().copied().collect() };
+    hold.fetch(&source, None).await.map_err(|error| match error {
+        GetError::NoProviders { .. } => Error::Unavailable(format!(
+            "no node that holds the result answers: start one of {}, or run the job again",
+            names(&result.holders)
+        )),
+        error => Error::Storage(format!("failed to fetch the result: {error}")),
+    })
+}
+
+impl JobOutput {
+    /// Writes the result as one text: partitions merged by their lines' bytes, or the outputs of
+    /// the maps in the order of the input. This blocks.
+    pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut parts = self.parts.iter().map(|part| {
+            let reader = self.hold.store().reader(&part.id()).map_err(io::Error::other)?;
+            Ok(Box::new(BufReader::with_capacity(1 << 16, reader)) as Box<dyn BufRead + Send>)
+        });
+        if self.result.is_partitioned {
+            return engine::merge(parts.collect::<io::Result<_>>()?, out);
+        }
+        parts.try_for_each(|part| io::copy(&mut part?, out).map(drop))
+    }
+}

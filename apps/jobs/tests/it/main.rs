@@ -1,0 +1,3 @@
+//! Integration tests of jobs and pipelines.
+
+mod jobs;
