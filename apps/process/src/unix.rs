@@ -49,7 +49,7 @@ fn spawn_watchdog() -> io::Result<Option<PipeWriter>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let warning =
                 "/bin/sh not found: child programs will keep running if this process is killed";
-            WARNING.call_once(|| tracing::warn!("{warning}"));
+            WARNING.call_once(|| drop(writeln!(io::stderr(), "{warning}")));
             Ok(None)
         }
         Err(error) => Err(error),
