@@ -18,7 +18,8 @@
 //! - [`report`]: rows, goals, the table and the JSON.
 //! - [`works::gossip`], [`works::service`], [`works::blob`], [`works::crdt`],
 //!   [`works::documents`], [`works::consensus`], [`works::ledger`], `works::evm`,
-//!   [`works::kv`], [`works::queue`], [`works::cdn`]: the workloads, and their methods.
+//!   [`works::kv`], [`works::queue`], [`works::jobs`], [`works::pipelines`],
+//!   [`works::cdn`]: the workloads, and their methods.
 //! - [`subjects`]: the pub/sub implementations under test.
 //! - [`process`]: child processes, and their CPU time and memory.
 //!

@@ -11,8 +11,8 @@ use crate::works::evm;
 use crate::{
     report::Report,
     works::{
-        Effort, blob, cdn, consensus, crdt, documents, gossip, kv, ledger, queue, service, shards,
-        soak,
+        Effort, blob, cdn, consensus, crdt, documents, gossip, jobs, kv, ledger, pipelines, queue,
+        service, shards, soak,
     },
 };
 
@@ -81,7 +81,7 @@ pub enum Name {
     /// A group at full load whose validators are killed again and again. The exit status is 1 if an
     /// acknowledged command is lost, or any is applied twice.
     Kills,
-    /// All workloads except `soak`, `shards`, `backlog` and `kills`.
+    /// All workloads except `soak`, `shards`, `backlog`, `kills`, `jobs` and `pipelines`.
     All,
 }
 
@@ -122,6 +122,8 @@ impl Name {
 #[derive(Clone, Copy, Debug)]
 enum Workload {
     Named(Name),
+    Jobs,
+    Pipelines,
     #[cfg(feature = "evm")]
     Evm,
     #[cfg(feature = "evm")]
@@ -132,6 +134,8 @@ impl Workload {
     fn workloads(self) -> &'static [&'static str] {
         match self {
             Self::Named(name) => name.workloads(),
+            Self::Jobs => &["jobs"],
+            Self::Pipelines => &["pipelines"],
             #[cfg(feature = "evm")]
             Self::Evm => &["evm"],
             #[cfg(feature = "evm")]
@@ -146,7 +150,7 @@ impl ValueEnum for Workload {
             let named = Name::value_variants().iter().copied().map(Named);
             #[cfg(feature = "evm")]
             let named = named.chain([Workload::Evm, Workload::EvmGrowth]);
-            named.collect()
+            named.chain([Workload::Jobs, Workload::Pipelines]).collect()
         });
         &ALL
     }
@@ -154,6 +158,13 @@ impl ValueEnum for Workload {
     fn to_possible_value(&self) -> Option<PossibleValue> {
         match self {
             Self::Named(name) => name.to_possible_value(),
+            Self::Jobs => Some(
+                PossibleValue::new("jobs")
+                    .help("MapReduce on five nodes, compared with pyspark, awk and DuckDB"),
+            ),
+            Self::Pipelines => {
+                Some(PossibleValue::new("pipelines").help("Live windows, compared with bytewax"))
+            }
             #[cfg(feature = "evm")]
             Self::EvmGrowth => Some(PossibleValue::new("evm-growth").help(
                 "An EVM chain of 10 million transactions. The exit status is 1 if its memory or \
@@ -184,6 +195,9 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
                 runtime.block_on(queue::member::run(serde_json::from_str(host)?))?
             }
             Named(Name::Shards) => runtime.block_on(shards::host(serde_json::from_str(host)?))?,
+            Workload::Pipelines => {
+                runtime.block_on(pipelines::host(serde_json::from_str(host)?))?
+            }
             Named(Name::Kills) => {
                 runtime.block_on(consensus::writers::run(&serde_json::from_str(host)?))?
             }
@@ -217,6 +231,8 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             "evm" => runtime.block_on(evm::measure(effort, &mut report)),
             "kv" => runtime.block_on(kv::measure(effort, &mut report)),
             "queue" => runtime.block_on(queue::measure(effort, &mut report)),
+            "jobs" => runtime.block_on(jobs::measure(effort, &mut report))?,
+            "pipelines" => runtime.block_on(pipelines::measure(effort, &mut report)),
             "cdn" => runtime.block_on(cdn::measure(effort, &mut report)),
             other => anyhow::bail!("unknown workload {other}"),
         }
@@ -254,7 +270,7 @@ fn is_steady(options: &Options) -> anyhow::Result<bool> {
 fn sample(workload: Workload, trial: &str) -> anyhow::Result<String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     #[cfg(not(feature = "evm"))]
-    let Named(name) = workload;
+    let Named(name) = workload else { anyhow::bail!("this workload has no trials") };
     #[cfg(feature = "evm")]
     let Named(name) = workload else {
         let trial = serde_json::from_str(trial).context(UNKNOWN)?;

@@ -162,9 +162,14 @@ pub struct Memory {
 
 /// Returns the memory usage of this process, as reported by Linux.
 pub fn memory() -> anyhow::Result<Memory> {
-    let status = std::fs::read_to_string("/proc/self/status")
+    memory_of(std::process::id())
+}
+
+/// Returns the memory usage of any process, without its children.
+pub(crate) fn memory_of(process: u32) -> anyhow::Result<Memory> {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status"))
         .context("memory is read from /proc, so the bench needs Linux")?;
-    parse_status(&status).context("/proc/self/status has no VmRSS or VmHWM")
+    parse_status(&status).context("/proc/PID/status has no VmRSS or VmHWM")
 }
 
 fn parse_status(status: &str) -> Option<Memory> {

@@ -8,8 +8,10 @@ pub mod documents;
 #[cfg(feature = "evm")]
 pub mod evm;
 pub mod gossip;
+pub mod jobs;
 pub mod kv;
 pub mod ledger;
+pub mod pipelines;
 pub mod queue;
 mod runs;
 pub mod service;
