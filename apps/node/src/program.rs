@@ -80,8 +80,6 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
         let evm = evm::EvmFeature::open(start, &groups).await?;
         start.add(evm);
     }
-    let apps = apps::AppsFeature::open(start, &spaces, &groups).await?;
-    start.add(apps);
     let kv = kv::KvFeature::open(start).await?;
     start.add(kv);
     let queues = queues::QueuesFeature::open(start).await?;
@@ -90,6 +88,9 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     let jobs = start.add(jobs);
     let pipelines = pipelines::PipelinesFeature::open(start.node, &jobs)?;
     start.add(pipelines);
+    // Apps can be granted only routes that are mounted by now.
+    let apps = apps::AppsFeature::open(start, &spaces, &groups).await?;
+    start.add(apps);
     let sites = Box::pin(sites::SitesFeature::open(start, &spaces)).await?;
     start.add(sites);
     // These come last, because they report on the other features.

@@ -1,0 +1,75 @@
+//! Runs a pipeline's command or function on a batch.
+
+use std::{fs, io};
+
+use tempfile::TempDir;
+use tokio_util::sync::CancellationToken;
+
+use super::{pipeline::Pipeline, proto::MAX_MAPPED_BYTES};
+use crate::{
+    engine::{Engine, SourceFile, Task},
+    error::Error,
+    program::{Map, Program},
+};
+
+#[derive(Debug)]
+pub(super) struct Mapper {
+    engine: Engine,
+    program: Program,
+    files: Vec<SourceFile>,
+    _folder: Option<TempDir>,
+}
+
+/// A map's output, which is `None` once it is too large.
+struct Bounded(Option<Vec<u8>>);
+
+impl io::Write for Bounded {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.take_if(|output| output.len() + bytes.len() > MAX_MAPPED_BYTES);
+        self.0.as_mut().ok_or(io::ErrorKind::FileTooLarge)?.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Mapper {
+    /// Writes the pipeline's files to disk. Blocks.
+    pub(super) fn new(engine: Engine, pipeline: &Pipeline) -> Result<Self, Error> {
+        let mut program = Program::new(pipeline.map.clone().unwrap_or(Map::Lines), None);
+        program.ok_statuses.clone_from(&pipeline.ok_statuses);
+        let mut files = Vec::new();
+        let write_files = || -> io::Result<TempDir> {
+            fs::create_dir_all(&engine.scratch)?;
+            let folder = TempDir::new_in(&engine.scratch)?;
+            for (name, text) in &pipeline.files {
+                let path = folder.path().join(name);
+                fs::write(&path, text)?;
+                files.push(SourceFile::new(name, path));
+            }
+            Ok(folder)
+        };
+        let _folder =
+            (!pipeline.files.is_empty()).then(write_files).transpose().map_err(|error| {
+                Error::Storage(format!("failed to write to {}: {error}", engine.scratch.display()))
+            })?;
+        Ok(Self { engine, program, files, _folder })
+    }
+
+    /// Returns what the map prints, or `None` if that is too much. Blocks.
+    pub(super) fn run(
+        &self,
+        input: &[u8],
+        cancel: &CancellationToken,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let mut output = Bounded(Some(Vec::new()));
+        let task = Task::new(&self.program, &self.files, cancel);
+        match self.engine.map_bytes(&task, input, &mut output) {
+            Err(error) if output.0.is_some() => {
+                Err(Error::Invalid(format!("{error}\n{}", error.stderr).trim_end().to_owned()))
+            }
+            _ => Ok(output.0),
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! The decisions of one part of a pipeline, without clock or I/O.
+//!
+//! A *step* reads a batch of lines, and appends one entry to the journal: the next position, the
+//! watermark, and all that the batch adds. That is the commit, so each event counts once even if
+//! the map isn't deterministic. The outputs follow from the journal alone, and are numbered. They
+//! are published before the next entry, so a successor has only the last entry's left to finish.
+
+mod balance;
+mod events;
+mod records;
+mod source;
+#[cfg(test)]
+mod tests;
+mod time;
+mod windows;
+
+use std::{collections::VecDeque, mem::take};
+
+use minicbor::bytes::ByteVec;
+
+pub(super) use self::{
+    balance::{Held, worth_taking},
+    records::{Position, Progress, Record},
+    source::{Page, SourceMessage},
+};
+use self::{
+    events::Rules,
+    records::Entry,
+    source::{Line, lines},
+    time::millis,
+    windows::Windows,
+};
+use super::pipeline::{Output, Pipeline};
+use crate::{
+    error::Error,
+    ids::{decode, encode},
+};
+
+/// How long no event must have counted before the clock moves the watermark.
+const QUIET_MS: i64 = 1000;
+/// The most that a map may print for one batch.
+pub(super) const MAX_MAPPED_BYTES: usize = 16 << 20;
+/// What a record costs besides its bytes.
+const RECORD_OVERHEAD: usize = 512;
+
+/// The sizes of a part's work. The simulation makes them small.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    lines_per_step: usize,
+    /// Replay depends on it, so it is part of the journal's format.
+    windows_per_step: usize,
+    record_bytes: usize,
+    /// The journal may grow by this, or by the size of the open windows, before a snapshot.
+    journal_bytes: usize,
+}
+
+impl Limits {
+    pub(super) const DEFAULT: Self = Self {
+        lines_per_step: 1 << 16,
+        windows_per_step: 8192,
+        record_bytes: 512 << 10,
+        journal_bytes: 1 << 20,
+    };
+}
+
+/// The time, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Now {
+    /// Since 1970.
+    pub(super) wall: i64,
+    /// Since the part was recovered. So the time in which nobody ran it isn't taken for quiet.
+    pub(super) running: i64,
+}
+
+/// Numbered messages of one output.
+#[derive(Debug)]
+pub(super) struct Outbox {
+    pub(super) output: Output,
+    /// The number of messages before these.
+    pub(super) before: u64,
+    pub(super) payloads: Vec<ByteVec>,
+}
+
+impl Outbox {
+    /// Returns the messages whose number is above the last published one.
+    pub(super) fn after(&self, published: u64) -> impl Iterator<Item = (u64, &ByteVec)> {
+        (self.before + 1..).zip(&self.payloads).skip(published.saturating_sub(self.before) as usize)
+    }
+}
+
+/// What the driver must do next. If that fails, it must drop the [`Part`] and recover it.
+#[derive(Debug)]
+pub(super) enum Action {
+    /// Append a record, unless another writer has appended one.
+    Append(Record),
+    /// Remove the records before the last entry.
+    Purge,
+    /// Publish those of the messages that aren't published yet.
+    Publish(Outbox),
+    /// Call [`Part::read`].
+    Read,
+    /// Stop for good, for this reason.
+    Stop(String),
+}
+
+/// Runs the map on some lines. Returns `None` if it prints more than [`MAX_MAPPED_BYTES`].
+pub(super) type RunMap<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Option<Vec<u8>>, Error>;
+
+#[derive(Debug)]
+pub(super) struct Part {
+    rules: Rules,
+    number: u32,
+    limits: Limits,
+    progress: Progress,
+    windows: Windows,
+    actions: VecDeque<Action>,
+    /// The size of the journal's steps.
+    journal_bytes: usize,
+    /// Whether to commit a step even without news, to say that the outputs are published, or that
+    /// the part runs again.
+    owes_step: bool,
+    /// When an event last counted.
+    active: i64,
+}
+
+impl Part {
+    /// Returns the record with which a journal starts.
+    pub(super) fn first_record(position: Position) -> Record {
+        let progress = Progress { position, ..Progress::default() };
+        let entry = encode(&Entry { is_snapshot: true, progress, ..Entry::default() });
+        records::cut(&entry, entry.len(), progress, progress).remove(0)
+    }
+
+    /// Replays a journal.
+    pub(super) fn recover(
+        pipeline: &Pipeline,
+        number: u32,
+        limits: Limits,
+        journal: Vec<Record>,
+    ) -> Result<Self, Error> {
+        let mut part = Self {
+            rules: Rules::new(pipeline)?,
+            number,
+            limits,
+            progress: Progress::default(),
+            windows: Windows::default(),
+            actions: VecDeque::new(),
+            journal_bytes: journal.iter().map(|record| RECORD_OVERHEAD + record.bytes.len()).sum(),
+            owes_step: true,
+            active: 0,
+        };
+        let expected = journal.last().map(|record| record.progress);
+        for bytes in records::join(journal) {
+            let entry: Entry = decode("pipeline journal", &bytes)?;
+            // Other steps are what a purge has left, and a snapshot follows them.
+            if entry.is_snapshot || entry.progress.steps == part.progress.steps + 1 {
+                part.actions = part.apply(entry).collect();
+            }
+        }
+        if expected != Some(part.progress) {
+            return Err(Error::Invalid("the pipeline's journal is incomplete".into()));
+        }
+        Ok(part)
+    }
+
+    pub(super) const fn position(&self) -> Position {
+        self.progress.position
+    }
+
+    pub(super) fn next_action(&mut self) -> Action {
+        if let Some(action) = self.actions.pop_front() {
+            self.owes_step |= matches!(action, Action::Publish(_));
+            return action;
+        }
+        let limit = self.rules.pipeline.memory;
+        if self.progress.watermark.is_some_and(|watermark| self.windows.is_due(watermark)) {
+            self.commit(self.new_step());
+        } else if self.progress.memory > limit {
+            return Action::Stop(format!(
+                "the open windows of {} keys need {} bytes, and the limit is {limit}: create the \
+                 pipeline again with fewer keys, shorter windows, more --parts or more --memory",
+                self.windows.spans.len(),
+                self.progress.memory,
+            ));
+        } else if self.journal_bytes > self.limits.journal_bytes.max(self.windows.bytes) {
+            self.snapshot();
+        } else {
+            return Action::Read;
+        }
+        self.next_action()
+    }
+
+    /// Returns the watermark by the clock, if the source has been quiet and it closes a window.
+    /// The next page must then be read linearizably: a member that is cut off sees quiet too.
+    pub(super) fn clock_watermark(&self, now: Now) -> Option<i64> {
+        let Pipeline { delay, idle, .. } = self.rules.pipeline;
+        let time = match now.running - self.active {
+            quiet if quiet >= millis(idle) => now.wall,
+            // Going on from the last event spares a replay of old events that pauses.
+            quiet if quiet >= QUIET_MS => now.wall.min(self.progress.latest? + quiet),
+            _ => return None,
+        };
+        Some(time - millis(delay)).filter(|watermark| self.windows.is_due(*watermark))
+    }
+
+    /// Takes a step, with a page that was read after `now`.
+    pub(super) fn read(&mut self, mut page: Page, now: Now, map: RunMap<'_>) -> Result<(), Error> {
+        page.messages.iter_mut().for_each(SourceMessage::normalize);
+        let mut step = self.fold(&page, map)?;
+        if step.progress.counts.counted > self.progress.counts.counted {
+            self.active = now.running;
+        } else if step.progress.position.sequence > page.last
+            && let Some(shape) = self.rules.shape
+            && let Some(watermark) = self.clock_watermark(now)
+        {
+            // No further than needed, so that later windows of old events stay possible.
+            step.progress.watermark = self.windows.last_end(shape).min(Some(watermark));
+        }
+        if self.owes_step || step.progress != self.new_step().progress {
+            self.commit(step);
+        }
+        Ok(())
+    }
+
+    /// Folds a batch, which is halved as long as the map prints too much for it.
+    fn fold(&self, page: &Page, map: RunMap<'_>) -> Result<Entry, Error> {
+        let max_lines = self.limits.lines_per_step;
+        let mut most = max_lines;
+        while most > 0 {
+            let mut step = self.new_step();
+            let batch = page.cut(&self.rules.pipeline, self.number, most, &mut step);
+            let (Some(_), Some(&last)) = (&self.rules.pipeline.map, batch.last()) else {
+                self.rules.fold(batch, &mut step);
+                return Ok(step);
+            };
+            let input: Vec<_> = batch.iter().flat_map(|line| [line.text, b"\n"]).collect();
+            if let Some(output) = map(&input.concat())?
+                && lines(&output).count() <= max_lines
+            {
+                self.rules.fold(lines(&output).map(|text| Line { text, ..last }), &mut step);
+                return Ok(step);
+            }
+            most = batch.len() / 2;
+        }
+        Err(Error::Invalid(format!(
+            "the map printed more than 16 MiB or {max_lines} lines for one line: make it print less"
+        )))
+    }
+
+    fn new_step(&self) -> Entry {
+        let progress = Progress { steps: self.progress.steps + 1, ..self.progress };
+        Entry { progress, ..Entry::default() }
+    }
+
+    fn commit(&mut self, step: Entry) {
+        let before = self.progress;
+        let bytes = encode(&step);
+        let outputs = self.apply(step);
+        self.append(&bytes, before);
+        self.actions.extend(outputs);
+        self.owes_step = false;
+    }
+
+    fn snapshot(&mut self) {
+        let spans = take(&mut self.windows.spans);
+        let entry = Entry { is_snapshot: true, progress: self.progress, spans, ..Entry::default() };
+        self.append(&encode(&entry), self.progress);
+        self.windows.spans = entry.spans;
+        self.actions.push_back(Action::Purge);
+        self.journal_bytes = 0;
+    }
+
+    fn append(&mut self, entry: &[u8], before: Progress) {
+        let records = records::cut(entry, self.limits.record_bytes, before, self.progress);
+        self.journal_bytes += entry.len() + records.len() * RECORD_OVERHEAD;
+        self.actions.extend(records.into_iter().map(Action::Append));
+    }
+
+    /// Applies an entry, and returns the actions that publish its outputs.
+    fn apply(&mut self, entry: Entry) -> impl Iterator<Item = Action> + use<> {
+        let Entry { is_snapshot, progress, spans, passed: mut results, notices } = entry;
+        if is_snapshot {
+            self.windows = Windows::default();
+        }
+        if let (Some(shape), Some(watermark)) = (self.rules.shape, progress.watermark) {
+            self.windows.add(shape, spans);
+            while results.len() < self.limits.windows_per_step
+                && let Some((key, window)) = self.windows.close(shape, watermark)
+            {
+                results.push(self.rules.result(&key, &window).into());
+            }
+        }
+        self.progress = progress;
+        self.progress.counts.results += results.len() as u64;
+        self.progress.notices += notices.len() as u64;
+        self.progress.memory = self.windows.bytes as u64;
+        let outboxes = [
+            Outbox { output: Output::Results, before: progress.counts.results, payloads: results },
+            Outbox { output: Output::Rejected, before: progress.notices, payloads: notices },
+        ];
+        outboxes.into_iter().filter(|outbox| !outbox.payloads.is_empty()).map(Action::Publish)
+    }
+}

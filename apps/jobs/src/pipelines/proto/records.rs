@@ -1,0 +1,94 @@
+//! The records of a part's journal, version 1.
+//!
+//! The journal is a snapshot and the steps after it. Each of these *entries* is cut into records,
+//! and counts only once its last record is there.
+
+use minicbor::{Decode, Encode, bytes::ByteVec};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::windows::Spans;
+use crate::pipelines::status::Counts;
+
+/// The next line to read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct Position {
+    /// When the source's stream was created, which tells it from a later one of the same name.
+    #[n(0)] pub(crate) created: u64,
+    #[n(1)] pub(crate) sequence: u64,
+    /// The number of that message's lines that have been read.
+    #[n(2)] pub(crate) line: usize,
+}
+
+impl Position {
+    /// Returns this position, or the stream's start if it is another stream by now.
+    pub(crate) const fn within(self, created: u64, first: u64) -> Self {
+        if created == self.created { self } else { Self { created, sequence: first, line: 0 } }
+    }
+}
+
+/// A part's state, without its open windows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct Progress {
+    #[n(0)] pub(crate) steps: u64,
+    #[n(1)] pub(crate) position: Position,
+    #[n(2)] pub(crate) counts: Counts,
+    /// The number of messages about rejected events and gaps.
+    #[n(3)] pub(super) notices: u64,
+    /// The highest time of a counted event, but no later than its arrival.
+    #[n(4)] pub(super) latest: Option<i64>,
+    #[n(5)] pub(crate) watermark: Option<i64>,
+    #[n(6)] pub(crate) memory: u64,
+}
+
+/// A step or a snapshot. Either also says that all earlier outputs are published.
+#[derive(Debug, Default, Encode, Decode)]
+#[rustfmt::skip]
+pub(super) struct Entry {
+    #[n(0)] pub(super) is_snapshot: bool,
+    /// The progress, without this entry's outputs.
+    #[n(1)] pub(super) progress: Progress,
+    /// What a step adds to the open windows, or all of them.
+    #[n(2)] pub(super) spans: Spans,
+    /// The results of a pipeline without windows.
+    #[n(3)] pub(super) passed: Vec<ByteVec>,
+    #[n(4)] pub(super) notices: Vec<ByteVec>,
+}
+
+#[derive(Clone, Debug, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct Record {
+    /// The progress after the last whole entry, so that a status needs only the last record.
+    #[n(0)] pub(crate) progress: Progress,
+    #[n(1)] pub(crate) is_first: bool,
+    /// In an entry's last record, the entry's hash. A purge may have taken some of the others.
+    #[n(2)] hash: Option<u64>,
+    #[cbor(n(3), with = "minicbor::bytes")] pub(super) bytes: Vec<u8>,
+}
+
+/// Cuts an encoded entry into records of `size` bytes.
+pub(super) fn cut(entry: &[u8], size: usize, before: Progress, after: Progress) -> Vec<Record> {
+    let record = |(at, bytes): (usize, &[u8])| {
+        let is_last = (at + 1) * size >= entry.len();
+        Record {
+            progress: if is_last { after } else { before },
+            is_first: at == 0,
+            hash: is_last.then(|| xxh3_64(entry)),
+            bytes: bytes.to_vec(),
+        }
+    };
+    entry.chunks(size).enumerate().map(record).collect()
+}
+
+/// Returns the encoded entries that are whole.
+pub(super) fn join(records: Vec<Record>) -> impl Iterator<Item = Vec<u8>> {
+    let mut entry = Vec::new();
+    records.into_iter().filter_map(move |record| {
+        if record.is_first {
+            entry.clear();
+        }
+        entry.extend(record.bytes);
+        (record.hash? == xxh3_64(&entry)).then(|| std::mem::take(&mut entry))
+    })
+}
