@@ -2,9 +2,11 @@
 //! Both compute the count, mean and maximum for 100 devices, in tumbling windows by event time.
 //! An event is about 100 bytes of JSON, and a message has 1,000.
 //!
-//! - **Events**: 3 million from a file, 100,000 in each window. Aether's time runs from the first
-//!   publish to the last result, so it includes storing every event on all members. bytewax reads
-//!   the file with one worker, stores nothing, and its start isn't timed. Both results are checked.
+//! - **Events**: 3 million, 100,000 in each window. The time runs from the first publish to the
+//!   last result, so it includes storing every event on all members.
+//! - **Beside bytewax**: both read these events once they are stored. Aether reads its stream with
+//!   one part, and replicates its journal and results. bytewax reads a file with one worker, stores
+//!   nothing, and its start isn't timed. All results are checked.
 //! - **Latency**: 100,000 live events a second into windows of one second. The longest time from a
 //!   window's end to its result at a reader. That includes the last window, which the clock closes.
 //!
@@ -44,6 +46,7 @@ const START: u64 = 1_356_998_400_000;
 const EVENTS_PER_WINDOW: u64 = 100_000;
 
 const RATE: Figure<Sample> = ("events", "events/s", Sample::rate);
+const PUBLISHED: Figure<Sample> = ("published", "events/s", |sample| sample.published_rate);
 const LATENCY: Figure<Sample> = ("latency", "ms", |sample| sample.longest_ms);
 
 #[derive(Debug)]
@@ -58,6 +61,8 @@ struct Sample {
     seconds: f64,
     digest: Digest,
     expected: Digest,
+    /// The rate that includes publishing.
+    published_rate: f64,
     longest_ms: f64,
 }
 
@@ -112,11 +117,11 @@ async fn run_aether(events: PathBuf, live_seconds: u64) -> anyhow::Result<Sample
         members.push(member);
     }
     members[0].tell(&Ask::Replay(events)).await?;
-    let (seconds, digest) = members[0].hear(TIMEOUT).await?;
+    let (published_rate, seconds, digest) = members[0].hear(TIMEOUT).await?;
     members[0].tell(&Ask::Live(live_seconds)).await?;
     let longest_ms = members[0].hear(TIMEOUT).await?;
     try_join_all(members.into_iter().map(JsonProcess::kill)).await?;
-    Ok(Sample { seconds, digest, longest_ms, ..Sample::default() })
+    Ok(Sample { seconds, digest, published_rate, longest_ms, ..Sample::default() })
 }
 
 async fn run_bytewax(events: PathBuf) -> anyhow::Result<Sample> {
@@ -147,14 +152,16 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     let mut all = [false, true].map(runs);
     interleave(effort.runs, &mut all).await;
     let [aether, bytewax] = &all;
-    let durable = format!("3 members, durable, with publishing, {}", effort.describe());
+    let durable = format!("3 members, durable, {}", effort.describe());
     let volatile = format!("1 worker, from a file, no recovery, {}", effort.describe());
     let metric = "events-beside-bytewax";
     let base = bytewax.row("bytewax", metric, &volatile, RATE);
-    compare(report, base, [aether.row("aether", metric, &durable, RATE)]);
-    for (metric, figure, goal) in [("events", RATE, 100_000.0), ("result-latency", LATENCY, 2000.0)]
+    let published = aether.row("aether", "events-with-publishing", &durable, PUBLISHED);
+    compare(report, base, [aether.row("aether", metric, &durable, RATE), published]);
+    for (metric, figure, goal) in
+        [("events", PUBLISHED, 100_000.0), ("result-latency", LATENCY, 2000.0)]
     {
-        let wanted = Row::new(WORK, "wanted", metric, figure.1, Some(goal));
+        let wanted = Row::new(WORK, "wanted", metric, figure.1, Some(goal)).under("the goal");
         compare(report, Some(wanted), [aether.row("aether", metric, &durable, figure)]);
     }
 }

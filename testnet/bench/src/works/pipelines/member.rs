@@ -24,12 +24,14 @@ pub(super) const DEVICES: u64 = 100;
 /// The number of events in a message.
 pub(super) const BATCH: usize = 1000;
 const IN_FLIGHT: usize = 16;
+const REPLAY_DELAY: Duration = Duration::from_secs(10);
 /// The time between two live messages.
 const INTERVAL_MS: u64 = 10;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Ask {
-    /// Publish a file at full speed. The response is the seconds and the [`Digest`].
+    /// Publish a file at full speed. Then read the stored events again. The response is the first
+    /// rate, the seconds of the second reading, and the [`Digest`] of both.
     Replay(PathBuf),
     /// Publish for this many seconds. The response is the longest latency in milliseconds.
     Live(u64),
@@ -106,9 +108,14 @@ async fn collect(mut results: Reader, events: u64) -> anyhow::Result<(Digest, i6
 }
 
 impl Member {
-    /// Creates a pipeline that reads the subject `name`, and returns its source and its results.
-    async fn create(&self, name: &str, delay: Duration) -> anyhow::Result<(Stream, Reader)> {
-        let mut pipeline = Pipeline::new(name, name);
+    /// Creates a pipeline of a subject, and returns its source and its results.
+    async fn create(
+        &self,
+        name: &str,
+        from: &str,
+        delay: Duration,
+    ) -> anyhow::Result<(Stream, Reader)> {
+        let mut pipeline = Pipeline::new(name, from);
         pipeline.window = Some(Window::Tumbling(Duration::from_secs(1)));
         pipeline.delay = delay;
         pipeline.time = Some("at".into());
@@ -120,8 +127,8 @@ impl Member {
         Ok((self.broker.stream(&source), results))
     }
 
-    async fn replay(&self, events: &Path) -> anyhow::Result<(f64, Digest)> {
-        let (source, results) = self.create("replay", Duration::from_secs(10)).await?;
+    async fn replay(&self, events: &Path) -> anyhow::Result<(f64, f64, Digest)> {
+        let (source, results) = self.create("replay", "replay", REPLAY_DELAY).await?;
         let began = now();
         let text = tokio::fs::read_to_string(events).await?;
         let lines: Vec<&str> = text.lines().collect();
@@ -132,11 +139,17 @@ impl Member {
             stream::iter(messages).map(|text| source.publish(NewMessage::new("replay", text)));
         sent.buffered(IN_FLIGHT).try_collect::<Vec<_>>().await?;
         let (digest, _) = collect(results, lines.len() as u64).await?;
-        Ok((began.elapsed().as_secs_f64(), digest))
+        let rate = digest.events as f64 / began.elapsed().as_secs_f64();
+
+        let began = now();
+        let (_, results) = self.create("stored", "replay", REPLAY_DELAY).await?;
+        let (again, _) = collect(results, digest.events).await?;
+        anyhow::ensure!(again == digest, "two readings differ: {digest:?} and {again:?}");
+        Ok((rate, began.elapsed().as_secs_f64(), digest))
     }
 
     async fn live(&self, seconds: u64) -> anyhow::Result<i64> {
-        let (source, results) = self.create("live", Duration::ZERO).await?;
+        let (source, results) = self.create("live", "live", Duration::ZERO).await?;
         let messages = seconds * 1000 / INTERVAL_MS;
         let publish = async {
             let mut ticks = tokio::time::interval(Duration::from_millis(INTERVAL_MS));
