@@ -1,8 +1,8 @@
 import { openConnection, type Endpoint } from "./connection.js";
 import { openBlobs, openChain, openService, openTopic } from "./handles.js";
-import type { Blobs, EvmChain, Service, Topic } from "./handles.js";
+import type { Blobs, EvmChain, PipelineResult, Service, Topic } from "./handles.js";
 import { openLedger, type Ledger } from "./ledger.js";
-import { live, until, type Live } from "./live.js";
+import { live, until, type Live, type Stop } from "./live.js";
 import { openMap, type SharedMap } from "./map.js";
 import { openOutbox, type Outbox } from "./outbox.js";
 import { keepFiles, showNotice } from "./page.js";
@@ -10,6 +10,7 @@ import { openPresence, type Presence } from "./presence.js";
 import { browserStorage, memoryStorage } from "./storage.js";
 import { NodeError } from "./types.js";
 import type { Context, Grant, Kind, Session, Storage } from "./types.js";
+import { path } from "./util.js";
 
 /** How long a page that has a stored session waits for the node before it starts offline. */
 const PATIENCE_MS = 2000;
@@ -49,6 +50,11 @@ export interface Client {
   service(name: string): Service;
   ledger(name: string): Ledger;
   chain(name: string): Promise<EvmChain>;
+  /**
+   * Follows a pipeline's results through all breaks, each once. It starts with the newest, or
+   * `after` a sequence number.
+   */
+  follow(pipeline: string, listener: (result: PipelineResult) => void, after?: number): Stop;
   /** Waits until `unsent` is 0. */
   flush(): Promise<void>;
   close(): void;
@@ -116,7 +122,7 @@ const text = (kind: string, name: unknown) => (kind === "blobs" ? kind : `${kind
 
 function asked(wants: Wants = {}, write: boolean): [string, boolean][] {
   return Object.entries(wants).flatMap(([kind, names]) => {
-    const kinds = ["space", "topic", "blobs", "service", "ledger", "chain"];
+    const kinds = ["space", "topic", "blobs", "service", "ledger", "chain", "pipeline"];
     if (!kinds.includes(kind)) throw new TypeError(`can't ask for "${kind}": expected ${kinds}`);
     return [names || []].flat().map((name): [string, boolean] => [text(kind, name), write]);
   });
@@ -166,6 +172,18 @@ function handles(context: Context, outbox: Outbox): Omit<Client, "blobs" | "clos
     service: (name) => openService(routes, find("service", name)),
     ledger: (name) => once(`ledger:${name}`, () => openLedger(context, find("ledger", name))),
     chain: async (name) => openChain(routes, find("chain", name)),
+    follow(name, listener, after = -1) {
+      find("pipeline", name);
+      return routes.watch<PipelineResult>(
+        () => path`/v1/pipelines/${name}/results?after=` + after,
+        {
+          event(result) {
+            after = result.sequence;
+            listener(result);
+          },
+        },
+      );
+    },
     flush: async () => void (await until(unsent, (count) => count === 0)),
   };
 }

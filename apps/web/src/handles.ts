@@ -27,6 +27,13 @@ export function openTopic(routes: Routes, { id }: Grant): Topic {
   };
 }
 
+export interface PipelineResult {
+  /** Its place in the pipeline's stream. */
+  sequence: number;
+  /** A window as JSON, or an event that passed the filters. */
+  text: string;
+}
+
 export interface Service {
   /** Calls one instance, at most once. */
   call<T>(endpoint: string, input?: unknown): Promise<T>;

@@ -1,5 +1,5 @@
 export { connect, type Client, type Options, type Space, type Wants } from "./client.js";
-export type { Blobs, EvmChain, Service, Topic } from "./handles.js";
+export type { Blobs, EvmChain, PipelineResult, Service, Topic } from "./handles.js";
 export * from "./ledger.js";
 export { until, type Live, type Stop } from "./live.js";
 export type { SharedMap } from "./map.js";

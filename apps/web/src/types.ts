@@ -1,7 +1,7 @@
 import type { Live, Stop } from "./live.js";
 
 /** What an app can be granted. */
-export type Kind = "space" | "topic" | "blobs" | "service" | "ledger" | "chain";
+export type Kind = "space" | "topic" | "blobs" | "service" | "ledger" | "chain" | "pipeline";
 
 export interface Grant {
   kind: Kind;

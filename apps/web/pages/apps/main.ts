@@ -27,6 +27,7 @@ const WORDS: Record<Kind, [read: string, write: string]> = {
   service: ["Not call the service", "Call the service"],
   ledger: ["Read the ledger", "Send payments that you sign to the ledger"],
   chain: ["Read the chain", "Send transactions that you sign to the chain"],
+  pipeline: ["Read the results of the pipeline", "Read the results of the pipeline"],
 };
 
 const find = <T extends HTMLElement>(selector: string) => document.querySelector(selector) as T;

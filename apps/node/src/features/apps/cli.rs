@@ -94,7 +94,7 @@ pub(crate) struct AppArgs {
 pub(crate) struct GrantArgs {
     #[command(flatten)]
     pub(super) of: AppArgs,
-    /// space:NAME, topic:NAME, service:NAME, ledger:NAME, chain:NAME or blobs
+    /// space:NAME, topic:NAME, service:NAME, ledger:NAME, chain:NAME, pipeline:NAME or blobs
     #[arg(required = true)]
     pub(super) what: Vec<Target>,
 }

@@ -36,7 +36,8 @@ impl FromStr for Target {
             }
             _ => Err(format!(
                 "invalid grant {text:?}: expected space:NAME, topic:NAME, service:NAME, \
-                 ledger:NAME, chain:NAME or blobs, with a name of at most {MAX_NAME} bytes"
+                 ledger:NAME, chain:NAME, pipeline:NAME or blobs, with a name of at most \
+                 {MAX_NAME} bytes"
             )),
         }
     }
@@ -71,7 +72,7 @@ impl AppGrant {
 
 /// Checks that one of the grants allows a request to the API.
 pub(super) fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> Result<(), Problem> {
-    use AppResource::{Chain, Ledger, Service, Space, Topic};
+    use AppResource::{Chain, Ledger, Pipeline, Service, Space, Topic};
     let closed = || forbidden(format!("{method} {path} is not offered to apps"));
     let writes = method != Method::GET;
     let parts: Vec<_> = path.strip_prefix("/v1/").ok_or_else(closed)?.split('/').collect();
@@ -87,6 +88,7 @@ pub(super) fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> R
         ["chains", id, "query"] => (Chain, id, false),
         ["chains", id] if !writes => (Chain, id, false),
         ["chains", id, "rpc"] => (Chain, id, true),
+        ["pipelines", name, "results"] if !writes => (Pipeline, name, false),
         _ => return Err(closed()),
     };
     check(grants, kind, &percent_decode_str(id).decode_utf8().map_err(|_| closed())?, writes)
@@ -118,7 +120,9 @@ mod tests {
             let Target { kind, name } = text.parse().unwrap();
             AppGrant { kind, id: name.clone(), name, write }
         };
-        ["space:x", "topic:x", "service:x", "ledger:x", "chain:x", "blobs"].map(grant).into()
+        ["space:x", "topic:x", "service:x", "ledger:x", "chain:x", "pipeline:x", "blobs"]
+            .map(grant)
+            .into()
     }
 
     #[test]

@@ -68,6 +68,8 @@ pub enum AppResource {
     Ledger,
     /// An EVM chain.
     Chain,
+    /// The results of a pipeline, which can only be read.
+    Pipeline,
 }
 
 impl fmt::Display for AppResource {
