@@ -165,7 +165,7 @@ impl Mapper<'_> {
         if piece.is_unfinished {
             self.report.count("unfinished lines", 1);
             self.report.log(&format!(
-                "{}: the last line is left out: it has no line feed, and the file has just changed\n",
+                "{}: the last line is left out: it has no line feed, and the file just changed\n",
                 piece.name
             ));
         }
@@ -238,7 +238,7 @@ impl Mapper<'_> {
         }
     }
 
-    /// Appends a piece to the command's input. `top` bytes, which end with `header`, have been read.
+    /// Appends a piece to the command's input. Its `top` bytes, ending in `header`, were read.
     fn collect(
         &mut self,
         piece: &Piece,

@@ -186,7 +186,7 @@ pub(super) fn as_outputs(files: &[ScratchFile]) -> Vec<&dyn ReadAt> {
 }
 
 impl Engine {
-    /// Merges runs into fewer ones until their buffers fit the memory, and passes on the last merge.
+    /// Merges runs into fewer ones until their buffers fit in memory, and passes on the last merge.
     pub(super) fn merge_runs<T>(
         &self,
         runs: &[Run],

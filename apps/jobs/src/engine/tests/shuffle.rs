@@ -16,7 +16,8 @@ proptest! {
         mut lines in vec("(a{8}|a{300})?[\0\t\ra\u{ff}]{0,3}", 1..100),
         memory in 500..5000_u64,
     ) {
-        let mut job = Fixture::new(Map::Lines, Some(Reduce::Command("cat".into()))).file("a", lines.join("\n") + "\n");
+        let mut job = Fixture::new(Map::Lines, Some(Reduce::Command("cat".into())))
+            .file("a", lines.join("\n") + "\n");
         let split = job.splits(false).remove(0);
         let (output, _) = job.map(&split)?;
         job.engine.memory = memory;
@@ -38,7 +39,8 @@ proptest! {
         for word in text.split_whitespace() {
             *counts.entry(format!("{word}\t")).or_insert(0) += 1;
         }
-        let expected: String = counts.iter().map(|(key, count)| format!("{key}{count}\n")).collect();
+        let expected: String =
+            counts.iter().map(|(key, count)| format!("{key}{count}\n")).collect();
         let mut job = Fixture::new(Map::Words, folds("count")).file("a", text);
         job.engine.memory = memory;
         job.program.split_size = size;
