@@ -8,7 +8,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use axum::{Json, Router, routing::get};
+use axum::{
+    Json, Router,
+    routing::{get, post},
+};
 use serde_json::json;
 
 use crate::support::{DEADLINE, Node, Running, aether, failure, output, stderr, stdout, until};
@@ -177,10 +180,15 @@ async fn download(home: &Path, lengths: &'static [usize]) -> Output {
     let router = Router::new()
         .route("/v1/jobs/{job}", get(Json(job)))
         .route("/v1/jobs/{job}/result", get(result));
+    against(router, home, "job result 0123456789ab --out out").await
+}
+
+/// Runs a command with a mock as its node.
+async fn against(router: Router, home: &Path, line: &str) -> Output {
     let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let api = socket.local_addr().expect("it is bound").to_string();
     let mut command = tokio::process::Command::from(aether(home));
-    command.args(["job", "result", "0123456789ab", "--out", "out", "--api", &api]);
+    command.args(line.split(' ')).args(["--api", &api]);
     tokio::select! {
         ran = command.output() => ran.expect("the program starts"),
         _ = axum::serve(socket, router) => panic!("the server has stopped"),
@@ -194,4 +202,16 @@ async fn a_result_that_is_cut_short_is_resumed_or_fails() {
     assert_eq!(prints(home.path(), "ls -A"), "");
     assert!(download(home.path(), const { &[7, 3, 9, COUNTS.len()] }).await.status.success());
     assert_eq!(fs::read_to_string(home.path().join("out")).unwrap(), COUNTS);
+}
+
+#[tokio::test]
+async fn an_upload_that_the_node_has_changed_is_not_signed() {
+    let home = tempfile::tempdir().unwrap();
+    prints(home.path(), "echo cat >map.sh; aether job key");
+    let other = async |_script: String| Json(json!({ "id": "0".repeat(64), "size": 4 }));
+    let router = Router::new()
+        .route("/v1/jobs/drafts", post(Json(json!({ "id": "0123456789ab", "coordinators": [] }))))
+        .route("/v1/jobs/{job}/blobs", post(other));
+    let ran = against(router, home.path(), "job run --on logs --with map.sh --map ./map.sh").await;
+    assert!(failure(&ran, 3).contains("isn't what was uploaded"));
 }

@@ -2,7 +2,7 @@
 
 use std::{net::TcpListener, process::Output};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::support::{aether, failure, output, stderr, stdout, until};
@@ -41,6 +41,8 @@ async fn nothing_is_left_running_and_state_stays_until_reset() {
         output(aether(testnet.0.path()).args(data).args(line.split(' ')))
     };
     assert!(on(&first, "kv put greeting hello").status.success());
+    let workers: Value = stdout(&on(&first, "job nodes -o json")).parse().unwrap();
+    assert_eq!(workers[0]["allow_commands"], json!([stdout(&on(&first, "job key")).trim()]));
     assert_eq!(stdout(&on(&testnet.nodes("add")[1], "kv get greeting")), "hello");
     assert!(failure(&testnet.run("restart 1 --wipe"), 1).contains("four founders"));
     assert!(failure(&testnet.run("delay 1 1h"), 2).contains("the limit is 10s"));

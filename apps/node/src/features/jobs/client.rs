@@ -3,17 +3,36 @@
 use std::{io, time::Duration};
 
 use aether_jobs::{Blob, Consent, Draft, JobId, Key, NodeId, SignedJob};
-use aether_mesh::PeerId;
+use aether_mesh::{BlobId, PeerId};
 use bytes::Bytes;
 use data_encoding::BASE64;
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, TryStreamExt as _, stream};
 use reqwest::{Body, Method};
+use tokio::sync::oneshot;
 
 use super::types::{Job, JobBlob, JobDraft, JobNode, NewJob, NewJobDraft};
 use crate::{
     client::{Client, ClientError, Events, TIMEOUT},
     features::blobs::types::BlobFile,
 };
+
+/// Passes content on, and reports its id and size once all of it has passed.
+fn hashing(
+    content: impl Stream<Item = io::Result<Bytes>>,
+) -> (impl Stream<Item = io::Result<Bytes>>, oneshot::Receiver<Blob>) {
+    let (report, reported) = oneshot::channel();
+    let state = (Box::pin(content), Box::new(blake3::Hasher::new()), report);
+    let content = stream::try_unfold(state, |(mut content, mut hasher, report)| async {
+        let Some(chunk) = content.try_next().await? else {
+            let id = BlobId::from_bytes(hasher.finalize().into());
+            let _ = report.send(Blob::new(id, hasher.count()));
+            return Ok(None);
+        };
+        hasher.update(&chunk);
+        Ok(Some((chunk, (content, hasher, report))))
+    });
+    (content, reported)
+}
 
 impl Client {
     /// Lists the newest 500 jobs.
@@ -43,16 +62,18 @@ impl Client {
         }
     }
 
-    /// Uploads a packed split or a file for a job that will be submitted to this node.
+    /// Uploads a packed split or a file for a job that will be submitted to this node. The id is
+    /// computed here, so that the node can't get another script signed.
     pub async fn stage_job_blob(
         &self,
         id: JobId,
         content: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<Blob, ClientError> {
         let request = self.request(Method::POST, &["jobs", &id.to_string(), "blobs"], &[])?;
-        let blob: JobBlob = self.json(request.body(Body::wrap_stream(content))).await?;
-        let id = blob.id.parse().map_err(|_| self.foreign(format!("malformed {blob:?}")))?;
-        Ok(Blob::new(id, blob.size))
+        let (content, mut sent) = hashing(content);
+        let stored: JobBlob = self.json(request.body(Body::wrap_stream(content))).await?;
+        let sent = sent.try_recv().ok().filter(|sent| sent.id().to_string() == stored.id);
+        sent.ok_or_else(|| self.foreign(format!("blob {:?} isn't what was uploaded", stored.id)))
     }
 
     /// Submits a job. Submitting it again has no effect.

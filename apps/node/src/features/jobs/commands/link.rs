@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::progress::{Progress, now};
 use crate::{
@@ -16,8 +16,10 @@ use crate::{
 };
 
 const PAUSE: Duration = Duration::from_millis(200);
+/// How long a call may take before the command says that it waits.
+const SLOW: Duration = Duration::from_secs(10);
 /// How long a command's first call is repeated: enough for an election.
-const FIRST_TIMEOUT: Duration = Duration::from_secs(5);
+const FIRST_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long later calls are repeated: enough for a restart.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -50,9 +52,10 @@ impl<'a> Link<'a> {
         let known = self.node.borrow().clone();
         let mut node = known.map_or_else(|| self.connect(), Ok)?;
         let limit = if self.has_answered.get() { TIMEOUT } else { FIRST_TIMEOUT };
-        let mut outage = None;
+        // A later call may be a long upload, whose outage begins only when it breaks.
+        let mut outage = (!self.has_answered.get()).then(now);
         loop {
-            let error = match call(&node.client).await {
+            let error = match self.watch(&node.client, Box::pin(call(&node.client))).await {
                 Ok(answer) => {
                     self.has_answered.set(true);
                     return Ok(answer);
@@ -70,17 +73,30 @@ impl<'a> Link<'a> {
         }
     }
 
+    /// Awaits an answer, and says so if that takes long.
+    async fn watch<T>(&self, node: &Client, mut answer: impl Future<Output = T> + Unpin) -> T {
+        if let Ok(answer) = timeout(SLOW, &mut answer).await {
+            return answer;
+        }
+        self.progress.stalled(&waiting_for(node.url()));
+        answer.await
+    }
+
     fn transient_cause(&self, error: &ClientError) -> Option<String> {
         match error {
             ClientError::Refused(Problem { status: 503 | 504, detail, .. }) => {
                 Some(format!("trying again: {detail}"))
             }
             ClientError::Unreachable { url, .. } | ClientError::Broken { url, .. } => {
-                self.has_answered.get().then(|| format!("waiting for the node at {url} to answer"))
+                self.has_answered.get().then(|| waiting_for(url))
             }
             _ => None,
         }
     }
+}
+
+fn waiting_for(url: &str) -> String {
+    format!("waiting for the node at {url} to answer")
 }
 
 /// A refusal may quote other nodes.
