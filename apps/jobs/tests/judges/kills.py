@@ -5,12 +5,12 @@ import subprocess
 import time
 from pathlib import Path
 
-from nodes import IS_ALL, five_nodes, shell, until, until_whole
+from nodes import IS_ALL, check_nothing_is_left, five_nodes, shell, until, until_whole
 
 PHASES = ["copy", "split", "map", "reduce", "commit"]
 # `asker` is the command together with its node.
 ROLES = ["coordinator", "leader", "command", "asker's node", "asker"]
-LINES = 1_000_000 if IS_ALL else 5000
+LINES = 1_000_000 if IS_ALL else 500
 SPLITS = 12 if IS_ALL else 2
 REDUCERS = 5 if IS_ALL else 2
 # The phases without commands can't be held open, so a look may come too late.
@@ -30,7 +30,7 @@ def start_job(asker, phase):
     Path("got").unlink(missing_ok=True)
     source = ["--on", "data"] if phase == "split" else ["input"]
     flags = ["--map", gated_cat("map"), "--reduce", gated_cat("reduce"), "--out", "got"]
-    sizes = ["--split-size", str(Path("input").stat().st_size // SPLITS), "--reducers", str(REDUCERS)]
+    sizes = [f"--split-size={Path('input').stat().st_size // SPLITS}", f"--reducers={REDUCERS}"]
     line = asker.command("job", "run", *source, *flags, *sizes)
     command = subprocess.Popen(line, stderr=subprocess.PIPE, text=True)
     for said in command.stderr:
@@ -124,6 +124,7 @@ def main():
             print(f"{role} killed in {phase}: the same result, {took - usual:+.1f} s")
         if IS_ALL:
             judge_absence(nodes)
+        check_nothing_is_left(nodes)
 
 
 if __name__ == "__main__":

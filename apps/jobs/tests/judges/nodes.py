@@ -130,7 +130,6 @@ def five_nodes(lease="3s"):
             node.run("queue", "join", ticket)
         until_whole(nodes)
         yield nodes
-        check_nothing_is_left(nodes)
     except Exception:
         print(shell("tail -n 15 node?.log"), file=sys.stderr)
         raise

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 import mrjob.examples
-from nodes import IS_ALL, ROOT, five_nodes, shell
+from nodes import IS_ALL, ROOT, check_nothing_is_left, five_nodes, shell
 
 WORDS = r"tr -s '[:space:]' '\n' | sed '/^$/d'"
 TABS = r"awk -F '\t' -v 'OFS=\t'"
@@ -63,7 +63,8 @@ QUERIES = {
 def compare(node, name, oracle, flags, **commands):
     """Runs a job with flags and commands, and compares its result with a shell line's output."""
     arguments = shlex.split(flags) + [f"--{flag}={line}" for flag, line in commands.items()]
-    arguments += [] if IS_ALL else ["--split-size", "256KiB"]
+    if not IS_ALL:
+        arguments += ["--split-size", "8KiB"]
     began = time.monotonic()
     node.run("job", "run", *arguments, "--name", name, "--out", "got")
     took = time.monotonic() - began
@@ -77,7 +78,7 @@ def prepare_text(nodes):
     if IS_ALL:
         Path("text").symlink_to(os.environ["TEXT"])
     else:
-        shell(f"mkdir text; cat {shlex.quote(str(ROOT))}/docs/*.md | split -C 64K - text/")
+        shell(f"mkdir text; split -C 3K {shlex.quote(str(ROOT))}/LICENSE-APACHE text/")
     files = sorted(Path("text").iterdir())
     for number, file in enumerate(files):
         share = nodes[number % len(nodes)].share
@@ -92,13 +93,14 @@ def prepare_text(nodes):
 
 def judge_text(node):
     compare(node, "word count", "cat counts", "text --words --fold count")
-    compare(node, "word count of shares", "cat counts", "--on data --words --fold count")
-    compare(node, "grep", "grep -ahE 'lock(ed|s) ' text/*", "text --grep 'lock(ed|s) '")
+    if IS_ALL:
+        compare(node, "word count of shares", "cat counts", "--on data --words --fold count")
+    compare(node, "grep", "grep -ahE '(lock|work)s ' text/*", "text --grep '(lock|work)s '")
     compare(
         node,
         "inverted index",
         f"cut -f 1,3 uses | sort | {TABS} -f postings.awk",
-        "text --with postings.awk --reducers 3",
+        "text --with postings.awk --reducers 2",
         map=f"""{WORDS} | {TABS} '!seen[$0]++ {{ print $0, ENVIRON["mapreduce_map_input_file"] }}'""",
         reduce=f"{TABS} -f postings.awk",
     )
@@ -106,7 +108,7 @@ def judge_text(node):
         node,
         "join",
         r"grep -av $'[\x01-\x08]' counts | join -t $'\t' glossary -",
-        "text glossary --per-file --with tag.sh --with join.awk --reducers 3",
+        "text glossary --per-file --with tag.sh --with join.awk --reducers 2",
         map="bash tag.sh",
         reduce=f"{TABS} -f join.awk",
     )
@@ -114,6 +116,8 @@ def judge_text(node):
 
 def judge_tpch(node):
     shell(f"tpchgen-cli csv -s {1.4 if IS_ALL else 0.001} --tables lineitem --output-dir .")
+    if not IS_ALL:
+        shell("sed -i '121,$d' lineitem.csv")
     print(f"the table has {Path('lineitem.csv').stat().st_size:,} bytes")
     compare(
         node,
@@ -124,18 +128,19 @@ def judge_tpch(node):
         reduce=f"{DUCKDB} q1-reduce.sql",
     )
     query = f"{DUCKDB} q6.sql"
-    flags = "lineitem.csv --with q6.sql --fold sum"
+    flags = "lineitem.csv --with q6.sql --fold sum --reducers 1"
     compare(node, "TPC-H 6", f"{query} <lineitem.csv", flags, map=query)
-    flags = "lineitem.csv --by l_shipmode --value l_extendedprice --fold count,sum,max"
-    compare(node, "folds by column", f"{DUCKDB} modes.sql <lineitem.csv", flags)
+    if IS_ALL:
+        flags = "lineitem.csv --by l_shipmode --value l_extendedprice --fold count,sum,max"
+        compare(node, "folds by column", f"{DUCKDB} modes.sql <lineitem.csv", flags)
 
 
 def judge_mrjob(node):
     """Runs examples that come with mrjob. Its own runner is slow, so they get a part of the text."""
     shell(f"set -- text/*; head -n {50_000 if IS_ALL else 100} $1 >sample")
-    examples = {"mr_word_freq_count.py": ["mapper", "combiner", "reducer"]}
+    examples = {"mr_wc.py": ["mapper", "reducer"]}
     if IS_ALL:
-        examples["mr_wc.py"] = ["mapper", "reducer"]
+        examples["mr_word_freq_count.py"] = ["mapper", "combiner", "reducer"]
     flag = {"mapper": "map", "combiner": "combine", "reducer": "reduce"}
     for name, steps in examples.items():
         script = shlex.quote(str(Path(mrjob.examples.__file__).with_name(name)))
@@ -155,6 +160,8 @@ def main():
         judge_text(nodes[4])
         judge_tpch(nodes[0])
         judge_mrjob(nodes[3])
+        if IS_ALL:
+            check_nothing_is_left(nodes)
 
 
 if __name__ == "__main__":

@@ -45,10 +45,19 @@ ruff check --quiet --no-cache "$here"
 ruff format --check --quiet --no-cache --line-length 100 "$here"
 if command -v shellcheck >/dev/null; then shellcheck --external-sources "$here"/*.sh; fi
 
+run_judge() {
+    local began=$SECONDS
+    cd "$(mktemp -d -p "$scratch")" || exit
+    # The judge dies with this script, and its nodes with the judge.
+    setpriv --pdeathsig TERM timeout 3600 python -u "$here/$1.py" "${size[@]}" ||
+        fail "repeat the failure with: $here/run.sh ${size[*]} $1"
+    echo "$1: ok in $((SECONDS - began)) s"
+}
+
+# Small runs wait much, so they run side by side.
+running=()
 for judge; do
-    began=$SECONDS
-    cd "$(mktemp -d -p "$scratch")"
-    timeout 3600 python -u "$here/$judge.py" "${size[@]}" ||
-        fail "repeat the failure with: $here/run.sh ${size[*]} $judge"
-    echo "$judge: ok in $((SECONDS - began)) s"
+    run_judge "$judge" &
+    if [[ ${size[*]} ]]; then wait $!; else running+=($!); fi
 done
+for pid in "${running[@]}"; do wait "$pid"; done
