@@ -6,7 +6,7 @@
 #   testnet/run.sh --long
 #   testnet/run.sh [--nodes 5] [--seed N] [--input FILE] [--json FILE] [--keep] [--data FOLDER]
 #                  [--stages form,publish,restart,serve,spread,maps,type,kills,agree,pay,store,
-#                            edge,flood,churn,outage,shards,queue,drill,evm]
+#                            edge,flood,churn,outage,shards,queue,drill,evm,jobs]
 #
 # The stage `maps` writes 20,000 keys to one map through all nodes, one of which is killed in the
 # middle, and shows that all end with the same and with all that was acknowledged; AETHER_MAPS_KEYS
@@ -30,6 +30,9 @@
 #
 # The stage `evm` has four nodes keep an EVM chain, and fifty accounts make 500 calls of a contract
 # through all nodes while one is killed. It shows that each call took effect once, on every node.
+#
+# The stage `jobs` counts words by MapReduce, kills a worker while it maps, and shows that the count
+# is exact.
 #
 # The stage `store` has clients use a key-value store while its members are killed, stopped,
 # replaced and partitioned. It shows that their histories, of 1,000 operations on one key each, are

@@ -28,10 +28,28 @@ expect() {
 }
 # With an id, a payment can be repeated until its outcome is known.
 pay() { on "$1" ledger send dev bob 1 --from alice --id "tour-$2" >/dev/null; }
+# Publishes a reading by the NATS protocol, and waits until it is stored. It has an id too.
+sense() (
+    eval "$("$program" testnet --dir "$folder/net" env)"
+    headers=$'NATS/1.0\r\nNats-Msg-Id: '$1$'\r\n\r\n'
+    message=$headers'{"at":"2026-01-01T'$1'Z","celsius":'$2'}'
+    exec 3<>"/dev/tcp/127.0.0.1/${NATS_URL##*:}"
+    printf '%s\r\n' 'CONNECT {"headers":true}' "SUB stored.$1 1" \
+        "HPUB sensors.roof stored.$1 ${#headers} ${#message}" "$message" >&3
+    until [[ ${reply-} == *'"seq":'[1-9]* ]]; do read -r -t 5 reply <&3 || exit; done
+)
 trap 'testnet down 2>/dev/null; rm -rf "$folder"' EXIT
 
 testnet up --port 0 --detach
 say "started five nodes: they founded a ledger, an EVM chain, a store, a broker, a space and a site"
+
+errors=$(on 2 job run --on logs --grep ' 500 ' --reduce 'wc -l' 2>"$folder/said") || true
+((errors == 5)) || fail "expected 5 errors, got '$errors': $(cat "$folder/said")"
+say "ran a job: each node searched its own log, and together they had 5 server errors"
+
+said=$(on 2 pipeline create temps --from 'sensors.>' --time at --value celsius --window 1h \
+    --fold max --idle 1h 2>&1) || fail "$said"
+expect "" sense 00:10:00 22
 
 for payment in $(seq "$payments"); do
     if [ "$payment" = $((payments / 2)) ]; then testnet kill 2; fi
@@ -39,6 +57,12 @@ for payment in $(seq "$payments"); do
 done
 expect $((1000000 + payments)) on 1 ledger balance dev bob
 say "killed node 2: the ledger went on, $payments of $payments payments final"
+
+expect "" sense 00:40:00 20
+expect "" sense 02:00:00 18
+expect '{"start":"2026-01-01T00:00:00Z","end":"2026-01-01T01:00:00Z","count":2,"max":22}' \
+    on 3 pipeline tail temps --all --count 1 --timeout 30s
+say "a pipeline went on too: its window has the readings from before and after the kill"
 
 testnet cut 5
 expect "" on 1 kv put leader ada

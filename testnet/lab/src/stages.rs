@@ -10,6 +10,7 @@ mod edge;
 mod evm;
 mod flood;
 mod form;
+mod jobs;
 mod kills;
 mod maps;
 mod outage;
@@ -90,6 +91,8 @@ pub enum Stage {
     /// Accounts of an EVM chain call a contract through all nodes, and a validator is killed.
     #[cfg(feature = "evm")]
     Evm,
+    /// Nodes count words by MapReduce, and a worker is killed.
+    Jobs,
 }
 
 impl Stage {
@@ -107,6 +110,7 @@ impl Stage {
                 Self::Edge,
                 #[cfg(feature = "evm")]
                 Self::Evm,
+                Self::Jobs,
             ])
             .chain(flood)
             .chain(churn)
@@ -136,6 +140,7 @@ impl Stage {
             Self::Drill => "drill",
             #[cfg(feature = "evm")]
             Self::Evm => "evm",
+            Self::Jobs => "jobs",
         }
     }
 
@@ -163,6 +168,7 @@ impl Stage {
             Self::Drill => drill::run(lab).await,
             #[cfg(feature = "evm")]
             Self::Evm => evm::run(lab).await,
+            Self::Jobs => jobs::run(lab).await,
         }
     }
 }

@@ -9,12 +9,13 @@ use std::{fs, path::Path};
 
 use crate::{house::root, source::collect};
 
-const CRATES: [&str; 9] = [
+const CRATES: [&str; 10] = [
     "mesh",
     "crdt",
     "consensus",
     "apps/cdn",
     "apps/evm",
+    "apps/jobs",
     "apps/kv",
     "apps/ledger",
     "apps/node",

@@ -14,8 +14,15 @@ const MAX_COLUMNS: usize = 100;
 const IMPURE: [&str; 6] = ["HashMap", "HashSet", "Instant", "SystemTime", "tokio", "libp2p"];
 
 /// The folders whose code must not be [packed](packing). Add each new crate and feature.
-const UNPACKED: [&str; 5] =
-    ["apps/evm/src", "apps/kv/src", "apps/node/src", "apps/queue/src", "apps/tables/src"];
+const UNPACKED: [&str; 7] = [
+    "apps/evm/src",
+    "apps/jobs/src",
+    "apps/kv/src",
+    "apps/node/src",
+    "apps/process/src",
+    "apps/queue/src",
+    "apps/tables/src",
+];
 
 /// Returns all source files of the workspace members, without duplicates.
 fn sources() -> Vec<PathBuf> {
