@@ -2,10 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod index;
 mod pictures;
 mod poll;
 mod queues;
 mod report;
+mod sensors;
 mod sessions;
 mod todo;
 
