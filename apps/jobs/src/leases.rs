@@ -54,8 +54,10 @@ pub(crate) async fn serve<F>(
     let mut leasing = lease(Duration::ZERO);
     loop {
         tokio::select! {
-            task = &mut leasing => {
-                running.spawn(attend(tasks.clone(), task.clone(), handler(task)));
+            leased = &mut leasing => {
+                for task in leased {
+                    running.spawn(attend(tasks.clone(), task.clone(), handler(task)));
+                }
                 leasing = lease(Duration::from_millis(20) * running.len().min(10) as u32);
             }
             Some(has_failed) = running.join_next() => {
@@ -67,18 +69,20 @@ pub(crate) async fn serve<F>(
     }
 }
 
-/// Waits for `pause`, and then until it has leased a task.
+/// Waits for `pause`, and then until it has leased a task. After the pause for a failure it takes
+/// all that are ready, or failing tasks at the front would keep the others from ever starting.
 pub(crate) async fn lease_after(
     pause: Duration,
     tasks: &Tasks,
     node: NodeId,
     queues: &[String],
-) -> Task {
+) -> Vec<Task> {
+    let most = if pause < PAUSE_AFTER_FAILURE { 1 } else { u32::MAX };
     sleep(pause).await;
     loop {
-        match tasks.lease(&node.to_string(), queues, 1, WAIT).await.unwrap_or_default().pop() {
-            Some(task) => return task,
-            None => sleep(RETRY).await,
+        match tasks.lease(&node.to_string(), queues, most, WAIT).await {
+            Ok(leased) if !leased.is_empty() => return leased,
+            _ => sleep(RETRY).await,
         }
     }
 }
@@ -121,4 +125,30 @@ async fn attend(tasks: Tasks, task: Task, work: impl Future<Output = Result<(), 
         }
     };
     outcome.is_err()
+}
+
+#[cfg(test)]
+mod tests {
+    use aether_mesh::{Node, Preset};
+
+    use super::*;
+    use crate::error::require;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn failing_tasks_do_not_starve_the_others() {
+        let node = Node::spawn(Preset::Local).await.unwrap();
+        let broker = Broker::create(&node, "test", 1, Default::default()).await.unwrap();
+        let tasks = broker.with_reserved_names().tasks();
+        let minute = Duration::from_secs(60);
+        let mut last = 0;
+        for payload in ["bad"; 10].into_iter().chain(["good"]) {
+            last = tasks.push(task("test", payload.into(), minute)).await.unwrap().id;
+        }
+        let queues = ["test".to_owned()];
+        let handler = |task: Task| async move { require(task.payload() == b"good", String::new) };
+        tokio::select! {
+            () = serve(&broker, node.id().into(), &queues, handler) => unreachable!(),
+            good = tasks.wait(last, minute) => assert!(good.unwrap().state.is_final()),
+        }
+    }
 }

@@ -62,11 +62,11 @@ impl Host {
         balancing.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let taken = tokio::select! {
-                task = &mut leasing => {
+                leased = &mut leasing => {
                     leasing = lease(Duration::ZERO);
-                    Some(task)
+                    leased
                 }
-                _ = balancing.tick() => self.take_over(&failed).await,
+                _ = balancing.tick() => Vec::from_iter(self.take_over(&failed).await),
                 Some(ended) = running.join_next() => {
                     if let Ok(Some(id)) = ended {
                         failed.retain(|other| *other != id);
@@ -74,10 +74,10 @@ impl Host {
                         failed.truncate(MAX_FAILED);
                         leasing = lease(leases::PAUSE_AFTER_FAILURE);
                     }
-                    None
+                    Vec::new()
                 }
             };
-            if let Some(task) = taken {
+            for task in taken {
                 running.spawn(self.clone().attend(task));
             }
         }
