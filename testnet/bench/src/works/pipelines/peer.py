@@ -3,7 +3,7 @@
 import json
 import sys
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from bytewax import operators
@@ -15,7 +15,7 @@ from bytewax.testing import TestingSink, run_main
 Event = dict[str, Any]
 # The count, the sum and the maximum.
 Totals = tuple[int, float, float]
-EPOCH = datetime.fromtimestamp(0, timezone.utc)
+EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 def parse(lines: list[str]) -> list[tuple[str, Event]]:
@@ -23,7 +23,7 @@ def parse(lines: list[str]) -> list[tuple[str, Event]]:
 
 
 def time_of(event: Event) -> datetime:
-    return datetime.fromtimestamp(event["at"] / 1000, timezone.utc)
+    return datetime.fromtimestamp(event["at"] / 1000, UTC)
 
 
 def add(totals: Totals, event: Event) -> Totals:

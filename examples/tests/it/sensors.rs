@@ -1,0 +1,11 @@
+use std::process::Command;
+
+#[test]
+fn an_open_door_raises_the_alarm_and_a_spike_does_not() {
+    let output = Command::new(env!("CARGO_BIN_EXE_sensors")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    let alarm = r#"12:04:00Z","subject":"freezers.fish","count":6,"mean":-7.000000,"max":-7}"#;
+    assert!(text.lines().next().unwrap().ends_with(alarm), "{text}");
+    assert!(text.contains(r#""reason":"late""#), "{text}");
+}
