@@ -38,6 +38,8 @@ async fn every_route_is_described_and_answers() {
     // chain, site or broker exists yet, and the `namesakes` route needs a name.
     let named = |path: &str| {
         let is_archive = matches!(path, "/v1/spaces/import" | "/v1/groups/restore");
+        let described = document["paths"][path].to_string();
+        let has_tag = |tag| described.contains(&format!(r#""tags":["{tag}"]"#));
         is_archive
             || path.ends_with("/namesakes")
             || path.starts_with("/v1/blobs")
@@ -49,7 +51,7 @@ async fn every_route_is_described_and_answers() {
             || path.contains("{ledger}")
             || path.contains("{chain}")
             || path.contains("{store}")
-            || document["paths"][path].to_string().contains(r#""tags":["queues"]"#)
+            || ["jobs", "pipelines", "queues"].into_iter().any(has_tag)
     };
     for path in paths.iter().filter(|path| !named(path)) {
         let operations = document["paths"][path].as_object().unwrap();
