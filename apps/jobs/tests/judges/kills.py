@@ -116,7 +116,7 @@ def main():
     with five_nodes(lease="3s" if IS_ALL else "1s") as nodes:
         for number, node in enumerate(nodes, 1):
             shell(f"split -n l/{number}/{len(nodes)} input >{node.share}/part")
-        usual = trial(nodes, "nobody", "map")
+        usual = min(trial(nodes, "nobody", "map") for _ in range(3 if IS_ALL else 1))
         print(f"without a kill: {usual:.1f} s")
         for role, phase in cases:
             took = next(filter(None, (trial(nodes, role, phase) for _ in range(ATTEMPTS))), None)

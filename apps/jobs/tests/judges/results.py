@@ -86,7 +86,7 @@ def prepare_text(nodes):
         row = f"""awk -v 'OFS=\t' '{{ print $2, $1, "{file}" }}'"""
         shell(f"<{file} {WORDS} | sort | uniq -c | {row} >>uses")
     shell(f"sort uses | {TABS} -f sum.awk >counts")
-    entry = """NR % 7 == 0 && $1 !~ /[[:cntrl:]]/ { print $1 (NR % 2 ? "" : "~unused"), NR }"""
+    entry = """NR % 7 == 0 { print $1 (NR % 2 ? "" : "~unused"), NR }"""
     shell(f"{TABS} '{entry}' counts | sort >glossary")
     print(f"the text has {sum(file.stat().st_size for file in files):,} bytes")
 
@@ -107,7 +107,7 @@ def judge_text(node):
     compare(
         node,
         "join",
-        r"grep -av $'[\x01-\x08]' counts | join -t $'\t' glossary -",
+        r"join -t $'\t' glossary counts",
         "text glossary --per-file --with tag.sh --with join.awk --reducers 2",
         map="bash tag.sh",
         reduce=f"{TABS} -f join.awk",
