@@ -117,3 +117,14 @@ test("a folder of the same name doesn't take over an app", async (t) => {
   await assert.rejects(node.aether("app", "publish", join(folder(files), "a")), /--name a/);
   assert.equal(await text(node, "/about", { accept: "text/html" }), "about");
 });
+
+test("among spaces of one name, an app gets back its own, or one that is picked by id", async (t) => {
+  const [ada, bob] = await Promise.all([startNode(t), startNode(t)]);
+  await publish(bob, "own", ["space:s"]);
+  const theirs = await bob.json("app", "open", await publish(ada, "a", ["space:s"]), "--accept");
+  const { grants } = await bob.json("app", "show", "own");
+  await bob.aether("app", "revoke", "own", "space:s");
+  assert.deepEqual((await bob.json("app", "grant", "own", "space:s")).grants, grants);
+  const picked = await bob.json("app", "grant", "own", `space:${theirs.grants[0].id}`);
+  assert.deepEqual(picked.grants, theirs.grants);
+});

@@ -231,6 +231,12 @@ async function template(browser, { nodes }) {
   await choose(popup, "main");
   await approve(popup, "dev");
   await untilShown(pages[1], "Your tip is final");
+
+  await aether("app", "revoke", "template", "space:pad", "--api", nodes[1].api);
+  await untilShown(pages[1], "not granted");
+  await pages[1].type("textarea", "lost");
+  await untilShown(pages[1], "may not write");
+  assert.equal(await pages[1].$eval("textarea", ({ value }) => value.length), 6);
 }
 
 test("on a testnet", async (t) => {

@@ -11,8 +11,9 @@ import { connect } from "aether-mesh";
 import { documentStatus, openDocument, resetDocument } from "aether-mesh/documents";
 
 await initializeWasm("/vendor/automerge.wasm");
-const node = await connect({ wants: { space: "pad", ledger: "dev" } });
-const space = node.space("pad");
+const SPACE = "pad";
+const node = await connect({ wants: { space: SPACE, ledger: "dev" } });
+const space = node.space(SPACE);
 
 /** @param {string} selector */
 const find = (selector) => /** @type {HTMLElement} */ (document.querySelector(selector));
@@ -24,7 +25,15 @@ const pad = await openDocument(space, "pad", { text: "" });
 const editor = /** @type {HTMLTextAreaElement} */ (find("textarea"));
 editor.value = pad.doc().text;
 editor.disabled = false;
-editor.oninput = () => pad.change((doc) => updateText(doc, ["text"], editor.value));
+editor.oninput = () => {
+  try {
+    pad.change((doc) => updateText(doc, ["text"], editor.value));
+  } catch (error) {
+    // Without the grant to write, text must not look as if it were saved.
+    editor.value = pad.doc().text;
+    say(error);
+  }
+};
 pad.on("change", ({ doc, patchInfo: { before } }) => {
   if (editor.value === doc.text) return;
   // Keep the selection at its letters while others type.
@@ -41,9 +50,9 @@ pad.on("change", ({ doc, patchInfo: { before } }) => {
 });
 
 // Edits wait if the node refuses one, or has lost some that it had.
-documentStatus(pad).watch(({ error }) => {
-  if (error || !find("#recover").hidden) say(error?.message ?? "");
-  find("#recover").hidden = !error;
+documentStatus(pad).watch(({ error, isCurrent }) => {
+  find("#problem").textContent = error?.message ?? "";
+  find("#recover").hidden = !(error && isCurrent);
 });
 find("#recover").onclick = async () => {
   const { text } = await resetDocument(pad);

@@ -36,6 +36,9 @@ pub(super) struct Record {
     pub(super) source: AppSource,
     pub(super) project: Option<String>,
     pub(super) grants: Vec<AppGrant>,
+    /// The latest grants that were taken back, so that the name of a space keeps its meaning.
+    #[serde(default)]
+    pub(super) revoked: Vec<AppGrant>,
     /// What its ticket brings.
     pub(super) offers: BTreeMap<Target, Offer>,
     /// By the name of the guest.
@@ -118,6 +121,7 @@ impl Apps {
             source: source.clone(),
             project: None,
             grants: Vec::new(),
+            revoked: Vec::new(),
             offers: BTreeMap::new(),
             invites: BTreeMap::new(),
             wants: BTreeMap::new(),

@@ -34,6 +34,12 @@ impl Resources {
         }
     }
 
+    /// Returns the name of the space with an id, if the node has it.
+    pub(super) async fn space_name(&self, id: &str) -> Option<String> {
+        let space = self.spaces.get(id).await.ok()?;
+        (space.id().to_string() == id).then(|| space.name().to_owned())
+    }
+
     async fn space(&self, name: &str, offer: Option<&Offer>) -> Result<String, OpenError> {
         let space = match offer {
             Some(offer) => self.spaces.join(&offer.ticket).await?,

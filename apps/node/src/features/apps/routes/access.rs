@@ -16,8 +16,8 @@ use crate::{
         invalid,
         origin::guard::host,
         random_id,
-        registry::Invite,
-        types::{App, AppGrant, AppInvite},
+        registry::{Invite, Record},
+        types::{App, AppGrant, AppInvite, AppResource},
     },
     server::Problem,
 };
@@ -54,12 +54,12 @@ pub(super) async fn grant(
     let target: Target = target.parse().map_err(invalid)?;
     let _turn = api.turn.lock().await;
     let record = api.registry.get(&app)?;
-    let id = match record.current_grant(&target) {
-        Some(granted) => granted.id.clone(),
+    let (target, id) = match record.current_grant(&target) {
+        Some(granted) => (target, granted.id.clone()),
         None if record.grants.len() >= MAX_GRANTS => {
             return Err(invalid(format!("{app} has {MAX_GRANTS} grants, the limit: revoke one")));
         }
-        None => api.resources.resolve(&target, record.offers.get(&target)).await?,
+        None => choose(&api, &record, target).await?,
     };
     let changed = api.registry.change(|apps| {
         let grants = &mut apps.get_mut(&app)?.grants;
@@ -71,6 +71,25 @@ pub(super) async fn grant(
     });
     changed.await?;
     current(&api, &app, &headers)
+}
+
+/// Returns the name and the id of a new grant. Several spaces can have one name: an app gets back
+/// the one that it had, and the user picks another by its id.
+async fn choose(api: &Api, record: &Record, target: Target) -> Result<(Target, String), Problem> {
+    let offer = record.offers.get(&target);
+    if target.kind == AppResource::Space && offer.is_none() {
+        if let Some(earlier) = record.revoked.iter().find(|grant| grant.target() == target)
+            && api.resources.space_name(&earlier.id).await.is_some()
+        {
+            return Ok((target, earlier.id.clone()));
+        } else if !record.wants.contains_key(&target)
+            && let Some(name) = api.resources.space_name(&target.name).await
+        {
+            return Ok((Target { kind: target.kind, name }, target.name));
+        }
+    }
+    let id = api.resources.resolve(&target, offer).await?;
+    Ok((target, id))
 }
 
 /// Takes a grant back. What pages have read stays in their browsers.
@@ -86,9 +105,11 @@ pub(super) async fn revoke(
     headers: HeaderMap,
 ) -> Result<Json<App>, Problem> {
     let changed = api.registry.change(|apps| {
-        let grants = &mut apps.get_mut(&app)?.grants;
+        let Record { grants, revoked, .. } = apps.get_mut(&app)?;
         let at = grants.iter().position(|grant| grant.target().to_string() == target);
-        at.map(|at| grants.remove(at)).ok_or_else(|| lacks(&app, "grant", &target))
+        revoked.insert(0, grants.remove(at.ok_or_else(|| lacks(&app, "grant", &target))?));
+        revoked.truncate(MAX_GRANTS);
+        Ok(())
     });
     changed.await?;
     current(&api, &app, &headers)
