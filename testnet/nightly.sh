@@ -19,6 +19,8 @@
 #             the test suites of etcd's clients; and the same histories on openraft
 #   queue     200 histories of a broker under faults; the test suites of NATS's clients;
 #             and ten million messages that wait
+#   jobs      jobs over 1 GB and pipelines at full rate, beside sort and DuckDB, while nodes are killed;
+#             5,000 seeds of their simulations; 1,000 jobs with two wrong workers; and their benchmark
 #   evm       Ethereum's tools under faults, 10,000 transactions beside anvil, hostile blocks, ten
 #             million transactions, and the program without the chain
 #   web       10,000 histories through three edges; real web applications, bare and behind edges
@@ -97,6 +99,14 @@ queue() {
     return "$status"
 }
 
+# `jobs` is a builtin, which this script doesn't use.
+jobs() {
+    ./apps/jobs/tests/judges/run.sh all &&
+        AETHER_SEEDS=5000 AETHER_JOBS=1000 cargo test --locked --profile soak -p aether-jobs &&
+        ./testnet/peers/build.sh && cargo build --release --locked -p aether-node &&
+        cargo run --release --locked -p aether-bench -- jobs --runs 1
+}
+
 evm() {
     ./apps/evm/tests/judges/run.sh all &&
         AETHER_SEEDS=1000 cargo test --locked -p aether-evm --test it no_proposal &&
@@ -160,12 +170,12 @@ bench() {
 
 parts=("$@")
 [[ ${#parts[@]} -gt 0 ]] ||
-    parts=(seeds model values kills store queue evm web tour networks systems compat api soak
+    parts=(seeds model values kills store queue jobs evm web tour networks systems compat api soak
         fuzz mutants bench)
 for part in "${parts[@]}"; do
     case $part in
         seeds | values | kills | store | queue | web | tour | networks | systems | compat | api) ;;
-        evm | model | soak | fuzz | mutants | bench) ;;
+        jobs | evm | model | soak | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac
 done

@@ -90,7 +90,5 @@ pub use self::{
     job::{Consent, Draft, Input, Job, MAX_SPLITS, SignedJob},
     permission::Allowed,
     program::{Columns, Counters, Fold, Format, Function, Map, Program, Reduce, TaskError},
-    status::{
-        JobResult, JobState, JobStatus, LogEntry, NodeInfo, Phase, PhaseStatus, TaskStatus,
-    },
+    status::{JobResult, JobState, JobStatus, LogEntry, NodeInfo, Phase, PhaseStatus, TaskStatus},
 };
