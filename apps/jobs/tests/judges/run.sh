@@ -41,23 +41,18 @@ if [[ ${size[*]} && $* == *results* ]]; then "$here/text.sh" "$cache/text"; fi
 isolate
 export AETHER TEXT=$cache/text PATH=$cache/jobs/bin:$PATH LC_ALL=C PYTHONDONTWRITEBYTECODE=1
 cd "$scratch"
-ruff check --quiet --no-cache "$here"
-ruff format --check --quiet --no-cache --line-length 100 "$here"
+peers=("$root"/testnet/{peers/duckdb,peers/pyspark,bench/src/works/pipelines}/*.py)
+ruff check --quiet --no-cache "$here" "${peers[@]}"
+ruff format --check --quiet --no-cache --line-length 100 "$here" "${peers[@]}"
+# The benchmarks' peers are too large to install here, so their libraries count as untyped.
+mypy --strict --ignore-missing-imports --no-error-summary "${peers[@]}"
 if command -v shellcheck >/dev/null; then shellcheck --external-sources "$here"/*.sh; fi
 
-run_judge() {
-    local began=$SECONDS
+for judge; do
+    began=$SECONDS
     cd "$(mktemp -d -p "$scratch")" || exit
     # The judge dies with this script, and its nodes with the judge.
-    setpriv --pdeathsig TERM timeout 3600 python -u "$here/$1.py" "${size[@]}" ||
-        fail "repeat the failure with: $here/run.sh ${size[*]} $1"
-    echo "$1: ok in $((SECONDS - began)) s"
-}
-
-# Small runs wait much, so they run side by side.
-running=()
-for judge; do
-    run_judge "$judge" &
-    if [[ ${size[*]} ]]; then wait $!; else running+=($!); fi
+    setpriv --pdeathsig TERM timeout 3600 python -u "$here/$judge.py" "${size[@]}" ||
+        fail "repeat the failure with: $here/run.sh ${size[*]} $judge"
+    echo "$judge: ok in $((SECONDS - began)) s"
 done
-for pid in "${running[@]}"; do wait "$pid"; done
