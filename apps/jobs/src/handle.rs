@@ -71,14 +71,10 @@ impl Jobs {
     /// broker.
     ///
     /// # Errors
-    /// A setting is invalid, the scratch folder can't be made, or the node has a worker already.
+    /// A setting is invalid, or the node has a worker already.
     pub async fn start(node: &Node, broker: BrokerSlot, config: Config) -> Result<Self, Error> {
         config.check()?;
-        let scratch = config.engine.scratch.clone();
-        std::fs::create_dir_all(&scratch).map_err(|error| {
-            Error::Storage(format!("failed to create {}: {error}", scratch.display()))
-        })?;
-        let storage = Arc::new(Storage::open(&node.blobs(), scratch));
+        let storage = Arc::new(Storage::open(&node.blobs(), config.engine.scratch.clone()));
         let is_involved = !config.allowed.is_empty()
             || !config.shares.is_empty()
             || !storage.unsettled().is_empty();

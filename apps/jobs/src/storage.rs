@@ -7,7 +7,7 @@ mod pins;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::File,
+    fs::{self, File},
     io::{self, BufWriter, Seek as _, Write},
     ops::Range,
     path::PathBuf,
@@ -171,6 +171,7 @@ impl Hold {
         &self,
         write: impl FnOnce(&mut dyn Write) -> Result<T, E>,
     ) -> io::Result<Result<(Blob, T), E>> {
+        fs::create_dir_all(&self.scratch)?;
         let file = tempfile::tempfile_in(&self.scratch)?;
         let mut spool = BufWriter::with_capacity(1 << 18, Hashing(file, blake3::Hasher::new()));
         let value = match write(&mut spool) {

@@ -37,7 +37,7 @@ impl Engine {
         Ok(ScratchWriter { writer, file: ScratchFile { path, size: 0 } })
     }
 
-    pub(super) fn scratch_folder(&self) -> Result<TempDir> {
+    pub(crate) fn scratch_folder(&self) -> Result<TempDir> {
         self.create(|builder| {
             // A wrapper may run the command as another user, who must be able to enter.
             #[cfg(unix)]

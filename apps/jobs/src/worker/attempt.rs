@@ -237,7 +237,7 @@ impl Context {
         run: impl FnOnce(&Engine, &Task<'_>, &mut dyn Write) -> Result<Report, TaskError>,
     ) -> Result<Outcome, TaskError> {
         let engine = &self.machine.config.engine;
-        let folder = tempfile::tempdir_in(&engine.scratch).map_err(unwritable)?;
+        let folder = engine.scratch_folder()?;
         let mut files = Vec::new();
         for (name, blob) in &self.terms.job.files {
             let path = folder.path().join(name);

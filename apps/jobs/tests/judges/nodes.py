@@ -76,8 +76,8 @@ class Node:
 
     def leftovers(self):
         """Returns the blobs with their pins, the scratch files, and the processes of tasks."""
-        scratch = self.data / "scratch"
-        found = [*self.get("blobs")["blobs"], *scratch.iterdir()]
+        scratch = self.data / "job-scratch"
+        found = [*self.get("blobs")["blobs"], *scratch.glob("*")]
         for folder in Path("/proc").glob("[0-9]*"):
             with suppress(OSError):
                 if (folder / "cwd").readlink().is_relative_to(scratch):

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::settings::{Key, Section, SettingsError, Sources, key, values};
 
 /// The folder for the files of running tasks, in the data folder.
-const SCRATCH: &str = "scratch";
+const SCRATCH: &str = "job-scratch";
 const SLOTS: RangeInclusive<usize> = 1..=256;
 const MIN_MEMORY: u64 = 1 << 20;
 const LEASE: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3600);
