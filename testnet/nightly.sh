@@ -20,7 +20,7 @@
 #   queue     200 histories of a broker under faults; the test suites of NATS's clients;
 #             and ten million messages that wait
 #   jobs      jobs over 1 GB and pipelines at full rate, beside sort and DuckDB, while nodes are killed;
-#             5,000 seeds of their simulations; 1,000 jobs with two wrong workers; and their benchmark
+#             5,000 seeds of their simulations; 1,000 jobs with two wrong workers; and their benchmarks
 #   evm       Ethereum's tools under faults, 10,000 transactions beside anvil, hostile blocks, ten
 #             million transactions, and the program without the chain
 #   web       10,000 histories through three edges; real web applications, bare and behind edges
@@ -104,7 +104,8 @@ jobs() {
     ./apps/jobs/tests/judges/run.sh all &&
         AETHER_SEEDS=5000 AETHER_JOBS=1000 cargo test --locked --profile soak -p aether-jobs &&
         ./testnet/peers/build.sh && cargo build --release --locked -p aether-node &&
-        cargo run --release --locked -p aether-bench -- jobs --runs 1
+        cargo run --release --locked -p aether-bench -- jobs --runs 1 &&
+        cargo run --release --locked -p aether-bench -- pipelines
 }
 
 evm() {

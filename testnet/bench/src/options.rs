@@ -120,7 +120,7 @@ impl Name {
 
 /// A workload. Programs can match on [`Name`], so newer ones are listed here.
 #[derive(Clone, Copy, Debug)]
-enum Workload {
+pub(crate) enum Workload {
     Named(Name),
     Jobs,
     Pipelines,
@@ -131,7 +131,7 @@ enum Workload {
 }
 
 impl Workload {
-    fn workloads(self) -> &'static [&'static str] {
+    pub(crate) fn workloads(self) -> &'static [&'static str] {
         match self {
             Self::Named(name) => name.workloads(),
             Self::Jobs => &["jobs"],

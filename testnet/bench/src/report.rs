@@ -399,7 +399,9 @@ mod tests {
     fn goal_names_are_unique_and_belong_to_a_work() {
         let ids: BTreeSet<_> = GOALS.iter().map(|goal| goal.id).collect();
         assert_eq!(ids.len(), GOALS.len());
-        let works = crate::Name::All.workloads();
+        use crate::options::Workload::{Jobs, Named, Pipelines};
+        let works =
+            [Named(crate::Name::All), Jobs, Pipelines].map(|work| work.workloads()).concat();
         assert!(
             ids.iter().all(|id| id.split_once('/').is_some_and(|(work, _)| works.contains(&work)))
         );
