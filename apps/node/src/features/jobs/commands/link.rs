@@ -78,7 +78,7 @@ impl<'a> Link<'a> {
         if let Ok(answer) = timeout(SLOW, &mut answer).await {
             return answer;
         }
-        self.progress.stalled(&waiting_for(node.url()));
+        self.progress.stalled(&format!("waiting for the node at {}, or its broker", node.url()));
         answer.await
     }
 
@@ -88,15 +88,11 @@ impl<'a> Link<'a> {
                 Some(format!("trying again: {detail}"))
             }
             ClientError::Unreachable { url, .. } | ClientError::Broken { url, .. } => {
-                self.has_answered.get().then(|| waiting_for(url))
+                self.has_answered.get().then(|| format!("waiting for the node at {url} to answer"))
             }
             _ => None,
         }
     }
-}
-
-fn waiting_for(url: &str) -> String {
-    format!("waiting for the node at {url} to answer")
 }
 
 /// A refusal may quote other nodes.
