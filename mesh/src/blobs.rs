@@ -67,9 +67,9 @@ pub use self::{
     handle::{Blobs, GetBuilder, GetError, MAX_READ},
     store::{
         AddError, Added, BeginError, BlobInfo, BlobStatus, BlobStore, Collection, CollectionError,
-        Download, Encoder, Entry, Eviction, ExportError, FileError, GROUP, MAX_SIZE, OpenError,
-        Options, Pin, PinError, PinScope, Progress, ProveError, QuotaExceeded, ReadError, Reader,
-        RemoveError, WriteError, Writer, encoded_len, groups,
+        Download, Encoder, Entry, Eviction, ExportError, FileError, FinishedBlob, GROUP, MAX_SIZE,
+        NewBlob, OpenError, Options, Pin, PinError, PinScope, Progress, ProveError, QuotaExceeded,
+        ReadError, Reader, RemoveError, WriteError, Writer, encoded_len, groups,
     },
 };
 #[cfg(feature = "net")]

@@ -32,6 +32,7 @@ mod error;
 mod export;
 mod folder;
 mod index;
+mod new_blob;
 mod pins;
 mod policy;
 mod read;
@@ -60,6 +61,7 @@ pub use self::{
         AddError, BeginError, ExportError, FileError, OpenError, PinError, ProveError,
         QuotaExceeded, ReadError, RemoveError, WriteError,
     },
+    new_blob::{FinishedBlob, NewBlob},
     pins::{Pin, PinScope},
     policy::Eviction,
     read::{Encoder, Reader},

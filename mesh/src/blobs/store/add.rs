@@ -1,8 +1,8 @@
-//! Adding content: it is hashed while being copied, synced, and only then renamed into place.
+//! Adding bytes, files and folders.
 
 use std::{
     fs::{self, File},
-    io::{self, Read, Seek as _, SeekFrom, Write as _},
+    io::{Read, Write as _},
     path::Path,
 };
 
@@ -13,13 +13,8 @@ use super::{
     blob::BlobGuard,
     collection::{Collection, CollectionError, Entry},
     error::{AddError, FileError},
-    folder::TempFile,
-    index::{Reservation, on_disk},
-    tree::{self, Builder, GROUP, MAX_SIZE},
+    index::Reservation,
 };
-
-/// Bytes read and hashed at a time; a multiple of the group size.
-const BUFFER: usize = 16 * GROUP as usize;
 
 /// A guard for newly added content, which stays in use while the guard exists. To prevent eviction,
 /// pin the blob before dropping the guard.
@@ -33,6 +28,10 @@ pub struct Added {
 }
 
 impl Added {
+    pub(super) const fn file(in_use: BlobGuard, size: u64) -> Self {
+        Self { in_use, children: Vec::new(), size, is_collection: false }
+    }
+
     /// Returns the blob's id.
     pub fn id(&self) -> BlobId {
         *self.in_use.id()
@@ -67,12 +66,9 @@ impl BlobStore {
         reader: &mut dyn Read,
         progress: Progress<'_>,
     ) -> Result<Added, AddError> {
-        let mut reservation = Reservation::new(self.inner.clone());
-        let mut content = self.inner.folder.temporary()?;
-        let (id, size) = self.copy_in(reader, &mut content, &mut reservation, progress)?;
-        let in_use = BlobGuard::get_or_create(&self.inner, id);
-        in_use.install(content, size, &mut reservation)?;
-        Ok(Added { in_use, children: Vec::new(), size, is_collection: false })
+        let mut blob = self.create()?;
+        blob.read_from(reader, progress)?;
+        blob.finish()?.add()
     }
 
     /// Adds a file, or a folder and all its files as a [`Collection`]. Symbolic links and other
@@ -114,45 +110,6 @@ impl BlobStore {
         Ok(Added { children, is_collection: true, ..added })
     }
 
-    fn copy_in(
-        &self,
-        reader: &mut dyn Read,
-        content: &mut TempFile,
-        reservation: &mut Reservation,
-        progress: Progress<'_>,
-    ) -> Result<(BlobId, u64), AddError> {
-        let mut builder = Builder::new(0, &self.inner.folder.tmp());
-        let mut buffer = vec![0; BUFFER];
-        let mut size = 0;
-        loop {
-            let len = fill(reader, &mut buffer).map_err(AddError::Read)?;
-            let is_only = size == 0 && len <= GROUP as usize;
-            let data = &buffer[..len];
-            if len > 0 || is_only {
-                size += len as u64;
-                if size > MAX_SIZE {
-                    return Err(AddError::TooLarge);
-                }
-                reserve(reservation, size)?;
-                let written = content.file.write_all(data).and_then(|()| {
-                    let mut groups = data.chunks(GROUP as usize).collect::<Vec<_>>();
-                    if groups.is_empty() {
-                        groups.push(data);
-                    }
-                    groups.iter().try_for_each(|group| builder.push(group, is_only))
-                });
-                written.map_err(FileError::at(content.path().to_owned()))?;
-                progress(size);
-            }
-            if len < buffer.len() {
-                break;
-            }
-        }
-        let root = finish(builder, &mut content.file);
-        let root = root.map_err(FileError::at(content.path().to_owned()))?;
-        Ok((BlobId::from_bytes(*root.as_bytes()), size))
-    }
-
     /// Stores the content of a single-group blob.
     pub(super) fn install_bytes(
         &self,
@@ -165,38 +122,6 @@ impl BlobStore {
         written.map_err(FileError::at(content.path().to_owned()))?;
         in_use.install(content, data.len() as u64, reservation)
     }
-}
-
-/// Grows the reservation to cover a blob of `size` bytes.
-fn reserve(reservation: &mut Reservation, size: u64) -> Result<(), AddError> {
-    let total = on_disk(size + tree::outboard_len(size));
-    if total > reservation.remaining() {
-        reservation.grow(total - reservation.remaining())?;
-    }
-    Ok(())
-}
-
-/// Appends the outboard to the content and syncs both.
-fn finish(builder: Builder, content: &mut File) -> io::Result<blake3::Hash> {
-    let (root, mut outboard) = builder.finish(true)?;
-    content.seek(SeekFrom::End(0))?;
-    io::copy(&mut outboard, content)?;
-    content.sync_all()?;
-    Ok(root)
-}
-
-/// Reads until the buffer is full or the reader ends.
-fn fill(reader: &mut dyn Read, buffer: &mut [u8]) -> io::Result<usize> {
-    let mut len = 0;
-    while len < buffer.len() {
-        match reader.read(&mut buffer[len..]) {
-            Ok(0) => break,
-            Ok(read) => len += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(len)
 }
 
 /// Recursively collects the relative paths of all files in a folder.

@@ -1,4 +1,4 @@
-use std::io::{self, Read};
+use std::io::{self, Read, Write as _};
 
 use bao_tree::{BlockSize, io::outboard::PostOrderMemOutboard};
 
@@ -13,6 +13,25 @@ fn content_of_any_size_comes_back() {
         assert_eq!((added.id(), added.size()), (BlobId::of(&content), size));
         assert_eq!(store.status(&added.id()), BlobStatus::Complete { size });
         assert_eq!(read_all(&store, &added.id()), content, "{size}");
+    }
+}
+
+#[test]
+fn written_content_is_invisible_until_it_is_added() {
+    let (folder, store) = fresh();
+    for size in SIZES.into_iter().chain([16 * GROUP, 32 * GROUP + 1]) {
+        let content = content(size, 8);
+        let write = || {
+            let mut blob = store.create().unwrap();
+            content.chunks(5000).for_each(|chunk| blob.write_all(chunk).unwrap());
+            blob.finish().unwrap()
+        };
+        let id = write().id();
+        assert_eq!((id, store.status(&id)), (BlobId::of(&content), BlobStatus::Absent));
+        assert_eq!(names(&folder.path().join("tmp")), [""; 0]);
+        drop(write().add().unwrap());
+        assert_eq!(read_all(&store, &id), content, "{size}");
+        store.remove(&id).unwrap();
     }
 }
 
