@@ -182,7 +182,8 @@ impl Term<'_> {
         let job = self.state.terms.draft.id;
         if let End::Failed(failure, Some(outputs)) = &mut end {
             let hold = self.coordinator.storage.hold(job).await;
-            let described = difference::describe(hold, *outputs.clone()).await;
+            let reducers = self.state.terms.job.program.reducers;
+            let described = difference::describe(hold, *outputs.clone(), reducers).await;
             failure.details.message.extend(described);
         }
         let ended = self.state.ended(Clock::wall_millis(), end);

@@ -25,7 +25,8 @@
 //! | finding and cutting input | `files`, `splitter`, `splits`, `piece` |
 //! | reading it | `lines`, `scan`, `rows`, `json` |
 //! | running maps and reduces | `map`, `columns`, `reduce`, `command`, `repeat`, `functions` |
-//! | from a map to a reduce | `sink`, `fold_table`, `folding`, `sort`, `partitions`, `merging`, `scratch` |
+//! | from a map to a reduce | `sink`, `word_cache`, `fold_table`, `folding`, `sort`, `runs`, `partitions`, `tournament`, `merging`, `scratch` |
+//! | reading the result | `result` |
 //! | all of it, without a node | `local` |
 
 mod columns;
@@ -43,24 +44,27 @@ mod partitions;
 mod piece;
 mod reduce;
 mod repeat;
+mod result;
 mod rows;
+mod runs;
 mod scan;
 mod scratch;
 mod sink;
 mod sort;
 mod splits;
 mod splitter;
+mod tournament;
+mod word_cache;
 
 use std::path::PathBuf;
 
 pub use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::partitions::{index_range, partition_range};
+pub(crate) use self::partitions::{first_difference, index_range, partition_range};
 pub use self::{
     files::{SourceFile, find_files},
     functions::{Emitter, FunctionResult, Functions, Values},
     local::{Output, Progress},
-    merging::merge,
     partitions::ReadAt,
     splits::{Locate, MAX_SPLITS, MapInput, Split},
     splitter::split,
@@ -140,6 +144,8 @@ pub struct Report {
     pub counters: Counters,
     /// The last 2 KiB of warnings, and of what commands wrote to stderr.
     pub stderr: String,
+    /// The size of a fold's output as text.
+    pub(crate) text_bytes: Option<u64>,
 }
 
 impl Report {

@@ -24,11 +24,11 @@ use crate::{
     config::Config,
     coordinator::Coordinator,
     error::Error,
-    ids::{Blob, JobId, Key, NodeId},
+    ids::{Blob, JobId, Key, NodeId, names},
     job::{Consent, Draft, Job, SignedJob},
     leases::RETRY,
     member::Member,
-    rpc::{self, Answer, AskJobs, AskNodes, Prepare, Request, Stop},
+    rpc::{self, Answer, AskJobs, AskMembers, AskNodes, Prepare, Request, Stop},
     status::{JobState, JobStatus, NodeInfo},
     storage::{Storage, blocking},
     worker::Worker,
@@ -74,7 +74,7 @@ impl Jobs {
     /// A setting is invalid, or the node has a worker already.
     pub async fn start(node: &Node, broker: BrokerSlot, config: Config) -> Result<Self, Error> {
         config.check()?;
-        let storage = Arc::new(Storage::open(&node.blobs(), config.engine.scratch.clone()));
+        let storage = Arc::new(Storage::open(&node.blobs()));
         let is_involved = !config.allowed.is_empty()
             || !config.shares.is_empty()
             || !storage.unsettled().is_empty();
@@ -116,7 +116,29 @@ impl Jobs {
     /// Checks that a key's job could run, and gives it an id. Its input needn't be staged yet.
     pub async fn prepare(&self, job: &Job, key: Key) -> Result<Draft, Error> {
         job.check()?;
-        self.inner.ask(Prepare(job.clone(), key)).await
+        let draft = self.inner.ask(Prepare(job.clone(), key)).await?;
+        let members = self.inner.members.instances().await.unwrap_or_default();
+        if members.iter().any(|member| !draft.coordinators.contains(&member.peer.into())) {
+            self.check_one_broker().await?;
+        }
+        Ok(draft)
+    }
+
+    /// Fails if members of two brokers answer. Workers would follow either, and drop the jobs that
+    /// it doesn't know.
+    pub async fn check_one_broker(&self) -> Result<(), Error> {
+        let call = rpc::call(&self.inner.members, &AskMembers).deadline(SECOND_MEMBER);
+        let replies = call.every().await.unwrap_or_default().into_iter();
+        let brokers: Vec<_> =
+            replies.filter_map(|reply| rpc::reply::<AskMembers>(reply.result).ok()).collect();
+        let Some((one, others)) = brokers.split_first() else { return Ok(()) };
+        let Some(other) = others.iter().find(|other| other.is_disjoint(one)) else { return Ok(()) };
+        Err(Error::Conflict(format!(
+            "jobs need one broker, but the mesh has two, on {} and on {}: run `aether queue \
+             leave` on the members of one",
+            names(one),
+            names(other),
+        )))
     }
 
     /// Stores a [packed](crate::engine::Split::pack) split or a file for a prepared job. If ten
@@ -182,7 +204,8 @@ impl Jobs {
         self.inner.ask(Stop { job, consent, drops_result: false }).await
     }
 
-    /// Like [`cancel`](Self::cancel), but also drops the job's result. Its status stays.
+    /// Drops the result of a job that has ended. Its status stays. Like [`cancel`](Self::cancel),
+    /// this needs a member of the broker or the consent of the job's key.
     pub async fn delete(&self, job: JobId, consent: Option<Consent>) -> Result<JobStatus, Error> {
         self.inner.ask(Stop { job, consent, drops_result: true }).await
     }

@@ -4,7 +4,7 @@ mod admission;
 mod roster;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -22,7 +22,10 @@ use crate::{
     metrics::Metrics,
     permission::Allowed,
     proto::{End, Record},
-    rpc::{self, Announce, Answer, AskFates, AskJobs, AskNodes, Fate, MAX_FATES, Prepare, Stop},
+    rpc::{
+        self, Announce, Answer, AskFates, AskJobs, AskMembers, AskNodes, Fate, MAX_FATES, Prepare,
+        Stop,
+    },
     status::{JobState, JobStatus},
 };
 
@@ -54,6 +57,7 @@ impl Member {
         let routes = [
             rpc::route::<Announce>,
             rpc::route::<AskNodes>,
+            rpc::route::<AskMembers>,
             rpc::route::<Prepare>,
             rpc::route::<SignedJob>,
             rpc::route::<JobId>,
@@ -124,6 +128,12 @@ impl Answer<JobId> for Member {
     }
 }
 
+impl Answer<AskMembers> for Member {
+    async fn answer(&self, _: NodeId, _: AskMembers) -> Result<BTreeSet<NodeId>, Error> {
+        self.coordinator.members()
+    }
+}
+
 impl Answer<AskFates> for Member {
     async fn answer(&self, _: NodeId, AskFates(jobs): AskFates) -> Result<Vec<Fate>, Error> {
         require(jobs.len() <= MAX_FATES, || format!("too many jobs: the limit is {MAX_FATES}"))?;
@@ -185,6 +195,10 @@ impl Answer<Stop> for Member {
                 )));
             }
             let is_running = matches!(history.stage, Stage::Running(_));
+            if is_running && drops_result {
+                let message = format!("job {job} is running: `aether job cancel {job}` stops it");
+                return Err(Error::Conflict(message));
+            }
             let dropped = ended.status.result.take_if(|_| drops_result);
             let status = history::outcome(&ended);
             if !is_running && dropped.is_none() {

@@ -188,6 +188,30 @@ impl Function {
     }
 }
 
+/// What the parts of a result are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+#[rustfmt::skip]
+pub(crate) enum Layout {
+    /// The maps' texts, which are joined.
+    #[n(0)] Pieces,
+    /// The reduces' texts, which are merged as by `sort -m`.
+    #[n(1)] Partitions,
+    /// The folds' lines. They are known to be sorted, so they are stored like a map's output, in
+    /// less than half the bytes that two nodes would otherwise have to fetch.
+    #[n(2)] Runs,
+}
+
+impl Layout {
+    pub(crate) const fn of(program: &Program) -> Self {
+        match program.reduce {
+            None => Self::Pieces,
+            Some(Reduce::Fold(_)) => Self::Runs,
+            Some(_) => Self::Partitions,
+        }
+    }
+}
+
 impl fmt::Display for Function {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.name, self.version)

@@ -81,6 +81,7 @@ requests! {
     // To a member.
     "v1.announce": Announce => ();
     "v1.nodes": AskNodes => BTreeMap<NodeId, NodeInfo>;
+    "v1.members": AskMembers => BTreeSet<NodeId>;
     "v1.prepare": Prepare => Draft;
     "v1.submit": SignedJob => JobStatus;
     "v1.status": JobId => JobStatus;
@@ -129,13 +130,17 @@ pub(crate) struct Announce(#[n(0)] pub(crate) BTreeSet<String>);
 #[derive(Debug, Encode, Decode)]
 pub(crate) struct AskNodes;
 
+/// Asks for the members of the broker that answers.
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct AskMembers;
+
 #[derive(Debug, Encode, Decode)]
 pub(crate) struct Prepare(#[n(0)] pub(crate) Job, #[n(1)] pub(crate) Key);
 
 #[derive(Debug, Encode, Decode)]
 pub(crate) struct AskJobs;
 
-/// Cancels a job if it runs.
+/// Cancels a job, or drops the result of one that has ended.
 #[derive(Debug, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Stop {

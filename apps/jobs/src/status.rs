@@ -11,7 +11,7 @@ use crate::{
     error::Error,
     ids::{Blob, JobId, Key, NodeId},
     permission::Allowed,
-    program::{Counters, Function, Program, TaskError},
+    program::{Counters, Function, Layout, Program, TaskError},
 };
 
 /// Whether a job has ended, and how.
@@ -150,12 +150,13 @@ pub struct LogEntry {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct JobResult {
-    /// A collection with a file for each task of the last phase: `part-00000` and so on.
+    /// The collection that holds the parts. Only [`JobOutput`](crate::JobOutput) knows their format.
     #[n(0)] pub collection: Blob,
-    /// The total size of the files.
+    /// The size of the result as text.
     #[n(1)] pub bytes: u64,
-    /// Whether the files are partitions, which are merged rather than concatenated.
-    #[n(2)] pub is_partitioned: bool,
+    #[n(2)] pub(crate) layout: Layout,
+    /// The number of parts: one for each task of the last phase.
+    #[n(5)] pub parts: u32,
     /// The nodes that stored all of it.
     #[n(3)] pub holders: BTreeSet<NodeId>,
     /// When the nodes remove it.

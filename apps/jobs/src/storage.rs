@@ -1,16 +1,14 @@
 //! The blobs of jobs on one node.
 //!
-//! A blob is pinned under its job's name *before* it is written or fetched. So the pins list all
+//! A blob is pinned under its job's name *before* it is added or fetched. So the pins list all
 //! that jobs have put on this disk, even after a crash, and [`Storage::settle`] can remove it.
 
 mod pins;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
-    io::{self, BufWriter, Seek as _, Write},
+    io::{self, Write},
     ops::Range,
-    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -38,7 +36,6 @@ const SEARCH: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Storage {
     blobs: Blobs,
-    scratch: PathBuf,
     pins: Arc<Pins>,
     clock: Clock,
     jobs: Mutex<BTreeMap<JobId, Usage>>,
@@ -59,7 +56,6 @@ struct Usage {
 #[derive(Clone, Debug)]
 pub(crate) struct Hold {
     blobs: Blobs,
-    scratch: PathBuf,
     pins: Arc<Pins>,
     job: JobId,
     _lock: Arc<OwnedRwLockReadGuard<()>>,
@@ -72,10 +68,10 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 impl Storage {
-    pub(crate) fn open(blobs: &Blobs, scratch: PathBuf) -> Self {
+    pub(crate) fn open(blobs: &Blobs) -> Self {
         let pins = Arc::new(Pins::read(blobs.clone()));
         let jobs = Mutex::new(pins.jobs().into_iter().map(|job| (job, Usage::default())).collect());
-        Self { blobs: blobs.look_for(SEARCH), scratch, pins, clock: Clock::start(), jobs }
+        Self { blobs: blobs.look_for(SEARCH), pins, clock: Clock::start(), jobs }
     }
 
     fn jobs(&self) -> MutexGuard<'_, BTreeMap<JobId, Usage>> {
@@ -91,7 +87,6 @@ impl Storage {
         };
         Hold {
             blobs: self.blobs.clone(),
-            scratch: self.scratch.clone(),
             pins: Arc::clone(&self.pins),
             job,
             _lock: Arc::new(lock.read_owned().await),
@@ -171,17 +166,14 @@ impl Hold {
         &self,
         write: impl FnOnce(&mut dyn Write) -> Result<T, E>,
     ) -> io::Result<Result<(Blob, T), E>> {
-        fs::create_dir_all(&self.scratch)?;
-        let file = tempfile::tempfile_in(&self.scratch)?;
-        let mut spool = BufWriter::with_capacity(1 << 18, Hashing(file, blake3::Hasher::new()));
-        let value = match write(&mut spool) {
+        let mut content = self.store().create().map_err(io::Error::other)?;
+        let value = match write(&mut content) {
             Ok(value) => value,
             Err(error) => return Ok(Err(error)),
         };
-        let Hashing(mut file, hasher) = spool.into_inner()?;
-        self.pins.add(self.job, BlobId::from_bytes(hasher.finalize().into()))?;
-        file.rewind()?;
-        let added = self.store().add_reader(&mut file, &mut |_| {}).map_err(io::Error::other)?;
+        let content = content.finish().map_err(io::Error::other)?;
+        self.pins.add(self.job, content.id())?;
+        let added = content.add().map_err(io::Error::other)?;
         Ok(Ok((Blob::new(added.id(), added.size()), value)))
     }
 
@@ -206,20 +198,6 @@ impl Hold {
     /// Returns a blocking reader of the ranges that were fetched.
     pub(crate) fn ranges(&self, blob: Blob) -> impl ReadAt + use<> {
         Ranges(self.store().clone(), blob)
-    }
-}
-
-struct Hashing(File, blake3::Hasher);
-
-impl Write for Hashing {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.0.write(bytes)?;
-        self.1.update(&bytes[..written]);
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
     }
 }
 

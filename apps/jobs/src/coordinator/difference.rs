@@ -8,6 +8,7 @@ use std::{
 use tokio::time::timeout;
 
 use crate::{
+    engine,
     ids::names,
     proto::Source,
     storage::{Hold, blocking},
@@ -19,13 +20,20 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 const PIECE: u64 = 200;
 
 /// Returns lines for a message, unless an output can't be read.
-pub(super) async fn describe(hold: Hold, outputs: [Source; 2]) -> Option<String> {
+pub(super) async fn describe(hold: Hold, outputs: [Source; 2], reducers: u32) -> Option<String> {
     let [left, right] = outputs;
     let fetch = futures::future::try_join(hold.fetch(&left, None), hold.fetch(&right, None));
     timeout(FETCH_TIMEOUT, fetch).await.ok()?.ok()?;
     let compare = move || {
         let open = |output: &Source| hold.store().reader(&output.blob.id()).map(BufReader::new);
-        let [first, second] = first_difference(open(&left).ok()?, open(&right).ok()?).ok()?;
+        let [one, other] = [&left, &right].map(|output| hold.ranges(output.blob));
+        // A map's output has a partition for each reduce, a fold's has one, and the rest is text.
+        let decode = |partitions| engine::first_difference([&one, &other], partitions);
+        let difference = match decode(reducers).or_else(|_| decode(1)) {
+            Ok(lines) => lines.map(|[one, other]| first_difference(&one[..], &other[..]))?,
+            Err(_) => first_difference(open(&left).ok()?, open(&right).ok()?),
+        };
+        let [first, second] = difference.ok()?;
         Some(format!(
             "\nThe first line that differs:\n  {}: {first:?}\n  {}: {second:?}",
             names(&left.holders),

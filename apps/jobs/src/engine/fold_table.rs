@@ -14,7 +14,9 @@ use super::{
     Result,
     folding::{check_width, push_state},
     partitions::{PartitionWriter, partition_of},
+    scan::{CHUNK, take_lowest},
     sort::{BATCH, Item, in_order, touch},
+    word_cache::{Displaced, WordCache},
 };
 use crate::fold::{Decimal, Partial};
 
@@ -37,6 +39,8 @@ pub(super) struct FoldTable {
     hasher: DefaultHashBuilder,
     /// For each key a [header](HEADER), the key and a tab, so that a lookup touches one place.
     entries: Vec<u8>,
+    /// Counts that have yet to be added to the entries.
+    cache: WordCache,
     partials: Vec<Partial>,
     width: Option<usize>,
     partitions: u32,
@@ -61,6 +65,7 @@ impl FoldTable {
             keys: 0,
             hasher: DefaultHashBuilder::default(),
             entries: Vec::with_capacity(memory),
+            cache: WordCache::default(),
             partials: Vec::new(),
             width: None,
             partitions,
@@ -71,21 +76,41 @@ impl FoldTable {
     /// Counts a key and folds its values.
     #[inline]
     pub(super) fn add(&mut self, key: &[u8], values: &[Option<Decimal>]) -> Result<()> {
-        let start = self.increment(self.hash(key), key, values.len());
+        let start = self.increase(self.hash(key), key, 1, values.len());
         if values.is_empty() { Ok(()) } else { self.fold(start, values) }
     }
 
-    /// Counts up to [`BATCH`] keys. Touching their slots and entries first, in loops without
-    /// branches, lets the cache misses overlap.
-    pub(super) fn count_all(&mut self, keys: &[&[u8]]) {
-        let mut hashes = [0; BATCH];
-        for (hash, key) in hashes.iter_mut().zip(keys) {
+    /// Counts up to [`BATCH`] words of a block.
+    pub(super) fn count_words(&mut self, block: &[u8], words: &[[u32; 2]]) {
+        let mut long = Vec::with_capacity(BATCH);
+        let mut displaced = Vec::with_capacity(BATCH);
+        for words in words.chunks(CHUNK) {
+            let mut bits = self.cache.count(block, words, &mut displaced);
+            long.extend((0..bits.count_ones()).map(|_| words[take_lowest(&mut bits)]));
+        }
+        self.count_all(long.iter().map(|[start, end]| (&block[*start as usize..*end as usize], 1)));
+        self.count_short(&displaced);
+    }
+
+    fn count_short(&mut self, words: &[Displaced]) {
+        self.count_all(words.iter().map(|short| (short.word(), short.count)));
+    }
+
+    /// Adds to the counts of up to [`BATCH`] keys. Touching their slots and entries first, in loops
+    /// without branches, lets the cache misses overlap.
+    #[inline]
+    fn count_all<'a>(&mut self, keys: impl ExactSizeIterator<Item = (&'a [u8], u64)> + Clone) {
+        let hashes = &mut [0; BATCH][..keys.len()];
+        for (hash, (key, _)) in hashes.iter_mut().zip(keys.clone()) {
             *hash = self.hash(key);
         }
-        let starts = hashes.map(|hash| self.slots[self.wrap(hash as usize)].start);
-        touch(&self.entries, starts.into_iter());
-        for (hash, key) in hashes.into_iter().zip(keys) {
-            self.increment(hash, key, 0);
+        let starts = &mut [0; BATCH][..keys.len()];
+        for (start, hash) in starts.iter_mut().zip(&*hashes) {
+            *start = self.slots[self.wrap(*hash as usize)].start;
+        }
+        touch(&self.entries, starts.iter().copied());
+        for (hash, (key, count)) in hashes.iter().zip(keys) {
+            self.increase(*hash, key, count, 0);
         }
     }
 
@@ -102,18 +127,18 @@ impl FoldTable {
         index & (self.slots.len() - 1)
     }
 
-    /// Counts a key, and returns where it starts in the entries.
+    /// Adds to a key's count, and returns where it starts in the entries.
     #[inline]
-    fn increment(&mut self, hash: u32, key: &[u8], width: usize) -> usize {
+    fn increase(&mut self, hash: u32, key: &[u8], count: u64, width: usize) -> usize {
         let mut index = self.wrap(hash as usize);
         loop {
             let slot = self.slots[index];
             let start = slot.start as usize;
             if start == 0 {
-                return self.insert(index, hash, key, width);
+                return self.insert(index, hash, key, count, width);
             }
             if slot.hash == hash && key_at(&self.entries, start) == key {
-                let count = self.count(start) + 1;
+                let count = self.count(start) + count;
                 self.entries[start - HEADER..][..8].copy_from_slice(&count.to_le_bytes());
                 return start;
             }
@@ -130,10 +155,10 @@ impl FoldTable {
         Ok(())
     }
 
-    fn insert(&mut self, index: usize, hash: u32, key: &[u8], width: usize) -> usize {
-        self.entries.extend(1_u64.to_le_bytes());
-        self.entries.extend((key.len() as u32).to_le_bytes());
-        self.entries.extend((self.partials.len() as u32).to_le_bytes());
+    fn insert(&mut self, index: usize, hash: u32, key: &[u8], count: u64, width: usize) -> usize {
+        self.entries.extend_from_slice(&count.to_le_bytes());
+        self.entries.extend_from_slice(&(key.len() as u32).to_le_bytes());
+        self.entries.extend_from_slice(&(self.partials.len() as u32).to_le_bytes());
         let start = self.entries.len();
         self.entries.extend_from_slice(key);
         self.entries.push(b'\t');
@@ -177,12 +202,14 @@ impl FoldTable {
     }
 
     pub(super) fn drain(&mut self, out: &mut PartitionWriter) -> Result<()> {
+        self.cache.take().chunks(BATCH).for_each(|words| self.count_short(words));
         self.slots = vec![Slot::default()];
         let mut items = Vec::with_capacity(mem::take(&mut self.keys));
         let mut start = HEADER;
         while start < self.entries.len() {
             let key = key_at(&self.entries, start);
-            items.push(Item::new(partition_of(key, self.partitions), start, key.len() + 1));
+            let partition = partition_of(key, self.partitions);
+            items.push(Item::new(partition, &self.entries, start..start + key.len() + 1));
             start += key.len() + 1 + HEADER;
         }
         let mut line = Vec::new();

@@ -5,10 +5,7 @@
 
 use std::io::Write as _;
 
-use super::{
-    Result, excerpt,
-    merging::{Merger, malformed},
-};
+use super::{Result, excerpt, merging::Merger, runs::malformed};
 use crate::{
     fold::{FoldError, Partial},
     program::{Fold, MAX_COLUMNS, Map, Program, TaskError},
@@ -92,7 +89,7 @@ impl Group {
             group.merge(&line[group.line.len()..]).map_err(|error| {
                 error.at(format!("key {}", excerpt(group.line.trim_ascii_end())))
             })?;
-            if !lines.peek().is_some_and(|next| next.starts_with(&group.line)) {
+            if !lines.continues(&group.line) {
                 each(&mut group)?;
                 group.line.clear();
                 group.partials.clear();

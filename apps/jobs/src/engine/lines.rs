@@ -36,28 +36,22 @@ pub(super) struct LineReader<R> {
     line: Range<usize>,
     /// The bytes in the buffer that haven't been used.
     rest: Range<usize>,
-    limit: usize,
 }
 
 impl<R: Read> LineReader<R> {
     pub(super) const fn new(from: R) -> Self {
-        Self::with_limit(from, MAX_LINE_BYTES)
-    }
-
-    /// Returns a reader that fails rather than grow its buffer for a line longer than `limit`.
-    pub(super) const fn with_limit(from: R, limit: usize) -> Self {
-        Self { from, buffer: Vec::new(), line: 0..0, rest: 0..0, limit }
+        Self { from, buffer: Vec::new(), line: 0..0, rest: 0..0 }
     }
 
     /// Adds to the unused bytes. Returns `false` at the end.
     fn fill(&mut self) -> Result<bool> {
         let kept = self.rest.len();
-        if kept > self.limit {
-            return Err(too_long(self.limit));
+        if kept > MAX_LINE_BYTES {
+            return Err(too_long(MAX_LINE_BYTES));
         }
         self.buffer.copy_within(self.rest.clone(), 0);
         if kept == self.buffer.len() {
-            let size = (2 * kept).min(self.limit + 1).max(BUFFER_BYTES);
+            let size = (2 * kept).clamp(BUFFER_BYTES, MAX_LINE_BYTES + 1);
             let mut larger = vec![0; size];
             larger[..kept].copy_from_slice(&self.buffer);
             self.buffer = larger;

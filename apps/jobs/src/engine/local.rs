@@ -2,9 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io::{self, BufRead, BufReader, Write},
-    path::PathBuf,
+    io::{self, Write},
     sync::{
         atomic::{AtomicU32, Ordering},
         mpsc,
@@ -13,10 +11,10 @@ use std::{
 };
 
 use super::{
-    Engine, MapInput, Report, Result, SourceFile, Task, merge, merging::as_outputs,
-    scratch::ScratchFile, split,
+    Engine, MapInput, Report, Result, SourceFile, Task, merging::as_outputs, scratch::ScratchFile,
+    split,
 };
-use crate::program::Counters;
+use crate::program::{Counters, Layout};
 
 /// How many tasks a job has, and how many have finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,30 +31,34 @@ pub struct Progress {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Output {
-    /// The output of each reduce, or of each map if there is no reduce.
-    pub parts: Vec<PathBuf>,
     /// The sums over all tasks.
     pub counters: Counters,
     /// The last 2 KiB of warnings, and of what commands wrote to stderr.
     pub stderr: String,
     files: Vec<ScratchFile>,
-    is_partitioned: bool,
+    layout: Layout,
 }
 
 impl Output {
-    /// Writes the result as one text: partitions are [merged](merge), and maps' outputs joined.
+    /// Writes the result as one text: partitions are merged, and maps' outputs joined.
     ///
     /// # Errors
     /// Reading or writing fails.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
-        let mut parts = self.files.iter().map(|file| {
-            Ok(Box::new(BufReader::new(File::open(&file.path)?)) as Box<dyn BufRead + Send>)
-        });
-        if self.is_partitioned {
-            return merge(parts.collect::<io::Result<_>>()?, out);
-        }
-        parts.try_for_each(|part| io::copy(&mut part?, out).map(drop))?;
-        out.flush()
+        self.layout.write(&as_outputs(&self.files), out)
+    }
+
+    /// Returns the number of parts: one for each reduce, or for each map if there is no reduce.
+    pub const fn parts(&self) -> usize {
+        self.files.len()
+    }
+
+    /// Writes one part as text.
+    ///
+    /// # Errors
+    /// There is no such part, or reading or writing fails.
+    pub fn write_part(&self, part: usize, out: &mut dyn Write) -> io::Result<()> {
+        self.layout.write(&[self.files.get(part).ok_or(io::ErrorKind::NotFound)?], out)
     }
 }
 
@@ -93,9 +95,8 @@ impl Engine {
                 |reduces_done| progress(Progress { maps, maps_done: maps, reduces, reduces_done }),
             )?;
         }
-        let parts = files.iter().map(|file| file.path.to_path_buf()).collect();
-        let Report { counters, stderr } = pool.total;
-        Ok(Output { parts, counters, stderr, files, is_partitioned })
+        let Report { counters, stderr, .. } = pool.total;
+        Ok(Output { counters, stderr, files, layout: Layout::of(task.program) })
     }
 }
 

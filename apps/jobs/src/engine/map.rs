@@ -12,7 +12,7 @@ use super::{
     columns::Selector,
     command::{FILE_VARIABLES, Invocation},
     lines::{LineReader, LineWriter, MAX_LINE_BYTES, count_lines},
-    partitions::Run,
+    partitions::write_lines,
     piece::{MAX_HEADER_BYTES, Piece, read_start},
     repeat::Recipe,
     rows, scan,
@@ -111,7 +111,7 @@ impl Mapper<'_> {
         mapped.finish(&mut sorted, &mut self.report)?;
         let mut stdin = self.engine.scratch_file()?;
         let lines = sorted.finish()?;
-        copy(Run::open(&lines, 0, 1, self.task.cancel)?, &mut stdin)?;
+        write_lines(&lines, 1, self.task.cancel, &mut stdin)?;
         drop(lines);
         let invocation =
             Invocation { role: "combine", command, stdin: stdin.finish()?, file: None };
@@ -188,7 +188,7 @@ impl Mapper<'_> {
             Map::Lines | Map::Command(_) => each_line(text, lines, |line| sink.line(line)),
             Map::Words => {
                 let words = |block: &[u8]| {
-                    scan::words(block, |words| sink.words(words))?;
+                    scan::words(block, |words| sink.words(block, words))?;
                     *lines += count_lines(block);
                     Ok(block.len())
                 };

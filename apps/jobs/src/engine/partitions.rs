@@ -1,23 +1,25 @@
-//! The output of a map that a reduce follows: the sorted lines of each partition, then an index.
+//! The output of a map that a reduce follows: a [run](super::runs) for each partition, then an index.
 //!
 //! For each partition, the index has its end, its number of lines and the length of its longest
-//! line, in 8 bytes each, little-endian. It ends with [`MAGIC`]. Spills have the same format.
+//! line, in 8 bytes each, little-endian. It ends with [`MAGIC`]. Spills have the same format,
+//! and so has the output of a fold, with one partition.
 
 use std::{
-    io::{self, Read, Write},
+    io::{self, BufWriter, Read, Write},
     ops::Range,
 };
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    CancellationToken, Result, check_cancel,
+    BUFFER_BYTES, CancellationToken, Result, check_cancel,
     lines::{LineWriter, MAX_LINE_BYTES, too_long},
+    runs::{RunReader, RunWriter},
 };
 use crate::program::TaskError;
 
 /// The end of an index, with the version of the format.
-const MAGIC: &[u8] = b"AJM1\n";
+const MAGIC: &[u8] = b"AJM2\n";
 const ENTRY_BYTES: usize = 24;
 
 /// Bytes that can be read at any offset.
@@ -84,14 +86,19 @@ impl Entry {
 
 /// Writes lines that come in the order of their partitions.
 pub(super) struct PartitionWriter<'a> {
-    out: LineWriter<'a>,
+    out: BufWriter<&'a mut dyn Write>,
+    run: RunWriter,
     /// Each range starts at 0 here.
     entries: Vec<Entry>,
 }
 
 impl<'a> PartitionWriter<'a> {
     pub(super) fn new(out: &'a mut dyn Write, partitions: u32) -> Self {
-        Self { out: LineWriter::new(out), entries: vec![Entry::default(); partitions as usize] }
+        Self {
+            out: BufWriter::with_capacity(BUFFER_BYTES, out),
+            run: RunWriter::default(),
+            entries: vec![Entry::default(); partitions as usize],
+        }
     }
 
     #[inline]
@@ -100,24 +107,24 @@ impl<'a> PartitionWriter<'a> {
             return Err(too_long(MAX_LINE_BYTES));
         }
         let entry = &mut self.entries[partition as usize];
-        entry.range.end += line.len() as u64 + 1;
+        if entry.lines == 0 {
+            self.run = RunWriter::default();
+        }
+        entry.range.end += self.run.write(line, &mut self.out)? as u64;
         entry.lines += 1;
         entry.longest = entry.longest.max(line.len());
-        Ok(self.out.write(line)?)
+        Ok(())
     }
 
     pub(super) fn finish(mut self) -> Result<()> {
-        let mut index = Vec::new();
         let mut end = 0;
         for entry in self.entries {
             end += entry.range.end;
-            index.extend([end, entry.lines, entry.longest as u64].map(u64::to_le_bytes).concat());
+            let fields = [end, entry.lines, entry.longest as u64].map(u64::to_le_bytes);
+            self.out.write_all(fields.as_flattened())?;
         }
-        // The writer adds the line feed.
-        index.extend(MAGIC.trim_ascii_end());
-        self.out.write(&index)?;
-        self.out.finish()?;
-        Ok(())
+        self.out.write_all(MAGIC)?;
+        Ok(self.out.flush()?)
     }
 }
 
@@ -142,6 +149,33 @@ impl<'a> Run<'a> {
         output.read_exact_at(&mut index, range.start)?;
         Ok(Self { output, entry: Entry::find(&index, output.size(), partition)?, cancel })
     }
+
+    /// Reads all bytes of an output that has no index.
+    pub(super) fn whole(output: &'a dyn ReadAt, cancel: &'a CancellationToken) -> Self {
+        Self { output, entry: Entry { range: 0..output.size(), ..Entry::default() }, cancel }
+    }
+
+    pub(super) fn lines(self) -> RunReader<Self> {
+        let longest = self.entry.longest;
+        RunReader::new(self, longest)
+    }
+}
+
+/// Writes the lines of all partitions of an output as text.
+pub(super) fn write_lines(
+    output: &dyn ReadAt,
+    partitions: u32,
+    cancel: &CancellationToken,
+    out: &mut dyn Write,
+) -> Result<()> {
+    let mut out = LineWriter::new(out);
+    for partition in 0..partitions {
+        let mut lines = Run::open(output, partition, partitions, cancel)?.lines();
+        while lines.advance()?.is_some() {
+            out.write(lines.line())?;
+        }
+    }
+    Ok(out.finish().map(drop)?)
 }
 
 impl Read for Run<'_> {
@@ -155,4 +189,26 @@ impl Read for Run<'_> {
         }
         Ok(count)
     }
+}
+
+/// Returns the first line that differs between two outputs. Fails unless both are in this format.
+pub(crate) fn first_difference(
+    outputs: [&dyn ReadAt; 2],
+    partitions: u32,
+) -> Result<Option<[Vec<u8>; 2]>> {
+    let cancel = CancellationToken::new();
+    for partition in 0..partitions {
+        let mut left = Run::open(outputs[0], partition, partitions, &cancel)?.lines();
+        let mut right = Run::open(outputs[1], partition, partitions, &cancel)?.lines();
+        loop {
+            let one = left.advance()?.map(|_| left.line());
+            let other = right.advance()?.map(|_| right.line());
+            if one != other {
+                return Ok(Some([one, other].map(|line| line.unwrap_or_default().to_vec())));
+            } else if one.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(None)
 }

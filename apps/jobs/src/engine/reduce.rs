@@ -8,14 +8,15 @@ use super::{
     folding::{Group, key_fields},
     lines::LineWriter,
     merging::open_runs,
-    partitions::Run,
+    partitions::{PartitionWriter, Run},
     sink::Sink as _,
 };
-use crate::program::{Reduce, TaskError};
+use crate::program::{Fold, Reduce, TaskError};
 
 impl Engine {
     /// Runs the reduce on one partition. Of each map's output, it reads only the index and that
-    /// partition, and checks their form, their order and the number of lines.
+    /// partition, and checks their form, their order and the number of lines. The output is text,
+    /// except that a fold's is like that of a map with one partition.
     ///
     /// # Errors
     /// An output is malformed, the reduce or the disk fails, or the task is cancelled. Discard what
@@ -43,13 +44,14 @@ impl Engine {
         out: &mut dyn Write,
         report: &mut Report,
     ) -> Result<()> {
+        if let Some(folds) = task.program.folds() {
+            return self.fold_runs(task, folds, runs, out, report);
+        }
         let mut out = LineWriter::new(out);
         match &task.program.reduce {
-            None => return Err(TaskError::permanent("the program has no reduce")),
-            Some(Reduce::Fold(folds)) => self.merge_runs(runs, task.cancel, |lines| {
-                let has_key = key_fields(task.program) > 0;
-                Group::for_each(lines, |group| out.line(group.result(folds, has_key)?))
-            })?,
+            None | Some(Reduce::Fold(_)) => {
+                return Err(TaskError::permanent("the program has no reduce"));
+            }
             Some(Reduce::Function(name)) => self.merge_runs(runs, task.cancel, |lines| {
                 self.functions.run_reduce(name, lines, &mut |line| out.line(line))
             })?,
@@ -67,5 +69,30 @@ impl Engine {
         }
         report.count("output lines", out.finish()?);
         Ok(())
+    }
+
+    fn fold_runs(
+        &self,
+        task: &Task,
+        folds: &[Fold],
+        runs: &[Run],
+        out: &mut dyn Write,
+        report: &mut Report,
+    ) -> Result<()> {
+        let has_key = key_fields(task.program) > 0;
+        let mut out = PartitionWriter::new(out, 1);
+        let mut lines = 0;
+        let mut bytes = 0;
+        self.merge_runs(runs, task.cancel, |merged| {
+            Group::for_each(merged, |group| {
+                let line = group.result(folds, has_key)?;
+                lines += 1;
+                bytes += line.len() as u64 + 1;
+                out.write(0, line)
+            })
+        })?;
+        report.count("output lines", lines);
+        report.text_bytes = Some(bytes);
+        out.finish()
     }
 }

@@ -4,6 +4,8 @@ use super::{Result, sort::BATCH};
 
 /// The number of bytes that one mask covers.
 pub(super) const CHUNK: usize = 64;
+/// The number of bits taken from a mask at once, so that a loop's end is rarely mispredicted.
+const UNROLLED: usize = 16;
 
 /// Returns a bit for each of up to 64 bytes, set if the byte is wanted. The compiler turns this
 /// into vector instructions if `is_wanted` has no branches.
@@ -15,8 +17,10 @@ pub(super) fn mask(chunk: &[u8], is_wanted: impl Fn(u8) -> bool) -> u64 {
     for (flag, byte) in flags.iter_mut().zip(chunk) {
         *flag = u8::from(is_wanted(*byte));
     }
-    let groups = flags.as_chunks::<8>().0.iter().rev();
-    groups.fold(0, |mask, group| mask << 8 | u64::from_le_bytes(*group).wrapping_mul(GATHER) >> 56)
+    let groups = flags.as_chunks::<8>().0;
+    let gather =
+        |group: usize| (u64::from_le_bytes(groups[group]).wrapping_mul(GATHER) >> 56) as u8;
+    u64::from_le_bytes(std::array::from_fn(gather))
 }
 
 /// Clears the lowest bit that is set, and returns its place.
@@ -27,28 +31,29 @@ pub(super) const fn take_lowest(mask: &mut u64) -> usize {
     place
 }
 
-/// Passes on the runs of bytes between ASCII white space, up to [`BATCH`] at a time. The block
-/// ends with a line feed.
-pub(super) fn words(block: &[u8], mut each: impl FnMut(&[&[u8]]) -> Result<()>) -> Result<()> {
-    let mut batch = Vec::with_capacity(BATCH);
-    // The start of a word that continues from an earlier chunk.
-    let mut open = None;
+/// Passes on where the runs of bytes between ASCII white space start and end, up to [`BATCH`] at a
+/// time. The block ends with a line feed.
+pub(super) fn words(block: &[u8], mut each: impl FnMut(&[[u32; 2]]) -> Result<()>) -> Result<()> {
+    // Starts and ends alternate. Beyond a batch, there is room for the edges of one more chunk.
+    let mut edges = [0; 2 * BATCH + CHUNK + UNROLLED];
+    let mut count = 0;
     for (index, chunk) in block.chunks(CHUNK).enumerate() {
-        let base = index * CHUNK;
         let letters = mask(chunk, |byte| (byte != b' ') & !(b'\t'..=b'\r').contains(&byte));
-        let mut edges = letters ^ (letters << 1 | u64::from(open.is_some()));
-        while edges != 0 {
-            let start = open.take().unwrap_or_else(|| base + take_lowest(&mut edges));
-            if edges == 0 {
-                open = Some(start);
-                break;
+        let mut changes = letters ^ (letters << 1 | count as u64 & 1);
+        let mut next = count;
+        count += changes.count_ones() as usize;
+        // What is written past the last edge is never read.
+        while next < count {
+            for edge in &mut edges[next..next + UNROLLED] {
+                *edge = (index * CHUNK + take_lowest(&mut changes)) as u32;
             }
-            batch.push(&block[start..base + take_lowest(&mut edges)]);
-            if batch.len() == BATCH {
-                each(&batch)?;
-                batch.clear();
-            }
+            next += UNROLLED;
+        }
+        if count >= 2 * BATCH {
+            each(edges[..2 * BATCH].as_chunks().0)?;
+            edges.copy_within(2 * BATCH..count, 0);
+            count -= 2 * BATCH;
         }
     }
-    each(&batch)
+    each(edges[..count].as_chunks().0)
 }

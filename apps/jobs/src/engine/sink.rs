@@ -29,10 +29,14 @@ pub(super) trait Sink {
         self.line(key)
     }
 
-    /// Takes a [batch](super::sort::BATCH) of lines without tabs.
-    fn words(&mut self, words: &[&[u8]]) -> Result<()> {
-        words.iter().try_for_each(|word| self.line(word))
+    /// Takes a [batch](super::sort::BATCH) of lines without tabs, by their places in a block.
+    fn words(&mut self, block: &[u8], words: &[[u32; 2]]) -> Result<()> {
+        words_as_lines(self, block, words)
     }
+}
+
+fn words_as_lines(sink: &mut (impl Sink + ?Sized), block: &[u8], words: &[[u32; 2]]) -> Result<()> {
+    words.iter().try_for_each(|[start, end]| sink.line(&block[*start as usize..*end as usize]))
 }
 
 impl Sink for LineWriter<'_> {
@@ -169,12 +173,12 @@ impl Sink for Sorter<'_> {
         if is_full { self.spill() } else { Ok(()) }
     }
 
-    fn words(&mut self, words: &[&[u8]]) -> Result<()> {
+    fn words(&mut self, block: &[u8], words: &[[u32; 2]]) -> Result<()> {
         let Buffer::Folds(table) = &mut self.buffer else {
-            return words.iter().try_for_each(|word| self.line(word));
+            return words_as_lines(self, block, words);
         };
         self.lines += words.len() as u64;
-        table.count_all(words);
+        table.count_words(block, words);
         if table.memory() > self.engine.memory() { self.spill() } else { Ok(()) }
     }
 }

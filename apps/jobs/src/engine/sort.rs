@@ -1,5 +1,7 @@
 //! Sorts lines in memory, by partition and then by bytes.
 
+use std::ops::Range;
+
 use super::{
     Result,
     lines::key_of,
@@ -7,7 +9,7 @@ use super::{
 };
 
 /// The number of lines whose memory is fetched at once.
-pub(super) const BATCH: usize = 64;
+pub(super) const BATCH: usize = 256;
 /// Groups up to this size are sorted by comparing whole lines.
 const SMALL_GROUP: usize = 4;
 /// Lines that share this many bytes are compared whole, which bounds the recursion.
@@ -16,16 +18,27 @@ const MAX_DEPTH: usize = 256;
 /// A line in a buffer.
 #[derive(Clone, Copy)]
 pub(super) struct Item {
-    /// At first the partition, then the eight bytes that are being sorted by. Keeping them here
-    /// saves a cache miss for each comparison.
+    /// At first the partition and seven bytes, later the eight bytes that are being sorted by.
+    /// Keeping them here saves a cache miss for each comparison.
     rank: u64,
     pub(super) start: u32,
     length: u32,
 }
 
 impl Item {
-    pub(super) const fn new(partition: u32, start: usize, length: usize) -> Self {
-        Self { rank: partition as u64, start: start as u32, length: length as u32 }
+    #[inline]
+    pub(super) fn new(partition: u32, buffer: &[u8], line: Range<usize>) -> Self {
+        let item = Self { rank: 0, start: line.start as u32, length: line.len() as u32 };
+        Self { rank: u64::from(partition) << 56 | item.bytes_from(buffer, 0) >> 8, ..item }
+    }
+
+    /// Returns the [`prefix`] of the line without its first `depth` bytes.
+    #[inline]
+    fn bytes_from(&self, buffer: &[u8], depth: usize) -> u64 {
+        // Reading past the line's end and masking that out saves a branch that is hard to predict.
+        let bytes = prefix(buffer.get(self.start as usize + depth..).unwrap_or_default());
+        let length = self.length.saturating_sub(depth as u32).min(8);
+        bytes & !u64::MAX.unbounded_shr(8 * length)
     }
 
     #[inline]
@@ -37,7 +50,7 @@ impl Item {
 /// Returns the first eight bytes as a number, padded with zeros. Lines whose prefixes differ are
 /// ordered like them.
 #[inline]
-pub(super) fn prefix(bytes: &[u8]) -> u64 {
+fn prefix(bytes: &[u8]) -> u64 {
     match bytes.first_chunk() {
         Some(first) => u64::from_be_bytes(*first),
         None => bytes.iter().rev().fold(0, |prefix, byte| prefix >> 8 | u64::from(*byte) << 56),
@@ -60,13 +73,22 @@ pub(super) fn in_order(
     mut each: impl FnMut(u32, &Item) -> Result<()>,
 ) -> Result<()> {
     items.sort_unstable_by_key(|item| item.rank);
-    for group in items.chunk_by_mut(|one, next| one.rank == next.rank) {
-        let partition = group[0].rank as u32;
-        sort_from(buffer, group, 0);
-        for batch in group.chunks(BATCH) {
-            touch(buffer, batch.iter().map(|item| item.start));
-            batch.iter().try_for_each(|item| each(partition, item))?;
+    // Each line is fetched once, for both its further sorting and its output.
+    let mut fetched = 0;
+    let mut start = 0;
+    while let Some(&Item { rank, .. }) = items.get(start) {
+        let end = start + items[start..].iter().take_while(|item| item.rank == rank).count();
+        if end > fetched {
+            let ahead = &items[fetched..items.len().min(end + BATCH)];
+            touch(buffer, ahead.iter().map(|item| item.start));
+            fetched += ahead.len();
         }
+        let group = &mut items[start..end];
+        if group.len() > 1 {
+            sort_from(buffer, group, 7);
+        }
+        group.iter().try_for_each(|item| each((rank >> 56) as u32, item))?;
+        start = end;
     }
     Ok(())
 }
@@ -74,7 +96,7 @@ pub(super) fn in_order(
 /// Sorts lines whose first `depth` bytes are equal, eight bytes at a time.
 fn sort_from(buffer: &[u8], items: &mut [Item], depth: usize) {
     let has_ended = |item: &Item| item.length as usize <= depth;
-    if items.len() <= SMALL_GROUP || depth == MAX_DEPTH {
+    if items.len() <= SMALL_GROUP || depth >= MAX_DEPTH {
         return items.sort_unstable_by_key(|item| item.line(buffer));
     }
     if items.iter().all(has_ended) {
@@ -82,10 +104,7 @@ fn sort_from(buffer: &[u8], items: &mut [Item], depth: usize) {
         return items.sort_unstable_by_key(|item| item.length);
     }
     for item in &mut *items {
-        // Reading past the line's end and masking that out saves a branch that is hard to predict.
-        let bytes = prefix(buffer.get(item.start as usize + depth..).unwrap_or_default());
-        let length = item.length.saturating_sub(depth as u32).min(8);
-        item.rank = bytes & !u64::MAX.unbounded_shr(8 * length);
+        item.rank = item.bytes_from(buffer, depth);
     }
     items.sort_unstable_by_key(|item| item.rank);
     for group in items.chunk_by_mut(|one, next| one.rank == next.rank) {
@@ -116,11 +135,8 @@ impl SortBuffer {
         if self.adds_tabs && key.len() == line.len() {
             self.bytes.push(b'\t');
         }
-        self.items.push(Item::new(
-            partition_of(key, self.partitions),
-            start,
-            self.bytes.len() - start,
-        ));
+        let partition = partition_of(key, self.partitions);
+        self.items.push(Item::new(partition, &self.bytes, start..self.bytes.len()));
     }
 
     /// Returns the memory in use. Items count twice, since their vector grows by doubling.

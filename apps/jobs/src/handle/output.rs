@@ -1,13 +1,13 @@
 //! Reading a job's result.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, Write};
 
 use aether_mesh::GetError;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::Jobs;
 use crate::{
-    engine,
+    engine::ReadAt,
     error::Error,
     ids::{Blob, JobId, names},
     proto::Source,
@@ -17,7 +17,7 @@ use crate::{
 
 const FETCHES_AT_ONCE: usize = 8;
 
-/// A job's result, stored on this node. It isn't removed while this value exists.
+/// A job's result or a part of it, stored on this node. It isn't removed while this value exists.
 #[derive(Debug)]
 pub struct JobOutput {
     /// The result's description.
@@ -29,6 +29,15 @@ pub struct JobOutput {
 impl Jobs {
     /// Fetches the result of a job that has succeeded. This node then keeps it too.
     pub async fn output(&self, job: JobId) -> Result<JobOutput, Error> {
+        self.fetch_output(job, None).await
+    }
+
+    /// Fetches one [part](JobResult::parts) of a result.
+    pub async fn output_part(&self, job: JobId, part: u32) -> Result<JobOutput, Error> {
+        self.fetch_output(job, Some(part)).await
+    }
+
+    async fn fetch_output(&self, job: JobId, only: Option<u32>) -> Result<JobOutput, Error> {
         let status = self.status(job).await?;
         let result = status.result.ok_or_else(|| match (status.state, status.failure) {
             (JobState::Succeeded, _) => Error::NotFound(format!(
@@ -37,12 +46,17 @@ impl Jobs {
             (_, Some(failure)) => Error::Conflict(format!("job {job} failed: {}", failure.details)),
             (state, None) => Error::Conflict(format!("job {job} is {state}, and has no result")),
         })?;
+        if let Some(part) = only.filter(|part| *part >= result.parts) {
+            let parts = result.parts;
+            return Err(Error::NotFound(format!("no part {part}: job {job} has {parts}, from 0")));
+        }
         let hold = self.inner.storage.hold(job).await;
         fetch(&hold, &result, result.collection).await?;
         let collection = self.inner.node.blobs().collection(result.collection.id()).await;
         let collection = collection.map_err(|error| Error::Storage(error.to_string()))?;
-        let parts =
-            Vec::from_iter(collection.iter().map(|(_, file)| Blob::new(file.id, file.size)));
+        let files =
+            (0..).zip(collection.iter()).filter(|(n, _)| only.is_none_or(|part| part == *n));
+        let parts = Vec::from_iter(files.map(|(_, (_, file))| Blob::new(file.id, file.size)));
         let fetches = stream::iter(parts.clone()).map(|part| fetch(&hold, &result, part));
         fetches.buffer_unordered(FETCHES_AT_ONCE).try_collect::<()>().await?;
         Ok(JobOutput { result, parts, hold })
@@ -64,13 +78,8 @@ impl JobOutput {
     /// Writes the result as one text: partitions merged by their lines' bytes, or the outputs of
     /// the maps in the order of the input. This blocks.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
-        let mut parts = self.parts.iter().map(|part| {
-            let reader = self.hold.store().reader(&part.id()).map_err(io::Error::other)?;
-            Ok(Box::new(BufReader::with_capacity(1 << 16, reader)) as Box<dyn BufRead + Send>)
-        });
-        if self.result.is_partitioned {
-            return engine::merge(parts.collect::<io::Result<_>>()?, out);
-        }
-        parts.try_for_each(|part| io::copy(&mut part?, out).map(drop))
+        let parts: Vec<_> = self.parts.iter().map(|part| self.hold.ranges(*part)).collect();
+        let parts: Vec<_> = parts.iter().map(|part| part as &dyn ReadAt).collect();
+        self.result.layout.write(&parts, out)
     }
 }

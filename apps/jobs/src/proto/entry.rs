@@ -114,11 +114,13 @@ pub(crate) struct Output {
     #[n(1)] pub(crate) counters: Counters,
     /// The number of splits in a sharer's list, if any of its files matched.
     #[n(2)] pub(crate) splits: Option<u32>,
+    /// The size as text, if the blob isn't text.
+    #[n(3)] pub(crate) text_bytes: Option<u64>,
 }
 
 impl From<Blob> for Output {
     fn from(blob: Blob) -> Self {
-        Self { blob, counters: Counters::new(), splits: None }
+        Self { blob, counters: Counters::new(), splits: None, text_bytes: None }
     }
 }
 

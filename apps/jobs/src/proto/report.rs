@@ -9,9 +9,9 @@ use super::{
     state::{Attempt, State},
 };
 use crate::{
-    ids::{Blob, NodeId, names},
+    ids::{NodeId, names},
     job::millis,
-    program::Counters,
+    program::{Counters, Layout},
     status::{JobResult, JobState, JobStatus, Phase, PhaseStatus, TaskStatus},
 };
 
@@ -116,11 +116,15 @@ impl State {
             End::Succeeded => {
                 status.state = JobState::Succeeded;
                 status.phases.iter_mut().for_each(|phase| phase.done = phase.total);
-                let parts = self.outputs(self.last_phase());
+                let parts =
+                    self.phase(self.last_phase()).filter_map(|(_, task)| task.output.as_ref());
+                let sizes: Vec<u64> =
+                    parts.map(|part| part.text_bytes.unwrap_or(part.blob.size())).collect();
                 status.result = self.outputs(Phase::Commit).pop().map(|collection| JobResult {
                     collection,
-                    bytes: parts.iter().map(Blob::size).fold(0, u64::saturating_add),
-                    is_partitioned: self.last_phase() == Phase::Reduce,
+                    bytes: sizes.iter().copied().fold(0, u64::saturating_add),
+                    layout: Layout::of(&self.job().program),
+                    parts: sizes.len() as u32,
                     holders: self.live_holders(&collection).collect(),
                     expires: kept_until,
                 });

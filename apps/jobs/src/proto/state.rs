@@ -22,6 +22,7 @@ pub(crate) struct State {
     pub(crate) signed: SignedJob,
     pub(crate) terms: Terms,
     pub(super) submitted: u64,
+    pub(super) asker: NodeId,
     pub(super) coordinator: Option<NodeId>,
     /// When the coordinator took over. No earlier time counts against an absent node.
     pub(super) led_since: u64,
@@ -121,6 +122,7 @@ impl State {
             signed,
             terms,
             submitted: time,
+            asker,
             coordinator: None,
             led_since: time,
             next_attempt: AttemptId::default(),

@@ -2,10 +2,17 @@
 
 mod world;
 
+use aether_core::{BlobId, SecretKey};
 use rand::RngExt as _;
 
 use self::world::{Fault, World, node, shared, staged};
-use crate::status::{JobState, JobStatus, Phase};
+use super::{entry::TaskId, *};
+use crate::{
+    ids::{Blob, JobId, encode},
+    job::Draft,
+    program::TaskError,
+    status::{JobState, JobStatus, Phase},
+};
 
 /// Returns the seeds to try: `AETHER_SEED` alone, or `AETHER_SEEDS` many.
 fn seeds(default: u64) -> std::ops::Range<u64> {
@@ -49,6 +56,14 @@ fn after_the_copies_any_one_node_may_die_for_good() {
         world.run_for(seed / 3 % 20);
         world.inflict((seed % 3) as usize, Fault::Killed);
         assert!(world.succeed().result.unwrap().holders.len() >= 2);
+    }
+}
+
+#[test]
+fn the_asker_is_one_of_the_two_nodes_that_keep_the_result() {
+    for seed in seeds(10) {
+        let holders = World::new(seed, 7, shared()).succeed().result.unwrap().holders;
+        assert!(holders.len() == 2 && holders.contains(&node(0)), "{holders:?}");
     }
 }
 
@@ -190,4 +205,36 @@ fn a_job_ends_with_its_signature() {
     let status = world.finish();
     assert_eq!(status.state, JobState::Failed);
     assert!(failure(&status).contains("timed out after 5s"));
+}
+
+#[test]
+fn the_journal_keeps_its_format() {
+    let draft = Draft::new(JobId([1; 6]), [node(0)].into());
+    let signed = staged(1).sign_at(5, &draft, &SecretKey::from_bytes([99; 32]));
+    let presences = [Presence::Works(2), Presence::Refuses("no".into()), Presence::Absent];
+    let nodes = (0..).map(node).zip(presences).collect();
+    let submission = Submission { signed, time: 5, asker: node(0), sharers: [].into(), nodes };
+    let attempt = AttemptId { token: 3, number: 4 };
+    let output = Output::from(Blob::new(BlobId::of(b"output"), 6));
+    let outcomes = [
+        Outcome::Done { output, stderr: "note".into() },
+        Outcome::Failed(TaskError::new("exit 2")),
+        Outcome::Unreachable(vec![node(1)]),
+        Outcome::Interrupted,
+    ];
+    let mut entries = vec![
+        Entry::Leads { node: node(0), token: 3 },
+        Entry::Seen(node(1), Presence::Absent),
+        Entry::Started { attempt, task: TaskId { phase: Phase::Map, index: 0 }, node: node(0) },
+        Entry::Queued(attempt, true),
+        Entry::LeftOut(node(2), "absent".into()),
+    ];
+    entries.extend(outcomes.map(|outcome| Entry::Reported { attempt, outcome, draw: 7 }));
+    let ended = State::new(submission.clone()).unwrap().ended(9, End::failed(9, "why".into()));
+    let journal = [
+        Record::Submitted(Box::new(submission)),
+        Record::Step { time: 8, entries },
+        Record::Ended(Box::new(ended)),
+    ];
+    assert_eq!(&blake3::hash(&encode(&journal)).to_hex()[..16], "026c4151aeebab07");
 }

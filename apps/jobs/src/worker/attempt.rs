@@ -248,7 +248,8 @@ impl Context {
         }
         let task = Task::new(&self.terms.job.program, &files, cancel);
         let (blob, report) = self.hold.add(|out| run(engine, &task, out)).map_err(unwritable)??;
-        let output = Output { counters: report.counters, ..blob.into() };
+        let output =
+            Output { counters: report.counters, text_bytes: report.text_bytes, ..blob.into() };
         Ok(Outcome::Done { output, stderr: report.stderr })
     }
 }

@@ -29,7 +29,7 @@ async fn worker() -> Worker {
     let mut config = Config::default();
     config.allowed.commands.insert(key(MAY_RUN_COMMANDS).public().into());
     config.allowed.jobs.insert(key(MAY_RUN_JOBS).public().into());
-    let storage = Storage::open(&node.blobs(), config.engine.scratch.clone());
+    let storage = Storage::open(&node.blobs());
     Worker::new(&node, config, Arc::new(storage))
 }
 

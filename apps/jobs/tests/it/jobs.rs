@@ -164,7 +164,11 @@ async fn only_its_owner_cancels_a_job_and_a_copy_of_it_does_not_run_again() {
     for consent in [None, Some(Consent::new(draft.id, &SecretKey::from_bytes([8; 32])))] {
         assert!(matches!(jobs.cancel(draft.id, consent).await, Err(Error::Forbidden(_))));
     }
-    jobs.delete(draft.id, Some(Consent::new(draft.id, &key()))).await.unwrap();
+    let consent = || Some(Consent::new(draft.id, &key()));
+    assert!(matches!(jobs.delete(draft.id, consent()).await, Err(Error::Conflict(_))));
+    assert_eq!(jobs.status(draft.id).await.unwrap().state, JobState::Running);
+    jobs.cancel(draft.id, consent()).await.unwrap();
+    jobs.delete(draft.id, consent()).await.unwrap();
     assert_eq!(jobs.submit(&signed).await.unwrap().state, JobState::Cancelled);
     assert_eq!(jobs.list().await.unwrap().len(), 1);
     cluster.until_clean().await;
@@ -183,6 +187,21 @@ async fn an_abandoned_upload_is_removed_but_not_the_users_own_blob() {
     assert!(matches!(jobs.cancel(id, None).await, Err(Error::NotFound(_))));
     until("the removal", async || blobs.pins().is_empty() && blobs.list().len() < 2).await;
     assert_eq!(blobs.list()[0].id, own);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_broker_is_named_and_jobs_are_refused() {
+    let cluster = Cluster::start(2, |_, _| {}).await;
+    cluster.jobs[1].check_one_broker().await.unwrap();
+    let seeds = cluster.nodes[0].addresses().await.unwrap();
+    let node = Node::builder(Preset::Local).seeds(&seeds).spawn().await.unwrap();
+    let broker = Broker::create(&node, "other", 1, Default::default()).await.unwrap();
+    let _jobs = Jobs::start(&node, broker.into(), Config::default()).await.unwrap();
+
+    let jobs = &cluster.jobs[0];
+    until("the second broker", async || jobs.check_one_broker().await.is_err()).await;
+    let refusal = jobs.prepare(&count(Map::Words), key().public().into()).await.unwrap_err();
+    assert!(refusal.to_string().contains(&node.id().to_string()), "{refusal}");
 }
 
 /// `AETHER_JOBS` sets the number of jobs.
@@ -215,8 +234,11 @@ async fn two_of_seven_workers_with_the_same_wrong_answers_are_outvoted_and_named
     println!("{total} jobs right: {} named one worker, {} both", naming(1), naming(2));
 
     job.nodes = [0, 5, 6].map(|index| cluster.id(index)).into();
-    let failure = cluster.run(&job, &[cluster.write("input", "x\n")]).await.failure.unwrap();
-    for line in [r#""x\tright""#, r#""x\twrong""#] {
-        assert!(failure.details.message.contains(line), "{failure:?}");
+    for reduce in [None, Some(Reduce::Command("cat".into()))] {
+        job.program.reduce = reduce;
+        let failure = cluster.run(&job, &[cluster.write("input", "x\n")]).await.failure.unwrap();
+        for line in [r#""x\tright""#, r#""x\twrong""#] {
+            assert!(failure.details.message.contains(line), "{failure:?}");
+        }
     }
 }

@@ -64,7 +64,7 @@ fn a_line_may_be_longer_than_the_memory_but_not_endless() {
     let mut job = Fixture::new(Map::Lines, folds("count")).file("a", format!("{line}\na\n{line}"));
     job.engine.memory = 1000;
     assert!(job.text() == format!("a\t1\n{line}\t2\n"));
-    let error = lines::LineReader::with_limit(io::repeat(0), 300_000).advance().unwrap_err();
+    let error = lines::LineReader::new(io::repeat(0)).advance().unwrap_err();
     assert!(error.message.contains("too long"));
 }
 

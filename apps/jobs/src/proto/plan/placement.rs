@@ -46,6 +46,8 @@ pub(super) fn place(state: &State, now: u64) -> Vec<Entry> {
     for (id, task, count) in &wanted {
         placement.fill(id, task, *count, |node| match (id.phase, task.reads) {
             (Phase::Map, Reads::Staged(input)) => state.holds(node, &input),
+            // The asker is about to fetch the result anyway.
+            (Phase::Commit, _) => *node == state.asker,
             _ => true,
         });
     }

@@ -11,10 +11,7 @@ use reqwest::{Body, Method};
 use tokio::sync::oneshot;
 
 use super::types::{Job, JobBlob, JobDraft, JobNode, NewJob, NewJobDraft};
-use crate::{
-    client::{Client, ClientError, Events, TIMEOUT},
-    features::blobs::types::BlobFile,
-};
+use crate::client::{Client, ClientError, Events, TIMEOUT};
 
 /// Passes content on, and reports its id and size once all of it has passed.
 fn hashing(
@@ -84,14 +81,18 @@ impl Client {
 
     /// Streams a job's result as one text. If that is cut short, the stream ends with an error.
     pub async fn job_result(&self, id: JobId) -> Result<Events<Bytes>, ClientError> {
-        let response = self.send(self.get(&format!("/v1/jobs/{id}/result"))).await?;
-        let client = self.clone();
-        Ok(Box::pin(response.bytes_stream().map_err(move |source| client.broken(source))))
+        self.job_text(&format!("/v1/jobs/{id}/result")).await
     }
 
-    /// Fetches a job's result to the node, and lists its files.
-    pub async fn job_parts(&self, id: JobId) -> Result<Vec<BlobFile>, ClientError> {
-        self.json(self.get(&format!("/v1/jobs/{id}/parts"))).await
+    /// Streams one [part](super::types::JobResult::parts) of a job's result, as text.
+    pub async fn job_part(&self, id: JobId, part: u32) -> Result<Events<Bytes>, ClientError> {
+        self.job_text(&format!("/v1/jobs/{id}/parts/{part}")).await
+    }
+
+    async fn job_text(&self, path: &str) -> Result<Events<Bytes>, ClientError> {
+        let response = self.send(self.get(path)).await?;
+        let client = self.clone();
+        Ok(Box::pin(response.bytes_stream().map_err(move |source| client.broken(source))))
     }
 
     /// Cancels a job, unless it has ended. A member of the broker needs no consent.

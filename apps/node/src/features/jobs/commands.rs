@@ -51,8 +51,6 @@ pub(crate) async fn job(common: &Common, args: Job) -> anyhow::Result<()> {
             confirm(format, &job, &format!("cancelled job {id}"))
         }
         JobCommand::Delete { id } => {
-            let is_running = status(id).await?.state == "running";
-            ensure!(!is_running, "job {id} is running: `aether job cancel {id}` stops it");
             let consent = consent(id)?;
             let job = link.call(async |node| node.delete_job_result(id, consent.as_ref()).await);
             let job = job.await?;

@@ -48,6 +48,9 @@ pub(super) async fn diagnose(jobs: &Jobs, config: &Config) -> Vec<Finding> {
         let says = format!("key {key} may run any command on this machine");
         findings.push(Finding { about: "jobs".to_owned(), hinders: false, says, advice: None });
     }
+    if let Err(error) = jobs.check_one_broker().await {
+        findings.push(problem(error.to_string(), "keep the broker whose data you need"));
+    }
     let Ok(Ok(nodes)) = timeout(TIMEOUT, jobs.nodes()).await else {
         findings.push(problem(
             "no job can run, because no broker answers".to_owned(),

@@ -1,6 +1,6 @@
 //! Job routes. A role lets a client ask, but only a job's signature makes a worker run it.
 
-use aether_jobs::{Consent, Error, SignedJob};
+use aether_jobs::{Consent, Error, JobOutput, SignedJob};
 use aether_mesh::access::Role;
 use axum::{
     Json,
@@ -10,15 +10,15 @@ use axum::{
 };
 use data_encoding::BASE64;
 use serde::Deserialize;
-use tokio::time::sleep;
+use tokio::{sync::OwnedSemaphorePermit, time::sleep};
 use utoipa_axum::routes;
 
 use super::{
     Api, JobsFeature,
-    types::{Job, JobBlob, JobDraft, JobNode, NewJob, NewJobDraft, files_of, texts},
+    types::{Job, JobBlob, JobDraft, JobNode, NewJob, NewJobDraft, texts},
 };
 use crate::{
-    features::blobs::{routes::body::BodyReader, types::BlobFile},
+    features::blobs::routes::body::BodyReader,
     server::{
         Binary, Input, Problem, Routes, Tag, When, binary, chunks, params::deadline, parse_peer,
     },
@@ -42,7 +42,7 @@ pub(super) fn table() -> Routes<JobsFeature> {
         .reader(routes!(list))
         .reader(routes!(status))
         .reader(routes!(result))
-        .reader(routes!(parts))
+        .reader(routes!(part))
         .reader(routes!(nodes))
         .with(Role::Writer, Input::LARGE, routes!(prepare))
         .with(Role::Writer, Input::STREAMED, routes!(stage))
@@ -135,24 +135,26 @@ async fn result(
     Path(JobPath { job }): Path<JobPath>,
 ) -> Result<Binary<Body>, Problem> {
     let permit = api.transfer_permit().await?;
-    let output = api.jobs.output(job.parse()?).await?;
-    Ok(binary(Body::from_stream(chunks::written_by(move |out| {
-        let _permit = permit;
-        output.write_to(out)
-    }))))
+    Ok(text(api.jobs.output(job.parse()?).await?, permit))
 }
 
-/// Fetches a job's result to this node, and lists its files. Each is a blob.
-#[utoipa::path(get, path = "/v1/jobs/{job}/parts", params(JobPath),
-    responses((status = 200, body = Vec<BlobFile>)))]
-async fn parts(
+/// Returns one part of a job's result as text: the output of a reduce, or else of a map.
+#[utoipa::path(get, path = "/v1/jobs/{job}/parts/{part}", operation_id = "getJobPart",
+    params(JobPath, ("part" = u32, Path, description = "The part's number, from 0.")),
+    responses((status = 200, content_type = "application/octet-stream", body = Vec<u8>)))]
+async fn part(
     State(api): State<Api>,
-    Path(JobPath { job }): Path<JobPath>,
-) -> Result<Json<Vec<BlobFile>>, Problem> {
-    let _permit = api.transfer_permit().await?;
-    let output = api.jobs.output(job.parse()?).await?;
-    let files = api.node().blobs().collection(output.result.collection.id()).await;
-    Ok(Json(files_of(&files.map_err(Problem::busy)?)))
+    Path((job, part)): Path<(String, u32)>,
+) -> Result<Binary<Body>, Problem> {
+    let permit = api.transfer_permit().await?;
+    Ok(text(api.jobs.output_part(job.parse()?, part).await?, permit))
+}
+
+fn text(output: JobOutput, permit: OwnedSemaphorePermit) -> Binary<Body> {
+    binary(Body::from_stream(chunks::written_by(move |out| {
+        let _permit = permit;
+        output.write_to(out)
+    })))
 }
 
 /// Checks that a job could run, and gives it an id. Nothing is stored.
@@ -206,7 +208,7 @@ async fn cancel(
     Ok(Json(api.jobs.cancel(job.parse()?, consent.parse()?).await?.into()))
 }
 
-/// Deletes a job's result. Linearizable; the nodes remove their copies afterwards.
+/// Deletes the result of a job that has ended. Linearizable; the nodes remove their copies afterwards.
 #[utoipa::path(delete, path = "/v1/jobs/{job}/result", params(JobPath, ConsentQuery),
     responses((status = 200, body = Job)))]
 async fn delete(

@@ -111,10 +111,12 @@ pub struct JobMessage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct JobResult {
-    /// The id of a collection with a file for each task of the last phase.
+    /// The id of the collection that holds it, in a format of its own.
     pub collection: String,
-    /// The total size of the files.
+    /// Its size as text.
     pub bytes: u64,
+    /// The number of its parts: one for each task of the last phase.
+    pub parts: u32,
     /// The nodes that stored all of it.
     pub holders: Vec<String>,
     /// When the nodes remove it.
@@ -224,6 +226,7 @@ impl From<JobStatus> for Job {
             result: status.result.map(|result| JobResult {
                 collection: result.collection.id().to_string(),
                 bytes: result.bytes,
+                parts: result.parts,
                 holders: texts(result.holders),
                 expires: result.expires,
             }),

@@ -87,6 +87,29 @@ fn homes_that_nobody_gets_through_to_do_all_by_a_relay() {
     assert_eq!(nodes[0].is_relayed(&bob_id), Some(true));
 }
 
+#[test]
+fn a_job_shuffles_between_homes_by_a_relay() {
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let (public, seed) = public(&mut world, folder);
+    let key_flag = format!("--job-key={}", folder.join("job.key").display());
+    let key = public.run(&["job", "key", &key_flag]);
+    let words: String = (0..50_000_u64).map(|n| format!("{:020}\n", n.pow(3))).collect();
+    fs::create_dir(folder.join("texts")).unwrap();
+    fs::write(folder.join("texts/words"), &words).unwrap();
+    let share = format!("--share=texts={}", folder.join("texts").display());
+    let flags = ["--preset", "internet", "--seed", &seed, "--allow-jobs", &key, &share];
+    let [ann, bob] = ["ann", "bob"]
+        .map(|name| Node::start_with(&world.home(Nat::Symmetric).unwrap(), folder, name, flags));
+    ann.run(&["queue", "create", "--members", "1"]);
+    until("both workers", || (bob.ask(&["job", "nodes"])?[1]["is_up"] == true).then_some(()));
+
+    let counts = bob.run(&["job", "run", &key_flag, "--on=texts", "--words", "--fold=count"]);
+    assert!(counts == words.replace('\n', "\t2\n").trim(), "the counts are wrong");
+    assert_eq!(ann.is_relayed(&bob.id()), Some(true));
+}
+
 /// Starts a node behind a forwarded port, and sets that address as `network.external`.
 fn forwarded(world: &mut World, host: &Host, port: u16, folder: &Path, seed: &str) -> Node {
     let ip = world.forward(host, port).unwrap();

@@ -48,11 +48,12 @@ impl Destination {
         Ok(if is_folder { Self::Folder(path) } else { Self::File(path) })
     }
 
-    /// Writes a result by `whole`, or by `parts`, which creates files in the folder that it gets.
+    /// Writes a result by `whole`, or into a folder by calling `part` for each of its `parts`.
     pub(super) async fn write(
         &self,
         whole: impl AsyncFnOnce(Sink) -> anyhow::Result<()>,
-        parts: impl AsyncFnOnce(PathBuf) -> anyhow::Result<()>,
+        parts: u32,
+        part: impl AsyncFn(u32, Sink) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let path = match self {
             Self::Stdout(format) => return whole(stdout(*format)).await,
@@ -62,7 +63,10 @@ impl Destination {
             let pending = Pending::beside(path)?;
             if matches!(self, Self::Folder(_)) {
                 fs::create_dir(pending.path())?;
-                parts(pending.path()).await?;
+                for number in 0..parts {
+                    part(number, create(&pending.path().join(format!("part-{number:05}")))?)
+                        .await?;
+                }
             } else {
                 whole(create(&pending.path())?).await?;
             }

@@ -25,6 +25,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
     Result(JobId),
+    Part(JobId, u32),
     Blob(&'a str),
 }
 
@@ -37,6 +38,7 @@ pub(super) async fn download(
 ) -> anyhow::Result<()> {
     let open = async |node: &Client| match source {
         Source::Result(id) => node.job_result(id).await,
+        Source::Part(id, part) => node.job_part(id, part).await,
         Source::Blob(id) => node.read_blob(id).await,
     };
     let mut written = 0;

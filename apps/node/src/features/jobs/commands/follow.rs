@@ -1,9 +1,6 @@
 //! Waiting for a job, and delivering its result.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use aether_jobs::JobId;
 use anyhow::{Context as _, bail, ensure};
@@ -11,7 +8,7 @@ use tokio::time::sleep;
 
 use super::{
     destination::Destination,
-    download::{Source, download, download_files},
+    download::{Source, download},
     link::Link,
     progress::now,
     show, unless_signalled,
@@ -95,12 +92,10 @@ pub(super) async fn deliver(
 ) -> anyhow::Result<()> {
     let id = job.id.parse()?;
     let whole = async |sink| download(link, Source::Result(id), size, sink).await;
-    let parts = async |folder: PathBuf| {
-        let parts = link.call(async |node| node.job_parts(id).await).await?;
-        download_files(link, &parts, &folder).await
-    };
+    let part = async |part, sink| download(link, Source::Part(id, part), 0, sink).await;
+    let parts = job.result.as_ref().map_or(0, |result| result.parts);
     let incomplete = format!("the output is incomplete (`aether job result {id}` repeats it)");
-    let writing = async { destination.write(whole, parts).await.context(incomplete.clone()) };
+    let writing = async { destination.write(whole, parts, part).await.context(incomplete.clone()) };
     let written = unless_signalled(signals, &incomplete, Box::pin(writing)).await;
     // Whoever reads only the first lines needs the caveats too.
     output::note(&show::summary(job));

@@ -1,6 +1,6 @@
 //! `aether job run --here`: the workers' engine in this process.
 
-use std::{fs::File, io, path::PathBuf, pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc};
 
 use aether_jobs::{
     Job,
@@ -75,15 +75,11 @@ fn draw(bars: &Progress, now: engine::Progress) {
 async fn write(result: &Arc<Output>, destination: &Destination) -> anyhow::Result<()> {
     let whole = async |mut sink: Sink| {
         let result = Arc::clone(result);
-        blocking(move || Ok(result.write_to(&mut sink).and_then(|()| sink.flush())?)).await
+        blocking(move || Ok(result.write_to(&mut sink)?)).await
     };
-    let each = async |folder: PathBuf| {
-        for (number, part) in result.parts.iter().enumerate() {
-            let mut from = File::open(part)?;
-            let mut to = File::create(folder.join(format!("part-{number:05}")))?;
-            blocking(move || Ok(io::copy(&mut from, &mut to)?)).await?;
-        }
-        Ok(())
+    let part = async |part: u32, mut sink: Sink| {
+        let result = Arc::clone(result);
+        blocking(move || Ok(result.write_part(part as usize, &mut sink)?)).await
     };
-    destination.write(whole, each).await
+    destination.write(whole, result.parts() as u32, part).await
 }
