@@ -10,8 +10,9 @@
 //! 1. A task's output is accepted when enough nodes have reported it: one, unless it is verified.
 //! 2. An output that is still needed, and that no live node holds, is made again.
 //! 3. When an accepted output is replaced by a different one, all later phases start over.
-//! 4. Staged input and the final output are on two nodes, if there are two.
+//! 4. Staged input and the final output are on two nodes, if two can store them.
 //! 5. An absent node that the job can't do without is awaited, and then named.
+//! 6. A coordinator that was replaced is absent until it answers.
 
 mod entry;
 mod needs;

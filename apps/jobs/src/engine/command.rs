@@ -80,8 +80,10 @@ impl Engine {
     fn spawn(&self, invocation: &Invocation, folder: &Path) -> Result<ProcessGroup> {
         let shell = ["bash", "-o", "pipefail", "-c", invocation.command];
         let words: Vec<&str> = self.wrapper.iter().map(String::as_str).chain(shell).collect();
-        let failed = |error| format!("can't run {}: {error}", words[0]);
-        check_program(words[0].as_ref()).map_err(|error| TaskError::permanent(failed(error)))?;
+        let setting = if self.wrapper.is_empty() { "" } else { ", this node's jobs.wrapper" };
+        let failed = |error| format!("can't run {}{setting}: {error}", words[0]);
+        // The job isn't at fault, so another node may try.
+        check_program(words[0].as_ref()).map_err(|error| TaskError::new(failed(error)))?;
         let mut command = Command::new(words[0]);
         command.args(&words[1..]).current_dir(folder);
         command.env_clear().env("LC_ALL", "C").env("TMPDIR", folder);

@@ -73,6 +73,15 @@ pub(super) struct Group {
 }
 
 impl Group {
+    /// Returns the folds of no lines at all.
+    pub(super) fn empty(program: &Program) -> Self {
+        let width = match &program.map {
+            Map::Columns(columns) => columns.values.len(),
+            _ => 1,
+        };
+        Self { partials: vec![Partial::default(); width], ..Self::default() }
+    }
+
     /// Merges the lines of each key, and passes them on.
     pub(super) fn for_each(
         lines: &mut Merger,

@@ -8,7 +8,7 @@ use super::{
     folding::{Group, key_fields},
     lines::LineWriter,
     merging::open_runs,
-    partitions::{PartitionWriter, Run},
+    partitions::{PartitionWriter, Run, partition_of},
     sink::Sink as _,
 };
 use crate::program::{Fold, Reduce, TaskError};
@@ -30,8 +30,13 @@ impl Engine {
     ) -> Result<Report> {
         task.program.check().map_err(TaskError::permanent)?;
         let mut report = Report::default();
-        let outcome = open_runs(maps, partition, task.program.reducers, task.cancel)
-            .and_then(|runs| self.reduce_runs(task, &runs, out, &mut report));
+        let outcome =
+            open_runs(maps, partition, task.program.reducers, task.cancel).and_then(|runs| {
+                match task.program.folds() {
+                    Some(folds) => self.fold_runs(task, folds, partition, &runs, out, &mut report),
+                    None => self.reduce_runs(task, &runs, out, &mut report),
+                }
+            });
         report
             .conclude(outcome)
             .map_err(|error| TaskError { split: Some(format!("partition {partition}")), ..error })
@@ -44,9 +49,6 @@ impl Engine {
         out: &mut dyn Write,
         report: &mut Report,
     ) -> Result<()> {
-        if let Some(folds) = task.program.folds() {
-            return self.fold_runs(task, folds, runs, out, report);
-        }
         let mut out = LineWriter::new(out);
         match &task.program.reduce {
             None | Some(Reduce::Fold(_)) => {
@@ -75,6 +77,7 @@ impl Engine {
         &self,
         task: &Task,
         folds: &[Fold],
+        partition: u32,
         runs: &[Run],
         out: &mut dyn Write,
         report: &mut Report,
@@ -83,13 +86,16 @@ impl Engine {
         let mut out = PartitionWriter::new(out, 1);
         let mut lines = 0;
         let mut bytes = 0;
-        self.merge_runs(runs, task.cancel, |merged| {
-            Group::for_each(merged, |group| {
-                let line = group.result(folds, has_key)?;
-                lines += 1;
-                bytes += line.len() as u64 + 1;
-                out.write(0, line)
-            })
+        let mut write = |group: &mut Group| {
+            let line = group.result(folds, has_key)?;
+            lines += 1;
+            bytes += line.len() as u64 + 1;
+            out.write(0, line)
+        };
+        let has_totals = !has_key && partition == partition_of(b"", task.program.reducers);
+        self.merge_runs(runs, task.cancel, |merged| match merged.peek() {
+            None if has_totals => write(&mut Group::empty(task.program)),
+            _ => Group::for_each(merged, write),
         })?;
         report.count("output lines", lines);
         report.text_bytes = Some(bytes);

@@ -2,14 +2,14 @@
 
 use std::io::{self, Write};
 
-use aether_mesh::GetError;
+use aether_mesh::{GetError, blobs::proto::fetch::ProviderError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::Jobs;
 use crate::{
     engine::ReadAt,
     error::Error,
-    ids::{Blob, JobId, names},
+    ids::{Blob, JobId, NodeId, names},
     proto::Source,
     status::{JobResult, JobState},
     storage::Hold,
@@ -51,27 +51,42 @@ impl Jobs {
             return Err(Error::NotFound(format!("no part {part}: job {job} has {parts}, from 0")));
         }
         let hold = self.inner.storage.hold(job).await;
-        fetch(&hold, &result, result.collection).await?;
+        self.fetch_blob(&hold, &result, result.collection).await?;
         let collection = self.inner.node.blobs().collection(result.collection.id()).await;
         let collection = collection.map_err(|error| Error::Storage(error.to_string()))?;
         let files =
             (0..).zip(collection.iter()).filter(|(n, _)| only.is_none_or(|part| part == *n));
         let parts = Vec::from_iter(files.map(|(_, (_, file))| Blob::new(file.id, file.size)));
-        let fetches = stream::iter(parts.clone()).map(|part| fetch(&hold, &result, part));
+        let fetches = stream::iter(parts.clone()).map(|part| self.fetch_blob(&hold, &result, part));
         fetches.buffer_unordered(FETCHES_AT_ONCE).try_collect::<()>().await?;
         Ok(JobOutput { result, parts, hold })
     }
-}
 
-async fn fetch(hold: &Hold, result: &JobResult, blob: Blob) -> Result<(), Error> {
-    let source = Source { blob, holders: result.holders.iter().copied().collect() };
-    hold.fetch(&source, None).await.map_err(|error| match error {
-        GetError::NoProviders { .. } => Error::Unavailable(format!(
-            "no node that holds the result answers: start one of {}, or run the job again",
-            names(&result.holders)
-        )),
-        error => Error::Storage(format!("failed to fetch the result: {error}")),
-    })
+    async fn fetch_blob(&self, hold: &Hold, result: &JobResult, blob: Blob) -> Result<(), Error> {
+        let source = Source { blob, holders: result.holders.iter().copied().collect() };
+        let peers = match hold.fetch(&source, None).await {
+            Ok(()) => return Ok(()),
+            Err(GetError::NoProviders { peers, .. }) => peers,
+            Err(error) => {
+                return Err(Error::Storage(format!("failed to fetch the result: {error}")));
+            }
+        };
+        let mut silent = result.holders.clone();
+        let lacking = peers.iter().filter(|(_, why)| *why == ProviderError::NotHeld);
+        for peer in lacking.map(|(peer, _)| *peer).chain([self.inner.node.id()]) {
+            silent.remove(&NodeId::from(peer));
+        }
+        Err(match silent.is_empty() {
+            true => Error::NotFound(format!(
+                "the result is lost: {} no longer have it; run the job again",
+                names(&result.holders)
+            )),
+            false => Error::Unavailable(format!(
+                "no node that holds the result answers: start one of {}, or run the job again",
+                names(&silent)
+            )),
+        })
+    }
 }
 
 impl JobOutput {

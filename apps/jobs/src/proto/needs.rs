@@ -75,9 +75,11 @@ impl<'a> Survey<'a> {
 
     /// Returns how many more nodes should hold a blob that must survive the loss of one.
     fn missing_copies(&self, blob: &Blob) -> usize {
+        let could_store =
+            |node| !self.state.holds(node, blob) && !self.state.unwritable.contains(node);
         match self.state.live_holders(blob).take(2).count() {
             0 => 1,
-            1 => self.workers.keys().any(|node| !self.state.holds(node, blob)).into(),
+            1 => self.workers.keys().any(could_store).into(),
             _ => 0,
         }
     }

@@ -46,7 +46,12 @@ impl State {
                 entries.push(entry);
             }
         };
+        let predecessor = self.coordinator;
         observed.into_iter().for_each(|entry| record(self, entry));
+        // Its lease has run out, so its tasks shouldn't wait for a second one.
+        if let Some(node) = predecessor.filter(|node| self.coordinator != Some(*node)) {
+            record(self, Entry::Seen(node, Presence::Absent));
+        }
         self.review(now)?.into_iter().for_each(|entry| record(self, entry));
         self.check_input(now)?;
         placement::place(self, now).into_iter().for_each(|entry| record(self, entry));

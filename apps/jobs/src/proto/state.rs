@@ -35,6 +35,8 @@ pub(crate) struct State {
     pub(super) attempts: BTreeMap<AttemptId, Attempt>,
     /// The nodes that have pinned each blob, whether or not they are present.
     pub(super) holders: BTreeMap<Blob, BTreeSet<NodeId>>,
+    /// The nodes that failed to store a copy, as on a full disk. No second copy waits for them.
+    pub(super) unwritable: BTreeSet<NodeId>,
     /// The number of nodes that must agree. A failed check raises it to 2.
     pub(super) agree: usize,
     pub(super) log: VecDeque<LogEntry>,
@@ -132,6 +134,7 @@ impl State {
             tasks: BTreeMap::new(),
             attempts: BTreeMap::new(),
             holders: job.staged().map(|blob| (blob, [asker].into())).collect(),
+            unwritable: BTreeSet::new(),
             agree: job.agree.into(),
             log: VecDeque::new(),
             failure: None,
@@ -247,7 +250,12 @@ impl State {
                 }
                 self.on_done(time, attempt, output, draw);
             }
-            Outcome::Failed(error) => self.on_failure(time, attempt, error),
+            Outcome::Failed(error) => {
+                if matches!(attempt.task.phase, Phase::Copy | Phase::Commit) {
+                    self.unwritable.insert(attempt.node);
+                }
+                self.on_failure(time, attempt, error);
+            }
             Outcome::Unreachable(mut holders) => {
                 holders.retain(|node| self.is_present(node));
                 if !holders.is_empty() {

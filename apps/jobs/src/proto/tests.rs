@@ -36,7 +36,7 @@ fn each_split_counts_once_through_any_faults_even_if_maps_are_random() {
             world.run_for(pause);
             let victim = world.rng.random_range(0..4);
             match world.rng.random_range(0..5) {
-                0 => world.replace_coordinator(),
+                0 => world.replace_coordinator(victim),
                 1 => world.inflict(victim, Fault::Cut),
                 2 | 3 => world.inflict(victim, Fault::Killed),
                 _ => world.heal(victim),
@@ -78,12 +78,23 @@ fn outputs_that_a_live_node_has_lost_are_made_again() {
 #[test]
 fn a_new_coordinator_repeats_no_work() {
     let mut world = World::new(0, 3, shared());
-    for _ in 0..10 {
+    for successor in 0..10 {
         world.run_for(2);
-        world.replace_coordinator();
+        world.replace_coordinator(successor % 3);
     }
     world.succeed();
     assert_eq!(world.maps_run, 6);
+}
+
+#[test]
+fn the_death_of_a_coordinator_costs_one_lease_and_not_two() {
+    let mut world = World::new(0, 3, shared());
+    world.replace_coordinator(1);
+    world.run_for(1);
+    world.inflict(1, Fault::Killed);
+    world.replace_coordinator(2);
+    let waits = world.status().tasks.into_iter().filter_map(|task| task.waits_for);
+    assert!(waits.collect::<String>().contains(&node(1).to_string()));
 }
 
 #[test]
@@ -150,6 +161,15 @@ fn a_broken_worker_does_not_use_up_the_retries() {
     let mut world = World::new(0, 1, staged(1));
     world.inflict(0, Fault::Fails);
     assert_eq!(world.finish().log.len(), 4);
+}
+
+#[test]
+fn a_job_goes_on_without_the_second_copies_that_a_full_disk_refuses() {
+    for seed in seeds(20) {
+        let mut world = World::new(seed, 2, staged(4));
+        world.inflict(1, Fault::DiskFull);
+        assert_eq!(world.succeed().result.unwrap().holders, [node(0)].into());
+    }
 }
 
 #[test]

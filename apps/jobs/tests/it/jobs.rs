@@ -149,6 +149,19 @@ async fn a_sharer_that_has_left_is_named_until_it_is_forgotten() {
     assert_eq!(cluster.text(&status).await, "all\t2\nnode0\t1\nnode1\t1\n");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_result_that_its_holders_have_lost_is_called_lost() {
+    let cluster = Cluster::start(2, |_, _| {}).await;
+    let status = cluster.run(&count(Map::Words), &[]).await;
+    let id = status.result.unwrap().collection.id();
+    for blobs in cluster.nodes.iter().map(Node::blobs) {
+        blobs.unpin(id, &format!("aether-job-{}", status.id)).await.unwrap();
+        until("the removal", async || blobs.remove(id).await.is_ok()).await;
+    }
+    let error = cluster.jobs[1].output(status.id).await.unwrap_err();
+    assert!(matches!(&error, Error::NotFound(why) if why.contains("is lost")), "{error}");
+}
+
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_its_owner_cancels_a_job_and_a_copy_of_it_does_not_run_again() {

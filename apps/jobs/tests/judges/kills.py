@@ -43,12 +43,15 @@ def start_job(asker, phase):
 def catch(member, job_id, phase):
     """Returns the job's status while tasks of a phase run, or None if the phase has passed."""
 
-    def figures(job):
-        return next(figures for figures in job["phases"] if figures["phase"] == phase)
+    def is_in_phase(job):
+        phases = {figures["phase"]: figures for figures in job["phases"]}
+        # Maps start during the copies, when the job still needs the asker's node.
+        copy = phases.get("copy", {"done": 0, "total": 0})
+        return phases[phase]["running"] and (phase == "copy" or copy["done"] == copy["total"])
 
     def look():
         job = member.get(f"jobs/{job_id}")
-        return job if job["state"] != "running" or figures(job)["running"] else None
+        return job if job["state"] != "running" or is_in_phase(job) else None
 
     job = until(f"the phase {phase}", look, pause=0.1 if phase in ("map", "reduce") else 0.002)
     return job if job["state"] == "running" else None

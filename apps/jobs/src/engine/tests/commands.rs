@@ -84,7 +84,7 @@ fn statuses_decide_and_a_missing_program_is_permanent() {
         assert!(job.fails_with("program not found").is_permanent);
     }
     job.engine.wrapper = vec!["absent-wrapper".into()];
-    assert!(job.fails_with("can't run absent-wrapper").is_permanent);
+    assert!(!job.fails_with("can't run absent-wrapper, this node's jobs.wrapper").is_permanent);
 }
 
 #[test]

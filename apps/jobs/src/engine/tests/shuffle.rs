@@ -175,3 +175,13 @@ fn cancelled_tasks_fail() {
     assert!(job.map(&split).unwrap_err().message.contains("cancelled"));
     assert!(reduce(&job, &output).unwrap_err().message.contains("cancelled"));
 }
+
+#[test]
+fn totals_of_no_lines_are_one_line() {
+    let job = Fixture::new(columns("", "v,w"), folds("count,sum")).file("a.csv", "k,v,w\n");
+    assert_eq!(job.text(), "0\tNA\tNA\n");
+    let mut job = Fixture::new(Map::Grep("x".into()), folds("count")).file("a", "a\n");
+    assert_eq!(job.text(), "");
+    job.program.key_fields = 0;
+    assert_eq!(job.text(), "0\n");
+}

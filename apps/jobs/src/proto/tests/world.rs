@@ -52,6 +52,7 @@ pub(super) enum Fault {
     /// Other jobs use all slots.
     Busy,
     Fails,
+    DiskFull,
     Lies,
 }
 
@@ -143,7 +144,7 @@ impl World {
         self.machine(node(victim)).disk.retain(|blob| staged.contains(blob));
     }
 
-    pub(super) fn replace_coordinator(&mut self) {
+    pub(super) fn replace_coordinator(&mut self, successor: usize) {
         let mut state = State::new(self.submission.clone()).unwrap();
         for record in &self.journal {
             let Ok(Record::Step { time, entries }) = decode("step", record) else { panic!() };
@@ -152,7 +153,8 @@ impl World {
         if self.ended.is_none() {
             assert_eq!(state.status(), self.state.status());
             self.state = state;
-            self.step(vec![Entry::Leads { node: node(0), token: self.state.token() + 1 }]);
+            let token = self.state.token() + 1;
+            self.step(vec![Entry::Leads { node: node(successor), token }]);
         }
     }
 
@@ -246,6 +248,9 @@ impl World {
 
     fn work(&mut self, node: NodeId, work: &Work) -> Option<Outcome> {
         let done = |output| Some(Outcome::Done { output, stderr: String::new() });
+        if self.machines[&node].fault == Some(Fault::DiskFull) {
+            return Some(Outcome::Failed(TaskError::new("the disk is full")));
+        }
         let sources = match work {
             Work::Copy(one) | Work::MapStaged(one) => std::slice::from_ref(one),
             Work::Reduce { maps: many, .. } | Work::Commit(many) => many,

@@ -54,7 +54,7 @@ pub(crate) async fn job(common: &Common, args: Job) -> anyhow::Result<()> {
             let consent = consent(id)?;
             let job = link.call(async |node| node.delete_job_result(id, consent.as_ref()).await);
             let job = job.await?;
-            confirm(format, &job, &format!("job {id} ({}) has no result any more", job.state))
+            confirm(format, &job, &format!("job {id} ({}) has no result now", job.state))
         }
         JobCommand::Nodes => {
             let key = key.find()?.map(|key| Key::from(key.public()));
