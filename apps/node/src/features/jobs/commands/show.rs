@@ -168,7 +168,10 @@ pub(super) fn status(job: &Job) -> anyhow::Result<()> {
     if let Some(result) = &job.result {
         let size = HumanBytes(result.bytes);
         let holders = count(result.holders.len(), "node");
-        fields.push(("result", format!("{size}, written to {holders}, kept until {}", date(result.expires))));
+        fields.push((
+            "result",
+            format!("{size}, written to {holders}, kept until {}", date(result.expires)),
+        ));
     } else if job.state == "succeeded" {
         fields.push(("result", "expired or deleted".to_owned()));
     }
