@@ -43,6 +43,7 @@ pub use crate::{
         access::types::{Revoked, Roll, RollMember, Token},
         apps::types::{App, AppGrant, AppInvite, AppRequest, AppResource, AppSource, AppTicket},
         blobs::types::{Blob, BlobAdded, BlobEvent, BlobFile, BlobPin, BlobUploaded, BlobsHeld},
+        diagnostics::types::*,
         documents::{
             presence::types::{PresenceEvent, Present},
             types::{
@@ -69,10 +70,12 @@ pub use crate::{
             LedgerStanding, LedgerStatement, LedgerTransaction, Ledgers, NewLedger, NewStaking,
             lists::{LedgerEscrow, LedgerName, LedgerRules, LedgerToken, LedgerUpgrade},
         },
+        metrics::types::*,
         node::types::{
             Access, Diagnosis, Dial, Health, MemberChange, Mesh, Peer, PeerAccess, PeerPath,
             PeerState, Status,
         },
+        overview::types::*,
         pipelines::types::{
             Pipeline, PipelineCounts, PipelineDraft, PipelineMessage, PipelinePart,
         },

@@ -17,6 +17,7 @@
 //! | module | feature |
 //! |---|---|
 //! | `node` | status, peers, health and diagnosis |
+//! | `traces` | exporting traces by OTLP |
 //! | `access` | closed meshes and API tokens |
 //! | `topics` | publish and subscribe |
 //! | `services` | calls to other nodes |
@@ -34,11 +35,17 @@
 //! | `pipelines` | filters and windows over streams |
 //! | `sites` | the edge cache |
 //! | `maintenance` | starting the mesh node; the commands `key`, `config`, `doctor` and `repair` |
+//! | `metrics` | the list of metrics, their last hour, and the port for monitoring |
+//! | `diagnostics` | the audit log, the log's level, and debug bundles |
+//! | `overview` | the whole mesh, gathered from its nodes |
+//! | `dashboard` | the pages that show it |
 //! | `testnet` | a cluster on this machine |
 
 pub(crate) mod access;
 pub(crate) mod apps;
 pub(crate) mod blobs;
+pub(crate) mod dashboard;
+pub(crate) mod diagnostics;
 pub(crate) mod documents;
 #[cfg(feature = "evm")]
 pub(crate) mod evm;
@@ -47,7 +54,9 @@ pub(crate) mod jobs;
 pub(crate) mod kv;
 pub(crate) mod ledgers;
 pub(crate) mod maintenance;
+pub(crate) mod metrics;
 pub(crate) mod node;
+pub(crate) mod overview;
 pub(crate) mod pipelines;
 pub(crate) mod pmaps;
 pub(crate) mod queues;
@@ -56,3 +65,4 @@ pub(crate) mod sites;
 pub(crate) mod spaces;
 pub(crate) mod testnet;
 pub(crate) mod topics;
+pub(crate) mod traces;

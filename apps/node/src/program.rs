@@ -25,8 +25,9 @@ use crate::features::evm;
 use crate::{
     feature::{Endpoint, Startup},
     features::{
-        access, apps, blobs, documents, groups, jobs, kv, ledgers, maintenance, node, pipelines,
-        pmaps, queues, services, sites, spaces, testnet, topics,
+        access, apps, blobs, dashboard, diagnostics, documents, groups, jobs, kv, ledgers,
+        maintenance, metrics, node, overview, pipelines, pmaps, queues, services, sites, spaces,
+        testnet, topics, traces,
     },
     replication::Kind,
     settings::{self, Flags, Override, Schema},
@@ -48,6 +49,10 @@ pub(crate) const SECTIONS: &[Schema] = &[
     Schema::of::<sites::config::edge::EdgeSettings>(),
     Schema::of::<settings::Api>(),
     Schema::of::<settings::Log>(),
+    Schema::of::<overview::config::DashboardSettings>(),
+    Schema::of::<metrics::config::MetricsSettings>(),
+    Schema::of::<traces::config::TracesSettings>(),
+    Schema::of::<diagnostics::config::AuditSettings>(),
 ];
 
 /// The kinds of Raft groups.
@@ -63,6 +68,8 @@ const GROUP_APPLICATIONS: &[&dyn groups::Application] = &[
 
 /// Opens all features, each after those that it builds on.
 async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
+    let traces = traces::TracesFeature::open(start).await?;
+    start.add(traces);
     start.add(access::AccessFeature);
     start.add(topics::TopicsFeature::default());
     start.add(services::ServicesFeature);
@@ -99,6 +106,14 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     maintenance::inventory::keep(start);
     let node = node::NodeFeature::new(start);
     start.add(node);
+    let metrics = metrics::MetricsFeature::open(start).await?;
+    start.add(metrics);
+    let diagnostics = diagnostics::DiagnosticsFeature::open(start).await?;
+    start.add(diagnostics);
+    let overview = overview::OverviewFeature::open(start).await?;
+    start.add(overview);
+    start.add(dashboard::DashboardFeature);
+    testnet::open(start);
     Ok(())
 }
 
@@ -157,6 +172,8 @@ enum Command {
     /// Queries the running node. If none is running, starts one with the same settings for a few
     /// seconds. Contacts only the seeds and peers that the node would use anyway.
     Doctor(Box<maintenance::cli::Doctor>),
+    /// Collect a bundle for a bug report, change the log's level, and read the audit log
+    Debug(Box<diagnostics::cli::DebugArgs>),
     /// Publish and subscribe to topics
     #[command(subcommand)]
     Topic(topics::cli::Topic),
@@ -289,6 +306,7 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
         Command::Status(remote) => block_on(node::commands::status(common, &remote)),
         Command::Peers(remote) => block_on(node::commands::peers(common, &remote)),
         Command::Doctor(args) => maintenance::doctor::doctor(runtime()?, common, &args),
+        Command::Debug(args) => block_on(diagnostics::commands::debug(common, *args)),
         Command::Topic(topic) => block_on_stdin(topics::commands::topic(common, topic)),
         Command::Service(service) => block_on(services::commands::service(common, service)),
         Command::Blob(blob) => block_on(blobs::commands::blob(common, blob)),

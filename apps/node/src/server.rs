@@ -66,6 +66,7 @@ pub(crate) struct Server {
     /// The same routes without checks of roles, and the limits that only their callers share.
     unguarded: Router,
     unguarded_shared: Arc<Shared>,
+    wrappers: Vec<Box<dyn FnOnce(Router) -> Router + Send + Sync>>,
 }
 
 impl Server {
@@ -90,6 +91,7 @@ impl Server {
             routes: Vec::new(),
             unguarded: Router::new(),
             unguarded_shared: shared(MAX_UNGUARDED_STREAMS),
+            wrappers: Vec::new(),
         }
     }
 
@@ -103,6 +105,12 @@ impl Server {
         let state = Api::new(Arc::clone(&self.shared), feature);
         let router = routes.into_router(&self.auth).with_state(state);
         self.router = std::mem::take(&mut self.router).merge(router);
+    }
+
+    /// Adds a feature's middleware to all routes. It sees the requests that pass the cross-site
+    /// checks, before their role is checked. What is added first sees them first.
+    pub(crate) fn wrap(&mut self, wrap: impl FnOnce(Router) -> Router + Send + Sync + 'static) {
+        self.wrappers.push(Box::new(wrap));
     }
 
     /// Hands the requests that `claims` accepts to another router, unless their host is one of
@@ -135,7 +143,11 @@ impl Server {
             .layer(middleware::from_fn(media::normalize))
             .layer(middleware::from_fn(memory::reserve_response))
             .layer(middleware::map_response(problem::unify))
-            .layer(middleware::map_response(disable_buffering))
+            .layer(middleware::map_response(disable_buffering));
+        let router = self
+            .wrappers
+            .into_iter()
+            .rfold(router, |router, wrap| wrap(router))
             .layer(middleware::from_fn_with_state(Arc::new(self.allowed), guard::guard))
             .layer(middleware::from_fn(drain::drain_rejected));
         if self.compresses { router.layer(media::compression()) } else { router }

@@ -15,3 +15,6 @@ mod layout;
 pub(crate) mod node;
 mod summary;
 mod supervisor;
+
+/// Adds the routes that inflict faults, if this node belongs to a testnet.
+pub(crate) fn open(_start: &mut crate::feature::Startup<'_>) {}

@@ -1,0 +1,6 @@
+//! Arguments of `aether debug`.
+
+use clap::Args;
+
+#[derive(Debug, Args)]
+pub(crate) struct DebugArgs {}

@@ -1,0 +1,1 @@
+//! The audit log, the log's level and debug bundles.

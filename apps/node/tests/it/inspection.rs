@@ -1,0 +1,1 @@
+//! Routes that show the inner state of features.

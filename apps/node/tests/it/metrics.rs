@@ -1,0 +1,1 @@
+//! Metrics and the port for monitoring.

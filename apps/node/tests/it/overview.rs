@@ -1,0 +1,1 @@
+//! The whole mesh from one node.
