@@ -8,7 +8,7 @@ mod shutdown;
 mod start;
 mod storage;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use aether_core::{MeshId, SecretKey};
 use aether_store::Store;
@@ -32,7 +32,7 @@ use crate::{
     },
     config::{Config, Preset},
     driver::Command,
-    identity::peer_id,
+    identity::{peer_id, public_key},
     membership::{self, Member, MemberEvent, MemberEvents},
     metrics::MetricsRegistry,
     net::NetworkStatus,
@@ -170,7 +170,7 @@ impl Node {
                 Err(AcceptError::Taken { .. }) => {}
                 result => return result,
             }
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
         self.accept_streams(name).await
     }
@@ -262,8 +262,32 @@ impl Node {
 
     /// Delays all that this node receives over TCP, to try a program on a slow network. Zero ends
     /// the delay. QUIC and WebSocket connections are not affected.
-    pub fn simulate_latency(&self, delay: std::time::Duration) {
+    pub fn simulate_latency(&self, delay: Duration) {
         self.inner.delay.set(delay);
+    }
+
+    /// Stops hearing these peers while they still hear this node, to try a program on a network
+    /// that loses packets in one direction. Connections stay open until their pings fail.
+    ///
+    /// Each call replaces the list. The connections to a peer that is no longer on it are closed,
+    /// because protocols have given up on them.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn simulate_one_way_cut(&self, unheard: &[PeerId]) -> Result<(), Closed> {
+        let restored = self.inner.delay.hearing.cut(unheard.iter().copied().collect());
+        for peer in restored.iter().filter_map(public_key) {
+            let why = "a simulated one-way cut has ended".to_owned();
+            self.inner.network.send(Command::Disconnect { peer, why }).await.map_err(|_| Closed)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the time since anything arrived from each connected peer. Peers ping each other
+    /// every ten seconds, so a longer silence means that the peer hangs or that its packets are
+    /// lost. [`members`](Self::members) doesn't show the latter while other nodes reach the peer.
+    pub fn silences(&self) -> BTreeMap<PeerId, Duration> {
+        self.inner.delay.hearing.silences()
     }
 
     /// Returns the metrics registry, shared by the node and the application.

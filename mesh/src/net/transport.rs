@@ -13,6 +13,7 @@
 mod close_timeout;
 mod delay;
 mod end_streams;
+mod hearing;
 mod interfaces;
 mod peer_check;
 mod reloading_dns;
@@ -63,6 +64,7 @@ pub(crate) fn build(
         .authenticate(noise.clone())
         .multiplex(yamux())
         .timeout(UPGRADE_TIMEOUT);
+    let hearing = delay.hearing.clone();
     let streams = tcp()
         .map(move |socket, _| delay.wrap(socket))
         .upgrade(Version::V1)
@@ -109,8 +111,9 @@ pub(crate) fn build(
     };
     let counted = libp2p::metrics::BandwidthTransport::new(all, registry);
     let counted = counted
-        .map(|(peer, muxer), _| {
-            (peer, StreamMuxerBox::new(EndStreams::new(CloseTimeout::new(muxer))))
+        .map(move |(peer, muxer), _| {
+            let muxer = hearing.wrap(peer, CloseTimeout::new(muxer));
+            (peer, StreamMuxerBox::new(EndStreams::new(muxer)))
         })
         .boxed();
     Ok(PeerCheck::new(counted).boxed())

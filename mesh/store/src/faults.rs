@@ -21,14 +21,28 @@ use std::{
     io, mem,
     ops::Range,
     path::{Path, PathBuf},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
-use crate::{files::FileExt as _, journal};
+use crate::{Store, files::FileExt as _, journal};
 
 /// The unit of disk writes, in bytes.
 const PAGE: u64 = 4096;
+
+impl Store {
+    /// Returns the bytes available to this user on the store's disk: 0 if few inodes are left, or
+    /// while a [full disk is simulated](Self::simulate_full_disk).
+    pub fn free_space(&self) -> io::Result<u64> {
+        self.inner.shared.folder.free_space()
+    }
+
+    /// Makes the store find no free space on its disk, or ends that. Unlike [`Faults::fill_disk`],
+    /// this works on any open store, and also stops compaction.
+    pub fn simulate_full_disk(&self, is_full: bool) {
+        self.inner.shared.folder.seems_full.store(is_full, Ordering::Relaxed);
+    }
+}
 
 /// A handle that injects faults into the store opened with it. Cloning is cheap, and clones control
 /// the same store. A handle serves one open store at a time.

@@ -132,6 +132,8 @@ pub(crate) struct Folder {
     faults: Option<Faults>,
     /// Whether the store has shut down cleanly.
     is_closed: AtomicBool,
+    /// See [`Store::simulate_full_disk`](crate::Store::simulate_full_disk).
+    pub(crate) seems_full: AtomicBool,
     /// Whether the previous run ended without a clean shutdown.
     was_unclean: bool,
     _lock: File,
@@ -164,6 +166,7 @@ impl Folder {
             path: path.to_owned(),
             faults,
             is_closed: AtomicBool::new(false),
+            seems_full: AtomicBool::new(false),
             was_unclean: false,
             _lock: lock,
             hold: kept,
@@ -282,7 +285,7 @@ impl Folder {
 
     /// Returns the bytes available to this user on the disk, or 0 if few inodes are left.
     pub(crate) fn free_space(&self) -> io::Result<u64> {
-        files::free_space(&self.path)
+        if self.seems_full.load(Ordering::Relaxed) { Ok(0) } else { files::free_space(&self.path) }
     }
 
     /// Whether the folder was replaced, or has lost a log or its journals. `path` is its absolute

@@ -302,3 +302,32 @@ async fn a_waiting_reader_learns_that_its_own_node_closed_the_connection() {
     assert!(read.is_err() && blocked.is_ok());
     shutdown(vec![first, second]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_one_way_cut_lets_bytes_pass_in_the_other_direction() {
+    let nodes = nodes("one-way", 2).await;
+    all_know_all(&nodes).await;
+    let [deaf, other] = &nodes[..] else { unreachable!() };
+    let mut incoming = other.accept_streams("talk").await.unwrap();
+    let mut opened = within("a stream", deaf.open_stream(other.id(), "talk")).await.unwrap();
+    let mut taken = within("the other end", incoming.next()).await.unwrap();
+    deaf.simulate_one_way_cut(&[other.id()]).await.unwrap();
+    let silence = |node: &Node, peer: &Node| node.silences()[&peer.id()];
+    let asymmetric = async {
+        while silence(deaf, other) < silence(other, deaf) + Duration::from_millis(200) {
+            taken.write_u8(1).await.unwrap();
+            taken.flush().await.unwrap();
+            assert!(
+                tokio::time::timeout(Duration::from_millis(50), opened.read_u8()).await.is_err()
+            );
+            opened.write_u8(2).await.unwrap();
+            opened.flush().await.unwrap();
+            assert_eq!(within("the byte", taken.read_u8()).await.unwrap(), 2);
+        }
+    };
+    within("silence on one side", asymmetric).await;
+    deaf.simulate_one_way_cut(&[]).await.unwrap();
+    let _ = within("the stream's end", opened.read_to_end(&mut Vec::new())).await;
+    until("a new stream", async || deaf.open_stream(other.id(), "talk").await.is_ok()).await;
+    shutdown(nodes).await;
+}

@@ -15,21 +15,28 @@ use std::{
 use futures::{AsyncRead, AsyncWrite};
 use tokio::time::{Sleep, sleep};
 
+use super::hearing::Hearing;
+
 /// The maximum size of one read, and the maximum number of reads that a connection holds back.
 const CHUNK: usize = 16 * 1024;
 const MAX_CHUNKS: usize = 256;
 
-/// The latency that all of a node's connections add, in milliseconds.
+/// How late a node receives what its peers send.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Delay(Arc<AtomicU64>);
+pub(crate) struct Delay {
+    /// The latency that all TCP connections add, in milliseconds.
+    millis: Arc<AtomicU64>,
+    /// The peers whose bytes never arrive, and when the others' last did.
+    pub(crate) hearing: Hearing,
+}
 
 impl Delay {
     pub(crate) fn set(&self, delay: Duration) {
-        self.0.store(delay.as_millis().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.millis.store(delay.as_millis().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     fn get(&self) -> Duration {
-        Duration::from_millis(self.0.load(Ordering::Relaxed))
+        Duration::from_millis(self.millis.load(Ordering::Relaxed))
     }
 
     pub(super) fn wrap<S>(&self, socket: S) -> Delayed<S> {

@@ -337,3 +337,14 @@ fn a_store_whose_disk_hangs_on_order_still_closes() {
     drop(store);
     ticket.wait().unwrap();
 }
+
+#[test]
+fn a_simulated_full_disk_rejects_commits_until_it_ends() {
+    let store = Store::temporary(Options::default()).unwrap();
+    store.simulate_full_disk(true);
+    assert_eq!(store.free_space().unwrap(), 0);
+    assert!(matches!(commit(&store, b"a", Durability::Synced), Err(CommitError::DiskFull { .. })));
+    store.simulate_full_disk(false);
+    commit(&store, b"b", Durability::Synced).unwrap();
+    assert_eq!(keys(&store), "b");
+}

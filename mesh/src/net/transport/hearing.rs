@@ -1,0 +1,202 @@
+//! When each peer was last heard, and simulated one-way cuts.
+//!
+//! Peers ping each other every ten seconds, so a longer silence on a connection means that the
+//! peer's bytes don't arrive. Indirect probes hide that from the roster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    pin::Pin,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use aether_core::Time;
+use futures::{AsyncRead, AsyncWrite};
+use libp2p::{
+    PeerId,
+    core::{StreamMuxer, muxing::StreamMuxerEvent},
+};
+
+use crate::common::clock::Clock;
+
+/// What all connections to one peer share.
+#[derive(Debug)]
+struct Source {
+    clock: Clock,
+    /// The time of the last read, in microseconds.
+    heard: AtomicU64,
+    is_cut: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Sources {
+    connected: BTreeMap<PeerId, Weak<Source>>,
+    cut: BTreeSet<PeerId>,
+}
+
+/// What a node hears from its peers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Hearing(Arc<Mutex<Sources>>);
+
+impl Hearing {
+    fn sources(&self) -> MutexGuard<'_, Sources> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the time since each connected peer's last byte, or since it connected.
+    pub(crate) fn silences(&self) -> BTreeMap<PeerId, Duration> {
+        let silence = |(peer, source): (&PeerId, &Weak<Source>)| {
+            let source = source.upgrade()?;
+            let heard = Time::from_micros(source.heard.load(Relaxed));
+            Some((*peer, source.clock.now().since(heard)))
+        };
+        self.sources().connected.iter().filter_map(silence).collect()
+    }
+
+    /// Holds back all that these peers send, and nothing from others. Returns the peers that are
+    /// heard again. The caller must close their connections, which wakes the waiting readers.
+    pub(crate) fn cut(&self, peers: BTreeSet<PeerId>) -> Vec<PeerId> {
+        let mut sources = self.sources();
+        for (peer, source) in &sources.connected {
+            if let Some(source) = source.upgrade() {
+                source.is_cut.store(peers.contains(peer), Relaxed);
+            }
+        }
+        let restored = sources.cut.difference(&peers).copied().collect();
+        sources.cut = peers;
+        restored
+    }
+
+    pub(super) fn wrap<M>(&self, peer: PeerId, muxer: M) -> Heard<M> {
+        let mut sources = self.sources();
+        sources.connected.retain(|_, source| source.strong_count() > 0);
+        let source = sources.connected.get(&peer).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let is_cut = sources.cut.contains(&peer).into();
+            Arc::new(Source { clock: Clock::start(), heard: AtomicU64::new(0), is_cut })
+        });
+        sources.connected.insert(peer, Arc::downgrade(&source));
+        Heard { inner: muxer, source }
+    }
+}
+
+/// A muxer, or one of its streams, whose reads are noted.
+pub(super) struct Heard<T> {
+    inner: T,
+    source: Arc<Source>,
+}
+
+impl<T> Heard<T> {
+    fn stream<S>(&self, inner: S) -> Heard<S> {
+        Heard { inner, source: Arc::clone(&self.source) }
+    }
+}
+
+impl<M: StreamMuxer<Substream: Unpin> + Unpin> StreamMuxer for Heard<M> {
+    type Substream = Heard<M::Substream>;
+    type Error = M::Error;
+
+    fn poll_inbound(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Self::Substream, M::Error>> {
+        Pin::new(&mut self.inner).poll_inbound(cx).map_ok(|stream| self.stream(stream))
+    }
+
+    fn poll_outbound(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Self::Substream, M::Error>> {
+        Pin::new(&mut self.inner).poll_outbound(cx).map_ok(|stream| self.stream(stream))
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), M::Error>> {
+        Pin::new(&mut self.inner).poll_close(cx)
+    }
+
+    fn poll(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<StreamMuxerEvent, M::Error>> {
+        Pin::new(&mut self.inner).poll(cx)
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Heard<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.source.is_cut.load(Relaxed) {
+            return Poll::Pending;
+        }
+        let len = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer))?;
+        if len > 0 {
+            self.source.heard.store(self.source.clock.now().as_micros(), Relaxed);
+        }
+        Poll::Ready(Ok(len))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Heard<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.inner).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_flush(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_close(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{AsyncReadExt as _, AsyncWriteExt as _, FutureExt as _, io::Cursor};
+
+    use super::*;
+
+    #[test]
+    fn a_cut_holds_back_reads_from_one_peer_and_no_writes() {
+        let hearing = Hearing::default();
+        let [cut, other] = [(); 2].map(|()| PeerId::random());
+        let connect = |peer| hearing.wrap(peer, Cursor::new(vec![0; 8]));
+        let reads =
+            |stream: &mut Heard<Cursor<Vec<u8>>>| stream.read(&mut [0]).now_or_never().is_some();
+        let mut earlier = connect(cut);
+        assert!(reads(&mut earlier));
+        assert!(hearing.cut([cut].into()).is_empty());
+        assert!(!reads(&mut earlier));
+        assert!(earlier.write(&[1]).now_or_never().is_some());
+        drop(earlier);
+        let mut later = connect(cut);
+        assert!(!reads(&mut later));
+        assert!(reads(&mut connect(other)));
+        assert_eq!(hearing.cut(BTreeSet::new()), [cut]);
+        assert!(reads(&mut later));
+    }
+
+    #[test]
+    fn only_connected_peers_are_listed() {
+        let hearing = Hearing::default();
+        let peer = PeerId::random();
+        let [first, second] = [(); 2].map(|()| hearing.wrap(peer, ()));
+        drop(first);
+        assert!(hearing.silences().contains_key(&peer));
+        drop(second);
+        assert!(hearing.silences().is_empty());
+        let _other = hearing.wrap(PeerId::random(), ());
+        assert_eq!(hearing.sources().connected.len(), 1);
+    }
+}
