@@ -6,15 +6,18 @@
 use std::{
     any::{Any, TypeId},
     collections::BTreeMap,
+    fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
 };
 
 use libp2p::metrics::Metrics as Libp2pMetrics;
 use prometheus_client::{
-    encoding::{EncodeLabelSet, text::encode},
-    metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
+    collector::Collector,
+    encoding::{DescriptorEncoder, EncodeLabelSet, text::encode},
+    metrics::{MetricType, counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
     registry::{Registry, Unit},
 };
+use tokio::sync::mpsc;
 
 use crate::common::proto::budget::Fault;
 
@@ -213,6 +216,52 @@ struct Build {
     version: &'static str,
 }
 
+/// The drivers' queues, whose depth is read at each scrape.
+#[derive(Debug, Default)]
+pub(crate) struct Queues(Vec<(&'static str, Box<dyn Queue>)>);
+
+trait Queue: fmt::Debug + Send + Sync {
+    /// Returns the depth and the capacity, unless the queue has closed.
+    fn read(&self) -> Option<[usize; 2]>;
+}
+
+/// The sender is weak, because a driver ends when its queue closes.
+impl<T: Send> Queue for mpsc::WeakSender<T> {
+    fn read(&self) -> Option<[usize; 2]> {
+        let sender = self.upgrade()?;
+        Some([sender.max_capacity() - sender.capacity(), sender.max_capacity()])
+    }
+}
+
+impl Queues {
+    pub(crate) fn with(
+        mut self,
+        name: &'static str,
+        sender: &mpsc::Sender<impl Send + 'static>,
+    ) -> Self {
+        self.0.push((name, Box::new(sender.downgrade())));
+        self
+    }
+}
+
+impl Collector for Queues {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let families = [
+            ("aether_mesh_queue_depth", "Items that wait in one of the node's internal queues"),
+            ("aether_mesh_queue_capacity", "Items that an internal queue can hold"),
+        ];
+        for (index, (name, help)) in families.into_iter().enumerate() {
+            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for (name, queue) in &self.0 {
+                let Some(numbers) = queue.read() else { continue };
+                let value = i64::try_from(numbers[index]).unwrap_or(i64::MAX);
+                family.encode_family(&[("queue", *name)])?.encode_gauge(&value)?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Raises a counter to a total that is counted elsewhere.
 pub(crate) fn raise(counter: &Counter<u64, AtomicU64>, total: u64) {
     counter.inc_by(total.saturating_sub(counter.get()));
@@ -220,4 +269,23 @@ pub(crate) fn raise(counter: &Counter<u64, AtomicU64>, total: u64) {
 
 pub(crate) fn libp2p(registry: &mut Registry) -> Libp2pMetrics {
     Libp2pMetrics::new(registry)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_shows_its_depth_and_can_still_close() {
+        let (sender, receiver) = mpsc::channel(8);
+        let mut registry = Registry::default();
+        registry.register_collector(Box::new(Queues::default().with("test", &sender)));
+        let metrics = MetricsRegistry::new(registry);
+        (0..3).for_each(|item| sender.try_send(item).unwrap());
+        let text = metrics.encode();
+        assert!(text.contains("aether_mesh_queue_depth{queue=\"test\"} 3\n"), "{text}");
+        assert!(text.contains("aether_mesh_queue_capacity{queue=\"test\"} 8\n"), "{text}");
+        drop(sender);
+        assert!(receiver.is_closed() && !metrics.encode().contains("test"));
+    }
 }

@@ -108,6 +108,10 @@ impl Proposals {
         self.queue.is_empty() && self.inflight.is_empty()
     }
 
+    pub(super) const fn queued_bytes(&self) -> usize {
+        self.queued_bytes
+    }
+
     pub(super) fn submit(&mut self, command: Vec<u8>, reply: Reply, max_bytes: usize) {
         if self.queued_bytes + command.len() > max_bytes {
             return drop(reply.send(Err(SubmitError::Busy)));

@@ -15,7 +15,7 @@ use super::{
     executor::{Executor, Machine},
     handle::Options,
     links::{Envelope, Links},
-    metrics::{Families, Metrics},
+    metrics::{Families, Metrics, State},
     proposals::{Proposals, Reply},
     proto::{Body, Input, Message, Output, Raft, ReplicaId, Write},
     published::{Published, Status},
@@ -281,7 +281,13 @@ impl Replica {
     pub(super) fn publish(&self) {
         let head = &self.executor.head;
         let status = status(&self.raft, head);
-        self.metrics.update(&status);
+        self.metrics.update(&State {
+            status: &status,
+            commit: self.raft.commit(),
+            followers: &self.raft.replication(),
+            waiting: self.proposals.queued_bytes(),
+            max_waiting: self.max_waiting,
+        });
         self.published.send_if_modified(|published| {
             published.head.clone_from(head);
             published.layers.clear();

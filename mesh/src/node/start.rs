@@ -36,7 +36,7 @@ use crate::{
         self, MemberEvent, RosterDriver,
         proto::{Profile, Roster},
     },
-    metrics::{self, Metrics, MetricsRegistry},
+    metrics::{self, Metrics, MetricsRegistry, Queues},
     net::{
         self, Network,
         behaviour::Behaviour,
@@ -164,6 +164,9 @@ fn run(
     let (services_tx, services_rx) = mpsc::channel(256);
     let (blobs_tx, blobs_rx) = mpsc::channel(256);
     let (senders, receivers) = net::EventSenders::new();
+    let queues = event_queues(&senders).with("network_commands", &network_tx);
+    let queues = queues.with("topic_commands", &topics_tx).with("service_commands", &services_tx);
+    registry.register_collector(Box::new(queues.with("blob_commands", &blobs_tx)));
     let to_others = (senders.services.clone(), senders.blobs.clone());
     let (events, member_events) = broadcast::channel(membership::MAX_UNREAD);
 
@@ -209,6 +212,15 @@ fn run(
         shutdown: Shutdown::new(tasks),
     });
     Node { guard: Some(Arc::new(ShutdownGuard::new(&inner))), inner, _subsystem: None }
+}
+
+/// Returns the queues from the network to the other drivers, for the metrics.
+fn event_queues(senders: &net::EventSenders) -> Queues {
+    Queues::default()
+        .with("topic_events", &senders.topics)
+        .with("roster_events", &senders.roster)
+        .with("service_events", &senders.services)
+        .with("blob_events", &senders.blobs)
 }
 
 #[expect(clippy::disallowed_methods, reason = "the shutdown joins the drivers")]

@@ -105,7 +105,7 @@ pub use salvage::Salvage;
 pub use segments::{Position, Segments};
 pub use store::{KeyspaceError, Options, Store};
 pub use ticket::Ticket;
-pub use writer::{CommitError, Stats, WriteError};
+pub use writer::{CommitError, Stats, Usage, WriteError};
 
 #[deprecated = "renamed to `CloseWaiter`"]
 #[doc(hidden)]

@@ -35,6 +35,8 @@ pub(crate) struct Job {
     pub(crate) batch: Batch,
     pub(crate) durability: Durability,
     pub(crate) done: TicketSender,
+    /// Counts the job in the store's [`Usage`](crate::Usage), until a group takes it.
+    pub(crate) place: Option<Arc<()>>,
 }
 
 /// Batches that are written together.
@@ -54,6 +56,7 @@ impl Group {
         self.sync |= job.durability == Durability::Synced;
         self.batches.push(job.batch);
         self.waiting.push(job.done);
+        drop(job.place);
     }
 
     /// Whether any batch may use the reserved disk space. If so, the whole group may, as commits
@@ -165,7 +168,7 @@ impl Queue {
             kept = Group::default();
             for (batch, done) in group.batches.into_iter().zip(waiting) {
                 if is_full && batch.waits_if_full && !self.is_closing.load(Relaxed) {
-                    kept.push(Job { batch, durability, done });
+                    kept.push(Job { batch, durability, done, place: None });
                 } else {
                     // The ticket may have been dropped.
                     let _ = done.send(result.clone());

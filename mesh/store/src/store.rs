@@ -12,7 +12,7 @@ use std::{
 
 use crate::{
     Batch, CloseWaiter, CommitError, Durability, Faults, Keyspace, Log, LogError, OpenError,
-    Opened, Snapshot, Stats, Ticket,
+    Opened, Snapshot, Stats, Ticket, Usage,
     dedicated_log::DedicatedLog,
     engine,
     folder::{Folder, State, is_name},
@@ -102,6 +102,8 @@ pub(crate) struct Inner {
     dedicated: Mutex<Vec<DedicatedLog>>,
     /// Capacity of each writer thread's queue, in batches.
     queue: usize,
+    /// Each job in the storage thread's queue holds a clone.
+    places: Arc<()>,
     pub(crate) shared: Arc<Shared>,
     /// Serializes low-priority commits. Holds the store's sync count at the end of the last such
     /// commit.
@@ -157,6 +159,7 @@ impl Store {
             dedicated: Mutex::default(),
             queue: options.queue,
             shared,
+            places: Arc::default(),
             low_priority: Mutex::default(),
             trimmed,
         };
@@ -321,7 +324,10 @@ impl Store {
                 let _ = done.send(Err(error));
                 (None, ticket)
             }
-            None => (Some(Job { batch, durability, done }), ticket),
+            None => {
+                let place = batch.dedicated.is_none().then(|| Arc::clone(&self.inner.places));
+                (Some(Job { batch, durability, done, place }), ticket)
+            }
         }
     }
 
@@ -356,6 +362,14 @@ impl Store {
     /// Returns the counters since the store was opened.
     pub fn stats(&self) -> Stats {
         self.inner.shared.stats()
+    }
+
+    /// Returns what the store holds now, on disk and in its queue. Waits for no commit.
+    pub fn usage(&self) -> Usage {
+        let max_queued = self.inner.queue.max(1);
+        // Writers that a full queue blocks hold a place too.
+        let queued = (Arc::strong_count(&self.inner.places) - 1).min(max_queued);
+        self.inner.shared.usage(queued, max_queued)
     }
 
     /// Checks whether the store still accepts commits. After an error, it must be reopened. A full

@@ -111,6 +111,22 @@ pub struct Stats {
     pub syncs: u64,
 }
 
+/// What a store holds at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Usage {
+    /// Size of all keyspaces' files in bytes, excluding the journal and the logs.
+    pub table_bytes: u64,
+    /// Disk space in bytes that commits must leave free, so that the engine can still compact.
+    pub reserved_bytes: u64,
+    /// Batches in the storage thread's queue.
+    pub queued: usize,
+    /// The number of queued batches at which writers block.
+    pub max_queued: usize,
+    /// Whether commits are waiting for compaction.
+    pub is_stalled: bool,
+}
+
 /// State shared by the storage thread and the handles. Fields are dropped in order: the engine is
 /// closed before the folder is unlocked.
 pub(crate) struct Shared {
@@ -196,6 +212,16 @@ impl Shared {
             batches: batches.load(Relaxed),
             groups: groups.load(Relaxed),
             syncs: syncs.load(Relaxed),
+        }
+    }
+
+    pub(crate) fn usage(&self, queued: usize, max_queued: usize) -> Usage {
+        Usage {
+            table_bytes: self.all_keyspaces().iter().map(fjall::Keyspace::disk_space).sum(),
+            reserved_bytes: self.reserved.load(Relaxed),
+            queued,
+            max_queued,
+            is_stalled: self.is_stalled.load(Relaxed),
         }
     }
 

@@ -216,6 +216,27 @@ fn a_full_queue_holds_writers_back() {
 }
 
 #[test]
+fn usage_counts_queued_batches_while_the_disk_hangs() {
+    let folder = tempfile::tempdir().unwrap();
+    let faults = aether_store::Faults::new();
+    let options = Options { queue: 4, faults: Some(faults.clone()), ..Options::default() };
+    let store = Store::open(folder.path(), options).unwrap();
+    let keyspace = store.keyspace("k").unwrap();
+    assert_eq!((store.usage().queued, store.usage().max_queued), (0, 4));
+    faults.stall();
+    let mut tickets = Vec::new();
+    while store.usage().queued < 4 {
+        assert!(tickets.len() < 2000, "the queue never showed as full");
+        tickets.extend(store.try_commit(put(&keyspace, "k", "v"), Durability::Synced).ok());
+    }
+    faults.resume();
+    for ticket in tickets {
+        ticket.wait().unwrap();
+    }
+    assert_eq!(store.usage().queued, 0);
+}
+
+#[test]
 fn an_empty_synced_batch_makes_earlier_ones_durable() {
     let folder = tempfile::tempdir().unwrap();
     let (store, faults) = open(folder.path());
