@@ -122,8 +122,8 @@ pub use self::{
     net::{Connection, Direction, NetworkStatus, WrongClock},
     node::{AccessError, BlockError, Builder, Node, Running, SpawnError},
     pubsub::{
-        Event, MAX_INLINE, MAX_MESSAGE, MAX_TOPIC_NAME, Message, PublishError, PullError, Receipt,
-        Subscription, Topic, TopicError, Unsent,
+        Arrival, Arrivals, Event, Hop, MAX_INLINE, MAX_MESSAGE, MAX_TOPIC_NAME, Message,
+        PublishError, PullError, Receipt, Subscription, Topic, TopicError, TopicStatus, Unsent,
     },
     services::{
         Announced, Call, CallBuilder, CallFailed, Client, Context, Failure, Hedge, Items, Replies,

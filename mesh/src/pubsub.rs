@@ -24,6 +24,6 @@ pub(crate) use self::{
 pub use self::{
     large::PullError,
     subscription::{Event, Message, Subscription},
-    task::Unsent,
+    task::{Arrival, Arrivals, Hop, TopicStatus, Unsent},
     topic::{MAX_INLINE, MAX_MESSAGE, MAX_TOPIC_NAME, PublishError, Receipt, Topic, TopicError},
 };

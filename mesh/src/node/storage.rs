@@ -1,5 +1,8 @@
 //! Opening a node's data folder, or temporary folders, at startup.
 
+#[path = "topics.rs"]
+mod topics;
+
 use std::{
     fs::{self, DirEntry},
     path::Path,

@@ -5,6 +5,7 @@
 //! drained.
 
 mod delivery;
+mod inspection;
 mod undelivered;
 
 use std::{
@@ -17,11 +18,17 @@ use aether_core::{BlobId, MeshId, Protocol as _, PublicKey, SecretKey, Time};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
-use self::delivery::{Batch, EchoBuffer, has_echo};
-pub use self::undelivered::Unsent;
+use self::{
+    delivery::{Batch, EchoBuffer, has_echo},
+    inspection::{Counts, Recordings},
+};
 pub(crate) use self::{
     delivery::{ClientId, Delivery, Echo, Subscriber},
     undelivered::{Pull, TopicBacklog, Undelivered},
+};
+pub use self::{
+    inspection::{Arrival, Arrivals, Hop, TopicStatus},
+    undelivered::Unsent,
 };
 use super::{
     OWN_TOPICS,
@@ -66,6 +73,13 @@ pub(crate) enum Request {
     Publish(Publish),
     Names {
         reply: oneshot::Sender<Vec<String>>,
+    },
+    Statuses {
+        reply: oneshot::Sender<Vec<TopicStatus>>,
+    },
+    Arrivals {
+        name: String,
+        reply: oneshot::Sender<Arrivals>,
     },
     /// Sends queued messages until the deadline, and replies with those that remain undelivered.
     Flush {
@@ -140,6 +154,7 @@ pub(crate) struct TopicsDriver {
     pub(crate) max_topics: usize,
     pub(crate) max_outbox: usize,
     open: BTreeMap<TopicId, OpenTopic>,
+    recordings: Recordings,
     next_tick: Time,
     flush: Option<(Time, oneshot::Sender<Undelivered>)>,
     commands: Vec<Command>,
@@ -168,6 +183,7 @@ struct OpenTopic {
     /// When the topic last got a first handle.
     opened: Time,
     readers: usize,
+    counts: Counts,
 }
 
 /// A locally published message that hasn't been handed to neighbours yet.
@@ -195,6 +211,7 @@ impl TopicsDriver {
             max_topics: config.max_topics,
             max_outbox: config.max_outbox,
             open: BTreeMap::new(),
+            recordings: Recordings::default(),
             next_tick: Time::ZERO,
             flush: None,
             commands: Vec::new(),
@@ -252,10 +269,11 @@ impl TopicsDriver {
             }
             Request::Publish(publish) => self.publish(publish),
             Request::Names { reply } => {
-                let is_used = |open: &&OpenTopic| open.shared.strong_count() > 0;
-                let names = self.open.values().filter(is_used).map(|open| open.name.clone());
-                let _ = reply.send(names.filter(|name| !name.starts_with(OWN_TOPICS)).collect());
+                let joined = self.open.values().filter(|open| open.is_joined());
+                let _ = reply.send(joined.map(|open| open.name.clone()).collect());
             }
+            Request::Statuses { reply } => drop(reply.send(self.statuses())),
+            Request::Arrivals { name, reply } => drop(reply.send(self.arrivals(&name))),
             Request::Flush { until, reply } => self.flush = Some((until, reply)),
         }
     }
@@ -303,6 +321,7 @@ impl TopicsDriver {
             repair_until: Time::ZERO,
             opened: self.clock.now(),
             readers: 0,
+            counts: Counts::default(),
         };
         self.open.insert(id, open);
         self.drive_outbox(outbox::Input::Open { topic: id });
@@ -315,6 +334,7 @@ impl TopicsDriver {
         let Publish { topic, message, express, permit, handed, large, client } = publish;
         let topic = topic.id;
         let Some(open) = self.open.get_mut(&topic) else { return };
+        open.counts.published += 1;
         let is_echoed = has_echo(&open.subscribers, client.as_ref());
         open.waiting.push_back((permit, PendingMessage { handed, large, is_echoed }));
         if is_echoed {
@@ -450,6 +470,7 @@ impl TopicsDriver {
         if now >= self.next_tick {
             self.next_tick = now + TICK;
             self.leave_unused(now);
+            self.recordings.expire(now);
             // Retry on every tick: while a subscriber's connection is being replaced, gossipsub
             // briefly sees no subscriber, but this driver gets no event.
             self.retry_unsent();
@@ -533,6 +554,7 @@ impl TopicsDriver {
             }
             self.metrics.sealed.inc();
             self.metrics.published.inc_by(count);
+            self.recordings.record(&topic, &envelope, Hop::Published);
             let bytes = envelope.bytes().clone();
             self.inbox.handle(self.clock.now(), inbox::Input::Published { topic, envelope });
             self.commands.push(Command::Publish { topic, number, envelope: bytes });
@@ -543,12 +565,31 @@ impl TopicsDriver {
     fn drive_inbox(&mut self, input: inbox::Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
-            self.inbox.handle(self.clock.now(), input);
+            self.feed_inbox(input);
             while let Some(output) = self.inbox.poll_output() {
                 if let Some(answer) = self.on_inbox_output(output) {
                     inputs.push_back(answer);
                 }
             }
+        }
+    }
+
+    /// Passes an input to the inbox. If that makes it accept an envelope of a topic that is being
+    /// recorded, records the envelope. Forgeries, copies and replays so stay out of the recording.
+    fn feed_inbox(&mut self, input: inbox::Input) {
+        let candidate = match &input {
+            inbox::Input::Verified { topic, envelope, origin, .. }
+                if self.recordings.is_on(topic) && !self.has_accepted(topic, envelope) =>
+            {
+                Some((*topic, envelope.clone(), *origin))
+            }
+            _ => None,
+        };
+        self.inbox.handle(self.clock.now(), input);
+        if let Some((topic, envelope, origin)) = candidate
+            && self.has_accepted(&topic, &envelope)
+        {
+            self.recordings.record(&topic, &envelope, origin.into());
         }
     }
 
@@ -566,6 +607,8 @@ impl TopicsDriver {
             }
             inbox::Output::Deliver { topic, envelope, missed } => {
                 if let Some(open) = self.open.get_mut(&topic) {
+                    open.counts.received += envelope.count;
+                    open.counts.missed = open.counts.missed.saturating_add(missed);
                     let (batch, metrics) = (Batch::from(&envelope), &self.metrics);
                     open.subscribers.retain(|reader| reader.deliver(&batch, missed, metrics));
                 }

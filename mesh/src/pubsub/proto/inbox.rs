@@ -133,6 +133,11 @@ impl Inbox {
         Some((stream.incarnation, stream.next))
     }
 
+    /// Returns the connected peers that subscribe to a topic.
+    pub fn neighbours(&self, topic: &TopicId) -> impl Iterator<Item = &PublicKey> {
+        self.topics.get(topic).into_iter().flat_map(|topic| &topic.neighbours)
+    }
+
     /// Returns a local or remote envelope from the recent cache.
     pub fn recent(&self, topic: &TopicId, author: &PublicKey, number: u64) -> Option<&Envelope> {
         let topic = self.topics.get(topic)?;
