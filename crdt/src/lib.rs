@@ -113,8 +113,9 @@ pub use self::{
         Cursor, CursorPosition, Presence, PresenceChanges, PresenceError, PresenceEvent, Present,
     },
     replication::{
-        ChangeAccessError, Member, OpenError, REPAIRED, RepairError, RepairProgress, Repaired,
-        Space, StartError, Status, Ticket, TicketError, TicketMesh, WriteFailed, repair_spaces,
+        ChangeAccessError, FeedTip, Member, OpenError, REPAIRED, RepairError, RepairProgress,
+        Repaired, Space, StartError, Status, SyncPeer, SyncState, Ticket, TicketError, TicketMesh,
+        WriteFailed, repair_spaces,
     },
     spaces::{
         ClosedSpace, CompactError, CompactProgress, Compacted, ExportError, ExportProgress,

@@ -28,9 +28,10 @@ mod ticket;
 #[cfg(feature = "net")]
 pub use self::{
     error::OpenError,
+    proto::replica::SyncPeer,
     request::WriteFailed,
     space::{ChangeAccessError, Space},
-    status::{Member, Status},
+    status::{FeedTip, Member, Status, SyncState},
     task::{REPAIRED, RepairError, RepairProgress, Repaired, StartError, repair_spaces},
     ticket::{Ticket, TicketError, TicketMesh},
 };

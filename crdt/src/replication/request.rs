@@ -6,7 +6,8 @@ use aether_core::PublicKey;
 use tokio::sync::oneshot;
 
 use super::{
-    EventSource, FeedTable, Member, OpenError, PartitionRequest, SpaceStore, Status, TaskSet,
+    EventSource, FeedTable, Member, OpenError, PartitionRequest, SpaceStore, Status, SyncState,
+    TaskSet,
     proto::replica::{Change, Offered, WriteError},
 };
 use crate::log::proto::{
@@ -86,6 +87,10 @@ pub(crate) enum Request {
     Status {
         space: SpaceId,
         reply: oneshot::Sender<Option<Status>>,
+    },
+    SyncState {
+        space: SpaceId,
+        reply: oneshot::Sender<Option<SyncState>>,
     },
     /// Returns the active warnings.
     Warnings {

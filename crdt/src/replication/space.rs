@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, broadcast, oneshot};
 
 use super::{
     DriverHandle, FeedTable, Member, OpenError, Request, SpaceEvent, SpaceShared, SpaceStore,
-    Status, TaskSet, Ticket, WriteFailed, Written, proto::replica::Change,
+    Status, SyncState, TaskSet, Ticket, WriteFailed, Written, proto::replica::Change,
 };
 use crate::log::proto::{
     entry::Collection,
@@ -120,6 +120,17 @@ impl Space {
         let status = self.request(|space, reply| Request::Status { space, reply }).await;
         let status = status.ok_or(OpenError::Closed)?.filter(|_| !self.storage().is_left());
         status.ok_or_else(|| OpenError::Left { name: self.name().to_owned() })
+    }
+
+    /// Returns how far this node has each author's entries, and its sessions with peers. Contacts
+    /// no peer.
+    ///
+    /// # Errors
+    /// The node has stopped, or the space was closed or deleted.
+    pub async fn sync_state(&self) -> Result<SyncState, OpenError> {
+        let state = self.request(|space, reply| Request::SyncState { space, reply }).await;
+        let state = state.ok_or(OpenError::Closed)?.filter(|_| !self.is_left());
+        state.ok_or_else(|| OpenError::Left { name: self.name().to_owned() })
     }
 
     /// Returns descriptions of problems that need attention: wrong clocks that delay entries, and

@@ -6,9 +6,15 @@ use serde::Serialize;
 
 use super::{
     SpaceStore,
-    proto::{replica::Replica, sync},
+    proto::{
+        replica::{Replica, SyncPeer},
+        sync,
+    },
 };
 use crate::log::proto::space::Role;
+
+/// Maximum feeds in a [`SyncState`].
+const MAX_FEEDS: usize = 1000;
 
 /// A member of a space: a node that an owner or admin granted a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,5 +73,45 @@ impl Status {
             is_compacting: replica.book().is_dropping(),
             has_failed: replica.has_failed(),
         }
+    }
+}
+
+/// What this node holds of a space, and whom it syncs with. A replica lacks the entries of a feed
+/// between its own tip and the highest tip of any replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SyncState {
+    /// The status at the same moment. It has the number of all feeds.
+    pub status: Status,
+    /// The first 1,000 feeds, ordered by their author's key and then by incarnation.
+    pub tips: Vec<FeedTip>,
+    /// The peers with which the space is being synced.
+    pub peers: Vec<SyncPeer>,
+}
+
+/// How much this node has of one feed: the entries of one author and incarnation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FeedTip {
+    /// The key that signs the feed.
+    pub author: PublicKey,
+    /// The incarnation of the author's data folder.
+    pub incarnation: u64,
+    /// The highest entry number that is synced to this node's disk. Entries count from 1.
+    pub number: u64,
+    /// Whether the author signed two entries with the same number.
+    pub is_forked: bool,
+}
+
+impl SyncState {
+    pub(crate) fn of(replica: &Replica<SpaceStore>) -> Self {
+        let tips = replica.rows().iter().take(MAX_FEEDS).map(|(feed, row)| FeedTip {
+            author: feed.author,
+            incarnation: feed.incarnation,
+            number: row.top(),
+            is_forked: row.evidence().is_some(),
+        });
+        let peers = replica.sync_peers().collect();
+        Self { status: Status::of(replica), tips: tips.collect(), peers }
     }
 }

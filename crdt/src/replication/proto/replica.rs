@@ -104,7 +104,6 @@ use rand_chacha::{
     rand_core::{Rng as _, SeedableRng as _},
 };
 
-pub use self::types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError};
 use self::{
     discarding::DropSchedule,
     ingest::IngestError,
@@ -112,6 +111,10 @@ use self::{
     session::{BranchLimiter, Session, SessionId},
     staging::ChainFetch,
     warnings::Warnings,
+};
+pub use self::{
+    session::SyncPeer,
+    types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
 };
 use super::sync::{Row, digest};
 use crate::log::proto::{

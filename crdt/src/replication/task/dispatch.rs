@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aether_core::Time;
 use aether_store::CommitError;
+use tokio::sync::oneshot;
 
 use super::{
     Driver, OpenSpace, Reply, Request, WRITE_CLOCK_INTERVAL, WriteFailed, active_space,
@@ -11,7 +12,10 @@ use super::{
 };
 use crate::{
     log::proto::id::SpaceId,
-    replication::{Member, Status, proto::replica::Input},
+    replication::{
+        Member, SpaceStore, Status, SyncState,
+        proto::replica::{Input, Replica},
+    },
 };
 
 /// Free disk space required to accept users' writes, in bytes.
@@ -89,10 +93,7 @@ impl Driver {
             Request::Discard { space, runs, reply } => {
                 self.write(space, reply, |token| Input::Discard { token, runs });
             }
-            Request::Members { space, reply } => {
-                let open = active_space(&mut self.spaces, &space);
-                let _ = reply.send(open.map(|open| Member::all(&open.replica)));
-            }
+            Request::Members { space, reply } => self.inspect(&space, reply, Member::all),
             Request::Role { space, member, reply } => {
                 let open = active_space(&mut self.spaces, &space);
                 let _ = reply.send(open.and_then(|open| open.replica.access().role_of(&member)));
@@ -101,10 +102,8 @@ impl Driver {
                 let open = active_space(&mut self.spaces, &space);
                 let _ = reply.send(open.and_then(|open| open.replica.own_role()));
             }
-            Request::Status { space, reply } => {
-                let open = active_space(&mut self.spaces, &space);
-                let _ = reply.send(open.map(|open| Status::of(&open.replica)));
-            }
+            Request::Status { space, reply } => self.inspect(&space, reply, Status::of),
+            Request::SyncState { space, reply } => self.inspect(&space, reply, SyncState::of),
             Request::Warnings { space, reply } => drop(reply.send(self.warnings(&space))),
             Request::Offer { space, records, reply } => self.import(space, records, reply),
             Request::Leave { space, deletes, reply } => self.leave(space, deletes, Some(reply)),
@@ -112,6 +111,16 @@ impl Driver {
             Request::ListClosed { reply } => drop(reply.send(self.removals.closed())),
             Request::Partition(part) => self.on_part(part),
         }
+    }
+
+    /// Replies with what `read` finds in a replica, or with `None` if the space isn't open.
+    fn inspect<T>(
+        &mut self,
+        space: &SpaceId,
+        reply: oneshot::Sender<Option<T>>,
+        read: fn(&Replica<SpaceStore>) -> T,
+    ) {
+        let _ = reply.send(active_space(&mut self.spaces, space).map(|open| read(&open.replica)));
     }
 
     /// Whether the disk has space for users' writes. A commit that is in flight when the disk fills

@@ -80,6 +80,23 @@ pub(super) struct Session {
     pub(super) next_clock_report: Time,
 }
 
+/// What a replica knows of its session with a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SyncPeer {
+    /// The peer's key.
+    pub key: PublicKey,
+    /// Whether the peer may read the space. If not, it is sent no entries.
+    pub may_read: bool,
+    /// Number of entries that were sent to the peer, and that it hasn't acknowledged yet.
+    pub unacknowledged: usize,
+    /// Whether the peer owes a reply in a comparison.
+    pub awaits_reply: bool,
+    /// Whether the peer has rejected an entry since the last comparison, because the entry's time
+    /// is ahead of the peer's clock.
+    pub has_rejected_early: bool,
+}
+
 impl Session {
     fn new(now: Time, number: u64, may_read: bool) -> Self {
         Self {
@@ -142,6 +159,17 @@ impl Session {
 }
 
 impl<B: Base> Replica<B> {
+    /// Returns the state of each session.
+    pub fn sync_peers(&self) -> impl Iterator<Item = SyncPeer> {
+        self.sessions.iter().map(|(key, session)| SyncPeer {
+            key: *key,
+            may_read: session.may_read,
+            unacknowledged: session.sending.unacked.len(),
+            awaits_reply: session.awaits_reply(),
+            has_rejected_early: session.clock.is_some(),
+        })
+    }
+
     pub(super) fn on_connected(&mut self, now: Time, peer: PublicKey, opens: bool) {
         let has_capacity = self.sessions.len() < self.config.max_sessions;
         if !has_capacity && !self.sessions.contains_key(&peer) {
