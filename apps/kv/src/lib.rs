@@ -53,6 +53,7 @@
 //! | `watch` | watches |
 //! | `lease` | leases and their renewal |
 //! | `lock` | locks and elections |
+//! | `leased` | listing the leases and locks |
 //! | `setting` | typed values |
 //! | `backup` | backing up and restoring a store |
 //! | `sharded` | sharded maps |
@@ -62,6 +63,7 @@ mod backup;
 mod error;
 mod hub;
 mod lease;
+mod leased;
 mod limits;
 mod lock;
 mod machine;
@@ -83,6 +85,7 @@ pub use self::{
     backup::{Backup, RestoreError},
     error::Error,
     lease::Lease,
+    leased::{LeaseStatus, Leased, LockStatus},
     limits::{MAX_KEY, MAX_OPS, MAX_REQUEST},
     lock::{Fence, Lock},
     setting::Setting,

@@ -82,3 +82,30 @@ async fn a_waiter_that_gives_up_leaves_the_queue() {
     drop(holder);
     until("the release of the lock", async || contenders(&store).await == 0).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locks_are_listed_with_their_oldest_contenders_first() {
+    let store = single().await;
+    let held = store.campaign("job", "v".repeat(300), TIMEOUT).await.unwrap();
+    let mut waiters = Vec::new();
+    for _ in 0..11 {
+        let lease = store.lease(TIMEOUT).await.unwrap();
+        let put = RequestOp::put_leased(format!("job/{:x}", lease.id()), "", lease.id());
+        store.txn(TxnRequest::new([], [put])).await.unwrap();
+        waiters.push(lease);
+    }
+    let other = RequestOp::put_leased("hosts/a", "", waiters[1].id());
+    store.txn(TxnRequest::new([], [other])).await.unwrap();
+    waiters.remove(0).revoke().await.unwrap();
+
+    let leased = store.leased().await.unwrap();
+    let [lock] = &leased.locks[..] else { panic!("expected one lock: {leased:?}") };
+    assert_eq!((&lock.name[..], lock.waiting), (&b"job"[..], 10));
+    let holder = &lock.contenders[0];
+    assert_eq!((holder.create_revision, holder.value.len()), (held.fence().token, 256));
+    let listed = lock.contenders[1..].iter().map(|contender| contender.lease);
+    assert!(listed.eq(waiters[..9].iter().map(|lease| lease.id())));
+    let lease = leased.leases.iter().find(|lease| lease.id == waiters[0].id()).unwrap();
+    assert_eq!((lease.ttl, &lease.keys[0][..]), (TIMEOUT, &b"hosts/a"[..]));
+    assert_eq!((leased.leases.len(), leased.is_complete), (11, true));
+}
