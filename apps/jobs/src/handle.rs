@@ -196,6 +196,18 @@ impl Jobs {
         self.inner.ask(AskJobs).await
     }
 
+    /// Like [`list`](Self::list), but reads this node's copy of the broker, which needs no majority
+    /// and may be arbitrarily old.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`] if this node isn't a member of the broker.
+    pub async fn list_local(&self) -> Result<Vec<JobStatus>, Error> {
+        let no_copy = "this node isn't a member of a broker, so it has no copy of the jobs: ask a \
+                       member";
+        let member = self.inner.member().ok_or_else(|| Error::NotFound(no_copy.into()))?;
+        Box::pin(member.with_stale_reads().answer(self.inner.node.id().into(), AskJobs)).await
+    }
+
     /// Cancels a job, unless it has ended. Its workers stop within about a second. A node that
     /// isn't a member of the broker needs the consent of the job's key. A job that was only
     /// staged isn't found, but its input is removed.

@@ -48,6 +48,13 @@ impl Member {
         Self { coordinator, allowed, recent: Arc::default() }
     }
 
+    /// Returns a member for reads of the local copy. It has a cache of its own, since a cached
+    /// history keeps reading with the consistency that it started with.
+    pub(crate) fn with_stale_reads(&self) -> Self {
+        let broker = self.coordinator.broker.with_stale_reads();
+        Self::new(Coordinator { broker, ..self.coordinator.clone() }, self.allowed.clone())
+    }
+
     fn id(&self) -> NodeId {
         self.coordinator.node.id().into()
     }

@@ -149,6 +149,12 @@ impl Pipelines {
         report::list(&self.broker()?).await
     }
 
+    /// Like [`list`](Self::list), but reads this member's copy, which needs no majority and may be
+    /// arbitrarily old.
+    pub async fn list_local(&self) -> Result<Vec<PipelineStatus>, Error> {
+        report::list(&self.broker()?.with_stale_reads()).await
+    }
+
     /// Returns a pipeline's status. A member that has died is shown until its lease ends.
     pub async fn status(&self, name: &str) -> Result<PipelineStatus, Error> {
         let broker = self.broker()?;
