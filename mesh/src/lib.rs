@@ -36,7 +36,7 @@
 //! - [`Blobs`], [`BlobId`]: content-addressed data.
 //! - [`Stream`], [`Incoming`]: bidirectional byte streams between two nodes.
 //! - [`Member`], [`MemberEvents`]: membership.
-//! - [`NetworkStatus`] and [`MetricsRegistry`]: monitoring.
+//! - [`NetworkStatus`], [`MetricsRegistry`] and [`traces`]: monitoring.
 //! - [`identity`]: key files.
 //! - [`memory`]: limits on the memory used for requests and responses.
 //! - [`access`]: closed meshes, where only members connect.
@@ -63,6 +63,8 @@
 //! | `identity` | key files and peer ids |
 //! | `memory` | the process's memory limit, and the budget for requests |
 //! | `metrics` | the metrics registry |
+//! | `requests` | counts and durations of requests, by a bounded label |
+//! | `traces` | trace contexts, spans, and the sink that records them |
 //! | `discovery` | address sources, the dialer, NAT detection and relay selection |
 //! | `streams` | named byte streams, and frames on them |
 //! | `driver` | the commands that features send to the network |
@@ -85,6 +87,7 @@ mod membership;
 pub mod proto;
 mod pubsub;
 pub mod services;
+pub mod traces;
 
 #[cfg(feature = "net")]
 mod config;
@@ -102,6 +105,8 @@ mod metrics;
 mod net;
 #[cfg(feature = "net")]
 mod node;
+#[cfg(feature = "net")]
+mod requests;
 #[cfg(feature = "net")]
 mod streams;
 
@@ -125,6 +130,7 @@ pub use self::{
         Arrival, Arrivals, Event, Hop, MAX_INLINE, MAX_MESSAGE, MAX_TOPIC_NAME, Message,
         PublishError, PullError, Receipt, Subscription, Topic, TopicError, TopicStatus, Unsent,
     },
+    requests::{RequestMetrics, RequestSeries},
     services::{
         Announced, Call, CallBuilder, CallFailed, Client, Context, Failure, Hedge, Items, Replies,
         ServeError, Service, ServiceHandle,

@@ -41,6 +41,8 @@ mod service;
 #[cfg(feature = "net")]
 mod session_limits;
 #[cfg(feature = "net")]
+mod spans;
+#[cfg(feature = "net")]
 mod task;
 #[cfg(feature = "net")]
 mod wake_set;

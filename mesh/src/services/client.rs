@@ -29,9 +29,9 @@ use super::{
     outbound::Item,
     proto::{
         balancer::{AttemptId, BreakerState, Hedge, OwnerKey, Target, View},
-        frame::{CallError, MAX_NAME, Trace},
+        frame::{CallError, MAX_NAME},
     },
-    task,
+    spans, task,
 };
 use crate::{
     common::{
@@ -238,11 +238,10 @@ impl<R> CallBuilder<R> {
         let now = queue.clock.now();
         let start_timeout = self.deadline.unwrap_or(DEFAULT_DEADLINE).min(longest);
         let mut deadline = now + self.deadline.take().unwrap_or(usual).min(longest);
-        let context = Context::current();
-        if let Some(context) = context {
+        if let Some(context) = Context::current() {
             deadline = deadline.min(queue.clock.time(context.deadline));
         }
-        let trace = child_trace(context.and_then(|context| context.trace));
+        let (traced, trace) = spans::client(&self.client.service, &self.endpoint);
         let span = tracing::debug_span!(
             "call",
             service = &*self.client.service,
@@ -262,6 +261,7 @@ impl<R> CallBuilder<R> {
             hedge: self.hedge,
             trace: Some(trace),
             span: span.clone(),
+            traced,
             responder,
         };
         let request = Request::Call(Box::new(call));
@@ -453,16 +453,6 @@ impl<R> Drop for Replies<R> {
 fn decode<R: DeserializeOwned>(bytes: &[u8]) -> Result<R, CallFailed> {
     // ciborium refuses nesting deeper than 256.
     cbor::decode(bytes).map_err(|reason| CallFailed::Decode { reason })
-}
-
-/// Creates a call's context, in the parent's trace or a new one (W3C Trace Context, section 3.2).
-#[expect(clippy::disallowed_methods, reason = "ids of traces are drawn here")]
-fn child_trace(parent: Option<Trace>) -> Trace {
-    let span = rand::random::<[u8; 8]>();
-    match parent {
-        Some(parent) => Trace { span, ..parent },
-        None => Trace { trace: rand::random(), span, flags: 0 },
-    }
 }
 
 /// An instance of a service, as a client on this node sees it.

@@ -26,8 +26,14 @@ use super::{
         frame::{CallError, Code, Trace},
         session::caller::{self, Outcome},
     },
+    spans,
 };
-use crate::common::clock::{Alarm, Clock};
+use crate::{
+    common::clock::{Alarm, Clock},
+    identity::peer_id,
+    requests::RequestSeries,
+    traces,
+};
 
 /// A request from a client handle to the client task.
 #[derive(Debug)]
@@ -64,7 +70,10 @@ pub(super) struct NewCall {
     pub(super) target: Target,
     pub(super) hedge: Hedge,
     pub(super) trace: Option<Trace>,
+    /// The span of the call's log lines.
     pub(super) span: Span,
+    /// The call's span in its trace.
+    pub(super) traced: traces::Span,
     pub(super) responder: Responder,
 }
 
@@ -111,6 +120,9 @@ pub(super) struct ClientTask {
     starting: BTreeSet<(Time, u64)>,
     attempts: BTreeMap<AttemptId, Attempt>,
     sessions: Sessions,
+    /// The service's own metrics, from the first attempt on. A misspelled name never gets that far,
+    /// so it takes none of the label's values.
+    series: Option<Arc<RequestSeries>>,
     /// The time of the last event. It is cached because reading the clock for each call would be a
     /// noticeable part of the call's cost.
     now: Time,
@@ -155,6 +167,7 @@ impl ClientTask {
             starting: BTreeSet::new(),
             attempts: BTreeMap::new(),
             sessions,
+            series: None,
             now: Time::ZERO,
         }
     }
@@ -385,7 +398,11 @@ impl ClientTask {
     }
 
     fn send(&mut self, id: u64, attempt: AttemptId, instance: InstanceId) {
-        let Some(ActiveCall { call, .. }) = self.calls.get(&id) else { return };
+        let Some(ActiveCall { call, .. }) = self.calls.get_mut(&id) else { return };
+        self.series.get_or_insert_with(|| self.parts.metrics.client.series(&self.parts.service));
+        if call.traced.is_recording() {
+            call.traced.set(spans::PEER, peer_id(&instance.peer));
+        }
         let items = match &call.responder {
             Responder::Items(items, _) => Some(items.clone()),
             Responder::One(_) | Responder::Every(_) => None,
@@ -428,13 +445,19 @@ impl ClientTask {
     }
 
     fn finish(&mut self, id: u64, result: Result<Bytes, CallFailed>) {
-        let Some(ActiveCall { call, started, answers, .. }) = self.calls.remove(&id) else {
+        let Some(ActiveCall { mut call, started, answers, .. }) = self.calls.remove(&id) else {
             return;
         };
         self.starting.remove(&(call.start_by, id));
         let took = self.now.since(started);
         self.parts.metrics.call_seconds.observe(took.as_secs_f64());
-        self.parts.metrics.called(result.as_ref().err().map_or("ok", CallFailed::kind));
+        let outcome = result.as_ref().err().map_or("ok", CallFailed::kind);
+        self.parts.metrics.called(outcome);
+        match &self.series {
+            Some(series) => series.record(outcome, took),
+            None => self.parts.metrics.client.existing(&self.parts.service).record(outcome, took),
+        }
+        let result = std::mem::take(&mut call.traced).finish(result);
         if let Err(error) = &result {
             call.span.in_scope(|| tracing::debug!(%error, "call failed"));
         }

@@ -2,7 +2,7 @@
 
 use std::{future::Future, time::Instant};
 
-use super::proto::frame::Trace;
+use crate::traces::{self, Trace};
 
 tokio::task_local! {
     static CURRENT: Context;
@@ -30,16 +30,23 @@ tokio::task_local! {
 pub struct Context {
     pub(super) deadline: Instant,
     pub(super) trace: Option<Trace>,
+    /// The parent of the spans that begin within this context.
+    pub(super) parent: Option<Trace>,
 }
 
 impl Context {
     /// Returns the context of the handler running in this task, or `None` outside a handler.
     pub fn current() -> Option<Self> {
-        CURRENT.try_with(|context| *context).ok()
+        CURRENT.try_with(|context| Self { parent: traces::current(), ..*context }).ok()
     }
 
     /// Runs a future within this context.
     pub fn scope<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
+        self.enter(traces::scope(self.parent, future))
+    }
+
+    /// Like [`scope`](Self::scope), for a future that is already in the scope of its span.
+    pub(super) fn enter<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(self, future)
     }
 

@@ -15,7 +15,7 @@ use tracing::Instrument as _;
 use super::{
     Context,
     inline_policy::InlinePolicy,
-    metrics::Metrics,
+    metrics::{self, Metrics},
     outbound::MAX_FRAME_BATCH,
     proto::{
         frame::{CallError, Code, Request},
@@ -26,10 +26,12 @@ use super::{
     },
     registry::{CallPermit, ServiceRegistry},
     service::{Endpoint, RawCall, RawItems},
+    spans,
 };
 use crate::{
     common::clock::{Alarm, Clock},
     streams::framed::{Framed, IoEvent, Pipe},
+    traces::Span,
 };
 
 /// Capacity of the queue of handler items, shared by all calls of a session.
@@ -86,6 +88,7 @@ struct ActiveCall {
     permit: CallPermit,
     endpoint: Endpoint,
     context: Context,
+    span: Span,
     handler: Option<AbortHandle>,
     /// Set while the handler waits for capacity for its next item.
     waiting: Option<oneshot::Sender<()>>,
@@ -212,6 +215,9 @@ impl ServerSession {
             HandlerResult::Items => Input::End { call },
             HandlerResult::Failed(error) => Input::Fail { call, error },
         };
+        if let Input::Fail { error, .. } = &input {
+            active.span.fail(error);
+        }
         self.handle(input);
     }
 
@@ -268,8 +274,10 @@ impl ServerSession {
             }
             Ok((permit, endpoint)) => {
                 let deadline = self.parts.clock.instant(deadline);
-                let context = Context { deadline, trace: request.trace };
-                let active = ActiveCall { permit, endpoint, context, handler: None, waiting: None };
+                let span = spans::server(self.caller, request);
+                let context = Context { deadline, trace: request.trace, parent: span.context() };
+                let active =
+                    ActiveCall { permit, endpoint, context, span, handler: None, waiting: None };
                 self.calls.insert(call, active);
                 Input::Admit { call }
             }
@@ -294,7 +302,8 @@ impl ServerSession {
         let service = active.permit.instance.name.as_str();
         let trace = context.trace.map(tracing::field::display);
         let span = tracing::debug_span!("handle", service, caller = %self.caller, trace);
-        let caught = AssertUnwindSafe(context.scope(answer)).catch_unwind().instrument(span);
+        let answer = context.enter(active.span.scope(answer));
+        let caught = AssertUnwindSafe(answer).catch_unwind().instrument(span);
         let handler = async move {
             let answer = caught.await.unwrap_or_else(|panic| {
                 let message = panic_message(&*panic);
@@ -325,11 +334,20 @@ impl ServerSession {
 
     fn on_ended(&mut self, call: u64, ending: Ending) {
         // A call that was never admitted has already been counted as refused.
-        let Some(active) = self.calls.remove(&call) else { return };
+        let Some(mut active) = self.calls.remove(&call) else { return };
         if let Some(handler) = active.handler {
             handler.abort();
         }
-        self.parts.metrics.handled(ending);
+        let outcome = metrics::outcome(ending);
+        // A handler's failure has set a better message.
+        if !matches!(ending, Ending::Replied | Ending::Failed) {
+            active.span.fail(outcome);
+        }
+        let metrics = &self.parts.metrics;
+        metrics.handled(outcome);
+        let instance = &active.permit.instance;
+        let series = instance.series.get_or_init(|| metrics.server.series(&instance.name));
+        series.record(outcome, self.now.since(active.permit.started));
     }
 }
 

@@ -1,12 +1,17 @@
 //! Service metrics.
 
+use std::sync::Arc;
+
 use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
     registry::Registry,
 };
 
 use super::proto::{balancer::Decision, frame::Code, session::server::Ending};
-use crate::metrics::{Reason, Registrar};
+use crate::{
+    metrics::{Reason, Registrar},
+    requests::RequestMetrics,
+};
 
 #[derive(Clone, Debug)]
 pub(super) struct Metrics {
@@ -14,6 +19,10 @@ pub(super) struct Metrics {
     decisions: Family<Reason, Counter>,
     handled: Family<Reason, Counter>,
     refused: Family<Reason, Counter>,
+    /// The calls that this node makes, by service.
+    pub(super) client: Arc<RequestMetrics>,
+    /// The calls that this node handles, by service.
+    pub(super) server: Arc<RequestMetrics>,
     pub(super) call_seconds: Histogram,
     pub(super) instances: Gauge,
     pub(super) sessions: Gauge,
@@ -47,8 +56,16 @@ const SECONDS: [f64; 9] = [1e-4, 3e-4, 1e-3, 3e-3, 1e-2, 3e-2, 0.1, 1.0, 10.0];
 
 impl Metrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        let mut new = Registrar(registry.sub_registry_with_prefix("aether_service"));
+        let registry = registry.sub_registry_with_prefix("aether_service");
+        let mut by_service = |name, what, outcomes| {
+            Arc::new(RequestMetrics::register(registry, name, what, "service", outcomes))
+        };
+        let client = by_service("client_call", "Calls made by this node", &CALLS[..]);
+        let server = by_service("server_call", "Calls handled by this node", &HANDLED[..]);
+        let mut new = Registrar(registry);
         Self {
+            client,
+            server,
             calls: new.family("calls", "Calls made by this node, by outcome", &CALLS),
             decisions: new.family("decisions", "Load balancer decisions, by kind", &DECISIONS),
             handled: new.family("handled", "Incoming calls accepted, by outcome", &HANDLED),
@@ -73,14 +90,7 @@ impl Metrics {
         self.refused.get_or_create(&Reason { reason }).inc();
     }
 
-    pub(super) fn handled(&self, ending: Ending) {
-        let reason = match ending {
-            Ending::Replied => "replied",
-            Ending::Failed => "failed",
-            Ending::Cancelled => "cancelled",
-            Ending::DeadlineExceeded => "deadline",
-            Ending::Lost => "lost",
-        };
+    pub(super) fn handled(&self, reason: &'static str) {
         self.handled.get_or_create(&Reason { reason }).inc();
     }
 
@@ -96,5 +106,16 @@ impl Metrics {
             Decision::InstancesLeftOut { count } => ("left_out", count as u64),
         };
         self.decisions.get_or_create(&Reason { reason }).inc_by(count);
+    }
+}
+
+/// Returns the label for the outcome of a handled call.
+pub(super) const fn outcome(ending: Ending) -> &'static str {
+    match ending {
+        Ending::Replied => "replied",
+        Ending::Failed => "failed",
+        Ending::Cancelled => "cancelled",
+        Ending::DeadlineExceeded => "deadline",
+        Ending::Lost => "lost",
     }
 }

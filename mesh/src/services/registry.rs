@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc, Mutex, OnceLock, PoisonError, RwLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     time::Duration,
@@ -23,6 +23,7 @@ use super::{
     },
     service::{Endpoint, Service},
 };
+use crate::requests::RequestSeries;
 
 /// Bytes reserved per item stream: see [`crate::proto::service::session::server::Config`].
 const STREAM_QUOTA: usize = 128 * 1024;
@@ -48,6 +49,8 @@ pub(super) struct ServiceRegistry {
 pub(super) struct Instance {
     pub(super) name: String,
     pub(super) service: Service,
+    /// The service's own metrics, from its first call on.
+    pub(super) series: OnceLock<Arc<RequestSeries>>,
     in_flight: AtomicU32,
     /// The sum of the start times of the calls in flight, in microseconds.
     start_sum: AtomicU64,
@@ -69,7 +72,7 @@ struct Bucket {
 #[derive(Debug)]
 pub(super) struct CallPermit {
     pub(super) instance: Arc<Instance>,
-    started: Time,
+    pub(super) started: Time,
     memory: OwnedSemaphorePermit,
 }
 
@@ -175,6 +178,7 @@ impl Instance {
         Self {
             name,
             service,
+            series: OnceLock::new(),
             in_flight: AtomicU32::new(0),
             start_sum: AtomicU64::new(0),
             latency: AtomicU64::new(0),

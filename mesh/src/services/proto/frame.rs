@@ -37,7 +37,9 @@
 
 use aether_core::wire::{Reader, WireError};
 use bytes::{Buf, Bytes, BytesMut};
-pub use head::{CallError, Code, Request, Trace};
+pub use head::{CallError, Code, Request};
+
+pub use crate::traces::Trace;
 
 mod head;
 

@@ -6,6 +6,7 @@ use aether_core::wire::{WireError, from_cbor};
 use minicbor::{Decode, Encode, bytes::ByteArray};
 
 use super::{FrameError, MAX_MESSAGE, MAX_NAME, Shape};
+use crate::traces::Trace;
 
 const IDEMPOTENT: u64 = 1;
 const STREAMING: u64 = 2;
@@ -72,44 +73,6 @@ impl Request {
 /// Whether `name` is a valid service or endpoint name.
 fn is_valid_name(name: &str) -> bool {
     (1..=MAX_NAME).contains(&name.len())
-}
-
-/// The trace context of a call: `traceparent` of W3C Trace Context, section 3.2, version 00.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trace {
-    /// The trace id, not all zero.
-    pub trace: [u8; 16],
-    /// The caller's span id, not all zero.
-    pub span: [u8; 8],
-    /// Trace flags. Bit 0 is set if the caller samples the trace.
-    pub flags: u8,
-}
-
-impl Trace {
-    fn to_bytes(self) -> [u8; 25] {
-        let mut bytes = [0; 25];
-        bytes[..16].copy_from_slice(&self.trace);
-        bytes[16..24].copy_from_slice(&self.span);
-        bytes[24] = self.flags;
-        bytes
-    }
-
-    /// Decodes a trace context. Returns `None` if an id is all zeros, which is invalid (sections
-    /// 3.2.2.3 and 3.2.2.4).
-    fn from_bytes(bytes: &[u8; 25]) -> Option<Self> {
-        let (trace, rest) = bytes.split_first_chunk()?;
-        let (span, _) = rest.split_first_chunk()?;
-        let is_valid = trace != &[0; 16] && span != &[0; 8];
-        is_valid.then_some(Self { trace: *trace, span: *span, flags: bytes[24] })
-    }
-}
-
-/// Formats the context as a `traceparent` header value.
-impl fmt::Display for Trace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hex = |bytes| data_encoding::HEXLOWER.encode(bytes);
-        write!(f, "00-{}-{}-{:02x}", hex(&self.trace), hex(&self.span), self.flags)
-    }
 }
 
 /// The error of a failed call.
