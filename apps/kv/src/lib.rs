@@ -49,6 +49,7 @@
 //! | `machine` | the state machine and its row layout |
 //! | `maintenance` | submitting commands, expiring leases, compacting the history |
 //! | `hub` | matching new events to the watches on a member |
+//! | `metrics` | counts and durations of requests to the etcd-compatible API |
 //! | `store` | the handle: opening, membership, reads and writes |
 //! | `watch` | watches |
 //! | `lease` | leases and their renewal |
@@ -74,6 +75,8 @@ pub mod sharded;
 mod store;
 mod watch;
 
+#[cfg(feature = "door")]
+mod metrics;
 #[cfg(feature = "door")]
 mod server;
 

@@ -6,6 +6,7 @@ mod election;
 mod exchange;
 mod health;
 mod kv;
+mod observation;
 mod requests;
 mod responses;
 mod routes;

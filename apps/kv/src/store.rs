@@ -7,12 +7,18 @@ use aether_consensus::{
     raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
 };
 use aether_core::PublicKey;
-use aether_mesh::{Closed, Node, memory::Reservation};
+use aether_mesh::{
+    Closed, Node,
+    memory::Reservation,
+    traces::{Span, SpanKind},
+};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 use tracing::Instrument as _;
 
+#[cfg(feature = "door")]
+use crate::metrics::EtcdMetrics;
 use crate::{
     error::Error,
     hub::Hub,
@@ -84,6 +90,8 @@ pub(crate) struct Inner {
     /// The cluster id that is reported to etcd clients.
     #[cfg(feature = "door")]
     pub(crate) cluster_id: u64,
+    #[cfg(feature = "door")]
+    pub(crate) metrics: Arc<EtcdMetrics>,
     _tasks: JoinSet<()>,
 }
 
@@ -207,6 +215,8 @@ impl Store {
             hub,
             #[cfg(feature = "door")]
             timers,
+            #[cfg(feature = "door")]
+            metrics: EtcdMetrics::of(node),
             runtime,
             stopped,
             _tasks: tasks,
@@ -360,8 +370,32 @@ impl Store {
         cost: Cost,
     ) -> Result<(TxnResponse, Reservation), Error> {
         if !validate(&request)? {
-            return self.query(request, cost).await;
+            let span = self.span("read");
+            let result = self.query(request, cost).await;
+            return span.finish(result);
         }
+        let span = self.span("write");
+        let result = span.scope(self.write(id, request, cost)).await;
+        span.finish(result)
+    }
+
+    /// Begins the span of a transaction. It names no key, since keys are the users' data.
+    fn span(&self, operation: &str) -> Span {
+        let mut span = Span::child(SpanKind::Client, format_args!("kv {operation}"));
+        if span.is_recording() {
+            span.set("db.system.name", "aether");
+            span.set("db.namespace", self.name());
+            span.set("db.operation.name", operation);
+        }
+        span
+    }
+
+    async fn write(
+        &self,
+        id: Option<&[u8]>,
+        request: TxnRequest,
+        cost: Cost,
+    ) -> Result<(TxnResponse, Reservation), Error> {
         let (request, memory) = self.admit(request, cost).await?;
         let response = match id {
             Some(id) => self.submit_once(id, Op::Txn(request)).await?,

@@ -10,7 +10,10 @@ use std::{
 
 use aether_core::SecretKey;
 use aether_light::{Genesis, GroupId, Handover, Proof, RowProof};
-use aether_mesh::{Node, Running};
+use aether_mesh::{
+    Node, Running,
+    traces::{Span, SpanKind},
+};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -155,7 +158,10 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The command was not accepted, or its outcome is unknown.
     pub async fn submit(&self, command: &S::Command) -> Result<Applied<S::Reply>, SubmitError> {
-        self.send(command).await?.wait().await
+        let mut span = Span::child(SpanKind::Client, "group submit");
+        span.set("aether.group", self.id);
+        let applied = async { self.send(command).await?.wait().await }.await;
+        span.finish(applied)
     }
 
     /// Like [`submit`](Self::submit), but waits only until the command is queued. Commands sent one

@@ -5,7 +5,10 @@ mod members;
 use std::{io, sync::Arc, time::Duration};
 
 use aether_light::GroupId;
-use aether_mesh::{Closed, Node, memory};
+use aether_mesh::{
+    Closed, Node, memory,
+    traces::{Span, SpanKind},
+};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -293,7 +296,10 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
             );
             return Err(SubmitError::Refused { reason });
         }
-        let applied = self.call(|reply| GroupRequest::Submit(bytes, reply)).await??;
+        let mut span = Span::child(SpanKind::Client, "raft submit");
+        span.set("aether.group", self.name());
+        let applied = self.call(|reply| GroupRequest::Submit(bytes, reply)).await;
+        let applied = span.finish(applied.flatten())?;
         let Applied { height, block, index, place, reply } = applied;
         let reply = *reply.downcast().expect("the reply type matches the handle's state machine");
         Ok(Applied { height, block, index, place, reply })

@@ -110,10 +110,14 @@ pub(super) fn json_response(value: &Value) -> Response<Body> {
     with_type(Body::new(value.to_string()), "application/json")
 }
 
+/// Returns the response of a failed call, with the status as an extension.
 pub(super) fn refusal(status: Status, is_grpc: bool) -> Response<Body> {
-    if is_grpc {
-        return status.into_http();
-    }
+    let mut response = if is_grpc { status.clone().into_http() } else { json_refusal(&status) };
+    response.extensions_mut().insert(status);
+    response
+}
+
+fn json_refusal(status: &Status) -> Response<Body> {
     let message = status.message();
     let code = i32::from(status.code());
     let mut response = json_response(&json!({"error": message, "message": message, "code": code}));

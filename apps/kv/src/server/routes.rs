@@ -13,6 +13,7 @@ use super::{
     cluster, election,
     exchange::{CallMemory, Caller, Exchange},
     health, kv,
+    observation::Observation,
     responses::{json_response, refusal},
     status::{etcd, no_leader},
     watch,
@@ -81,6 +82,12 @@ fn method_of(path: &str, is_grpc: bool) -> Option<&str> {
     found.filter(|_| ["v3", "v3beta", "v3alpha"].contains(&first)).map(|(_, method)| *method)
 }
 
+/// Returns a method's name for spans and metrics. A gRPC client can make up any name.
+fn label_of(method: &str) -> &'static str {
+    let mut known = GATEWAY.iter().map(|(_, name)| *name).chain(["HealthCheck", "HealthWatch"]);
+    known.find(|name| *name == method).unwrap_or("other")
+}
+
 pub(super) async fn route(
     store: Result<Store, String>,
     scheme: &str,
@@ -121,11 +128,12 @@ pub(super) async fn route(
         Ok(store) => store,
         Err(reason) => return refusal(etcd(Code::Unavailable, reason), is_grpc),
     };
+    let observation = Observation::begin(&store, label_of(method), &head.headers);
     let needs_leader = text("hasleader").or_else(|| text("grpc-metadata-hasleader"))
         == Some("true")
         && !method.starts_with("Health");
     if needs_leader && store.0.group.status().is_ok_and(|status| status.leader.is_none()) {
-        return refusal(no_leader(), is_grpc);
+        return observation.end(refusal(no_leader(), is_grpc));
     }
     // etcd's Go client sends made-up authorities that can't be dialed, so use the local address
     // unless the authority has a port.
@@ -141,7 +149,8 @@ pub(super) async fn route(
     let cost = if is_grpc { Cost::PROTOBUF } else { Cost::JSON };
     let memory = CallMemory::default();
     let caller = Caller { store, accepted, url, needs_leader, once, cost, memory };
-    call(method, Exchange { caller, is_grpc, body }).await
+    let response = observation.span.scope(call(method, Exchange { caller, is_grpc, body })).await;
+    observation.end(response)
 }
 
 fn wrong_method(method: &Method, is_grpc: bool) -> Response<Body> {
