@@ -34,7 +34,10 @@ mod worker;
 
 use std::{ops::ControlFlow, time::Duration};
 
-use aether_mesh::Client;
+use aether_mesh::{
+    Client,
+    traces::{Span, SpanKind},
+};
 use futures::future::Either;
 use tokio::time::timeout;
 
@@ -147,9 +150,16 @@ impl Tasks {
     /// Pushes a task. On a member, the task is submitted even before the returned future is polled,
     /// in order after earlier calls. Through a gateway, await each push before the next if order
     /// matters.
-    pub fn push(&self, spec: TaskSpec) -> impl Future<Output = Result<Pushed, Error>> + use<> {
-        let pushing = self.run(TaskOp::Push(spec));
-        async { pushing.await?.pushed() }
+    ///
+    /// The task's runs belong to the [trace](aether_mesh::traces) that is current at this call.
+    pub fn push(&self, mut spec: TaskSpec) -> impl Future<Output = Result<Pushed, Error>> + use<> {
+        let mut span = Span::child(SpanKind::Producer, format_args!("push {}", spec.queue));
+        spec.set_parent(&mut span);
+        let pushing = span.scope(self.run(TaskOp::Push(spec)));
+        async {
+            let pushed = pushing.await.and_then(TaskReply::pushed);
+            span.finish(pushed)
+        }
     }
 
     /// Returns a task. A completed or cancelled task is kept for its queue's `retention`.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aether_mesh::traces::Trace;
 use minicbor::{Decode, Encode};
 
 /// The earlier messages that a new one replaces.
@@ -97,6 +98,11 @@ impl Message {
             .map(|(_, value)| value)
     }
 
+    /// Returns the trace context in the header `traceparent`, if it is valid.
+    pub fn trace(&self) -> Option<Trace> {
+        trace_in(&self.headers)
+    }
+
     /// Iterates over the names and values of the headers, skipping any that aren't valid UTF-8.
     pub fn text_headers(&self) -> impl Iterator<Item = (&str, &str)> {
         headers(&self.headers)
@@ -116,6 +122,12 @@ pub(crate) fn headers(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
     let lines = bytes.split(|byte| *byte == b'\n').skip(1);
     let pairs = lines.filter_map(|line| str::from_utf8(line).ok()?.split_once(':'));
     pairs.map(|(name, value)| (name.trim(), value.trim()))
+}
+
+/// Returns the trace context among a message's headers.
+pub(crate) fn trace_in(bytes: &[u8]) -> Option<Trace> {
+    let (_, value) = headers(bytes).find(|(name, _)| name.eq_ignore_ascii_case(Trace::HEADER))?;
+    Trace::parse(value)
 }
 
 /// A message delivered by a consumer or reader.

@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use aether_mesh::traces::{self, Span, Trace};
 use minicbor::{Decode, Encode};
 
 use crate::{
@@ -46,7 +47,8 @@ pub struct TaskSpec {
     #[n(10)] pub max_attempts: Option<u32>,
     /// Overrides the queue's [lease duration](super::queue::QueueConfig::lease).
     #[n(11)] pub lease: Option<Duration>,
-    /// Protocol-specific data that the Faktory or beanstalkd listener returns with the task.
+    /// Protocol-specific data that the Faktory or beanstalkd listener returns with the task, or
+    /// else the `traceparent` of the push. Each reader ignores what it can't parse.
     #[n(12)] pub(crate) notes: Option<String>,
     /// Set if the id is unique across all queues, rather than within its own.
     #[n(13)] pub(crate) is_global: Option<()>,
@@ -107,6 +109,24 @@ impl TaskSpec {
     #[must_use]
     pub fn with_priority(self, priority: i8) -> Self {
         Self { priority, ..self }
+    }
+
+    /// Describes the task in the span of its push or its run.
+    pub(crate) fn describe(&self, span: &mut Span) {
+        span.set("messaging.system", "aether");
+        span.set("messaging.destination.name", &self.queue);
+    }
+
+    /// Makes `span` the parent of the task's runs. A task with no room for that stays as it is.
+    pub(crate) fn set_parent(&mut self, span: &mut Span) {
+        self.describe(span);
+        // A spec that was copied from another task has that task's context.
+        self.notes.take_if(|notes| Trace::parse(notes).is_some());
+        // Every service handler has a context, which isn't worth storing where nobody records.
+        let context = span.context().filter(|trace| trace.is_sampled() || traces::is_installed());
+        let header = context.map(|trace| trace.to_string());
+        let header = header.filter(|header| self.payload.len() + header.len() <= MAX_PAYLOAD);
+        self.notes = self.notes.take().or(header);
     }
 
     fn labels(&self) -> impl Iterator<Item = &String> {
@@ -247,6 +267,12 @@ impl Task {
         &self.spec.payload
     }
 
+    /// Returns the trace context of the task's push, until the task is completed or cancelled. A
+    /// [`Worker`](crate::tasks::Worker) runs its handler in that trace.
+    pub fn trace(&self) -> Option<Trace> {
+        Trace::parse(self.spec.notes.as_ref()?)
+    }
+
     /// Returns the task's approximate size in a reply.
     pub(crate) fn len(&self) -> usize {
         self.spec.len() + self.error.as_ref().map_or(0, String::len) + 256
@@ -269,4 +295,33 @@ pub enum Retry {
     #[n(1)] After(#[n(0)] Duration),
     /// Never: the task becomes dead.
     #[n(2)] Never,
+}
+
+#[cfg(test)]
+mod tests {
+    use aether_mesh::traces::SpanKind;
+
+    use super::*;
+
+    const PUSH: Trace = Trace { trace: [1; 16], span: [2; 8], flags: 1 };
+
+    fn pushed(mut spec: TaskSpec, parent: Option<Trace>) -> Task {
+        spec.set_parent(&mut Span::remote(parent, SpanKind::Producer, "push"));
+        spec.check().unwrap();
+        Task { spec, ..Task::default() }
+    }
+
+    #[test]
+    fn a_task_carries_the_context_of_its_own_push() {
+        let task = pushed(TaskSpec::new("mail", "hello"), Some(PUSH));
+        assert_eq!(task.trace(), Some(PUSH));
+        assert_eq!(pushed(task.spec, None).spec, TaskSpec::new("mail", "hello"));
+    }
+
+    #[test]
+    fn a_context_displaces_neither_payload_nor_notes() {
+        assert_eq!(pushed(TaskSpec::new("mail", vec![0; MAX_PAYLOAD]), Some(PUSH)).trace(), None);
+        let noted = TaskSpec { notes: Some("9 0".to_owned()), ..TaskSpec::new("mail", "") };
+        assert_eq!(pushed(noted.clone(), Some(PUSH)).spec, noted);
+    }
 }

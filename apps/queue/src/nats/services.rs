@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
-use aether_mesh::{Announced, CallFailed, Clock, Node};
+use aether_mesh::{
+    Announced, CallFailed, Clock, Node,
+    traces::{Span, SpanKind},
+};
 use ciborium::Value as Cbor;
 use serde_json::{Value, json};
 use tokio::{
@@ -18,7 +21,7 @@ use super::{
     protocol::Message,
     router::{Kind, Router},
 };
-use crate::{door::format_time, limits::MAX_PAYLOAD};
+use crate::{door::format_time, limits::MAX_PAYLOAD, model::message::trace_in};
 
 /// The interval at which the list of mesh services is refreshed.
 const ROUND: Duration = Duration::from_millis(500);
@@ -153,14 +156,18 @@ impl Bridge {
                 return refuse(&self.client, reply, 400, &format!("invalid JSON: {error}"));
             }
         };
-        let call = self.node.client(name).call::<Cbor>(rest, &arguments);
+        let parent = trace_in(message.headers);
+        let mut span = Span::remote(parent, SpanKind::Server, format_args!("request {subject}"));
+        span.set("messaging.system", "nats");
+        span.set("messaging.destination.name", subject);
+        let call = span.scope(self.node.client(name).call::<Cbor>(rest, &arguments).into_future());
         let client = Arc::clone(&self.client);
         let reply = reply.to_vec();
         let subject = subject.into();
         self.calls.spawn(async move {
             let clock = Clock::start();
             let started = clock.now();
-            let result = call.await.map_err(failure).and_then(to_json);
+            let result = span.finish(call.await).map_err(failure).and_then(to_json);
             match &result {
                 Ok(json) => client.reply(&reply, json),
                 Err((code, text)) => refuse(&client, &reply, *code, text),

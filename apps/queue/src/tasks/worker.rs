@@ -2,7 +2,10 @@
 
 use std::{fmt, pin::pin, time::Duration};
 
-use aether_mesh::Clock;
+use aether_mesh::{
+    Clock,
+    traces::{Span, SpanKind},
+};
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{Fuse, FusedFuture as _},
@@ -62,6 +65,20 @@ enum Outcome {
     Interrupted,
     /// The lease has ended, so there is nothing to report.
     Lost,
+}
+
+/// Runs a handler in a span below the task's push.
+async fn process<F>(task: Task, handler: impl FnOnce(Task) -> F) -> Result<Vec<u8>, Failure>
+where
+    F: Future<Output = Result<Vec<u8>, Failure>>,
+{
+    let queue = &task.spec.queue;
+    let mut span = Span::remote(task.trace(), SpanKind::Consumer, format_args!("process {queue}"));
+    task.spec.describe(&mut span);
+    span.set("messaging.message.id", task.id);
+    span.set_number("aether.task.attempt", task.attempts);
+    let result = span.scope(async { handler(task).await }).await;
+    result.inspect_err(|failure| span.fail(&failure.message))
 }
 
 /// The runtime for handlers. Dropping it doesn't wait for them.
@@ -160,8 +177,7 @@ impl Worker {
                     let lease = task.lease();
                     let length = task.due.saturating_sub(task.since);
                     let mut run = JoinSet::new();
-                    let handler = handler.clone();
-                    run.spawn_on(async move { handler(task).await }, &runtime);
+                    run.spawn_on(process(task, handler.clone()), &runtime);
                     working.push(self.attend(run, lease, Duration::from_millis(length), &late));
                 },
                 Some(first) = working.next() => {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use aether_mesh::traces::{Span, SpanKind};
 use serde_json::json;
 
 use super::{
@@ -14,6 +15,7 @@ use crate::{
     broker::Pending,
     error::{Error, Kind},
     machine::op::{Ack, ConsumerOp, Op, Receipt, Reply, StreamOp, TaskOp, TaskReply},
+    model::message::trace_in,
     nats::protocol::Message,
     streams::{NewMessage, Published, Rollup, headers},
     tasks::{Pushed, TaskSpec},
@@ -28,6 +30,7 @@ pub(super) struct Write {
     reply: Option<Vec<u8>>,
     /// The stream or queue to name in the reply, or `None` for an acknowledgement.
     name: Option<String>,
+    span: Span,
 }
 
 /// Parses a number of seconds or a Go duration such as `1m30s`. Zero becomes `None`.
@@ -127,6 +130,11 @@ impl JetStream {
     /// Submits the broker operation for a message that arrived on the subscription `sid`.
     pub(super) fn write(&self, sid: &str, subject: &str, message: Message<'_>) -> Option<Write> {
         let mut reply = message.reply.map(<[u8]>::to_vec);
+        let begin = |verb: &str, name: &str| {
+            let parent = trace_in(message.headers);
+            Span::remote(parent, SpanKind::Producer, format_args!("{verb} {name}"))
+        };
+        let mut span = Span::default();
         let (op, name) = match sid.split_once('/')? {
             ("", "ack") => {
                 let (stream, consumer, receipt) = read_receipt(subject)?;
@@ -140,23 +148,34 @@ impl JetStream {
             }
             ("", _) => {
                 let queue = subject.strip_prefix("$TASKS.PUSH.")?;
-                (read_task(queue, message).map(|spec| Op::Task(TaskOp::Push(spec))), Some(queue))
+                span = begin("push", queue);
+                let push = |mut spec: TaskSpec| {
+                    spec.set_parent(&mut span);
+                    Op::Task(TaskOp::Push(spec))
+                };
+                (read_task(queue, message).map(push), Some(queue))
             }
             (stream, rest) => {
                 reply = reply.filter(|_| !rest.starts_with(super::catalog::SILENT));
+                span = begin("publish", stream);
+                span.set("messaging.system", "nats");
+                span.set("messaging.destination.name", subject);
                 let publish = |new| Op::Stream(stream.to_owned(), StreamOp::Publish(new));
                 (read_message(stream, subject, message).map(publish), Some(stream))
             }
         };
         let outcome = op.map(|op| self.broker.submit(&op));
-        Some(Write { outcome, reply, name: name.map(str::to_owned) })
+        Some(Write { outcome, reply, name: name.map(str::to_owned), span })
     }
 
     /// Waits for the outcome of a write and replies to its sender.
-    pub(super) async fn answer(&self, Write { outcome, reply, name }: Write) {
+    pub(super) async fn answer(&self, Write { outcome, reply, name, mut span }: Write) {
         let outcome = match outcome {
-            Ok(pending) => Ok(pending.await),
-            Err(error) => Err(error),
+            Ok(pending) => Ok(span.finish(pending.await)),
+            Err(error) => {
+                span.fail("invalid headers");
+                Err(error)
+            }
         };
         let Some(reply) = reply else { return };
         let (sequence, is_duplicate) = match outcome {
