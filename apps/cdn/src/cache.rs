@@ -237,6 +237,19 @@ impl EdgeCache {
 
     /// Serves a request, forwarding it to the origin if necessary.
     pub async fn answer<O: Origin>(&self, request: Request<Body>, origin: &O) -> Response<Body> {
+        #[cfg(feature = "mesh")]
+        {
+            let mut request = request;
+            let span = crate::spans::server(&mut request);
+            let response = span.scope(self.respond(request, origin)).await;
+            crate::spans::served(span, &response);
+            response
+        }
+        #[cfg(not(feature = "mesh"))]
+        self.respond(request, origin).await
+    }
+
+    async fn respond<O: Origin>(&self, request: Request<Body>, origin: &O) -> Response<Body> {
         let (mut parts, body) = request.into_parts();
         let mut response = match origin.before_cache(&mut parts).await {
             Some(response) => response,

@@ -6,14 +6,19 @@ use std::{
         Arc, Mutex, PoisonError, Weak,
         atomic::{AtomicU64, Ordering},
     },
+    time::Instant,
 };
 
 use http::{Response, StatusCode};
+use prometheus_client::metrics::histogram::Histogram;
 
-use crate::{body::Body, rules::status::CACHE_STATUS};
+use crate::{body::Body, clock::instant, rules::status::CACHE_STATUS};
 
 /// The number of status codes counted: 100 to 599. Higher codes count as 599.
 const STATUSES: usize = 500;
+/// The classes of the origin's responses. `failed` means that the request ended without one.
+const CLASSES: [&str; 6] = ["failed", "1xx", "2xx", "3xx", "4xx", "5xx"];
+const ORIGIN_SECONDS: [f64; 10] = [1e-3, 3e-3, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0];
 
 /// An edge's traffic statistics for one site, since the edge was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,9 +73,38 @@ pub(crate) struct Counters {
     clients: Traffic,
     pub(crate) origin: Traffic,
     pub(crate) peers: Traffic,
+    origin_classes: [AtomicU64; CLASSES.len()],
+    /// The time until the origin's responses begin.
+    pub(crate) origin_seconds: Histogram,
+}
+
+/// A request to the origin. It is recorded when dropped, so that one that times out counts too.
+pub(crate) struct OriginTimer<'a> {
+    counters: &'a Counters,
+    started: Instant,
+    /// The status of the response, once there is one.
+    pub(crate) status: Option<StatusCode>,
+}
+
+impl Drop for OriginTimer<'_> {
+    fn drop(&mut self) {
+        let class = self.status.map_or(0, |status| usize::from(status.as_u16() / 100));
+        self.counters.origin_classes[class.min(CLASSES.len() - 1)].fetch_add(1, Ordering::Relaxed);
+        self.counters.origin_seconds.observe(self.started.elapsed().as_secs_f64());
+    }
 }
 
 impl Counters {
+    pub(crate) fn time_origin(&self) -> OriginTimer<'_> {
+        OriginTimer { counters: self, started: instant(), status: None }
+    }
+
+    /// Returns the number of the origin's responses in each class.
+    pub(crate) fn origin_classes(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let counts = self.origin_classes.iter().map(|count| count.load(Ordering::Relaxed));
+        CLASSES.into_iter().zip(counts)
+    }
+
     /// Counts a response to a client.
     pub(crate) fn count(&self, response: &mut Response<Body>) {
         match response.headers().get_all(CACHE_STATUS).iter().next_back() {
@@ -111,18 +145,25 @@ pub(crate) struct Sites(Mutex<BTreeMap<SiteLabel, Weak<Counters>>>);
 impl Sites {
     pub(crate) fn add(&self, label: SiteLabel) -> Arc<Counters> {
         let statuses = (0..STATUSES).map(|_| AtomicU64::default()).collect();
-        let (hits, clients, origin, peers) = Default::default();
-        let counters = Arc::new(Counters { hits, statuses, clients, origin, peers });
+        let counters = Arc::new(Counters {
+            hits: AtomicU64::default(),
+            statuses,
+            clients: Traffic::default(),
+            origin: Traffic::default(),
+            peers: Traffic::default(),
+            origin_classes: Default::default(),
+            origin_seconds: Histogram::new(ORIGIN_SECONDS),
+        });
         let mut sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         sites.retain(|_, counters| counters.strong_count() > 0);
         sites.insert(label, Arc::downgrade(&counters));
         counters
     }
 
-    pub(crate) fn read(&self) -> Vec<(SiteLabel, Figures)> {
+    pub(crate) fn all(&self) -> Vec<(SiteLabel, Arc<Counters>)> {
         let sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let read = |(label, counters): (&SiteLabel, &Weak<Counters>)| {
-            Some((label.clone(), counters.upgrade()?.read()))
+            Some((label.clone(), counters.upgrade()?))
         };
         sites.iter().filter_map(read).collect()
     }

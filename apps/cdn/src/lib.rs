@@ -47,6 +47,7 @@
 //! | `upstreams` | load balancing and health checks across origin servers |
 //! | `files` | an origin that serves a published folder |
 //! | `figures` | request and byte counters for each site |
+//! | `spans` | the spans of requests, and the headers that carry their context |
 //! | `cache` | lookup, admission, slices, compression, metrics and the `tower` layer |
 //! | `rate_limit` | limits on each client's requests and connections |
 //! | `server` | the public HTTP server |
@@ -73,6 +74,8 @@ mod purge;
 mod rate_limit;
 pub mod rules;
 mod server;
+#[cfg(feature = "mesh")]
+mod spans;
 mod store;
 mod uploads;
 mod upstreams;

@@ -7,6 +7,8 @@
 //! | `aether_cdn_addresses` | URLs cached in memory |
 //! | `aether_cdn_stored_bytes` | memory in use, in bytes |
 //! | `aether_cdn_site_…_total` | each of a site's [`Figures`], with the labels `site` and `id` |
+//! | `aether_cdn_site_origin_responses_total` | the origin's responses, by `class` of status |
+//! | `aether_cdn_site_origin_seconds` | the time until they begin |
 
 use std::{
     fmt,
@@ -22,7 +24,7 @@ use prometheus_client::{
 
 use super::{Counts, Stats};
 use crate::{
-    figures::{Figures, SiteLabel, Sites},
+    figures::{Counters, Figures, SiteLabel, Sites},
     store::ResponseStore,
 };
 
@@ -47,14 +49,38 @@ const SITE_COUNTERS: [SiteCounter; 7] = [
     ("peer_bytes", "Body bytes received from other edges", |site| site.peer_bytes),
 ];
 
+fn labels((name, id): &SiteLabel) -> Vec<(&'static str, String)> {
+    // The encoder doesn't escape labels.
+    vec![("site", name.replace(['"', '\\', '\n'], "_")), ("id", id.clone())]
+}
+
+fn encode_origins(
+    sites: &[(SiteLabel, Arc<Counters>)],
+    encoder: &mut DescriptorEncoder<'_>,
+) -> fmt::Result {
+    let name = "aether_cdn_site_origin_responses";
+    let help = "Responses of the origin, by class of status";
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+    for (site, counters) in sites {
+        for (class, count) in counters.origin_classes() {
+            let labels = [labels(site), vec![("class", class.to_owned())]].concat();
+            ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+        }
+    }
+    let name = "aether_cdn_site_origin";
+    let help = "Time until the origin's response begins";
+    let unit = Some(&Unit::Seconds);
+    let mut family = encoder.encode_descriptor(name, help, unit, MetricType::Histogram)?;
+    for (site, counters) in sites {
+        counters.origin_seconds.encode(family.encode_family(&labels(site))?)?;
+    }
+    Ok(())
+}
+
 fn encode_sites(
     sites: &[(SiteLabel, Figures)],
     encoder: &mut DescriptorEncoder<'_>,
 ) -> fmt::Result {
-    // The encoder doesn't escape labels.
-    let labels = |(name, id): &SiteLabel| {
-        vec![("site", name.replace(['"', '\\', '\n'], "_")), ("id", id.clone())]
-    };
     for (name, help, read) in SITE_COUNTERS {
         let name = format!("aether_cdn_site_{name}");
         let mut family = encoder.encode_descriptor(&name, help, None, MetricType::Counter)?;
@@ -83,7 +109,10 @@ impl fmt::Debug for CacheCollector {
 impl Collector for CacheCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(store) = self.store.upgrade() else { return Ok(()) };
-        encode_sites(&self.sites.read(), &mut encoder)?;
+        let sites = self.sites.all();
+        let figures = sites.iter().map(|(site, counters)| (site.clone(), counters.read()));
+        encode_sites(&figures.collect::<Vec<_>>(), &mut encoder)?;
+        encode_origins(&sites, &mut encoder)?;
         let Stats { hits, misses, addresses, bytes } = Stats::read(&store, &self.counts);
         let gauge = |number: u64| ConstGauge::new(i64::try_from(number).unwrap_or(i64::MAX));
         let addresses = u64::try_from(addresses).unwrap_or(u64::MAX);

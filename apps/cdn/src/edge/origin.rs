@@ -18,6 +18,7 @@ use crate::{
     files::Files,
     origin::{CacheKey, Local, Origin, OwnContent},
     rules::control::Control,
+    spans,
     upstreams::Upstreams,
 };
 
@@ -139,7 +140,7 @@ impl Edge {
     /// Takes the response from another edge if one has it, and else from the origin.
     async fn route(&self, request: Request<Body>, address: &str) -> Fetched {
         let origin = self.origin(address)?;
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
         let counters = &self.inner.counters;
         // Files are fetched from any peer that has them.
         if !matches!(origin, SiteOrigin::Files(_))
@@ -150,7 +151,12 @@ impl Edge {
             return Ok(response);
         }
         counters.origin.count_request();
-        let mut response = origin.fetch(Request::from_parts(parts, body)).await?;
+        let span = spans::to_origin(&mut parts);
+        let mut timed = counters.time_origin();
+        let fetched = span.scope(origin.fetch(Request::from_parts(parts, body))).await;
+        timed.status = fetched.as_ref().ok().map(Response::status);
+        spans::fetched(span, &fetched);
+        let mut response = fetched?;
         counters.origin.count_bytes(&mut response);
         Ok(response)
     }
@@ -184,7 +190,7 @@ impl Origin for Edge {
             return Ok(response.extension(OwnContent).body(page.into())?);
         }
         let address = address_of(request.uri()).to_owned();
-        let mut response = self.route(request, &address).await?;
+        let mut response = spans::resume(request, |request| self.route(request, &address)).await?;
         self.apply_control(&address, &mut response);
         Ok(response)
     }

@@ -34,6 +34,7 @@ use crate::{
     cache::{Lookup, Offer, failure_of_another},
     clock::instant,
     origin::{FileVersion, HeadOnly},
+    spans,
 };
 
 /// The header with the sender's settings digest and its [`Lookup`], as base64-encoded CBOR.
@@ -175,16 +176,19 @@ impl Edge {
         question.headers_mut().clone_from(&request.headers);
         question.headers_mut().remove(header::HOST);
         question.headers_mut().insert(LOOKUP, HeaderValue::try_from(BASE64.encode(&encoded))?);
+        let mut span = spans::to_edge(question.headers_mut());
+        span.set("aether.peer", peer);
         let reply = async {
             let mut link = timeout(PEER_TIMEOUT, self.link(peer)).await??;
             decode(timeout(ORIGIN_TIMEOUT, link.send_request(question)).await??)
         };
         let silent = self.wait_for(|state| (!state.roster.answers(&peer)).then_some(()));
-        tokio::select! {
+        let offer = tokio::select! {
             biased;
             () = silent => Err("the edge stopped responding".into()),
             offer = reply => offer,
-        }
+        };
+        span.finish(offer)
     }
 
     async fn link(&self, peer: PeerId) -> Result<SendRequest<Body>, Failure> {
@@ -253,6 +257,7 @@ impl Edge {
         // If the digests differ, one of the two edges has missed a purge.
         let is_fit = super::is_path(path) && self.state().digest == digest;
         (is_fit && self.require_member(&peer).is_ok()).then_some(())?;
+        let _span = spans::from_edge(&request.headers);
         Some(self.inner.cache.offer(request, &lookup).await)
     }
 }
