@@ -1,6 +1,8 @@
 // API requests to the node that serves these pages.
 
 const TOKEN = "aether token";
+// Relative, so that the pages also work below a proxy's path.
+const API = new URL("../v1/", import.meta.url).href;
 
 /** An error response from the node. */
 export class Refused extends Error {
@@ -16,7 +18,7 @@ export async function ask(path, { signal, headers = {}, body } = {}) {
   const shown = token ? { ...headers, authorization: `Bearer ${token}` } : headers;
   const posted = body && { method: "POST", body: JSON.stringify(body) };
   if (body) shown["content-type"] = "application/json";
-  const answer = await fetch(`/v1/${path}`, { signal, headers: shown, ...posted });
+  const answer = await fetch(API + path, { signal, headers: shown, ...posted });
   if (answer.ok) return answer;
   const problem = await answer.json().catch(() => ({}));
   throw new Refused(answer.status, problem.detail ?? `HTTP status ${answer.status}`);

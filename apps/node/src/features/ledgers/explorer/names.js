@@ -8,7 +8,7 @@ let labels;
 
 /** Loads the names to show beside addresses: all labels, and the first 1,000 registered names. */
 export async function loadNames(ledger, signal) {
-  labels ??= await (await fetch("/explorer/labels.json", { signal })).json();
+  labels ??= await (await fetch(new URL("labels.json", import.meta.url), { signal })).json();
   const registered = await json(`ledgers/${ledger.id}/names`, { signal });
   // Anyone can point a name at any account, so show only those that the account owns.
   const own = registered.filter(({ account, owner }) => account === owner);
