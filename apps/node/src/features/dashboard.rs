@@ -1,16 +1,29 @@
-//! The dashboard's pages.
+//! The dashboard's pages. They are static and load all data from the API, which enforces access, so
+//! the pages themselves require no role. Their source is in `apps/web/pages/dashboard`.
+
+use axum::{Router, routing::get};
 
 use crate::{
     feature::Feature,
+    features::ledgers::explorer::{CSS, HTML, JAVASCRIPT, STYLE, page},
     server::{Routes, Tag},
 };
 
 const TAG: Tag = Tag::new("dashboard", "The dashboard's pages.");
 
+const INDEX: &str = include_str!("../../../web/pages/dashboard/index.html");
+const OWN_STYLE: &str = include_str!("../../../web/built/dashboard.css");
+const SCRIPT: &str = include_str!("../../../web/built/dashboard.js");
+
 pub(crate) struct DashboardFeature;
 
 impl Feature for DashboardFeature {
     fn routes(&self) -> Routes<Self> {
-        Routes::new(&TAG)
+        let pages = Router::new()
+            .route("/", get(async || page(HTML, INDEX)))
+            .route("/dashboard/shared.css", get(async || page(CSS, STYLE)))
+            .route("/dashboard/dashboard.css", get(async || page(CSS, OWN_STYLE)))
+            .route("/dashboard/dashboard.js", get(async || page(JAVASCRIPT, SCRIPT)));
+        Routes::new(&TAG).pages("/", pages)
     }
 }

@@ -76,8 +76,7 @@ fn check(headers: &HeaderMap, uri: &Uri, allowed: &Allowed) -> Result<(), &'stat
              in api.hosts",
         );
     }
-    let mut below_pages = allowed.pages.iter().filter_map(|page| uri.path().strip_prefix(page));
-    let is_page = below_pages.any(|rest| rest.is_empty() || rest.starts_with('/'));
+    let is_page = allowed.pages.iter().any(|prefix| covers(prefix, uri.path()));
     if matches!(text(FETCH_SITE), Some("cross-site" | "same-site")) && !is_page {
         return Err("cross-site requests from web pages are not allowed");
     }
@@ -85,6 +84,15 @@ fn check(headers: &HeaderMap, uri: &Uri, allowed: &Allowed) -> Result<(), &'stat
         None => Ok(()),
         Some(origin) if is_same_origin(origin, host) => Ok(()),
         Some(_) => Err("cross-origin requests from web pages are not allowed"),
+    }
+}
+
+/// Whether a path is a prefix of pages, or below it. The root covers only itself, since the whole
+/// API is below it.
+fn covers(prefix: &str, path: &str) -> bool {
+    match prefix {
+        "" | "/" => path == "/",
+        _ => path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
     }
 }
 
@@ -117,7 +125,8 @@ mod tests {
     use super::*;
 
     fn allowed() -> Allowed {
-        Allowed { hosts: vec!["node1.example".to_owned()], pages: vec!["/explorer"], others: None }
+        let pages = vec!["/explorer", "/", ""];
+        Allowed { hosts: vec!["node1.example".to_owned()], pages, others: None }
     }
 
     fn checked(host: &str, origin: Option<&str>) -> bool {
@@ -150,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_other_sites_get_nothing_but_the_explorer() {
+    fn pages_of_other_sites_get_nothing_but_pages() {
         let asked = |path: &'static str, site: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::HOST, "localhost:7070".parse().unwrap());
@@ -159,7 +168,8 @@ mod tests {
         };
         for site in ["cross-site", "same-site"] {
             assert!(!asked("/v1/topics/news/messages", site));
-            assert!(!asked("/explorers", site));
+            assert!(!asked("/explorers", site) && !asked("//v1/status", site));
+            assert!(asked("/", site));
             assert!(asked("/explorer", site) && asked("/explorer/app.js", site));
         }
         assert!(asked("/v1/status", "same-origin") && asked("/v1/status", "none"));

@@ -154,6 +154,7 @@ impl<F: Send + Sync + 'static> Routes<F> {
     }
 
     /// Adds static web pages under a path. They need no token, and other sites may link to them.
+    /// With the prefix `/`, other sites may link to the root alone.
     pub(crate) fn pages(mut self, prefix: &'static str, pages: Router<Api<F>>) -> Self {
         self.pages.push(prefix);
         let public = self.by_role.entry(None).or_default();

@@ -70,7 +70,7 @@ fn file(wanted: &str) -> Result<impl IntoResponse + use<>, Problem> {
     Ok(page(content_type, content))
 }
 
-/// Returns a static file, with the headers of all the explorer's pages.
+/// Returns a static file, with the headers of all the node's own pages.
 pub(crate) fn page(content_type: &'static str, content: &'static str) -> impl IntoResponse + use<> {
     let headers = [
         ("content-type", content_type),

@@ -1,0 +1,96 @@
+// Requests to the node that serves the page. URLs are relative, so that they work below a proxy's path.
+
+/** The explorer keeps its token under the same key, so one token serves both. */
+const TOKEN = "aether token";
+/** Longer than the node itself waits for a majority, so that its own error is shown. */
+const PATIENCE_MS = 12_000;
+const ACTION_PATIENCE_MS = 60_000;
+const RETRY_MS = 1000;
+
+/** An error response from the node. */
+export class Refused extends Error {
+  constructor(
+    readonly status: number,
+    detail: string,
+  ) {
+    super(detail);
+  }
+}
+
+/** Builds a path below `v1/`, with the inserted values encoded. */
+export const route = (texts: TemplateStringsArray, ...values: (string | number)[]) =>
+  String.raw(texts, ...values.map(encodeURIComponent));
+
+/** Sets the token for all further requests, until the tab is closed. */
+export const setToken = (token: string) => sessionStorage.setItem(TOKEN, token);
+
+export const messageOf = (error: unknown) => (error instanceof Error ? error.message : `${error}`);
+
+async function ask(path: string, init: RequestInit & { headers?: Record<string, string> }) {
+  const token = sessionStorage.getItem(TOKEN);
+  const headers = { ...init.headers, ...(token && { authorization: `Bearer ${token}` }) };
+  const answer = await fetch(`v1/${path}`, { ...init, headers }).catch(() => {
+    throw new Error("The node doesn't answer.");
+  });
+  if (answer.ok) return answer;
+  const problem = await answer.json().catch(() => null);
+  throw new Refused(answer.status, `${problem?.detail ?? `HTTP status ${answer.status}`}`);
+}
+
+export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
+  const patience = AbortSignal.timeout(PATIENCE_MS);
+  const answer = await ask(path, {
+    signal: signal ? AbortSignal.any([signal, patience]) : patience,
+  });
+  return answer.json();
+}
+
+/** Posts a text, an object as JSON, or nothing. Returns the answer, if it has a body. */
+export async function post<T>(path: string, value?: string | object): Promise<T> {
+  const content =
+    typeof value === "object"
+      ? { body: JSON.stringify(value), headers: { "content-type": "application/json" } }
+      : { body: value };
+  const signal = AbortSignal.timeout(ACTION_PATIENCE_MS);
+  const text = await (await ask(path, { method: "POST", signal, ...content })).text();
+  return text ? JSON.parse(text) : (undefined as T);
+}
+
+/** Resolves after a time, or as soon as the signal aborts. */
+export const sleep = (ms: number, signal: AbortSignal) =>
+  new Promise<void>((resolve) => {
+    const done = () => {
+      clearTimeout(timer);
+      signal.removeEventListener("abort", done);
+      resolve();
+    };
+    const timer = setTimeout(done, ms);
+    signal.addEventListener("abort", done);
+  });
+
+/**
+ * Follows server-sent events until the signal aborts, and reconnects. `tell` gets the error that
+ * ended the stream, or nothing when it is open. (An EventSource can't send a token.)
+ */
+export async function follow<T>(
+  path: string,
+  signal: AbortSignal,
+  hear: (event: T) => void,
+  tell: (error?: string) => void,
+) {
+  while (!signal.aborted) {
+    try {
+      const { body } = await ask(path, { signal });
+      const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
+      tell();
+      for (let rest = "", chunk; (chunk = (await reader?.read())?.value) !== undefined;) {
+        const lines = (rest + chunk).split("\n");
+        rest = lines.pop() ?? "";
+        for (const line of lines) if (line.startsWith("data:")) hear(JSON.parse(line.slice(5)));
+      }
+    } catch (error) {
+      if (!signal.aborted) tell(messageOf(error));
+    }
+    await sleep(RETRY_MS, signal);
+  }
+}

@@ -1,0 +1,49 @@
+// What the pages of queues and jobs share: both show this node's copy of the broker's state.
+
+import type { Maybe } from "../format.js";
+import { Prose } from "../mesh/problems.js";
+import { Empty } from "../parts/actions.js";
+import { Mark } from "../parts/marks.js";
+import { Answer } from "../parts/panel.js";
+import { useSource } from "../source.js";
+import type { Replication } from "./stores.js";
+
+/** Reads a list from the node's own copy, which answers also without a majority. */
+export const useBroker = <T,>(list: string) => useSource<T[]>(`${list}?stale=true`);
+
+/** Says when that copy can't be up to date. */
+export const BrokerNotice = () => (
+  <Answer source={useSource<Replication[]>("replication?kind=broker")}>
+    {([broker]) =>
+      broker &&
+      !["healthy", "degraded"].includes(broker.state) && (
+        <div class="verdict warn">
+          <div>
+            <b>What you see is stale: it is this node's own copy</b>
+            <div>
+              The broker: <Prose text={broker.summary} />
+            </div>
+          </div>
+        </div>
+      )
+    }
+  </Answer>
+);
+
+export const NoBroker = ({ title }: { title: string }) => (
+  <>
+    <h1>{title}</h1>
+    <div class="card">
+      <Empty type="aether queue create">
+        This node is not a member of a broker. Open a member's dashboard, or create one:
+      </Empty>
+    </div>
+  </>
+);
+
+export const Stall = ({ why }: { why: Maybe<string> }) =>
+  why ? (
+    <>
+      <Mark tone="warn">stalled</Mark> <span class="soft">{why}</span>
+    </>
+  ) : null;

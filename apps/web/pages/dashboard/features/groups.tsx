@@ -1,0 +1,135 @@
+// Groups, ledgers and chains: who leads, and how far each node has come.
+
+import { route } from "../api.js";
+import { type Maybe, NONE, count, grouped } from "../format.js";
+import { NodeLink, NodeList } from "../mesh/context.js";
+import { MeshPanel, useGather, withText } from "../mesh/gather.js";
+import { Empty } from "../parts/actions.js";
+import { State } from "../parts/marks.js";
+import { Table } from "../parts/table.js";
+import { useSource } from "../source.js";
+import { type Replication, Summary } from "./stores.js";
+
+interface Group {
+  id: string;
+  name: string;
+  is_ledger?: boolean;
+  validators: number;
+}
+
+interface Agreed {
+  height: number;
+  view: number;
+  epoch: number;
+  leader: string;
+  is_validator: boolean;
+  waiting: number;
+  liars: { peer: string }[];
+}
+
+const KINDS = ["group", "ledger", "chain"];
+
+export function Groups({ chosen }: { chosen?: string }) {
+  const source = useGather<{ groups: Group[] }>("groups");
+  const own = useSource<{ groups: Group[] }>("groups").value?.groups;
+  const states = useSource<Replication[]>("replication").value;
+  // Replication knows groups by name, which identifies them only among this node's own.
+  const stateOf = ({ id, name }: Group) =>
+    own?.some((group) => group.id === id)
+      ? states?.find((one) => one.name === name && KINDS.includes(one.kind))
+      : undefined;
+  const kindOf = (group: Group) => {
+    const kind = group.is_ledger ? "ledger" : (stateOf(group)?.kind ?? "group");
+    const explorer = {
+      ledger: route`explorer#/${group.id}`,
+      chain: route`explorer/evm#/${group.id}`,
+    }[kind];
+    return explorer && stateOf(group) ? (
+      <>
+        {kind} · <a href={explorer}>explore</a>
+      </>
+    ) : (
+      kind
+    );
+  };
+  const summaryOf = (group: Group) => {
+    const state = stateOf(group);
+    return state ? <Summary of={state} /> : NONE;
+  };
+  const shown = chosen ?? own?.[0]?.id;
+  return (
+    <>
+      <h1>Groups, ledgers and chains</h1>
+      <MeshPanel
+        title="Groups of all nodes"
+        source={source}
+        rows={({ groups }) => withText(groups, "id", "name")}
+      >
+        {(all) => (
+          <Table
+            rows={grouped(all, ({ name, id }) => `${name} ${id}`).flatMap(([, copies]) =>
+              copies[0] ? [{ ...copies[0], peers: copies.map(({ from }) => from) }] : [],
+            )}
+            id={({ id, name }) => `${name} ${id}`}
+            empty={<Empty type="aether group create sales">No node is in a group.</Empty>}
+            columns={[
+              ["Group", ({ id, name }) => <a href={route`#/groups/${id}`}>{name}</a>, "text"],
+              ["Kind", kindOf],
+              ["Nodes", ({ peers }) => <NodeList peers={peers} most={4} />, "text"],
+              ["State", summaryOf, "text"],
+            ]}
+          />
+        )}
+      </MeshPanel>
+      {shown && (
+        <Members id={shown} name={own?.find(({ id }) => id === shown)?.name ?? "the group"} />
+      )}
+    </>
+  );
+}
+
+function Members({ id, name }: { id: string; name: string }) {
+  const source = useGather<{ agreed: Maybe<Agreed> }>(route`groups/${id}`);
+  const rows = ({ agreed }: { agreed: Maybe<Agreed> }) =>
+    agreed ? withText([{ ...agreed, liars: withText(agreed.liars, "peer") }], "leader") : [];
+  return (
+    <MeshPanel
+      title={`Members of ${name}`}
+      about="The lead passes on with each view."
+      source={source}
+      rows={rows}
+    >
+      {(members) => {
+        const top = Math.max(...members.map(({ height }) => height));
+        return (
+          <Table
+            rows={members}
+            id={({ from }) => from}
+            empty="The group hasn't begun on any node."
+            columns={[
+              [
+                "Node",
+                ({ from, isStale }) => (
+                  <>
+                    <NodeLink peer={from} /> {isStale && <State of="stale" />}
+                  </>
+                ),
+              ],
+              ["Role", ({ is_validator }) => (is_validator ? "validator" : "follower")],
+              ["Its leader", ({ leader }) => <NodeLink peer={leader} />],
+              ["View", ({ view }) => count(view), "number"],
+              ["Height", ({ height }) => count(height), "number"],
+              ["Blocks behind", ({ height }) => count(top - height), "number"],
+              ["Waiting", ({ waiting }) => count(waiting), "number"],
+              members.some(({ liars }) => liars.length > 0) && [
+                "Has evidence against",
+                ({ liars }) => <NodeList peers={liars.map(({ peer }) => peer)} />,
+                "text",
+              ],
+            ]}
+          />
+        );
+      }}
+    </MeshPanel>
+  );
+}

@@ -1,0 +1,204 @@
+// Spaces: whether their replicas agree, and if not, what each one lacks and why.
+
+import { route } from "../api.js";
+import { type Maybe, NONE, count, grouped, plural, shortId, sum } from "../format.js";
+import { NodeLink, NodeList } from "../mesh/context.js";
+import { type From, MeshPanel, useGather, withText } from "../mesh/gather.js";
+import { Empty } from "../parts/actions.js";
+import { Facts, Mark, Title } from "../parts/marks.js";
+import { Panel } from "../parts/panel.js";
+import { Table } from "../parts/table.js";
+import { useSource } from "../source.js";
+
+interface Space {
+  id: string;
+  name: string;
+  status: { entries: number; digest: string };
+}
+
+interface Tip {
+  author: string;
+  incarnation: string;
+  number: number;
+  is_forked: boolean;
+}
+
+interface Sync {
+  role: Maybe<string>;
+  has_failed: boolean;
+  tips: Tip[];
+  is_complete: boolean;
+  peers: { peer: string; may_read: boolean; unacknowledged: number; has_rejected_early: boolean }[];
+  warnings: string[];
+}
+
+type Replica = From<Sync>;
+
+/** Entries of one author that a replica lacks, and the replicas that have them all. */
+interface Gap {
+  author: string;
+  first: number;
+  last: number;
+  holders: Replica[];
+}
+
+const MAX_GAPS = 5;
+
+export function Spaces() {
+  const rows = ({ spaces }: { spaces: Space[] }) =>
+    withText(
+      spaces.map(({ id, name, status }) => ({ ...status, id, name })),
+      "id",
+      "name",
+      "digest",
+    );
+  return (
+    <>
+      <h1>Spaces</h1>
+      <MeshPanel
+        title="Spaces of all nodes"
+        source={useGather<{ spaces: Space[] }>("spaces")}
+        rows={rows}
+      >
+        {(all) => (
+          <Table
+            rows={grouped(all, ({ name, id }) => `${name} ${id}`)}
+            id={([id]) => id}
+            empty={<Empty type="aether space create notes">No node has a space.</Empty>}
+            columns={[
+              [
+                "Space",
+                ([, [one]]) => one && <a href={route`#/spaces/${one.id}`}>{one.name}</a>,
+                "text",
+              ],
+              ["Replicas", ([, some]) => <NodeList peers={some.map(({ from }) => from)} />, "text"],
+              [
+                "Entries",
+                ([, some]) => count(Math.max(...some.map(({ entries }) => entries))),
+                "number",
+              ],
+              ["", ([, some]) => <Agreement digests={some.map(({ digest }) => digest)} />],
+            ]}
+          />
+        )}
+      </MeshPanel>
+    </>
+  );
+}
+
+const Agreement = ({ digests }: { digests: string[] }) =>
+  new Set(digests).size === 1 ? (
+    <Mark tone="good">in sync</Mark>
+  ) : (
+    <Mark tone="warn">replicas differ</Mark>
+  );
+
+const feedOf = ({ author, incarnation }: Tip) => `${author} ${incarnation}`;
+
+/** Compares each replica's feeds with the longest that any replica has. */
+function findGaps(replicas: Replica[]) {
+  const tips = replicas.flatMap((replica) => replica.tips.map((tip) => ({ ...tip, replica })));
+  const gaps = new Map<Replica, Gap[]>(replicas.map((replica) => [replica, []]));
+  for (const [, copies] of grouped(tips, feedOf)) {
+    const last = Math.max(...copies.map(({ number }) => number));
+    const holders = copies.filter(({ number }) => number === last).map(({ replica }) => replica);
+    const author = copies[0]?.author ?? "";
+    for (const replica of replicas) {
+      const own = copies.find((copy) => copy.replica === replica)?.number;
+      // A list that was cut short says nothing about the feeds that it leaves out.
+      const has = own ?? (replica.is_complete ? 0 : last);
+      if (has < last) gaps.get(replica)?.push({ author, first: has + 1, last, holders });
+    }
+  }
+  return replicas.map((replica) => ({ replica, gaps: gaps.get(replica) ?? [] }));
+}
+
+function reasonOf(replica: Replica, { holders }: Gap) {
+  const sessions = holders.flatMap(({ peers }) =>
+    peers.filter(({ peer }) => peer === replica.from),
+  );
+  if (replica.isStale) return "as of its last answer";
+  if (replica.has_failed) return "its disk has failed";
+  if (!replica.role || sessions.some((one) => !one.may_read)) return "it may not read the space";
+  if (sessions.some((one) => one.has_rejected_early)) return "their times are ahead of its clock";
+  const isLinked = holders.some(({ from }) => replica.peers.some(({ peer }) => peer === from));
+  return isLinked ? "they are on their way" : "it isn't connected to a node that has them";
+}
+
+function Lacks({ replica, gaps }: { replica: Replica; gaps: Gap[] }) {
+  const entries = sum(gaps, ({ first, last }) => last - first + 1);
+  return (
+    <>
+      {entries === 0 && <Mark tone={replica.isStale ? "plain" : "good"}>nothing</Mark>}
+      {gaps.slice(0, MAX_GAPS).map((gap) => (
+        <div>
+          <Mark tone="warn">
+            {gap.first === gap.last ? `entry ${gap.last}` : `entries ${gap.first} to ${gap.last}`}
+          </Mark>{" "}
+          of <NodeLink peer={gap.author} />: {reasonOf(replica, gap)}
+        </div>
+      ))}
+      {gaps.length > MAX_GAPS && (
+        <small>
+          and more of {plural(gaps.length - MAX_GAPS, "other feed")}, {count(entries)} in all
+        </small>
+      )}
+      {replica.tips.some((tip) => tip.is_forked) && (
+        <small>An author has signed two entries with one number.</small>
+      )}
+      {replica.warnings.map((warning) => (
+        <small>{warning}</small>
+      ))}
+    </>
+  );
+}
+
+export function OneSpace({ id }: { id: string }) {
+  const own = useSource<Space>(route`spaces/${id}`, { isOptional: true });
+  const rows = (body: Sync) => [
+    {
+      ...body,
+      tips: withText(body.tips, "author"),
+      peers: withText(body.peers, "peer"),
+      warnings: [...body.warnings],
+    },
+  ];
+  return (
+    <>
+      <Title under="Spaces">{own.value?.name ?? shortId(id)}</Title>
+      <MeshPanel
+        title="Replicas"
+        about="Nodes answer at different moments, so while people write, some always lack the newest entries."
+        source={useGather<Sync>(route`spaces/${id}/sync`)}
+        rows={rows}
+      >
+        {(replicas) => (
+          <Table
+            rows={findGaps(replicas)}
+            id={({ replica }) => replica.from}
+            empty="No node has this space."
+            columns={[
+              ["Node", ({ replica }) => <NodeLink peer={replica.from} />],
+              ["Role", ({ replica }) => replica.role ?? NONE],
+              ["Peers", ({ replica }) => count(replica.peers.length), "number"],
+              ["Entries", ({ replica }) => count(sum(replica.tips, (tip) => tip.number)), "number"],
+              ["Lacks", (row) => <Lacks {...row} />, "text"],
+            ]}
+          />
+        )}
+      </MeshPanel>
+      {own.value && <Contents id={id} />}
+    </>
+  );
+}
+
+const Contents = ({ id }: { id: string }) => (
+  <Panel
+    title="Contents on this node"
+    source={useSource<{ maps: string[]; documents: string[] }>(route`spaces/${id}/contents`)}
+  >
+    {({ maps, documents }) => (
+      <Facts of={{ Maps: maps.join(", ") || NONE, Documents: documents.join(", ") || NONE }} />
+    )}
+  </Panel>
+);

@@ -1,0 +1,101 @@
+// One node: its problems, its numbers, its links and what has happened to it.
+
+import { route } from "../api.js";
+import { ago, bytes, percent, seconds } from "../format.js";
+import { Facts, Mark, Tile, Title, type Tone } from "../parts/marks.js";
+import { Answer, Panel } from "../parts/panel.js";
+import { Table } from "../parts/table.js";
+import { type MeshNode, NodeLink, type Overview, nameOf, useMesh } from "./context.js";
+import { Events } from "./events.js";
+import { FaultPanel, useFaults } from "./faults.js";
+import { NodeState } from "./home.js";
+import { describe } from "./matrix.js";
+import { Problems, Prose } from "./problems.js";
+
+const TONES: Record<string, Tone> = {
+  direct: "good",
+  none: "plain",
+  unknown: "plain",
+  deaf: "bad",
+  unheard: "bad",
+};
+
+export function OneNode({ peer }: { peer: string }) {
+  const source = useMesh();
+  const faults = useFaults();
+  const node = source.value?.nodes?.find((one) => one.peer === peer);
+  return (
+    <>
+      <Title under="Mesh">{nameOf(source.value, peer)}</Title>
+      <Answer source={source}>
+        {({ problems }) => (
+          <Problems problems={problems.filter(({ nodes }) => nodes.includes(peer))} />
+        )}
+      </Answer>
+      {node && (
+        <div class={node.stale || source.error ? "tiles faded" : "tiles"}>
+          <Tile value={seconds(node.uptime_seconds)} label="up" />
+          <Tile value={percent(node.cpu)} label="of one core" />
+          <Tile value={bytes(node.memory_bytes)} label="memory" />
+          <Tile value={bytes(node.disk_free_bytes)} label="disk free" />
+        </div>
+      )}
+      <div class="halves top">
+        <div>
+          <Panel title="Node" source={source}>
+            {() =>
+              node ? <About node={node} /> : <p class="note">This node is not in the overview.</p>
+            }
+          </Panel>
+          <FaultPanel faults={faults} peer={peer} />
+        </div>
+        <Panel title="Links" source={source}>
+          {(mesh) => <Links mesh={mesh} peer={peer} />}
+        </Panel>
+      </div>
+      <Panel title="Recent events" source={source}>
+        {({ events }) => <Events events={events.filter((event) => event.peer === peer)} />}
+      </Panel>
+    </>
+  );
+}
+
+const About = ({ node }: { node: MeshNode }) => (
+  <Facts
+    of={{
+      State: (
+        <span class="row">
+          <NodeState node={node} />
+        </span>
+      ),
+      Note: node.note && <Prose text={node.note} />,
+      "Peer id": <span class="mono">{node.peer}</span>,
+      Version: node.version,
+      Leads: node.leads.join(", "),
+      Answered: node.answered ? ago(node.answered) : "never",
+      Charts: <a href={route`#/charts/${node.peer}`}>The last hour</a>,
+    }}
+  />
+);
+
+function Links({ mesh, peer }: { mesh: Overview; peer: string }) {
+  const own = mesh.links.filter(({ a, b }) => a === peer || b === peer);
+  const linkTo = (other: MeshNode) => {
+    const { kind, words } = describe(
+      own.find(({ a, b }) => a === other.peer || b === other.peer),
+      peer,
+    );
+    return <Mark tone={TONES[kind] ?? "warn"}>{words}</Mark>;
+  };
+  return (
+    <Table
+      rows={mesh.nodes.filter((other) => other.peer !== peer)}
+      id={(other) => other.peer}
+      empty="There is no other node."
+      columns={[
+        ["To", (other) => <NodeLink peer={other.peer} />, "text"],
+        ["Link", linkTo],
+      ]}
+    />
+  );
+}
