@@ -8,6 +8,7 @@ pub(crate) mod cli;
 mod client;
 pub(crate) mod commands;
 pub(crate) mod config;
+mod doctor;
 pub(crate) mod folder;
 mod grants;
 mod listener;
@@ -22,7 +23,7 @@ pub(crate) mod types;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use aether_crdt::Spaces;
-use aether_mesh::identity;
+use aether_mesh::{Node, identity};
 use axum::http::StatusCode;
 use data_encoding::HEXLOWER;
 use futures::future::{BoxFuture, FutureExt as _};
@@ -31,7 +32,7 @@ use tokio::sync::Mutex;
 use self::{listener::Sockets, origin::Origins, registry::Registry, sharing::Resources};
 use super::groups::Groups;
 use crate::{
-    feature::{Endpoint, Feature, Report, Startup},
+    feature::{Endpoint, Feature, Finding, Report, Startup},
     server::{self, Problem, Routes},
     settings,
 };
@@ -45,6 +46,7 @@ const WALLET: &str = "wallet";
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct AppsFeature {
+    node: Node,
     registry: Arc<Registry>,
     resources: Resources,
     urls: Urls,
@@ -71,7 +73,7 @@ impl AppsFeature {
         start.server.mount_hosts(origin::is_for_app, origins.local_router());
         sockets.serve(&origins, start.listeners);
         let resources = Resources { spaces: spaces.clone(), groups: groups.clone() };
-        Ok(Self { registry, resources, urls, turn: Mutex::default() })
+        Ok(Self { node: start.node.clone(), registry, resources, urls, turn: Mutex::default() })
     }
 }
 
@@ -84,6 +86,10 @@ impl Feature for AppsFeature {
         let endpoint = |url| Endpoint { protocol: "app", url, resource: None };
         let endpoints = self.urls.public.values().cloned().map(endpoint).collect();
         async { Report { endpoints, ..Report::default() } }.boxed()
+    }
+
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        async { self.registry.read(|apps| doctor::diagnose(apps, &self.urls, &self.node)) }.boxed()
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::{
     feature::{Feature, Finding, StopStage},
-    features::jobs::JobsFeature,
+    features::{jobs::JobsFeature, node::doctor::is_local},
     server::{self, Routes},
 };
 
@@ -53,6 +53,10 @@ impl Feature for PipelinesFeature {
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
         async {
+            // Only the members that run a pipeline's parts know their state.
+            if is_local() {
+                return Vec::new();
+            }
             match timeout(DOCTOR_TIMEOUT, self.pipelines.list()).await {
                 Ok(Ok(all)) => all.into_iter().filter_map(finding).collect(),
                 _ => Vec::new(),

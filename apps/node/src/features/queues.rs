@@ -5,6 +5,7 @@ pub(crate) mod cli;
 mod client;
 pub(crate) mod commands;
 pub(crate) mod config;
+mod doctor;
 pub(crate) mod listeners;
 mod routes;
 pub(crate) mod types;
@@ -15,7 +16,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 pub(crate) use self::broker::BROKER;
 use crate::{
-    feature::{Endpoint, Feature, Report, Startup},
+    feature::{Endpoint, Feature, Finding, Report, Startup},
     raft::Registry,
     server::{self, Routes},
 };
@@ -54,6 +55,10 @@ impl Feature for QueuesFeature {
         let replicas = self.brokers.replicas();
         async { Report { replicas, endpoints: self.endpoints.clone(), ..Report::default() } }
             .boxed()
+    }
+
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        doctor::diagnose(&self.brokers).boxed()
     }
 
     /// Dropping a Raft group's last handle closes the group at once, before this node could

@@ -4,6 +4,7 @@ pub(crate) mod cli;
 mod client;
 pub(crate) mod commands;
 pub(crate) mod config;
+mod doctor;
 pub(crate) mod host;
 mod routes;
 pub(crate) mod types;
@@ -11,7 +12,6 @@ pub(crate) mod types;
 use std::sync::Arc;
 
 use aether_crdt::Spaces;
-use aether_mesh::access::wall_now;
 use futures::future::{BoxFuture, FutureExt as _};
 
 use self::{config::SiteSettings, host::SiteHost};
@@ -55,9 +55,7 @@ impl Feature for SitesFeature {
     }
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
-        let certificates = self.host.iter().flat_map(|host| host.certificates());
-        let findings = certificates.map(|certificate| certificate.finding(wall_now())).collect();
-        async { findings }.boxed()
+        async { self.host.as_deref().map(doctor::diagnose).unwrap_or_default() }.boxed()
     }
 
     fn reloads(&self, key: &str) -> bool {

@@ -3,11 +3,10 @@
 pub(crate) mod cli;
 mod client;
 pub(crate) mod commands;
+mod doctor;
 pub(crate) mod map_commands;
 pub(crate) mod routes;
 pub(crate) mod types;
-
-use std::collections::BTreeSet;
 
 use aether_crdt::{OpenError, Spaces};
 use aether_mesh::Node;
@@ -63,31 +62,6 @@ impl Feature for SpacesFeature {
     }
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
-        async {
-            let mut warnings = Vec::new();
-            for space in self.spaces.list().await.unwrap_or_default() {
-                warnings.extend(space.warnings().await.unwrap_or_default());
-            }
-            findings(warnings)
-        }
-        .boxed()
-    }
-}
-
-/// Returns one finding for each distinct warning, since several spaces may report the same warning.
-fn findings(warnings: Vec<String>) -> Vec<Finding> {
-    let finding = |says| Finding { about: "spaces".to_owned(), hinders: true, says, advice: None };
-    BTreeSet::from_iter(warnings).into_iter().map(finding).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_distinct_warning_is_a_problem() {
-        let found = findings(vec!["clocks differ".into(), "clocks differ".into()]);
-        assert_eq!(found.len(), 1);
-        assert!(found[0].hinders && found[0].about == "spaces" && found[0].says == "clocks differ");
+        doctor::diagnose(&self.spaces).boxed()
     }
 }

@@ -1,11 +1,15 @@
 //! The health of an application that is one Raft group.
 
-use aether_consensus::raft::{Health, MemberState};
-use aether_mesh::identity::peer_id;
+use std::collections::BTreeSet;
 
-use super::{LocalStatus, SingleGroup};
+use aether_consensus::raft::{Health, MemberState, Status};
+use aether_core::PublicKey;
+use aether_mesh::{Node, PeerId, identity::peer_id};
+
+use super::{LocalStatus, Registry, SingleGroup};
 use crate::replication::{
-    Replica, Replication, ReplicationState, Stopped, Subject, Verdict, replica_state, spare_text,
+    Replica, ReplicaState, Replication, ReplicationState, Stopped, Subject, Verdict, replica_state,
+    spare_text,
 };
 
 /// Returns the local replica's status, or the reason why the replica has stopped.
@@ -22,7 +26,9 @@ pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -
     // If a recovery or restore has superseded this group, its members have moved to the new group.
     let is_superseded = own.as_ref().is_err_and(|stopped| stopped.successor.is_some());
     let verdict = match own {
-        Ok(own) => with_usage(subject, judge(subject, health), &own),
+        Ok(own) => {
+            with_usage(subject, judge(subject, &Voters::reported(health, &subject.me)), &own)
+        }
         Err(Stopped { why, successor }) => subject.stopped_verdict(&why, successor),
     };
     let members = health.members.iter().map(|member| Replica {
@@ -33,39 +39,116 @@ pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -
     Replication { spare: health.spare(), has_joined, members, ..subject.report(verdict) }
 }
 
-fn judge(subject: Subject<'_>, health: &Health) -> Verdict {
-    let all = health.voters().count();
-    let up = health.voters().filter(|voter| voter.state.is_up()).count();
+/// Judges a node's groups from its own replicas and the mesh's list of members, asking no member.
+/// Unlike [`describe`], it can't tell that a running member lags, or has lost its data.
+pub(crate) async fn describe_locally<A: SingleGroup>(registry: &Registry<A>) -> Vec<Replication> {
+    let alive = alive_nodes(registry.node()).await;
+    let is_writable = registry.node().store().check_room(1).is_ok();
+    let describe = |(name, entry): (String, Result<A, String>)| {
+        let subject = registry.subject(&name);
+        let own = entry.map_err(|why| Stopped { why, successor: None });
+        subject.report(match own.and_then(|handle| status(&handle)) {
+            Ok(own) => {
+                let voters = Voters::observed(&own.group, &alive, is_writable);
+                with_usage(subject, judge(subject, &voters), &own)
+            }
+            Err(Stopped { why, successor }) => subject.stopped_verdict(&why, successor),
+        })
+    };
+    registry.all().into_iter().map(describe).collect()
+}
+
+/// Returns this node, and the members of the mesh that it doesn't suspect of having failed.
+pub(crate) async fn alive_nodes(node: &Node) -> BTreeSet<PeerId> {
+    let members = node.members().await.unwrap_or_default();
+    let alive = members.iter().filter(|member| !member.suspect);
+    alive.map(|member| member.peer).chain([node.id()]).collect()
+}
+
+/// What is known of a group's voters.
+struct Voters {
+    states: Vec<(PeerId, MemberState)>,
+    target: usize,
+    has_majority: bool,
+    is_available: bool,
+    /// Whether this node has caught up.
+    has_joined: bool,
+    spare: usize,
+}
+
+impl Voters {
+    /// Takes the members' own answers.
+    fn reported(health: &Health, me: &PublicKey) -> Self {
+        Self {
+            states: health.voters().map(|voter| (peer_id(&voter.id.node), voter.state)).collect(),
+            target: health.target.into(),
+            has_majority: health.has_majority(),
+            is_available: health.is_available(),
+            has_joined: health.has_joined(me),
+            spare: health.spare(),
+        }
+    }
+
+    /// Takes each voter to be current if its node is alive.
+    fn observed(own: &Status, alive: &BTreeSet<PeerId>, is_writable: bool) -> Self {
+        let states = own.membership.voters.iter().map(|voter| match peer_id(&voter.node) {
+            peer if !alive.contains(&peer) => (peer, MemberState::Down),
+            peer if *voter == own.me && !is_writable => (peer, MemberState::DiskFull),
+            peer => (peer, MemberState::Current),
+        });
+        let states: Vec<_> = states.collect();
+        let majority = states.len() / 2 + 1;
+        let up = states.iter().filter(|(_, state)| state.is_up()).count();
+        let current = states.iter().filter(|(_, state)| *state == MemberState::Current).count();
+        Self {
+            states,
+            target: own.membership.target.into(),
+            has_majority: up >= majority,
+            is_available: own.leader.is_some() && current >= majority,
+            has_joined: own.has_joined(),
+            spare: current.saturating_sub(majority),
+        }
+    }
+}
+
+fn judge(subject: Subject<'_>, voters: &Voters) -> Verdict {
+    let all = voters.states.len();
+    let up = voters.states.iter().filter(|(_, state)| state.is_up()).count();
+    let unavailable = |summary: &str| Verdict::new(ReplicationState::Unavailable, summary);
     if all == 0 {
         return subject.unanswered();
     }
-    if !health.has_majority() {
-        let summary =
-            format!("no leader: {up} of {all} voters are up, but {} are needed", health.majority());
-        return Verdict::new(ReplicationState::Unavailable, summary)
-            .advise(subject.lost_majority());
+    if !voters.has_majority {
+        let needed = all / 2 + 1;
+        return unavailable(&format!(
+            "no leader: {up} of {all} voters are up, but {needed} are needed"
+        ))
+        .advise(subject.lost_majority());
     }
-    if !health.is_available() {
-        let summary = "a majority of the voters is up, but has not agreed on a leader";
-        return Verdict::new(ReplicationState::Unavailable, summary).advise(
-            "an election takes a few seconds; if this persists, check the voters' connections and \
-             disks",
-        );
+    if !voters.is_available {
+        return match voters.states.iter().find(|(_, state)| *state == MemberState::DiskFull) {
+            Some((peer, _)) => unavailable("writes fail, because a voter's disk is full")
+                .advise(subject.remedy(*peer, ReplicaState::DiskFull)),
+            None => unavailable("a majority of the voters is up, but has not agreed on a leader")
+                .advise(
+                    "an election takes a few seconds; if this persists, check the voters' \
+                     connections and disks",
+                ),
+        };
     }
-    let spare = spare_text(health.spare());
-    let summary = match usize::from(health.target) {
+    let summary = match voters.target {
         target if all < target && up == all => {
             format!("works, with {all} of {target} voters: add more nodes")
         }
-        _ => format!("works, {up} of {all} voters up; {spare}"),
+        _ => format!("works, {up} of {all} voters up; {}", spare_text(voters.spare)),
     };
-    let ailing = health.voters().find(|voter| voter.state != MemberState::Current);
-    if !health.has_joined(&subject.me) {
+    let ailing = voters.states.iter().find(|(_, state)| *state != MemberState::Current);
+    if !voters.has_joined {
         Verdict::new(ReplicationState::Joining, format!("this node is catching up; {summary}"))
-    } else if let Some(voter) = ailing {
-        let remedy = subject.remedy(peer_id(&voter.id.node), replica_state(voter.state));
+    } else if let Some((peer, state)) = ailing {
+        let remedy = subject.remedy(*peer, replica_state(*state));
         Verdict::new(ReplicationState::Degraded, summary).advise(remedy)
-    } else if all < health.target.into() {
+    } else if all < voters.target {
         let advice = format!("run {} on more nodes", subject.command("join", "TICKET"));
         Verdict::new(ReplicationState::Degraded, summary).advise(advice)
     } else {
@@ -90,5 +173,32 @@ fn with_usage(subject: Subject<'_>, verdict: Verdict, own: &LocalStatus) -> Verd
         },
         summary: format!("{}; {warning}", verdict.summary),
         advice: Some(verdict.advice.map_or(remedy.clone(), |first| format!("{first}; {remedy}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aether_core::SecretKey;
+
+    use super::*;
+    use crate::replication::Cluster;
+
+    #[test]
+    fn a_full_disk_is_not_taken_for_an_election() {
+        let Cluster { kind, name } = Cluster::BROKER;
+        let me = SecretKey::from_bytes([1; 32]).public();
+        let advice = |state| {
+            let voters = Voters {
+                states: vec![(peer_id(&me), state)],
+                target: 1,
+                has_majority: true,
+                is_available: false,
+                has_joined: true,
+                spare: 0,
+            };
+            judge(Subject { kind, name, me }, &voters).advice.unwrap()
+        };
+        assert!(advice(MemberState::DiskFull).starts_with("free up disk space on 12D3"));
+        assert!(advice(MemberState::NoLeader).starts_with("an election"));
     }
 }

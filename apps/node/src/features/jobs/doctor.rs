@@ -6,7 +6,7 @@ use aether_jobs::{Config, Jobs};
 use aether_process::check_program;
 use tokio::time::timeout;
 
-use crate::feature::Finding;
+use crate::{feature::Finding, features::node::doctor::is_local};
 
 /// How long the doctor waits for the list of nodes.
 const TIMEOUT: Duration = Duration::from_secs(8);
@@ -47,6 +47,9 @@ pub(super) async fn diagnose(jobs: &Jobs, config: &Config) -> Vec<Finding> {
     for key in &config.allowed.commands {
         let says = format!("key {key} may run any command on this machine");
         findings.push(Finding { about: "jobs".to_owned(), hinders: false, says, advice: None });
+    }
+    if is_local() {
+        return findings;
     }
     if let Err(error) = jobs.check_one_broker().await {
         findings.push(problem(error.to_string(), "keep the broker whose data you need"));

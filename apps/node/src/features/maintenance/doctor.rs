@@ -11,7 +11,7 @@ use super::{cli::Doctor, start};
 use crate::{
     feature::Finding,
     features::node::{
-        doctor::{self, Facts},
+        doctor::{self, Facts, resources},
         types::Diagnosis,
     },
     settings::NodeSettings,
@@ -21,7 +21,7 @@ use crate::{
 /// The interval for checking whether the probe is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Prints a network diagnosis from the running node, or else from a temporary node that runs for a
+/// Prints a diagnosis from the running node, or else from a temporary node that runs for a
 /// few seconds.
 pub(crate) fn doctor(runtime: Runtime, common: &Common, args: &Doctor) -> anyhow::Result<()> {
     let diagnosis = match runtime.block_on(query_node(common, args)) {
@@ -63,7 +63,11 @@ async fn probe(
     settings: &NodeSettings,
     time: Duration,
 ) -> anyhow::Result<(Diagnosis, CloseWaiter)> {
-    let (node, in_use) = spawn(settings).await?;
+    let disk = resources::idle_disk(&settings.data);
+    let (node, in_use) = spawn(settings).await.map_err(|error| match &disk {
+        Some(disk) if disk.hinders => error.context(disk.says.clone()),
+        _ => error,
+    })?;
     let facts = async {
         let is_internet = node.status().await?.reachability.is_some();
         let probing = async {
@@ -79,7 +83,8 @@ async fn probe(
     let facts = Facts { in_use, ..facts.await? };
     let ending = node.store().ending();
     node.shutdown().await;
-    Ok((doctor::diagnose(&facts), ending))
+    let findings = doctor::diagnose(&facts).findings.into_iter().chain(disk);
+    Ok((doctor::conclude(findings.collect()), ending))
 }
 
 /// Starts a node like `aether run`, but on other ports if the configured ones are in use, and

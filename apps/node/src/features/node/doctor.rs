@@ -1,7 +1,10 @@
-//! Network diagnostics: plain-language explanations of a node's connectivity and relayed peers.
+//! Plain-language explanations of a node's connectivity and relayed peers, and what the `doctor.rs`
+//! of the other features share.
 //!
 //! [`diagnose`] and [`why_relayed`] are pure. [`Facts::collect`] reads a node's existing state and
 //! sends nothing over the network.
+
+pub(crate) mod resources;
 
 use std::time::Duration;
 
@@ -17,6 +20,32 @@ use crate::{
     replication::{Replication, ReplicationState},
     terminal::output,
 };
+
+/// The most findings that one feature reports, however many resources it has.
+const MAX_FINDINGS: usize = 16;
+
+tokio::task_local! {
+    /// Whether the diagnosis that this task makes must not wait for other nodes.
+    pub(super) static IS_LOCAL: bool;
+}
+
+/// Whether a feature's `diagnose` must answer from local state alone.
+pub(crate) fn is_local() -> bool {
+    IS_LOCAL.try_with(|is_local| *is_local).unwrap_or(false)
+}
+
+/// Puts problems first, and replaces the findings above the limit by their number. `command` lists
+/// all the resources.
+pub(crate) fn limited(mut findings: Vec<Finding>, command: &str) -> Vec<Finding> {
+    findings.sort_by_key(|finding| !finding.hinders);
+    let rest = findings.split_off(findings.len().min(MAX_FINDINGS));
+    findings.extend(rest.first().map(|first| Finding {
+        says: format!("{} more findings are not shown", rest.len()),
+        advice: Some(format!("see `{command}`")),
+        ..first.clone()
+    }));
+    findings
+}
 
 /// Observations of a node and its network.
 #[derive(Clone, Debug, Default)]
@@ -90,17 +119,23 @@ pub(crate) fn diagnose(facts: &Facts) -> Diagnosis {
         clock(facts),
         facts.access.as_ref().map(|warning| problem("access", warning, None)),
     ];
-    let findings: Vec<Finding> = found.into_iter().flatten().collect();
+    conclude(found.into_iter().flatten().collect())
+}
+
+/// Sums findings up.
+pub(crate) fn conclude(findings: Vec<Finding>) -> Diagnosis {
     Diagnosis { ok: !findings.iter().any(|finding| finding.hinders), findings }
 }
 
-fn info(about: &str, says: &str, advice: Option<&str>) -> Finding {
+/// Returns a finding that doesn't fail `aether doctor`.
+pub(crate) fn info(about: &str, says: &str, advice: Option<&str>) -> Finding {
     let about = about.to_owned();
     let says = says.to_owned();
     Finding { about, hinders: false, says, advice: advice.map(str::to_owned) }
 }
 
-fn problem(about: &str, says: &str, advice: Option<&str>) -> Finding {
+/// Returns a finding that does.
+pub(crate) fn problem(about: &str, says: &str, advice: Option<&str>) -> Finding {
     Finding { hinders: true, ..info(about, says, advice) }
 }
 
@@ -296,11 +331,8 @@ pub(crate) fn why_relayed(facts: &RelayFacts) -> String {
     reasons.chain([punching]).collect::<Vec<_>>().join("; ")
 }
 
-#[cfg(test)]
-mod tests;
-
 /// Returns the `aether doctor` finding on the health of one replicated resource.
-pub(super) fn replication_finding(replication: &Replication) -> Finding {
+pub(crate) fn replication_finding(replication: &Replication) -> Finding {
     let Replication { kind, name, state, summary, advice, .. } = replication;
     // A group that is waiting for its initial validators is still being set up, which is not a
     // problem.
@@ -312,3 +344,6 @@ pub(super) fn replication_finding(replication: &Replication) -> Finding {
         advice: advice.clone(),
     }
 }
+
+#[cfg(test)]
+mod tests;

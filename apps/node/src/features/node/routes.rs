@@ -11,22 +11,24 @@ use aether_mesh::{
 };
 use axum::{
     Json,
-    extract::State,
+    extract::{Query, State},
     http::StatusCode,
     response::sse::{Event, Sse},
 };
-use futures::{Stream, stream};
+use futures::{Stream, future::join_all, stream};
+use serde::Deserialize;
 use utoipa_axum::routes;
 
 use self::replication::Selection;
 use super::{
     Api, NodeFeature,
-    doctor::{self, Facts, RelayFacts},
+    doctor::{self, Facts, RelayFacts, resources},
     types::{
         Access, Diagnosis, Dial, MemberChange, Mesh, Peer, PeerAccess, PeerPath, PeerState, Status,
     },
 };
 use crate::{
+    replication::{Replication, Subject},
     server::{Problem, Routes, Tag, openapi},
     settings::parse_address,
 };
@@ -78,20 +80,51 @@ async fn status(State(api): State<Api>) -> Result<Json<Status>, Problem> {
     }))
 }
 
-/// Diagnoses the node's connectivity from past observations, and the health of its stores, sharded
-/// maps, broker, groups and ledgers as in `/v1/replication`. Findings include advice.
-#[utoipa::path(get, path = "/v1/doctor", responses(
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Scope {
+    /// Answer at once from this node's own state, and ask no other node. A member of a store, map
+    /// or broker then counts as current while its node is alive, and pipelines and the nodes of
+    /// jobs aren't checked.
+    #[serde(default)]
+    local: bool,
+}
+
+/// Diagnoses the node: its connectivity from past observations, its disk, the health of its
+/// replicas as in `/v1/replication`, and each feature. Findings include advice. Needs no majority;
+/// findings on queues are from the node's own replica, which may be stale.
+#[utoipa::path(get, path = "/v1/doctor", params(Scope), responses(
     (status = 200, body = Diagnosis),
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
-async fn doctor(State(api): State<Api>) -> Result<Json<Diagnosis>, Problem> {
-    let facts = Facts::collect(api.node()).await?;
-    let mut diagnosis = doctor::diagnose(&facts);
-    let replicated = replication::describe(&api, &Selection::default()).await?;
-    diagnosis.findings.extend(replicated.iter().map(doctor::replication_finding));
-    diagnosis.findings.extend(api.features.diagnose().await);
-    diagnosis.ok = !diagnosis.findings.iter().any(|finding| finding.hinders);
-    Ok(Json(diagnosis))
+async fn doctor(
+    State(api): State<Api>,
+    Query(Scope { local }): Query<Scope>,
+) -> Result<Json<Diagnosis>, Problem> {
+    let mut findings = doctor::diagnose(&Facts::collect(api.node()).await?).findings;
+    findings.extend(resources::disk(api.node().store(), &api.data));
+    findings.extend(resources::blobs(api.node()));
+    findings.extend(resources::services(api.node().id(), &api.node().services().await?));
+    findings.extend(api.exposure.clone());
+    let replicated = async {
+        match local {
+            true => Ok(describe_groups(&api).await),
+            false => replication::describe(&api, &Selection::default()).await,
+        }
+    };
+    let of_features = doctor::IS_LOCAL.scope(local, async { api.features.diagnose().await });
+    let (replicated, of_features) = tokio::join!(replicated, of_features);
+    findings.extend(replicated?.iter().map(doctor::replication_finding));
+    findings.extend(of_features);
+    Ok(Json(doctor::conclude(findings)))
+}
+
+/// Describes the replicas that aren't Raft's, which takes no request to other nodes. In a local
+/// diagnosis, Raft's are described by their features.
+async fn describe_groups(api: &Api) -> Vec<Replication> {
+    let replicas = api.features.report().await.replicas;
+    let groups = replicas.iter().filter(|replica| replica.cluster().kind.namespace.is_none());
+    join_all(groups.map(|group| group.describe(Subject::new(group.cluster(), api.node())))).await
 }
 
 /// Lists mesh members and connected peers together, ordered by peer id.
