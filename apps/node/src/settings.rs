@@ -143,11 +143,28 @@ impl Sources {
         Ok(all)
     }
 
+    /// Returns the names of all keys, in the order of the default file.
+    pub(crate) fn keys(&self) -> Vec<&'static str> {
+        keys::all(self.schemas).into_iter().map(|key| key.name).collect()
+    }
+
+    /// Returns the values that [`to_json`](Self::to_json) redacts.
+    pub(crate) fn secrets(&self) -> Vec<String> {
+        let shown = self.to_json().unwrap_or_default();
+        let is_hidden = |key: &&str| {
+            let value = shown.pointer(&format!("/{}", key.replace('.', "/")));
+            value.is_some_and(|value| value.to_string().contains(values::HIDDEN))
+        };
+        let hidden = self.keys().into_iter().filter(is_hidden);
+        let given = hidden.filter_map(|key| self.figment.find_value(key).ok());
+        let items = given.flat_map(|value| value.clone().into_array().unwrap_or(vec![value]));
+        items.filter_map(figment::value::Value::into_string).collect()
+    }
+
     /// Returns the keys that `other` sets differently.
     pub(crate) fn changed_keys(&self, other: &Self) -> Vec<&'static str> {
         let given = |sources: &Self, key| sources.figment.find_value(key).ok();
-        let names = keys::all(self.schemas).into_iter().map(|key| key.name);
-        names.filter(|key| given(self, key) != given(other, key)).collect()
+        self.keys().into_iter().filter(|key| given(self, key) != given(other, key)).collect()
     }
 
     /// Builds the error for a key's invalid value, including where the value was set.

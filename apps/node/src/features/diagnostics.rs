@@ -1,27 +1,77 @@
 //! The audit log, the level of the log, and debug bundles.
+//!
+//! - [`audit`]: which requests are recorded, and the files that they go to.
+//! - [`level`], [`recent`]: the log's filter, and its last lines.
+//! - [`bundle`]: the archive that the command line makes from routes. [`survey`] is what it learns
+//!   of the node's machine, and [`redact`] keeps secrets out of it.
 
+mod audit;
+mod bundle;
 pub(crate) mod cli;
+mod client;
 pub(crate) mod commands;
 pub(crate) mod config;
+pub(crate) mod level;
+pub(crate) mod recent;
+mod redact;
+mod routes;
+mod survey;
 pub(crate) mod types;
 
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use axum::middleware;
+use futures::future::{BoxFuture, FutureExt as _};
+
+use self::{
+    audit::Audit,
+    config::{AuditLevel, AuditSettings},
+    redact::Redactor,
+    types::DebugSetting,
+};
 use crate::{
-    feature::{Feature, Startup},
-    server::{Routes, Tag},
+    feature::{Feature, Startup, StopStage},
+    server::{self, Routes},
 };
 
-const TAG: Tag = Tag::new("diagnostics", "The audit log, the level of the log, and debug bundles.");
+type Api = server::Api<DiagnosticsFeature>;
 
-pub(crate) struct DiagnosticsFeature;
+pub(crate) struct DiagnosticsFeature {
+    audit: Audit,
+    data: PathBuf,
+    /// The settings that the node started with, without their secrets.
+    settings: Vec<DebugSetting>,
+    redactor: Redactor,
+}
 
 impl DiagnosticsFeature {
-    pub(crate) async fn open(_start: &mut Startup<'_>) -> anyhow::Result<Self> {
-        std::future::ready(Ok(Self)).await
+    #[expect(clippy::unused_async, reason = "features are opened alike")]
+    pub(crate) async fn open(start: &mut Startup<'_>) -> anyhow::Result<Self> {
+        let data = start.settings.node.data.clone();
+        let settings: AuditSettings = start.settings.section()?;
+        let audit = Audit::start(&data, &settings).context("failed to start the audit log")?;
+        if settings.level != AuditLevel::Off {
+            let layer = middleware::from_fn_with_state(audit.clone(), audit::requests::record);
+            start.server.wrap(|router| router.layer(layer));
+        }
+        start.listeners.spawn(level::expire_until(start.listeners.stop()));
+        let redactor = Redactor::new(start.settings.secrets());
+        Ok(Self { audit, data, settings: survey::settings(start.settings, &redactor)?, redactor })
     }
 }
 
 impl Feature for DiagnosticsFeature {
     fn routes(&self) -> Routes<Self> {
-        Routes::new(&TAG)
+        routes::table()
+    }
+
+    fn stop(&self, stage: StopStage) -> BoxFuture<'_, ()> {
+        async move {
+            if stage == StopStage::Close {
+                self.audit.flush().await;
+            }
+        }
+        .boxed()
     }
 }

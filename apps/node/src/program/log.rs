@@ -9,11 +9,12 @@ use std::{
 
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
-    EnvFilter, Layer as _, Registry, layer::SubscriberExt as _, reload,
-    util::SubscriberInitExt as _,
+    EnvFilter, Layer as _, Registry, fmt::writer::MakeWriterExt as _, layer::SubscriberExt as _,
+    reload, util::SubscriberInitExt as _,
 };
 
 use crate::{
+    features::diagnostics::{level, recent::RecentLines},
     settings::{LogFormat, log},
     terminal::output,
 };
@@ -27,7 +28,6 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The running log, which is flushed on drop. Lines are written by a thread of their own, so that a
 /// reader that stops, such as a paused terminal, can't block the node.
 pub(super) struct Log {
-    filter: reload::Handle<EnvFilter, Registry>,
     guard: Option<WorkerGuard>,
 }
 
@@ -36,7 +36,7 @@ impl Log {
         let queue = NonBlockingBuilder::default().buffered_lines_limit(MAX_BACKLOG);
         let (writer, guard) = queue.thread_name("aether-log").finish(io::stderr());
         let lines = tracing_subscriber::fmt::layer()
-            .with_writer(writer)
+            .with_writer(writer.and(|| RecentLines))
             .with_ansi(io::stderr().is_terminal() && !output::no_color());
         let lines = match settings.format {
             LogFormat::Human => lines.boxed(),
@@ -44,12 +44,9 @@ impl Log {
         };
         let (layer, filter) = reload::Layer::new(EnvFilter::new(&settings.filter));
         Registry::default().with(layer).with(lines).init();
-        Self { filter, guard: Some(guard) }
-    }
-
-    pub(super) fn set_filter(&self, filter: &str) {
         // Reloading fails only if the subscriber was dropped, and the global one never is.
-        let _ = self.filter.reload(EnvFilter::new(filter));
+        level::install(&settings.filter, move |text| drop(filter.reload(EnvFilter::new(text))));
+        Self { guard: Some(guard) }
     }
 }
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 use aether_mesh::access::wall_now;
 use tokio::{sync::Notify, time::timeout};
 
-use super::{http::ApiFileWriter, log::Log};
+use super::http::ApiFileWriter;
 use crate::{
     feature::Features,
+    features::diagnostics::level,
     server::Listeners,
     settings::{self, SettingsError, Sources},
     system::{Caught, Signals},
@@ -21,11 +22,10 @@ const INTERVAL: Duration = Duration::from_secs(60);
 /// themselves.
 const LOG_FILTER: &str = "log.filter";
 
-/// The settings that the node started with, and the handles needed to apply new settings.
+/// The settings that the node started with, and the way to read them again.
 pub(super) struct Reloader<'a> {
     pub(super) started_with: &'a Sources,
     pub(super) load: &'a dyn Fn() -> Result<Sources, SettingsError>,
-    pub(super) log: &'a Log,
 }
 
 impl Reloader<'_> {
@@ -66,7 +66,7 @@ impl Reloader<'_> {
     async fn reload_settings(&self, features: &Features) -> anyhow::Result<()> {
         let settings = (self.load)()?;
         let filter = settings.section::<settings::Log>()?.filter;
-        self.log.set_filter(&filter);
+        level::configure(&filter);
         let mut keys = self.started_with.changed_keys(&settings);
         keys.retain(|key| *key != LOG_FILTER);
         for feature in features.iter() {

@@ -59,8 +59,8 @@ pub(super) fn run(
 ) -> anyhow::Result<()> {
     let load = || common.settings_with(flags.to_vec());
     let settings = load()?;
-    let log = Log::start(&settings.section()?);
-    let reloader = Reloader { started_with: &settings, load: &load, log: &log };
+    let _log = Log::start(&settings.section()?);
+    let reloader = Reloader { started_with: &settings, load: &load };
     let closing = runtime.block_on(run_node(&reloader, announce))?;
     // Cancel the remaining tasks, which may hold the store open.
     drop(runtime);

@@ -20,7 +20,11 @@ use utoipa::openapi::{
 };
 use utoipa_axum::router::OpenApiRouter;
 
-use super::{Problem, openapi::operations, tokens::ApiTokens};
+use super::{
+    Problem,
+    openapi::operations,
+    tokens::{ApiTokens, Caller, CallerSlot},
+};
 
 /// The name of the scheme in the OpenAPI document.
 const SCHEME: &str = "token";
@@ -38,6 +42,25 @@ struct Inner {
     node: Node,
     tokens: Arc<ApiTokens>,
     needs_token: bool,
+}
+
+/// Routes that require the same role.
+struct Gate {
+    auth: Auth,
+    role: Role,
+    routes: Vec<Arc<str>>,
+}
+
+/// Returns the route that a path was sent to. Like the router, prefers a word to a parameter.
+fn route_of(routes: &[Arc<str>], path: &str) -> Arc<str> {
+    let fits = |route: &&Arc<str>| {
+        let mut given = path.split('/');
+        let is_next =
+            |part: &str| given.next().is_some_and(|at| at == part || part.starts_with('{'));
+        route.split('/').all(is_next) && given.next().is_none()
+    };
+    // Letters sort before `{`.
+    routes.iter().filter(fits).min().cloned().unwrap_or_default()
 }
 
 /// The reason a request was denied.
@@ -63,28 +86,37 @@ impl Auth {
         S: Clone + Send + Sync + 'static,
     {
         describe(routes.get_openapi_mut(), role, self.0.needs_token);
-        routes.route_layer(middleware::from_fn_with_state((self.clone(), role), authorize))
+        let paths = routes.get_openapi().paths.paths.keys().map(|path| path.as_str().into());
+        let gate = Arc::new(Gate { auth: self.clone(), role, routes: paths.collect() });
+        routes.route_layer(middleware::from_fn_with_state(gate, authorize))
     }
 
-    fn check(&self, headers: &HeaderMap, needs: Role) -> Result<(), Denied> {
+    /// Checks a request's token, and notes in `caller` whose it is.
+    fn check(&self, headers: &HeaderMap, caller: &mut Caller) -> Result<(), Denied> {
         if !self.0.needs_token {
             return Ok(());
         }
-        let has = self.role(bearer_token(headers)?).map_err(Denied::Invalid)?;
+        let token = Invite::parse(bearer_token(headers)?);
+        let token = token.map_err(|error| Denied::Invalid(error.to_string()))?;
+        caller.key = Some(token.id());
+        caller.is_invite = token.genesis() != self.0.tokens.genesis();
+        let has = self.role(&token).map_err(Denied::Invalid)?;
+        caller.has = Some(has);
+        let needs = caller.needs;
         if has < needs { Err(Denied::Forbidden { has, needs }) } else { Ok(()) }
     }
 
     fn is_revoked(&self, headers: &HeaderMap) -> bool {
-        bearer_token(headers).is_ok_and(|token| self.role(token).is_err_and(|why| why == REVOKED))
+        let token = bearer_token(headers).ok().and_then(|token| Invite::parse(token).ok());
+        token.is_some_and(|token| self.role(&token).is_err_and(|why| why == REVOKED))
     }
 
     /// Returns the role granted by an API token or by an invite to the node's closed mesh.
-    fn role(&self, token: &str) -> Result<Role, String> {
-        let token = Invite::parse(token).map_err(|error| error.to_string())?;
+    fn role(&self, token: &Invite) -> Result<Role, String> {
         if token.genesis() == self.0.tokens.genesis() {
-            return self.0.tokens.role(&token, wall_now()).map_err(refusal_message);
+            return self.0.tokens.role(token, wall_now()).map_err(refusal_message);
         }
-        match self.0.node.access_by(&token) {
+        match self.0.node.access_by(token) {
             Ok(access) => Ok(access.role),
             Err(AccessError::Refused(refusal)) => Err(refusal_message(refusal)),
             Err(_) => Err(refusal_message(Refusal::OtherMesh)),
@@ -156,13 +188,24 @@ impl IntoResponse for Denied {
     }
 }
 
-async fn authorize(
-    State((auth, role)): State<(Auth, Role)>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if let Err(denied) = auth.check(request.headers(), role) {
-        tracing::debug!(path = request.uri().path(), ?denied, "API request denied");
+async fn authorize(State(gate): State<Arc<Gate>>, request: Request, next: Next) -> Response {
+    let auth = gate.auth.clone();
+    let route = route_of(&gate.routes, request.uri().path());
+    let mut caller = Caller {
+        key: None,
+        is_invite: false,
+        has: None,
+        needs: gate.role,
+        route,
+        is_refused: false,
+    };
+    let checked = auth.check(request.headers(), &mut caller);
+    if let Some(slot) = request.extensions().get::<CallerSlot>() {
+        slot.get_or_init(|| Caller { is_refused: checked.is_err(), ..caller.clone() });
+    }
+    if let Err(denied) = checked {
+        // The path may name a user's key, and the log goes into debug bundles.
+        tracing::debug!(route = &*caller.route, ?denied, "API request denied");
         return denied.into_response();
     }
     let headers = auth.0.needs_token.then(|| request.headers().clone());
@@ -229,6 +272,14 @@ mod tests {
             headers.insert(header::AUTHORIZATION, value.parse().unwrap());
         }
         bearer_token(&headers).map(str::to_owned)
+    }
+
+    #[test]
+    fn a_path_is_told_by_its_route() {
+        let routes = ["/v1/jobs/{job}", "/v1/jobs/nodes", "/v1/jobs/{job}/parts"].map(Arc::from);
+        assert_eq!(&*route_of(&routes, "/v1/jobs/nodes"), "/v1/jobs/nodes");
+        assert_eq!(&*route_of(&routes, "/v1/jobs/parts"), "/v1/jobs/{job}");
+        assert_eq!(&*route_of(&routes, "/v1/jobs/nodes/parts"), "/v1/jobs/{job}/parts");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The API's connections: TLS, client certificates, and the limit on concurrent requests.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, net::SocketAddr};
 
 use aether_listener::{Accepted, Listener, Tls};
 use axum::{
@@ -30,6 +30,10 @@ const HANDSHAKE: u8 = 22;
 /// text.
 pub(crate) const NO_CERTIFICATE: &str =
     "this interface asks for a client certificate, except at /health, and none was shown";
+
+/// A request's extension: the other end of its connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientAddress(pub(crate) SocketAddr);
 
 /// Returns the API's listener, which reserves its share of the open-file limit.
 pub(crate) fn listener(socket: TcpListener, is_tls: bool) -> Listener {
@@ -69,8 +73,9 @@ impl Server {
     }
 
     async fn accept(self, stream: TcpStream, accepted: Accepted) {
+        let client = ClientAddress(accepted.peer());
         let Some(tls) = &self.tls else {
-            let answer = |request| self.clone().answer(request, false);
+            let answer = |request| self.clone().answer(request, client, false);
             return serve_http(stream, &accepted, answer).await;
         };
         let mut first = [0];
@@ -80,15 +85,17 @@ impl Server {
         let config = tls.borrow().clone();
         let Some(stream) = accepted.handshake(stream, config).await else { return };
         let has_certificate = stream.get_ref().1.peer_certificates().is_some();
-        let answer = |request| self.clone().answer(request, has_certificate);
+        let answer = |request| self.clone().answer(request, client, has_certificate);
         serve_http(stream, &accepted, answer).await;
     }
 
     async fn answer(
         self,
-        request: Request<Incoming>,
+        mut request: Request<Incoming>,
+        client: ClientAddress,
         has_certificate: bool,
     ) -> Result<Response, Infallible> {
+        request.extensions_mut().insert(client);
         let is_stranger = self.needs_certificate && !has_certificate;
         let router = TowerToHyperService::new(self.router);
         let mut response = if is_probe(request.uri()) {

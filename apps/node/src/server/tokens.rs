@@ -13,7 +13,7 @@ use std::{
     fs::{self, File},
     io::{self, Read as _},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError, RwLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError, RwLock},
     time::SystemTime,
 };
 
@@ -42,6 +42,26 @@ pub(crate) fn genesis(node: PublicKey) -> Genesis {
 pub(crate) fn revocations_file(data: &Path) -> PathBuf {
     data.join("api-revocations")
 }
+
+/// What the check of a request's token found.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    /// The key of the token, valid or not. `None` if there is none, or the node asks for none.
+    pub(crate) key: Option<PublicKey>,
+    /// Whether the token is an invite to a mesh, or anything else that this node didn't issue.
+    pub(crate) is_invite: bool,
+    /// The token's role, if it is valid.
+    pub(crate) has: Option<Role>,
+    /// The route, such as `/v1/stores/{store}`.
+    pub(crate) route: Arc<str>,
+    /// The role that the route requires.
+    pub(crate) needs: Role,
+    pub(crate) is_refused: bool,
+}
+
+/// A request's extension by which outer middleware learns its [`Caller`], even if the request ends
+/// without a response.
+pub(crate) type CallerSlot = Arc<OnceLock<Caller>>;
 
 /// An error issuing a token.
 #[derive(Debug, thiserror::Error)]

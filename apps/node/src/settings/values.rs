@@ -120,7 +120,11 @@ pub(super) fn some_addresses<'de, D: Deserializer<'de>>(
 
 /// Deserializes and validates a `tracing_subscriber` filter.
 pub(super) fn filter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let text = String::deserialize(deserializer)?;
+    parse_filter(&String::deserialize(deserializer)?).map_err(D::Error::custom)
+}
+
+/// Validates a `tracing_subscriber` filter, and returns it as it is applied.
+pub(crate) fn parse_filter(text: &str) -> Result<String, String> {
     // To the filter, `warning` is the name of a module, and so silences all others.
     let directives = text.split(',').map(|directive| {
         let (module, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
@@ -130,7 +134,7 @@ pub(super) fn filter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Strin
     let text = directives.collect::<Vec<_>>().join(",");
     match tracing_subscriber::EnvFilter::try_new(&text) {
         Ok(_) => Ok(text),
-        Err(error) => Err(D::Error::custom(format!("{text:?}: {error}"))),
+        Err(error) => Err(format!("{text:?}: {error}")),
     }
 }
 
@@ -162,11 +166,14 @@ pub(crate) fn time_text<S: serde::Serializer>(
     time.map(|time| humantime::format_duration(time).to_string()).serialize(serializer)
 }
 
+/// What is shown instead of a secret.
+pub(crate) const HIDDEN: &str = "(hidden)";
+
 /// Serializes only whether a secret is present.
 #[expect(clippy::ref_option, reason = "serde requires this signature")]
 pub(crate) fn hidden<S: serde::Serializer>(
     secret: &Option<String>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    secret.as_ref().map(|_| "(hidden)").serialize(serializer)
+    secret.as_ref().map(|_| HIDDEN).serialize(serializer)
 }
