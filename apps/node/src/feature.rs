@@ -3,9 +3,13 @@
 //! Readiness checks, status, `aether doctor`, the startup banner, reloading and shutdown all
 //! iterate over the open [`Features`], so none of that code refers to a specific feature.
 
-use std::{any::Any, sync::Arc};
+use std::{
+    any::Any,
+    sync::{Arc, OnceLock, Weak},
+};
 
 use aether_mesh::Node;
+use axum::{http::HeaderMap, response::Response};
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -13,9 +17,12 @@ use utoipa::ToSchema;
 use crate::{
     founding::Founding,
     replication::{Cluster, Kind, Replicated},
-    server::{Listeners, Routes, Server},
+    server::{Listeners, Problem, Routes, Server},
     settings::Sources,
 };
+
+/// Free disk space in bytes below which the disk counts as full.
+pub(crate) const MIN_FREE_SPACE: u64 = 1 << 20;
 
 /// A subsystem of a running node. Only [`routes`](Self::routes) must be implemented.
 pub(crate) trait Feature: Any + Send + Sync {
@@ -61,6 +68,11 @@ pub(crate) trait Feature: Any + Send + Sync {
     fn outlives_node(&self) -> bool {
         false
     }
+}
+
+/// Answers `/metrics`. It reads from the other features, so it opens after the route's own.
+pub(crate) trait Exporter: Send + Sync {
+    fn export<'a>(&'a self, request: &'a HeaderMap) -> BoxFuture<'a, Result<Response, Problem>>;
 }
 
 /// The stages of a graceful shutdown, in order. The mesh node keeps running during all of them.
@@ -141,23 +153,36 @@ impl Startup<'_> {
     pub(crate) fn add<F: Feature>(&mut self, feature: F) -> Arc<F> {
         let feature = Arc::new(feature);
         self.server.mount(feature.routes(), Arc::clone(&feature));
-        self.features.0.push(Arc::clone(&feature) as Arc<dyn Feature>);
+        self.features.open.push(Arc::clone(&feature) as Arc<dyn Feature>);
         feature
     }
 }
 
 /// Open features, in the order in which they were opened.
 #[derive(Clone, Default)]
-pub(crate) struct Features(Vec<Arc<dyn Feature>>);
+pub(crate) struct Features {
+    open: Vec<Arc<dyn Feature>>,
+    /// Shared with earlier clones. Weak, because the exporter holds one of them.
+    exporter: Arc<OnceLock<Weak<dyn Exporter>>>,
+}
 
 impl Features {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Feature> {
-        self.0.iter().map(|feature| &**feature)
+        self.open.iter().map(|feature| &**feature)
     }
 
     /// Returns the feature of a type.
     pub(crate) fn get<F: Feature>(&self) -> Option<&F> {
         self.iter().find_map(|feature| (feature as &dyn Any).downcast_ref())
+    }
+
+    pub(crate) fn set_exporter(&self, exporter: &Arc<dyn Exporter>) {
+        self.exporter.get_or_init(|| Arc::downgrade(exporter));
+    }
+
+    /// Returns the exporter of metrics, unless the node is starting or has stopped.
+    pub(crate) fn exporter(&self) -> Option<Arc<dyn Exporter>> {
+        self.exporter.get()?.upgrade()
     }
 
     /// Merges the reports of all features.
@@ -197,6 +222,6 @@ impl Features {
 
     /// Drops all features except those that must outlive the mesh node.
     pub(crate) fn release(&mut self) {
-        self.0.retain(|feature| feature.outlives_node());
+        self.open.retain(|feature| feature.outlives_node());
     }
 }

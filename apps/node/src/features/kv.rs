@@ -26,7 +26,7 @@ use crate::{
 type Api = server::Api<KvFeature>;
 
 pub(crate) struct KvFeature {
-    stores: Registry<Store>,
+    pub(crate) stores: Registry<Store>,
     maps: Registry<ShardedMap>,
     /// The listeners of the etcd-compatible API.
     etcd: Vec<Endpoint>,

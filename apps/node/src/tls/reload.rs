@@ -1,7 +1,7 @@
 //! The certificates, keys and client CAs of all listeners, which are reloaded on request.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -153,6 +153,12 @@ impl Certificates {
         let reload = move || all.entries().iter_mut().for_each(Entry::reload);
         // This only fails if the process is exiting.
         let _ = tokio::task::spawn_blocking(reload).await;
+    }
+
+    /// Returns the certificate that each listener presents.
+    pub(crate) fn all_shown(&self) -> BTreeMap<&'static str, CertificateDer<'static>> {
+        let shown = |entry: &Entry| Some((entry.listener, entry.contents.chain.first()?.clone()));
+        self.entries().iter().filter_map(shown).collect()
     }
 
     /// Returns the certificate that a listener presents, in PEM.

@@ -1,14 +1,25 @@
-//! Section `metrics`.
+//! Section `metrics`: the port for monitoring.
+
+use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::settings::{Key, Section};
+use crate::settings::{Key, Section, key, values};
 
+/// Section `metrics`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct MetricsSettings {}
+pub(crate) struct MetricsSettings {
+    #[serde(deserialize_with = "values::some_word")]
+    pub(super) listen: Option<SocketAddr>,
+}
 
 impl Section for MetricsSettings {
     const NAME: &str = "metrics";
-    const KEYS: &[Key] = &[];
+    const KEYS: &[Key] = &[key(
+        "metrics.listen",
+        "Listen address for only /metrics and the health checks, over plain HTTP and without a \
+         token. Default: none.",
+        "\"127.0.0.1:7090\"",
+    )];
 }

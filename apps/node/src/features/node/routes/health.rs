@@ -2,21 +2,23 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use aether_mesh::NetworkStatus;
+use aether_mesh::{Closed, NetworkStatus};
 use aether_store::CommitError;
 use axum::{
     Json,
     extract::{Query, State},
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
+    response::Response,
 };
 use futures::future::join_all;
 use serde::Deserialize;
 use tokio::time::timeout;
 
 use crate::{
-    feature::Report,
+    feature::{MIN_FREE_SPACE, Report},
     features::node::{Api, types::Health},
     replication::{Replicated, Subject},
+    server::Problem,
 };
 
 /// Time after which an unresponsive node counts as stuck.
@@ -24,9 +26,6 @@ const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time that a replica has to confirm that it is ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Free disk space required for readiness, in bytes.
-const MIN_FREE_SPACE: u64 = 1 << 20;
 
 type HealthResponse = (StatusCode, Json<Health>);
 
@@ -142,11 +141,14 @@ pub(super) async fn health(state: State<Api>, scope: Query<Scope>) -> HealthResp
     ready(state, scope).await
 }
 
-/// Returns the metrics of the node and of libp2p, in the OpenMetrics text format.
+/// Returns the metrics of the node and of libp2p, from this node's state alone. They are in the
+/// OpenMetrics text format, unless `Accept` prefers `text/plain`: Prometheus' format 0.0.4.
 #[utoipa::path(get, path = "/metrics", operation_id = "getMetrics", responses(
-    (status = 200, content_type = "application/openmetrics-text", body = String),
+    (status = 200, content((String = "application/openmetrics-text"), (String = "text/plain"))),
 ))]
-pub(super) async fn metrics(State(api): State<Api>) -> ([(&'static str, &'static str); 1], String) {
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([("content-type", kind)], api.node().metrics().encode())
+pub(super) async fn metrics(
+    State(api): State<Api>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    api.features.exporter().ok_or(Closed)?.export(&headers).await
 }

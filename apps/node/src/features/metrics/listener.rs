@@ -1,0 +1,58 @@
+//! The port for monitoring: the API's `/metrics` and health routes without its checks, and nothing
+//! else.
+
+use std::net::SocketAddr;
+
+use aether_listener::Listener;
+use anyhow::Context as _;
+use axum::{
+    Router,
+    extract::Request,
+    http::{StatusCode, header},
+    middleware,
+};
+use tokio::net::TcpListener;
+
+use crate::{
+    feature::{Endpoint, Startup},
+    server::{Problem, serve::Server},
+};
+
+const PATHS: [&str; 4] = ["/metrics", "/health", "/health/live", "/health/ready"];
+
+/// Enough for scrapers and probes, and too few to take the files of other listeners.
+const MAX_CONNECTIONS: usize = 128;
+
+pub(super) async fn listen(
+    address: SocketAddr,
+    start: &mut Startup<'_>,
+) -> anyhow::Result<Endpoint> {
+    let socket = TcpListener::bind(address).await.with_context(|| {
+        format!("failed to bind the metrics to {address}; choose another address in metrics.listen")
+    })?;
+    let url = format!("http://{}", socket.local_addr()?);
+    tracing::info!(url, "serving metrics and health checks");
+    let api = start.server.unguarded();
+    let router = PATHS
+        .into_iter()
+        .fold(Router::new(), |router, path| router.route_service(path, api.clone()))
+        .fallback(async || {
+            let detail = format!("not found: this port serves only {}", PATHS.join(", "));
+            Problem::new(StatusCode::NOT_FOUND, detail)
+        })
+        .layer(middleware::map_request(refuse_pages));
+    let listener = Listener::new("metrics", socket).max_connections(MAX_CONNECTIONS);
+    let server = Server::new(router, None, false);
+    start.listeners.spawn(server.run_until(listener, start.listeners.stop()));
+    Ok(Endpoint { protocol: "metrics", url, resource: None })
+}
+
+/// Refuses what a browser sends on behalf of a page. This port has no pages of its own.
+async fn refuse_pages(request: Request) -> Result<Request, Problem> {
+    let headers = request.headers();
+    let is_of_page = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
+    if is_of_page || headers.contains_key(header::ORIGIN) {
+        return Err(Problem::new(StatusCode::FORBIDDEN, "requests from web pages are not allowed"));
+    }
+    Ok(request)
+}
