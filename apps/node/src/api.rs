@@ -17,7 +17,7 @@
 //! | role | may |
 //! |---|---|
 //! | none needed | read health and the OpenAPI document |
-//! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups, ledgers and chains with their proofs, stores and their backups, sharded maps, the broker with its queues, tasks and streams, jobs and pipelines with their results, the health of replicas, metrics |
+//! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups, ledgers and chains with their proofs, stores and their backups, sharded maps, the broker with its queues, tasks and streams, jobs and pipelines with their results, the health of replicas, the statistics and last purges of sites, metrics |
 //! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups, stores and sharded maps, push, lease and manage tasks, queues, schedules and streams, submit signed jobs, cancel jobs and delete their results, create signed pipelines and delete them, submit transactions to ledgers and chains, configure, explain and purge the served sites, set the node's presence in spaces, read tickets except those of stores, sharded maps and the broker |
 //! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups, ledgers and chains, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain, split, back up, restore and recover sharded maps; create, join, back up, restore, recover and leave the broker, and set its members and quota; forget absent workers; serve, publish and open apps, and set their grants and invites; remove blobs; read and write files on the node's machine |
 //!
@@ -62,7 +62,9 @@ pub use crate::{
                 NewShardmap, Shardmap, ShardmapKeys, ShardmapNode, ShardmapRecovery, ShardmapShard,
                 Shardmaps,
             },
-            types::{KvRestore, KvStore, KvStores, NewKvStore},
+            types::{
+                KvContender, KvLease, KvLock, KvLocks, KvRestore, KvStore, KvStores, NewKvStore,
+            },
         },
         ledgers::types::{
             Ledger, LedgerAccount, LedgerAccounts, LedgerBlock, LedgerBlocks, LedgerCall,
@@ -87,20 +89,24 @@ pub use crate::{
             QueueSettings, Schedule, StreamConsumer, Task, TaskContent, TaskCount, TaskDemand,
             TaskOutcome, TaskPushed, TaskReport, TaskState, Worker, WorkerBeat, WorkerOrder,
             WorkerSignal,
+            batches::{TaskBatchOutcome, TaskRefusal},
             streams::{StreamDetails, StreamHeader, StreamLimits, StreamMessage, StreamPurged},
         },
-        services::types::{Instance, Item, NodeReply, Services},
+        services::types::{CalledInstance, CalledService, Instance, Item, NodeReply, Services},
         sites::types::{
             Site, SiteEdge, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule,
             SiteServer, SiteSource, SiteUncached, SiteVariant, SiteWarmed,
             edges::{SiteCertificate, SiteDetails, SiteFigures, SiteMember, SitePattern},
+            summary::{SiteAppliedPurge, SiteSummary},
         },
         spaces::types::{
             ClosedSpace, MapBatch, MapEntry, MapEvent, MapPage, NewSpace, Space, SpaceAccess,
-            SpaceCompacted, SpaceContents, SpaceImported, SpaceMember, SpaceMembers, SpaceRole,
-            SpaceStatus, SpaceTicket, Spaces,
+            SpaceCompacted, SpaceContents, SpaceImported, SpaceMember, SpaceMembers, SpacePeer,
+            SpaceRole, SpaceStatus, SpaceSync, SpaceTicket, SpaceTip, Spaces,
         },
-        topics::types::{Published, TopicEvent, Topics},
+        topics::types::{
+            Published, TopicArrival, TopicArrivals, TopicEvent, TopicHop, TopicStatus, Topics,
+        },
     },
     raft::{KvMember, KvQuota, KvTicket},
     replication::{Replica, ReplicaState, Replication, ReplicationKind, ReplicationState},

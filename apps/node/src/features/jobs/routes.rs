@@ -18,7 +18,10 @@ use super::{
     types::{Job, JobBlob, JobDraft, JobNode, NewJob, NewJobDraft, texts},
 };
 use crate::{
-    features::blobs::routes::body::BodyReader,
+    features::{
+        blobs::routes::body::BodyReader,
+        queues::types::consistency::{Consistency, Read},
+    },
     server::{
         Binary, Input, Problem, Routes, Tag, When, binary, chunks, params::deadline, parse_peer,
     },
@@ -100,10 +103,13 @@ impl ConsentQuery {
     }
 }
 
-/// Lists the newest 500 jobs. It has every job that was accepted before this request.
-#[utoipa::path(get, path = "/v1/jobs", responses((status = 200, body = Vec<Job>)))]
-async fn list(State(api): State<Api>) -> Result<Json<Vec<Job>>, Problem> {
-    Ok(Json(api.jobs.list().await?.into_iter().map(Job::from).collect()))
+/// Lists the newest 500 jobs. It has every job that was accepted before this request, unless
+/// `stale` is set, which only a member of the broker can answer.
+#[utoipa::path(get, path = "/v1/jobs", params(Consistency),
+    responses((status = 200, body = Vec<Job>)))]
+async fn list(State(api): State<Api>, Query(reads): Query<Consistency>) -> Read<Vec<Job>> {
+    let jobs = if reads.is_stale() { api.jobs.list_local().await } else { api.jobs.list().await };
+    Ok((reads, Json(jobs?.into_iter().map(Job::from).collect())))
 }
 
 /// Returns a job's progress or outcome. The state is linearizable.

@@ -7,7 +7,7 @@ use tokio::io::AsyncWrite;
 
 use super::{
     STORE,
-    types::{KvRestore, KvStore, KvStores, NewKvStore},
+    types::{KvLocks, KvRestore, KvStore, KvStores, NewKvStore},
 };
 use crate::{
     client::{Client, ClientError, TIMEOUT},
@@ -28,6 +28,11 @@ impl Client {
     /// Returns the node's view of a store.
     pub async fn store(&self, store: &str) -> Result<KvStore, ClientError> {
         self.json(self.to_stores(Method::GET, &[store])?.timeout(TIMEOUT)).await
+    }
+
+    /// Lists a store's locks, elections and leases from the node's copy, which may be stale.
+    pub async fn store_locks(&self, store: &str) -> Result<KvLocks, ClientError> {
+        self.json(self.to_stores(Method::GET, &[store, "locks"])?.timeout(TIMEOUT)).await
     }
 
     /// Creates a store.

@@ -2,6 +2,7 @@
 //! the etcd-compatible API instead.
 
 pub(super) mod keys;
+mod locks;
 
 use aether_consensus::SubmitError;
 use aether_kv::{Backup, Error, Options, RestoreError, Store};
@@ -34,6 +35,7 @@ pub(super) fn table() -> Routes<KvFeature> {
     Routes::new(&TAG)
         .reader(routes!(list))
         .reader(routes!(show))
+        .reader(routes!(locks::locks))
         .reader(routes!(keys::value))
         .reader(routes!(scan::store_page))
         .reader(routes!(keys::backup))

@@ -57,3 +57,62 @@ pub struct KvRestore {
     #[schema(value_type = String)]
     pub path: PathBuf,
 }
+
+/// The locks, elections and leases of a store, in this node's copy. Names, keys and values are cut
+/// at 256 bytes, and bytes that aren't UTF-8 are replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct KvLocks {
+    /// The revision that was read.
+    pub revision: i64,
+    /// Whether this node knows of no leader, so that its copy may be arbitrarily old.
+    pub is_stale: bool,
+    /// Up to 100 locks and elections, ordered by name.
+    pub locks: Vec<KvLock>,
+    /// Up to 100 leases.
+    pub leases: Vec<KvLease>,
+    /// Whether no lock and no lease was left out.
+    pub is_complete: bool,
+}
+
+/// A lock or an election, made of keys of the form `NAME/LEASE` as in etcd's recipes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct KvLock {
+    /// The lock's name.
+    pub name: String,
+    /// The lock's holder, or the election's leader.
+    pub holder: KvContender,
+    /// The next 9 waiters, in the order in which they will get the lock.
+    pub waiters: Vec<KvContender>,
+    /// Number of all waiters.
+    pub waiting: usize,
+}
+
+/// The holder of a lock, or a waiter for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct KvContender {
+    /// The id of the contender's lease, in hex. With `0`, this is an ordinary key below the lock's
+    /// name, which blocks the lock until it is deleted.
+    pub lease: String,
+    /// The fencing token: the revision at which the contender's key was created.
+    pub token: i64,
+    /// What the contender proposes in an election; empty for a lock.
+    pub value: String,
+}
+
+/// A lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct KvLease {
+    /// The lease's id, in hex.
+    pub id: String,
+    /// The time to live, in seconds.
+    pub ttl_seconds: u64,
+    /// When the lease was last renewed, by the leader's clock, in milliseconds since 1970; `null`
+    /// if unknown. No lease expires while the store has no leader.
+    pub renewed_ms: Option<u64>,
+    /// Up to 10 of the keys that end with the lease.
+    pub keys: Vec<String>,
+}

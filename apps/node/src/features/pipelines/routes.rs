@@ -21,12 +21,15 @@ use super::{
     Api, PipelinesFeature,
     types::{NewPipeline, Pipeline, PipelineDraft, PipelineMessage},
 };
-use crate::server::{Input, Problem, Routes, Tag, When, params::last_event_id};
+use crate::{
+    features::queues::types::consistency::{Consistency, Read},
+    server::{Input, Problem, Routes, Tag, When, params::last_event_id},
+};
 
 const TAG: Tag = Tag {
     name: "pipelines",
     description: "Filters and windows over streams, on a member of the broker. A request sees all \
-                  that was committed before it.",
+                  that was committed before it, except with `stale`.",
     errors: &[
         (When::Always, "403", "The token's role or the pipeline's key isn't allowed."),
         (When::Always, "404", "No such pipeline, or the node isn't a member of a broker."),
@@ -49,10 +52,13 @@ pub(super) fn table() -> Routes<PipelinesFeature> {
 }
 
 /// Lists the pipelines, ordered by name.
-#[utoipa::path(get, path = "/v1/pipelines", responses((status = 200, body = Vec<Pipeline>)))]
-async fn list(State(api): State<Api>) -> Result<Json<Vec<Pipeline>>, Problem> {
+#[utoipa::path(get, path = "/v1/pipelines", params(Consistency),
+    responses((status = 200, body = Vec<Pipeline>)))]
+async fn list(State(api): State<Api>, Query(reads): Query<Consistency>) -> Read<Vec<Pipeline>> {
     let _permit = api.work_permit().await?;
-    Ok(Json(api.pipelines.list().await?.into_iter().map(Pipeline::from).collect()))
+    let pipelines = &api.pipelines;
+    let all = if reads.is_stale() { pipelines.list_local().await } else { pipelines.list().await };
+    Ok((reads, Json(all?.into_iter().map(Pipeline::from).collect())))
 }
 
 /// Returns a pipeline's progress. A member that has died is shown until its lease ends.

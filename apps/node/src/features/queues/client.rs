@@ -14,6 +14,7 @@ use super::{
         Broker, NewBroker, NewSchedule, NewTask, Queue, QueuePause, QueueSettings, Schedule, Task,
         TaskCount, TaskDemand, TaskPushed, TaskReport, TaskState, Worker, WorkerBeat, WorkerOrder,
         WorkerSignal,
+        batches::{TaskBatch, TaskBatchOutcome},
     },
 };
 use crate::{
@@ -184,6 +185,16 @@ impl Client {
     pub async fn redrive_task(&self, task: u64) -> Answer {
         self.done(self.to_broker(Method::POST, &["tasks", &task.to_string(), "redrive"], &[])?)
             .await
+    }
+
+    /// Cancels up to 1,000 tasks, each on its own.
+    pub async fn cancel_tasks(&self, tasks: &[u64]) -> Answer<TaskBatchOutcome> {
+        self.ask_broker(&["tasks", "cancel"], &TaskBatch { tasks: tasks.to_vec() }).await
+    }
+
+    /// Makes up to 1,000 dead or delayed tasks ready, each on its own.
+    pub async fn redrive_tasks(&self, tasks: &[u64]) -> Answer<TaskBatchOutcome> {
+        self.ask_broker(&["tasks", "redrive"], &TaskBatch { tasks: tasks.to_vec() }).await
     }
 
     /// Deletes a task.

@@ -2,6 +2,7 @@
 //! linearizable, except reads with `stale`. A write is synced on a majority of the broker's voters
 //! before the response is sent.
 
+mod batches;
 mod broker;
 mod convert;
 mod streams;
@@ -24,6 +25,7 @@ use super::{
     types::{
         NewSchedule, Queue, QueuePause, QueueSettings, Schedule, Task, TaskCount, TaskState,
         Worker, WorkerBeat, WorkerOrder,
+        consistency::{Consistency, Read},
     },
 };
 use crate::server::{Input, Problem, Routes, Tag, When};
@@ -58,6 +60,8 @@ pub(super) fn table() -> Routes<QueuesFeature> {
         .with(Role::Writer, Input::LARGE, routes!(tasks::cancel))
         .with(Role::Writer, Input::LARGE, routes!(tasks::redrive))
         .with(Role::Writer, Input::LARGE, routes!(tasks::discard))
+        .with(Role::Writer, Input::LARGE, routes!(batches::cancel))
+        .with(Role::Writer, Input::LARGE, routes!(batches::redrive))
         .with(Role::Writer, Input::LARGE, routes!(configure))
         .with(Role::Writer, Input::LARGE, routes!(pause))
         .with(Role::Writer, Input::LARGE, routes!(purge))
@@ -85,31 +89,20 @@ fn all<T: Into<U>, U>(list: Vec<T>) -> Json<Vec<U>> {
     Json(list.into_iter().map(Into::into).collect())
 }
 
-#[derive(Debug, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(super) struct Consistency {
-    /// Read this node's replica, which needs no majority but may be arbitrarily stale. Default:
-    /// false.
-    stale: Option<bool>,
-}
-
 impl Consistency {
     /// Returns the broker to read from.
-    fn open(&self, api: &Api) -> Result<aether_queue::Broker, Problem> {
+    fn open(self, api: &Api) -> Result<aether_queue::Broker, Problem> {
         let broker = open(api)?;
-        Ok(if self.stale == Some(true) { broker.with_stale_reads() } else { broker })
+        Ok(if self.is_stale() { broker.with_stale_reads() } else { broker })
     }
 }
 
 /// Lists the queues.
 #[utoipa::path(get, path = "/v1/queues", params(Consistency),
     responses((status = 200, body = Vec<Queue>)))]
-async fn list(
-    State(api): State<Api>,
-    Query(reads): Query<Consistency>,
-) -> Result<Json<Vec<Queue>>, Problem> {
+async fn list(State(api): State<Api>, Query(reads): Query<Consistency>) -> Read<Vec<Queue>> {
     let _permit = api.work_permit().await?;
-    Ok(all(reads.open(&api)?.queues().await?))
+    Ok((reads, all(reads.open(&api)?.queues().await?)))
 }
 
 /// Returns a queue.
@@ -119,8 +112,8 @@ async fn show(
     State(api): State<Api>,
     Path(queue): Path<String>,
     Query(reads): Query<Consistency>,
-) -> Result<Json<Queue>, Problem> {
-    Ok(Json(reads.open(&api)?.queue(&queue).await?.into()))
+) -> Read<Queue> {
+    Ok((reads, Json(reads.open(&api)?.queue(&queue).await?.into())))
 }
 
 /// Replaces a queue's settings, creating the queue if it doesn't exist.
@@ -165,10 +158,10 @@ async fn tasks(
     Path(queue): Path<String>,
     Query(Selection { state, limit }): Query<Selection>,
     Query(reads): Query<Consistency>,
-) -> Result<Json<Vec<Task>>, Problem> {
+) -> Read<Vec<Task>> {
     let _permit = api.work_permit().await?;
     let limit = limit.unwrap_or(100) as usize;
-    Ok(all(reads.open(&api)?.tasks_in(&queue, state.into(), limit).await?))
+    Ok((reads, all(reads.open(&api)?.tasks_in(&queue, state.into(), limit).await?)))
 }
 
 /// Deletes all of a queue's tasks in the given state. This is done in batches, not atomically.
@@ -196,12 +189,9 @@ async fn redrive_all(
 /// Lists the workers seen in the last minute.
 #[utoipa::path(get, path = "/v1/workers", params(Consistency),
     responses((status = 200, body = Vec<Worker>)))]
-async fn workers(
-    State(api): State<Api>,
-    Query(reads): Query<Consistency>,
-) -> Result<Json<Vec<Worker>>, Problem> {
+async fn workers(State(api): State<Api>, Query(reads): Query<Consistency>) -> Read<Vec<Worker>> {
     let _permit = api.work_permit().await?;
-    Ok(all(reads.open(&api)?.workers().await?))
+    Ok((reads, all(reads.open(&api)?.workers().await?)))
 }
 
 /// Records a worker's heartbeat, which keeps it registered for another minute. Returns the signal
@@ -235,9 +225,9 @@ async fn signal(
 async fn schedules(
     State(api): State<Api>,
     Query(reads): Query<Consistency>,
-) -> Result<Json<Vec<Schedule>>, Problem> {
+) -> Read<Vec<Schedule>> {
     let _permit = api.work_permit().await?;
-    Ok(all(reads.open(&api)?.schedules().await?))
+    Ok((reads, all(reads.open(&api)?.schedules().await?)))
 }
 
 /// Creates or replaces a schedule. One task is pushed at each scheduled time, even if the leader

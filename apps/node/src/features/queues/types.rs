@@ -1,5 +1,7 @@
 //! API types for the broker. Times are in milliseconds since 1970.
 
+pub(crate) mod batches;
+pub(crate) mod consistency;
 pub(crate) mod streams;
 
 use data_encoding::BASE64;

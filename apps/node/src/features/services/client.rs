@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use reqwest::RequestBuilder;
 
-use super::types::{Item, NodeReply, Services};
+use super::types::{CalledService, Item, NodeReply, Services};
 use crate::client::{Client, ClientError, Events, TIMEOUT};
 
 /// A service call made through a node.
@@ -28,6 +28,11 @@ impl Client {
     /// Lists the service instances known to the node.
     pub async fn services(&self) -> Result<Services, ClientError> {
         self.json(self.get("/v1/services").timeout(TIMEOUT)).await
+    }
+
+    /// Lists the services that the node calls, with each instance's latency and circuit breaker.
+    pub async fn called_services(&self) -> Result<Vec<CalledService>, ClientError> {
+        self.json(self.get("/v1/services/calls").timeout(TIMEOUT)).await
     }
 
     /// Calls a service.

@@ -1,12 +1,14 @@
 //! Service routes. Arguments and replies are JSON in the API, and CBOR between nodes.
 
+mod callers;
+
 use aether_mesh::{
     Announced, CallBuilder, CallFailed, Hedge,
     access::Role,
     services::{Code, Replies},
 };
 use axum::{
-    Json,
+    Extension, Json,
     extract::{Path, Query, State},
     http::StatusCode,
     response::sse::{Event, Sse},
@@ -14,8 +16,9 @@ use axum::{
 use ciborium::Value;
 use futures::{Stream, stream};
 use serde::Deserialize;
-use utoipa_axum::routes;
+use utoipa_axum::{router::UtoipaMethodRouterExt as _, routes};
 
+use self::callers::Callers;
 use super::{
     Api, ServicesFeature,
     types::{Instance, Item, NodeReply, Services},
@@ -29,11 +32,13 @@ use crate::server::{
 const TAG: Tag = Tag::new("services", "Calls to other nodes.");
 
 pub(super) fn table() -> Routes<ServicesFeature> {
+    let callers = Extension(Callers::default());
     Routes::new(&TAG)
         .reader(routes!(list))
-        .with(Role::Writer, Input::LARGE, routes!(call))
-        .with(Role::Writer, Input::LARGE, routes!(every))
-        .with(Role::Writer, Input::LARGE, routes!(items))
+        .reader(routes!(callers::calls).layer(callers.clone()))
+        .with(Role::Writer, Input::LARGE, routes!(call).layer(callers.clone()))
+        .with(Role::Writer, Input::LARGE, routes!(every).layer(callers.clone()))
+        .with(Role::Writer, Input::LARGE, routes!(items).layer(callers))
 }
 
 /// Lists the known service instances, both local and remote.
@@ -111,11 +116,12 @@ impl CallQuery {
     ))]
 async fn call(
     State(api): State<Api>,
+    Extension(callers): Extension<Callers>,
     Path((service, endpoint)): Path<(String, String)>,
     Query(query): Query<CallQuery>,
     ExactJson(arguments): ExactJson<serde_json::Value>,
 ) -> Result<Json<serde_json::Value>, Problem> {
-    let call = api.node().client(&service).call::<Value>(&endpoint, &arguments);
+    let call = callers.client(api.node(), &service).call::<Value>(&endpoint, &arguments);
     let reply = query.apply(call).await.map_err(problem)?;
     Ok(Json(json::from_cbor(reply)))
 }
@@ -136,11 +142,12 @@ async fn call(
     ))]
 async fn every(
     State(api): State<Api>,
+    Extension(callers): Extension<Callers>,
     Path((service, endpoint)): Path<(String, String)>,
     Query(query): Query<CallQuery>,
     ExactJson(arguments): ExactJson<serde_json::Value>,
 ) -> Result<Json<Vec<NodeReply>>, Problem> {
-    let call = api.node().client(&service).call::<Value>(&endpoint, &arguments);
+    let call = callers.client(api.node(), &service).call::<Value>(&endpoint, &arguments);
     let answers = query.apply(call).every().await.map_err(problem)?;
     let each = answers.into_iter().map(|answer| match answer.result {
         Ok(reply) => {
@@ -168,12 +175,13 @@ async fn every(
     ))]
 async fn items(
     State(api): State<Api>,
+    Extension(callers): Extension<Callers>,
     Path((service, endpoint)): Path<(String, String)>,
     Query(query): Query<CallQuery>,
     ExactJson(arguments): ExactJson<serde_json::Value>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let permit = api.stream_permit()?;
-    let call = api.node().client(&service).call::<Value>(&endpoint, &arguments);
+    let call = callers.client(api.node(), &service).call::<Value>(&endpoint, &arguments);
     let replies = query.apply(call).items().await.map_err(problem)?;
     Ok(api.events(permit, stream::unfold(Some(replies), next)))
 }

@@ -66,3 +66,30 @@ pub enum Item {
         error: String,
     },
 }
+
+/// A service that this node calls, as its load balancer sees it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct CalledService {
+    /// The service's name.
+    pub service: String,
+    /// Up to 64 instances: those with an open breaker first, then the busiest.
+    pub instances: Vec<CalledInstance>,
+}
+
+/// An instance of a service, as this node's load balancer sees it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct CalledInstance {
+    /// The node that runs the instance.
+    #[schema(value_type = String)]
+    pub peer: PeerId,
+    /// Number of this node's calls in flight at the instance.
+    pub in_flight: usize,
+    /// The estimated latency in milliseconds, which rises at once on a slow reply and falls slowly;
+    /// `null` if it hasn't been measured.
+    pub latency_ms: Option<f64>,
+    /// Whether the circuit breaker is open: after repeated failures, the instance gets only probes
+    /// until one succeeds.
+    pub is_breaker_open: bool,
+}

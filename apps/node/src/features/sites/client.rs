@@ -6,6 +6,7 @@ use super::types::{
     Site, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteSource,
     SiteWarmed,
     edges::{SiteDetails, SiteDrain, SitePartner, SitePattern},
+    summary::SiteSummary,
 };
 use crate::client::{Client, ClientError, TIMEOUT};
 
@@ -14,6 +15,11 @@ impl Client {
     pub async fn site(&self, host: Option<&str>) -> Result<Site, ClientError> {
         let url = self.site_url(None, host)?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Lists the node's sites with its statistics and the last purges that it has applied.
+    pub async fn sites(&self) -> Result<Vec<SiteSummary>, ClientError> {
+        self.json(self.get("/v1/cdn/sites").timeout(TIMEOUT)).await
     }
 
     /// Returns each edge's cached responses for a path, or the reason why the path isn't cached.

@@ -1,6 +1,7 @@
 //! Routes for the sites that the node serves.
 
 mod edges;
+mod summary;
 
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ const TAG: Tag = Tag::new("cdn", "The sites that the node serves.");
 
 pub(super) fn table() -> Routes<SitesFeature> {
     Routes::new(&TAG)
+        .reader(routes!(summary::list))
         .writer(routes!(show))
         .writer(routes!(explain))
         .writer(routes!(maintenance))

@@ -1,6 +1,7 @@
 //! API types for sites.
 
 pub(crate) mod edges;
+pub(crate) mod summary;
 
 use std::time::Duration;
 

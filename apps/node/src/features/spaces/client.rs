@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::types::{
     MapBatch, MapEvent, MapPage, NewSpace, Space, SpaceAccess, SpaceCompacted, SpaceContents,
-    SpaceImported, SpaceMembers, SpaceRole, SpaceTicket, Spaces,
+    SpaceImported, SpaceMembers, SpaceRole, SpaceSync, SpaceTicket, Spaces,
 };
 use crate::client::{Client, ClientError, Events, TIMEOUT};
 
@@ -23,6 +23,12 @@ impl Client {
     /// Lists the maps and documents of a space.
     pub async fn space_contents(&self, space: &str) -> Result<SpaceContents, ClientError> {
         let url = self.path(["v1", "spaces", space, "contents"])?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Returns how far the node has each author's entries, and its sessions with peers.
+    pub async fn space_sync(&self, space: &str) -> Result<SpaceSync, ClientError> {
+        let url = self.path(["v1", "spaces", space, "sync"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 

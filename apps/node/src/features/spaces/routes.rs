@@ -11,6 +11,7 @@ mod lifecycle;
 mod members;
 mod page;
 mod retry;
+mod sync;
 pub(crate) mod value;
 
 use aether_crdt::{
@@ -47,6 +48,7 @@ pub(super) fn table() -> Routes<SpacesFeature> {
         .reader(routes!(contents::contents))
         .reader(routes!(archive::archive))
         .reader(routes!(members::members))
+        .reader(routes!(sync::sync))
         .reader(routes!(page::page))
         .reader(routes!(value))
         .reader(routes!(events::events))

@@ -260,3 +260,59 @@ impl MapEvent {
         }
     }
 }
+
+/// What this node holds of a space, and whom it syncs with. A replica lacks the entries of a feed
+/// between its own tip, or 0 if it has none, and the highest tip of any replica.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SpaceSync {
+    /// The space's id.
+    pub id: String,
+    /// A hash that is equal on nodes with the same entries.
+    pub digest: String,
+    /// This node's role; `null` if it has none, in which case peers send it nothing.
+    pub role: Option<String>,
+    /// Whether the disk failed, so that the node accepts no entries until it restarts.
+    pub has_failed: bool,
+    /// The first 1,000 feeds, in an order that is the same on every node.
+    pub tips: Vec<SpaceTip>,
+    /// Whether `tips` has every feed. If not, a feed that isn't listed may still be held.
+    pub is_complete: bool,
+    /// The peers with which the space is being synced. A replica that isn't listed is not connected
+    /// to this one, and its entries can only come through others.
+    pub peers: Vec<SpacePeer>,
+    /// Problems that hold entries back, such as wrong clocks.
+    pub warnings: Vec<String>,
+}
+
+/// How much this node has of one feed: the entries of one author and incarnation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SpaceTip {
+    /// The key that signs the feed: a node's, or an owner's.
+    #[schema(value_type = String)]
+    pub author: PeerId,
+    /// The incarnation of the author's data folder, in hex.
+    pub incarnation: String,
+    /// The highest entry number on this node's disk. Entries count from 1.
+    pub number: u64,
+    /// Whether the author signed two entries with the same number.
+    pub is_forked: bool,
+}
+
+/// This node's sync session with a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SpacePeer {
+    /// The peer.
+    #[schema(value_type = String)]
+    pub peer: PeerId,
+    /// Whether the peer may read the space. If not, this node sends it no entries.
+    pub may_read: bool,
+    /// Number of entries that were sent to the peer, and that it hasn't acknowledged yet.
+    pub unacknowledged: usize,
+    /// Whether the peer owes a reply in a comparison.
+    pub awaits_reply: bool,
+    /// Whether the peer has lately rejected an entry whose time is ahead of the peer's clock.
+    pub has_rejected_early: bool,
+}

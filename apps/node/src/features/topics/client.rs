@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use futures::{TryStream, TryStreamExt as _};
 
-use super::types::{Published, TopicEvent, Topics};
+use super::types::{Published, TopicArrivals, TopicEvent, TopicStatus, Topics};
 
 use crate::client::{Client, ClientError, Events, TIMEOUT};
 
@@ -19,6 +19,18 @@ impl Client {
     /// Lists the topics that the node has joined.
     pub async fn topics(&self) -> Result<Topics, ClientError> {
         self.json(self.get("/v1/topics").timeout(TIMEOUT)).await
+    }
+
+    /// Returns the neighbours and message counts of each joined topic.
+    pub async fn topic_statuses(&self) -> Result<Vec<TopicStatus>, ClientError> {
+        self.json(self.get("/v1/topics/status").timeout(TIMEOUT)).await
+    }
+
+    /// Returns how a topic's recent envelopes reached the node. The first call starts the
+    /// recording, which ends a minute after the last call.
+    pub async fn topic_arrivals(&self, topic: &str) -> Result<TopicArrivals, ClientError> {
+        let url = self.path(["v1", "topics", topic, "arrivals"])?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
     /// Publishes a stream of messages, after waiting up to `timeout` for `wait_neighbours`

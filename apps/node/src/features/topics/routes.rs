@@ -1,6 +1,7 @@
 //! Topic routes. Messages are text: a CBOR text string on the wire, a `Topic<String>` in Rust.
 
 pub(crate) mod cache;
+mod inspection;
 mod lines;
 
 use std::{
@@ -54,11 +55,12 @@ pub(super) fn table() -> Routes<TopicsFeature> {
     let publishing = routes!(publish)
         .layer(middleware::map_request(media::json_as_ndjson))
         .layer(middleware::from_fn_with_state(Limiter::new(MAX_PUBLISHING), limiter::limit));
-    Routes::new(&TAG).reader(routes!(list)).reader(routes!(subscribe)).with(
-        Role::Writer,
-        Input::STREAMED,
-        publishing,
-    )
+    Routes::new(&TAG)
+        .reader(routes!(list))
+        .reader(routes!(subscribe))
+        .reader(routes!(inspection::status))
+        .reader(routes!(inspection::arrivals))
+        .with(Role::Writer, Input::STREAMED, publishing)
 }
 
 /// Lists the topics that the node has joined.
@@ -206,7 +208,9 @@ fn shutting_down() -> Problem {
 
 fn topic_problem(error: TopicError) -> Problem {
     match error {
-        TopicError::Name { .. } => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error),
+        TopicError::Name { .. } | TopicError::Reserved => {
+            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
+        }
         _ => Problem::busy(error),
     }
 }

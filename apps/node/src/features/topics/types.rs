@@ -74,3 +74,78 @@ pub enum TopicEvent {
         error: String,
     },
 }
+
+/// A joined topic on this node. The counts start when the node joins.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TopicStatus {
+    /// The topic's name.
+    pub name: String,
+    /// Up to 32 of the connected nodes that subscribe to the topic.
+    #[schema(value_type = Vec<String>)]
+    pub neighbours: Vec<PeerId>,
+    /// Number of all those nodes.
+    pub neighbour_count: usize,
+    /// Number of subscriptions on this node, such as open event streams.
+    pub subscriptions: usize,
+    /// Number of messages published on this node.
+    pub published: u64,
+    /// Number of those that are still in the outbox.
+    pub waiting: usize,
+    /// Number of messages received from other nodes.
+    pub received: u64,
+    /// Number of other nodes' messages that were lost and couldn't be repaired.
+    pub missed: u64,
+}
+
+/// How a topic's recent envelopes reached this node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TopicArrivals {
+    /// Whether the node has joined the topic. Only then do envelopes arrive.
+    pub is_joined: bool,
+    /// When the recording started, in milliseconds since 1970.
+    pub since_ms: u64,
+    /// The last 256 envelopes since then, oldest first.
+    pub envelopes: Vec<TopicArrival>,
+}
+
+/// The first valid copy of an envelope. It holds the messages of this `author` and `life` whose
+/// `number` is from `first` to `last`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TopicArrival {
+    /// The publisher.
+    #[schema(value_type = String)]
+    pub author: PeerId,
+    /// The incarnation of the author's node.
+    pub life: u64,
+    /// The sequence number of the first message.
+    pub first: u64,
+    /// The sequence number of the last message.
+    pub last: u64,
+    /// The envelope's size in bytes.
+    pub bytes: usize,
+    /// Time of signing by the author's clock, in milliseconds since 1970.
+    pub signed_ms: u64,
+    /// Time of arrival by this node's clock, in milliseconds since 1970.
+    pub arrived_ms: u64,
+    /// How the envelope came.
+    pub via: TopicHop,
+    /// The neighbour that sent it; `null` if this node published it.
+    #[schema(value_type = Option<String>)]
+    pub from: Option<PeerId>,
+}
+
+/// How an envelope reached a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum TopicHop {
+    /// The node published it.
+    Published,
+    /// A neighbour forwarded it.
+    Gossip,
+    /// Gossip didn't bring it in time, so the node requested it from a neighbour.
+    Repair,
+}

@@ -9,12 +9,13 @@ use axum::{
 };
 use serde::Deserialize;
 
-use super::{Consistency, all, broker::open, convert::seconds};
+use super::{all, broker::open, convert::seconds};
 use crate::{
     features::queues::{
         Api,
         types::{
             MessageStream, StreamConsumer,
+            consistency::{Consistency, Read},
             streams::{StreamDetails, StreamHeader, StreamLimits, StreamMessage, StreamPurged},
         },
     },
@@ -47,14 +48,14 @@ impl From<Message> for StreamMessage {
 pub(super) async fn list(
     State(api): State<Api>,
     Query(reads): Query<Consistency>,
-) -> Result<Json<Vec<MessageStream>>, Problem> {
+) -> Read<Vec<MessageStream>> {
     let _permit = api.work_permit().await?;
     let streams = reads.open(&api)?.streams().await?.into_iter().map(|(stream, consumers)| {
         let StreamStatus { name, config, messages, bytes, .. } = stream;
         let consumers = consumers.into_iter().map(consumer).collect();
         MessageStream { name, subjects: config.subjects, messages, bytes, consumers }
     });
-    Ok(Json(streams.collect()))
+    Ok((reads, Json(streams.collect())))
 }
 
 /// Returns a stream with its settings and consumers.
@@ -64,7 +65,7 @@ pub(super) async fn show(
     State(api): State<Api>,
     Path(name): Path<String>,
     Query(reads): Query<Consistency>,
-) -> Result<Json<StreamDetails>, Problem> {
+) -> Read<StreamDetails> {
     let _permit = api.work_permit().await?;
     let stream = reads.open(&api)?.stream(&name);
     let StreamStatus { config, messages, bytes, first, last, .. } = stream.status().await?;
@@ -73,7 +74,7 @@ pub(super) async fn show(
         Retention::Interest => "interest",
         Retention::WorkQueue => "workqueue",
     };
-    Ok(Json(StreamDetails {
+    let details = StreamDetails {
         name,
         subjects: config.subjects,
         retention: retention.to_owned(),
@@ -89,7 +90,8 @@ pub(super) async fn show(
         first,
         last,
         consumers: stream.consumers().await?.into_iter().map(consumer).collect(),
-    }))
+    };
+    Ok((reads, Json(details)))
 }
 
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -113,11 +115,12 @@ pub(super) async fn messages(
     Path(name): Path<String>,
     Query(Page { subject, from, limit }): Query<Page>,
     Query(reads): Query<Consistency>,
-) -> Result<Json<Vec<StreamMessage>>, Problem> {
+) -> Read<Vec<StreamMessage>> {
     let _permit = api.work_permit().await?;
     let stream = reads.open(&api)?.stream(&name);
     let pattern = subject.as_deref().unwrap_or(EVERY_SUBJECT);
-    Ok(all(stream.messages(pattern, from.unwrap_or(0), limit.unwrap_or(100) as usize).await?))
+    let limit = limit.unwrap_or(100) as usize;
+    Ok((reads, all(stream.messages(pattern, from.unwrap_or(0), limit).await?)))
 }
 
 /// Replaces a stream's limits, and removes the messages that exceed them. The stream's other
