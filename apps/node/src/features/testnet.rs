@@ -3,8 +3,9 @@
 //! A supervisor process owns the nodes, which die with it. The other commands are its clients.
 //!
 //! - `layout.rs`: the folder, the ports and the nodes' settings.
-//! - `supervisor.rs`: starts and stops nodes. `node.rs`: applies network faults inside one.
+//! - `supervisor.rs`: starts and stops nodes. `node.rs`: applies faults inside one.
 //! - `control.rs`: requests to the supervisor. `commands.rs`, `summary.rs`: the commands.
+//! - `routes.rs`, `types.rs`: the same requests by HTTP.
 
 mod access_log;
 pub(crate) mod cli;
@@ -13,8 +14,22 @@ mod control;
 mod examples;
 mod layout;
 pub(crate) mod node;
+mod routes;
 mod summary;
 mod supervisor;
+mod types;
+
+use self::{
+    layout::{Folder, MAX_NODES},
+    routes::TestnetFeature,
+};
+use crate::feature::Startup;
 
 /// Adds the routes that inflict faults, if this node belongs to a testnet.
-pub(crate) fn open(_start: &mut crate::feature::Startup<'_>) {}
+pub(crate) fn open(start: &mut Startup<'_>) {
+    let Some(folder) = Folder::of_supervisor() else { return };
+    if let Some(node) = (1..=MAX_NODES).find(|node| folder.data(*node) == start.settings.node.data)
+    {
+        start.add(TestnetFeature { folder, node });
+    }
+}

@@ -2,10 +2,14 @@
 
 use std::{net::TcpListener, process::Output};
 
+use aether_node::{
+    Client,
+    api::{Overview, OverviewAnswer, OverviewEventKind, OverviewSeverity, OverviewState},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{aether, failure, output, stderr, stdout, until};
+use crate::support::{aether, failure, http, output, stderr, stdout, until};
 
 /// A testnet that is stopped on drop.
 struct Testnet(TempDir);
@@ -65,6 +69,61 @@ async fn nothing_is_left_running_and_state_stays_until_reset() {
     let again = testnet.nodes("up -n 1 --port 0 --detach")[0].take();
     assert_eq!(again["peer"], first["peer"]);
     assert!(failure(&on(&again, "kv get greeting"), 1).contains("404"));
+}
+
+/// Asks a node for a fault, and returns the status and the body.
+async fn inflict(node: &Value, fault: Value) -> (u16, Value) {
+    let url = format!("{}/v1/testnet/faults", node["api"].as_str().expect("it is text"));
+    let response = http().post(url).json(&fault).send().await.expect("the node runs");
+    (response.status().as_u16(), response.json().await.expect("it is JSON"))
+}
+
+#[tokio::test]
+async fn faults_by_http_show_in_the_overview() {
+    let testnet = Testnet(TempDir::new().unwrap());
+    let nodes = testnet.nodes("up -n 3 --port 0 --detach");
+    let viewer = Client::new(nodes[0]["api"].as_str().unwrap()).unwrap();
+    let until_shown = async |what: &str, is_shown: &dyn Fn(Overview) -> bool| {
+        until(what, async || is_shown(viewer.overview().await.unwrap())).await;
+    };
+    until_shown("three nodes, linked, and a leader", &|view| {
+        let answering = view.nodes.iter().filter(|node| node.answer == OverviewAnswer::Ok);
+        answering.map(|node| &node.name).eq(["node1", "node2", "node3"])
+            && view.links.len() == 3
+            && view.nodes.iter().any(|node| node.leads.iter().any(|led| led == "broker"))
+    })
+    .await;
+    for wrong in [
+        json!({ "fault": "kill", "node": 4 }),
+        json!({ "fault": "deafen", "node": 2, "to": [2] }),
+        json!({ "fault": "delay", "node": 2, "delay_ms": 10_001 }),
+    ] {
+        assert_eq!(inflict(&nodes[0], wrong).await.0, 422);
+    }
+
+    let (_, after) = inflict(&nodes[0], json!({ "fault": "deafen", "node": 2, "to": [3] })).await;
+    assert_eq!(after["nodes"][1]["deaf_to"], json!([3]));
+    assert_eq!(testnet.nodes("fill 3")[2]["disk_full"], true);
+    until_shown("the cut, with its direction, and the full disk", &|view| {
+        let mut worst =
+            view.problems.iter().filter(|one| one.severity == OverviewSeverity::Critical);
+        view.problems.iter().any(|one| one.says == "cut one way: node2 no longer hears node3")
+            && worst.any(|one| one.about == "disk" && one.nodes == [view.nodes[2].peer])
+    })
+    .await;
+    assert_eq!(inflict(&nodes[0], json!({ "fault": "heal" })).await.0, 200);
+    until_shown("no problem", &|view| {
+        view.problems.iter().all(|one| one.about != "link" && one.about != "disk")
+    })
+    .await;
+
+    assert_eq!(inflict(&nodes[2], json!({ "fault": "kill", "node": 3 })).await.0, 202);
+    until_shown("the dead node, by its name", &|view| {
+        let node = &view.nodes[2];
+        (node.name.as_str(), node.state, node.stale) == ("node3", OverviewState::Dead, true)
+            && view.events.iter().any(|event| event.kind == OverviewEventKind::Failed)
+    })
+    .await;
 }
 
 #[test]

@@ -4,11 +4,8 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, value_parser};
 
-use super::layout::MAX_NODES;
+use super::{control::check_delay, layout::MAX_NODES};
 use crate::terminal::time;
-
-/// The longest delay. What a node holds back stays delayed after `heal`.
-const MAX_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(crate) struct Testnet {
@@ -65,6 +62,14 @@ pub(crate) enum TestnetCommand {
         #[arg(required = true)]
         nodes: Vec<u8>,
     },
+    /// Cut links one way: a node no longer hears these others, while they still hear it
+    Deafen {
+        /// The node's number
+        node: u8,
+        /// The numbers of the nodes that it no longer hears
+        #[arg(long, required = true, num_args = 1.., value_name = "NODE")]
+        to: Vec<u8>,
+    },
     /// Delay all that a node receives from other nodes
     Delay {
         /// The node's number
@@ -72,6 +77,11 @@ pub(crate) enum TestnetCommand {
         /// The delay, such as 200ms; at most 10s
         #[arg(value_parser = delay)]
         time: Duration,
+    },
+    /// Make a node's disk seem full, so that its store refuses writes
+    Fill {
+        /// The node's number
+        node: u8,
     },
     /// Undo all faults, and wait until all nodes are ready
     Heal,
@@ -107,8 +117,5 @@ pub(crate) struct Shape {
 }
 
 fn delay(text: &str) -> Result<Duration, String> {
-    match time(text).map_err(|error| error.to_string())? {
-        delay if delay <= MAX_DELAY => Ok(delay),
-        _ => Err(format!("the limit is {MAX_DELAY:?}: for more, use `pause` or `cut`")),
-    }
+    check_delay(time(text).map_err(|error| error.to_string())?)
 }

@@ -71,6 +71,8 @@ pub(crate) async fn testnet(common: &Common, args: Testnet) -> anyhow::Result<()
         TestnetCommand::Pause { node } => Request::Pause(node),
         TestnetCommand::Cut { nodes } => Request::Cut(nodes),
         TestnetCommand::Delay { node, time } => Request::Delay(node, time),
+        TestnetCommand::Deafen { node, to } => Request::Deafen { node, to },
+        TestnetCommand::Fill { node } => Request::Fill(node),
         TestnetCommand::Heal => Request::Heal,
     };
     let mut states = ask(folder, &request).await?;
@@ -84,7 +86,11 @@ pub(crate) async fn testnet(common: &Common, args: Testnet) -> anyhow::Result<()
 
 /// Whether a node is free of faults, with which it may never get ready.
 fn is_sound(state: &NodeState) -> bool {
-    state.process == Process::Running && state.side == 0 && state.delay.is_zero()
+    state.process == Process::Running
+        && state.side == 0
+        && state.deaf_to.is_empty()
+        && state.delay.is_zero()
+        && !state.disk_full
 }
 
 /// Refuses to wipe a founder whose loss the others can't make up for.

@@ -31,6 +31,10 @@ const SECRET: &str = "the public secret of every testnet";
 pub(super) const ACCOUNTS: [&str; 4] = ["main", "alice", "bob", "carol"];
 pub(super) const COINS: u64 = 1_000_000;
 
+/// The variable in which the supervisor tells its nodes the folder. Those that begin with `AETHER_`
+/// are settings.
+pub(super) const SUPERVISED: &str = "SUPERVISING_AETHER_TESTNET";
+
 const MANIFEST: &str = "testnet.json";
 const VERSION: u32 = 1;
 
@@ -186,6 +190,11 @@ impl Folder {
     pub(super) fn new(given: Option<PathBuf>) -> anyhow::Result<Self> {
         let path = given.or_else(|| Some(system::data_home()?.join("aether-testnet")));
         Ok(Self(std::path::absolute(values::expand_home(path.ok_or(SettingsError::NoHome)?))?))
+    }
+
+    /// Returns the folder of the testnet whose supervisor has started this process.
+    pub(super) fn of_supervisor() -> Option<Self> {
+        std::env::var_os(SUPERVISED).map(|path| Self(path.into()))
     }
 
     pub(super) fn path(&self) -> &Path {

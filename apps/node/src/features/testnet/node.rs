@@ -1,5 +1,5 @@
-//! What a testnet node adds to any other: an example service, and the network faults that its
-//! supervisor sends on stdin.
+//! What a testnet node adds to any other: an example service, and the faults that its supervisor
+//! sends on stdin.
 
 use std::{io, thread, time::Duration};
 
@@ -15,7 +15,11 @@ use crate::terminal::output;
 pub(super) struct Faults {
     pub(super) number: u64,
     pub(super) blocked: Vec<u8>,
+    #[serde(default)]
+    pub(super) unheard: Vec<u8>,
     pub(super) delay: Duration,
+    #[serde(default)]
+    pub(super) disk_full: bool,
 }
 
 pub(crate) async fn start(node: &Node) -> anyhow::Result<()> {
@@ -58,6 +62,9 @@ fn follow_supervisor(node: &Node) {
 
 async fn apply(node: &Node, faults: &Faults) -> anyhow::Result<()> {
     node.simulate_latency(faults.delay);
+    node.store().simulate_full_disk(faults.disk_full);
+    let unheard: Vec<_> = faults.unheard.iter().copied().map(peer).collect();
+    node.simulate_one_way_cut(&unheard).await?;
     for other in 1..=MAX_NODES {
         match faults.blocked.contains(&other) {
             true => node.block(peer(other)).await?,

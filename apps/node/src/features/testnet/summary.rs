@@ -72,7 +72,9 @@ fn node_json(folder: &Folder, manifest: &Manifest, state: &NodeState, reasons: &
         "ready": reasons.is_empty(),
         "reasons": reasons,
         "side": state.side,
+        "deaf_to": state.deaf_to,
         "delay_ms": state.delay.as_millis(),
+        "disk_full": state.disk_full,
         "data": folder.data(state.node),
         "api": format!("http://{}", at(Listener::Api)),
         "etcd": format!("http://{}", at(Listener::Etcd)),
@@ -92,6 +94,9 @@ fn state_text(state: &NodeState, reasons: &[String]) -> String {
     }];
     words.extend((state.side > 0).then(|| "cut off".to_owned()));
     words.extend((!state.delay.is_zero()).then(|| format!("delayed {:?}", state.delay)));
+    let unheard: Vec<_> = state.deaf_to.iter().map(u8::to_string).collect();
+    words.extend((!unheard.is_empty()).then(|| format!("deaf to {}", unheard.join(" "))));
+    words.extend(state.disk_full.then(|| "disk full".to_owned()));
     words.join(", ")
 }
 
@@ -147,6 +152,7 @@ pub(super) fn print_advice(folder: &Folder, is_detached: bool) -> anyhow::Result
          All ports are on 127.0.0.1. The nodes share a store, a broker, a site, the space notes\n\
          and the ledger dev, where {accounts} started with {COINS} coins each.{chain}\n\
          \n\
+         dashboard  http://{api}/\n\
          explorer   http://{api}/explorer\n\
          apps       {apps}\n\
          try        eval \"$({program} env)\"\n\

@@ -11,7 +11,7 @@ use std::{
 use aether_mesh::identity;
 use aether_process::ProcessGroup;
 use aether_store::files::{self, Readers};
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, Error, ensure};
 use futures::future::join_all;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
@@ -23,7 +23,7 @@ use tokio::{
 use super::{
     cli::Shape,
     control::{self, Contact, NodeState, Process, Reply, Request},
-    layout::{Folder, MAX_NODES, Manifest},
+    layout::{Folder, MAX_NODES, Manifest, SUPERVISED},
     node::Faults,
 };
 use crate::system::Signals;
@@ -62,7 +62,12 @@ impl Slot {
             }
             child.group.stop(patience).await;
         }
-        self.state = NodeState { process: then, pid: None, ..self.state };
+        self.ended(then);
+    }
+
+    const fn ended(&mut self, how: Process) {
+        self.state.process = how;
+        self.state.pid = None;
     }
 
     /// Sends faults, and waits until the node has applied them unless it is paused.
@@ -144,7 +149,7 @@ impl Supervisor {
         let (_, request) = read.await.ok()?.ok().filter(|(token, _)| *token == self.token)?;
         self.notice_exits();
         let reply: Reply = match self.handle(&request).await {
-            Ok(()) => Ok(self.slots.iter().map(|slot| slot.state).collect()),
+            Ok(()) => Ok(self.states()),
             Err(error) => Err(format!("{error:#}")),
         };
         // The client may have been interrupted.
@@ -172,11 +177,19 @@ impl Supervisor {
                 slot.state.process = Process::Paused;
             }
             Request::Cut(ref nodes) => self.cut(nodes)?,
-            Request::Delay(node, delay) => self.slot(node)?.state.delay = delay,
+            Request::Deafen { node, ref to } => self.deafen(node, to)?,
+            Request::Delay(node, delay) => {
+                self.slot(node)?.state.delay = control::check_delay(delay).map_err(Error::msg)?;
+            }
+            Request::Fill(node) => self.slot(node)?.state.disk_full = true,
             Request::Heal => self.heal()?,
         }
         self.send_faults().await;
         Ok(())
+    }
+
+    fn states(&self) -> Vec<NodeState> {
+        self.slots.iter().map(|slot| slot.state.clone()).collect()
     }
 
     fn slot(&mut self, node: u8) -> anyhow::Result<&mut Slot> {
@@ -195,6 +208,7 @@ impl Supervisor {
     }
 
     fn cut(&mut self, nodes: &[u8]) -> anyhow::Result<()> {
+        ensure!(!nodes.is_empty(), "name the nodes on one side of the cut");
         nodes.iter().try_for_each(|node| self.manifest.check_node(*node))?;
         let has_others = (1..=self.manifest.nodes).any(|node| !nodes.contains(&node));
         ensure!(has_others, "these are all the nodes: name only those on one side of the cut");
@@ -205,11 +219,25 @@ impl Supervisor {
         Ok(())
     }
 
+    fn deafen(&mut self, node: u8, to: &[u8]) -> anyhow::Result<()> {
+        to.iter().try_for_each(|other| self.manifest.check_node(*other))?;
+        ensure!(
+            !to.is_empty() && !to.contains(&node),
+            "name other nodes for node {node} not to hear"
+        );
+        let deaf_to = &mut self.slot(node)?.state.deaf_to;
+        deaf_to.extend(to);
+        deaf_to.sort_unstable();
+        deaf_to.dedup();
+        Ok(())
+    }
+
     fn heal(&mut self) -> anyhow::Result<()> {
         for node in 1..=self.manifest.nodes {
             let slot = self.slot(node)?;
             slot.resume();
-            slot.state = NodeState { side: 0, delay: Duration::ZERO, ..slot.state };
+            let NodeState { process, pid, .. } = slot.state;
+            slot.state = NodeState { node, process, pid, ..NodeState::default() };
             if slot.child.is_none() {
                 self.spawn(node)?;
             }
@@ -228,6 +256,7 @@ impl Supervisor {
                 command.env_remove(name);
             }
         }
+        command.env(SUPERVISED, self.folder.path());
         let log = File::options().create(true).append(true).open(self.folder.log(node))?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
         let group = ProcessGroup::spawn(&mut command);
@@ -236,7 +265,7 @@ impl Supervisor {
         let confirmed = BufReader::new(group.leader.stdout.take().expect("stdout is piped"));
         let slot = self.slot(node)?;
         let pid = group.leader.id();
-        slot.state = NodeState { node, process: Process::Running, pid, ..slot.state };
+        slot.state = NodeState { node, process: Process::Running, pid, ..slot.state.clone() };
         slot.child = Some(Child { group, faults, confirmed: confirmed.lines() });
         Ok(())
     }
@@ -247,7 +276,7 @@ impl Supervisor {
                 |child: &mut Child| matches!(child.group.leader.try_wait(), Ok(Some(_)));
             if let Some(mut child) = slot.child.take_if(has_exited) {
                 child.group.detach();
-                slot.state = NodeState { process: Process::Failed, pid: None, ..slot.state };
+                slot.ended(Process::Failed);
             }
         }
     }
@@ -255,11 +284,15 @@ impl Supervisor {
     async fn send_faults(&mut self) {
         self.changes += 1;
         let number = self.changes;
-        let states: Vec<_> = self.slots.iter().map(|slot| slot.state).collect();
+        let states = self.states();
         let sends = self.slots.iter_mut().map(|slot| {
             let beyond = states.iter().filter(|other| other.side != slot.state.side);
             let blocked = beyond.map(|other| other.node).collect();
-            timeout(ANSWER_TIMEOUT, slot.send(Faults { number, blocked, delay: slot.state.delay }))
+            let NodeState { deaf_to: unheard, delay, disk_full, .. } = slot.state.clone();
+            timeout(
+                ANSWER_TIMEOUT,
+                slot.send(Faults { number, blocked, unheard, delay, disk_full }),
+            )
         });
         // A node that fails here has exited, which the next request notices.
         join_all(sends).await;
