@@ -45,3 +45,7 @@ mod shared_state {}
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/topics.md")]
 mod topics {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/tracing.md")]
+mod tracing {}
