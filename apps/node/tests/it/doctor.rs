@@ -1,10 +1,11 @@
 //! `aether doctor` on one machine, with and without a running node.
 
-use std::net::TcpListener;
+use std::{net::TcpListener, time::Duration};
 
+use aether_node::api::{Diagnosis, Finding};
 use serde_json::Value;
 
-use crate::support::{Node, aether, data, failure, output, stdout};
+use crate::support::{Node, aether, data, failure, http, output, stdout, within};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_running_node_says_what_it_has_seen() {
@@ -52,4 +53,80 @@ async fn a_node_looks_around_where_none_runs_and_leaves_nothing_behind() {
     failure(&taken_one, 5);
     let said = String::from_utf8(taken_one.stdout).unwrap();
     assert!(said.contains(&format!("another program is listening on {taken}")), "{said}");
+}
+
+fn run(node: &Node, line: &str) -> String {
+    let done = output(&mut node.aether(&line.split_whitespace().collect::<Vec<_>>()));
+    assert!(done.status.success(), "{line}: {done:?}");
+    stdout(&done)
+}
+
+async fn local(node: &Node, about: &str) -> Vec<Finding> {
+    let asked = http().get(format!("{}/v1/doctor?local=true", node.client.url())).send().await;
+    let diagnosis: Diagnosis = asked.expect("it runs").json().await.expect("a diagnosis");
+    diagnosis.findings.into_iter().filter(|finding| finding.about == about).collect()
+}
+
+/// Waits for a local finding that has these words, and returns it.
+async fn until_found(node: &Node, about: &str, words: &str) -> Finding {
+    within(words, async {
+        loop {
+            let mut found = local(node, about).await.into_iter();
+            if let Some(finding) = found.find(|finding| finding.says.contains(words)) {
+                return finding;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queues_and_a_lost_majority_are_explained_from_local_state() {
+    let (first, second) = Node::pair("stalled").await;
+    for kind in ["queue", "kv"] {
+        let ticket = run(&first, &format!("{kind} create"));
+        run(&second, &format!("{kind} join {ticket}"));
+    }
+    let ticket = run(&first, "kv map create carts --shards 1");
+    run(&second, &format!("kv map join {ticket}"));
+    assert_eq!(local(&first, "disk").await.len(), 1);
+    assert_eq!(local(&first, "queue").await, []);
+    run(&first, "queue push mail hello");
+    let unserved = until_found(&first, "queue", "mail: 1 task waiting, and no worker").await;
+    assert!(unserved.advice.unwrap().contains("`aether queue work mail -- PROGRAM`"));
+    run(&first, "queue pause mail");
+    run(&first, "queue configure mail --max-depth 1");
+    assert!(until_found(&first, "queue", "mail: full at 1 task").await.hinders);
+
+    // The founder is lost: the other can't go on alone, whether it has become a voter or not.
+    until_found(&second, "queue", "mail: full").await;
+    drop(first);
+    for (about, command) in [("broker", "queue"), ("store", "kv")] {
+        let lost = until_found(&second, about, "no leader: ").await;
+        let recover = format!("`aether {command} recover`");
+        assert!(lost.hinders && lost.advice.unwrap().contains(&recover));
+    }
+    assert!(until_found(&second, "map", "no majority for 1 of 1 shards").await.hinders);
+    let paused = until_found(&second, "queue", "paused").await;
+    assert!(paused.hinders && paused.advice.unwrap().contains("`aether queue resume mail`"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_origin_that_fails_and_an_app_that_is_missing_are_named() {
+    let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let origin = format!("http://{}", server.local_addr().unwrap());
+    let failing = axum::Router::new().fallback(async || reqwest::StatusCode::BAD_GATEWAY);
+    let home = tempfile::tempdir().unwrap();
+    std::fs::write(home.path().join("c.toml"), "cdn.listen = '127.0.0.1:0'").unwrap();
+    let flags = ["--config", "c.toml", "--app", "shop=127.0.0.1:0"];
+    let node = Node::start_in(home, "origin", &flags).await;
+    assert!(!until_found(&node, "site", "nothing to serve").await.hinders);
+    assert!(!until_found(&node, "app", "shop: visitors are expected").await.hinders);
+    run(&node, &format!("cdn origin {origin} --health /up"));
+    let words = format!("origin {origin} is failing");
+    tokio::select! {
+        finding = until_found(&node, "site", &words) => assert!(finding.hinders),
+        ended = axum::serve(server, failing) => panic!("the origin ended: {ended:?}"),
+    }
 }
