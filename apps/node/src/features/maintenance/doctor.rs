@@ -30,13 +30,7 @@ pub(crate) fn doctor(runtime: Runtime, common: &Common, args: &Doctor) -> anyhow
             if common.output == Output::Table {
                 output::note(&format!("no node is running; probing for up to {:?}", args.time));
             }
-            let (diagnosis, ending) = runtime.block_on(probe(&settings, args.time))?;
-            // Cancel the remaining tasks, which may hold the store open.
-            drop(runtime);
-            if !ending.wait(start::STORE_CLOSE_TIMEOUT) {
-                output::note("timed out waiting for the store to close");
-            }
-            diagnosis
+            without_node(runtime, &settings, args.time)?
         }
         asked => asked?,
     };
@@ -58,16 +52,38 @@ async fn query_node(common: &Common, args: &Doctor) -> anyhow::Result<Diagnosis>
     Ok(diagnosis)
 }
 
+/// Diagnoses the network and the disk of a node that isn't running.
+fn without_node(
+    runtime: Runtime,
+    settings: &NodeSettings,
+    time: Duration,
+) -> anyhow::Result<Diagnosis> {
+    let disk = resources::idle_disk(&settings.data);
+    let network = match runtime.block_on(probe(settings, time)) {
+        Ok((diagnosis, ending)) => {
+            // Cancel the remaining tasks, which may hold the store open.
+            drop(runtime);
+            if !ending.wait(start::STORE_CLOSE_TIMEOUT) {
+                output::note("timed out waiting for the store to close");
+            }
+            diagnosis.findings
+        }
+        // No node starts on a full disk, which is the diagnosis then.
+        Err(error) if disk.as_ref().is_some_and(|disk| disk.hinders) => {
+            output::note(&format!("{error:#}"));
+            Vec::new()
+        }
+        Err(error) => return Err(error),
+    };
+    Ok(doctor::conclude(network.into_iter().chain(disk).collect()))
+}
+
 /// Runs a node for at most `time` and returns its diagnosis.
 async fn probe(
     settings: &NodeSettings,
     time: Duration,
 ) -> anyhow::Result<(Diagnosis, CloseWaiter)> {
-    let disk = resources::idle_disk(&settings.data);
-    let (node, in_use) = spawn(settings).await.map_err(|error| match &disk {
-        Some(disk) if disk.hinders => error.context(disk.says.clone()),
-        _ => error,
-    })?;
+    let (node, in_use) = spawn(settings).await?;
     let facts = async {
         let is_internet = node.status().await?.reachability.is_some();
         let probing = async {
@@ -83,8 +99,7 @@ async fn probe(
     let facts = Facts { in_use, ..facts.await? };
     let ending = node.store().ending();
     node.shutdown().await;
-    let findings = doctor::diagnose(&facts).findings.into_iter().chain(disk);
-    Ok((doctor::conclude(findings.collect()), ending))
+    Ok((doctor::diagnose(&facts), ending))
 }
 
 /// Starts a node like `aether run`, but on other ports if the configured ones are in use, and

@@ -67,7 +67,6 @@ const PARTS: &[Part] = &[
     part("features/workers.json", "/v1/workers?stale=true", "their workers").without(&["about"]),
     part("features/schedules.json", "/v1/schedules?stale=true", "their schedules"),
     part("features/streams.json", "/v1/streams?stale=true", "the streams"),
-    part("features/job-nodes.json", "/v1/jobs/nodes", "the nodes that run jobs"),
     part("features/apps.json", "/v1/apps", "the web apps").without(&["guests", "source"]),
     part("features/cdn.json", "/v1/cdn", "the site").without(&["example"]),
 ];
