@@ -195,7 +195,7 @@ async fn publishes_and_failures_are_spans_and_the_log_names_their_trace() {
     run(&node, &["queue", "create", "--members", "1"]);
     push_by_nats(&node).await;
     let post = |path: &str| traced(http().post(format!("{}/v1/{path}", node.client.url())));
-    let published = post("topics/big%20news/messages").body("hello").send().await.unwrap();
+    let published = post("topics/big%20news/messages").json("hello").send().await.unwrap();
     assert!(published.status().is_success(), "{:?}", published.text().await);
     let call = post("services/nobody/add?deadline_seconds=0.05").json(&());
     assert_eq!(call.send().await.unwrap().status(), 404);
