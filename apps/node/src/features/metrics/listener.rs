@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use aether_listener::Listener;
 use anyhow::Context as _;
 use axum::{
-    Router,
     extract::Request,
     http::{StatusCode, header},
     middleware,
@@ -32,23 +31,19 @@ pub(super) async fn listen(
     })?;
     let url = format!("http://{}", socket.local_addr()?);
     tracing::info!(url, "serving metrics and health checks");
-    let api = start.server.unguarded();
-    let router = PATHS
-        .into_iter()
-        .fold(Router::new(), |router, path| router.route_service(path, api.clone()))
-        .fallback(async || {
-            let detail = format!("not found: this port serves only {}", PATHS.join(", "));
-            Problem::new(StatusCode::NOT_FOUND, detail)
-        })
-        .layer(middleware::map_request(refuse_pages));
+    let router = start.server.unguarded().layer(middleware::map_request(admit));
     let listener = Listener::new("metrics", socket).max_connections(MAX_CONNECTIONS);
     let server = Server::new(router, None, false);
     start.listeners.spawn(server.run_until(listener, start.listeners.stop()));
     Ok(Endpoint { protocol: "metrics", url, resource: None })
 }
 
-/// Refuses what a browser sends on behalf of a page. This port has no pages of its own.
-async fn refuse_pages(request: Request) -> Result<Request, Problem> {
+/// Refuses all other routes, and what a browser sends on behalf of a page.
+async fn admit(request: Request) -> Result<Request, Problem> {
+    if !PATHS.contains(&request.uri().path()) {
+        let detail = format!("not found: this port serves only {}", PATHS.join(", "));
+        return Err(Problem::new(StatusCode::NOT_FOUND, detail));
+    }
     let headers = request.headers();
     let is_of_page = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
     if is_of_page || headers.contains_key(header::ORIGIN) {
