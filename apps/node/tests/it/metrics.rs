@@ -15,8 +15,8 @@ const EVERYTHING: &str = "[cdn]\nlisten = '127.0.0.1:0'\n[cluster]\n\
     secret = 'only for this very test'\nstores = ['default']\nsharded_maps = ['carts']\n\
     broker = true\ngroups = ['sales']\nspaces = ['notes']\n";
 
-/// The prefixes of the families that a node with [`EVERYTHING`] and nothing to do lacks.
-const NOT_IDLE: [&str; 9] = [
+/// The prefixes of the families that a node with [`EVERYTHING`] and nothing to do may lack.
+const NOT_IDLE: [&str; 8] = [
     "aether_certificate_",
     "aether_membership_",
     "aether_nats_",
@@ -24,7 +24,6 @@ const NOT_IDLE: [&str; 9] = [
     "aether_pipeline_",
     "aether_traces_",
     "aether_cdn_certificate_",
-    "aether_etcd_",
     "libp2p_",
 ];
 
