@@ -16,6 +16,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 /// A node that is starting lacks the protocol too, until its features are open.
 const STARTING: Duration = Duration::from_secs(4);
+/// The same for a node that has answered before, and so is unlikely to be of an older release.
+const RESTARTING: Duration = Duration::from_secs(60);
 /// How long an answer that nobody asks for is kept.
 pub(super) const KEPT: Duration = Duration::from_secs(60);
 
@@ -76,8 +78,9 @@ impl Slot {
 
     /// Whether the node lacks the protocol, but not for long enough to conclude anything.
     pub(super) fn may_be_starting(&self) -> bool {
+        let grace = if self.answer.is_some() { RESTARTING } else { STARTING };
         self.failure.as_ref().zip(self.asked).is_some_and(|(failure, asked)| {
-            failure.miss == Miss::Unsupported && asked.since(failure.since) < STARTING
+            failure.miss == Miss::Unsupported && asked.since(failure.since) < grace
         })
     }
 
@@ -227,6 +230,21 @@ mod tests {
         assert!(!cache.want(at(35), peer, "/", SECOND));
         cache.expire(at(35) + KEPT);
         assert!(cache.0.is_empty());
+    }
+
+    #[test]
+    fn a_node_that_restarts_is_not_taken_for_an_older_release() {
+        for has_answered in [false, true] {
+            let peer = PeerId::random();
+            let mut cache = Cache::default();
+            for second in [0, 2, 20] {
+                assert!(cache.want(at(second), peer, "/", SECOND));
+                let is_up = has_answered && second == 0;
+                let result = if is_up { Ok(answer(1)) } else { Err(Miss::Unsupported) };
+                cache.finish(at(second), peer, "/", result, None);
+            }
+            assert_eq!(cache.get(&peer, "/").unwrap().may_be_starting(), has_answered);
+        }
     }
 
     #[test]

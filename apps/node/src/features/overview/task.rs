@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use aether_core::{PublicKey, Time};
-use aether_mesh::{Clock, Closed, MemberEvent, MemberEvents, PeerId, identity::peer_id};
+use aether_mesh::{Clock, Closed, MemberEvent, MemberEvents, Node, PeerId, identity::peer_id};
 use futures::FutureExt as _;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -174,7 +174,7 @@ impl Task {
             Ask::Overview { may_wait, reply } => drop(reply.send(self.overview(may_wait))),
             Ask::Gather { path, only, may_wait, reply } => {
                 let is_imminent = self.refresh(&path, only, INTERVAL, INTERVAL);
-                let view = view(self.clock, &self.roll, &self.cache);
+                let view = view(&self.responder.node, self.clock, &self.roll, &self.cache);
                 drop(reply.send((!may_wait || !is_imminent).then(|| view.gathered(&path, only))));
             }
         }
@@ -196,7 +196,8 @@ impl Task {
             return None;
         }
         let mesh = self.responder.node.config().genesis.name();
-        let overview = view(self.clock, &self.roll, &self.cache).overview(mesh, &mut self.history);
+        let view = view(&self.responder.node, self.clock, &self.roll, &self.cache);
+        let overview = view.overview(mesh, &mut self.history);
         Some(Arc::clone(&self.assembled.insert((now, Arc::new(overview))).1))
     }
 
@@ -238,8 +239,8 @@ impl Task {
     }
 }
 
-fn view<'a>(clock: Clock, roll: &'a Roll, cache: &'a Cache) -> View<'a> {
-    View { now: clock.now(), time: Clock::wall_millis(), roll, cache }
+fn view<'a>(node: &Node, clock: Clock, roll: &'a Roll, cache: &'a Cache) -> View<'a> {
+    View { now: clock.now(), time: Clock::wall_millis(), silences: node.silences(), roll, cache }
 }
 
 async fn request(

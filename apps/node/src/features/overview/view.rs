@@ -30,6 +30,8 @@ pub(super) struct View<'a> {
     pub(super) now: Time,
     /// The same moment in milliseconds since 1970.
     pub(super) time: u64,
+    /// The connected peers, each with the time since it was last heard.
+    pub(super) silences: BTreeMap<PeerId, Duration>,
     pub(super) roll: &'a Roll,
     pub(super) cache: &'a Cache,
 }
@@ -126,16 +128,18 @@ impl View<'_> {
         (answer, Some(note))
     }
 
-    /// A request can fail long before the roster's turn comes to probe the node, so a node is also
-    /// suspect if nothing has been seen of it since its requests began to fail.
+    /// The roster's probes take seconds to fail. So a node is also suspect if it has just lost the
+    /// connection on which it answered, or hasn't been seen since requests to it began to fail.
     fn state(&self, peer: PeerId, slot: Option<&Slot>) -> State {
         let entry = &self.roll.nodes[&peer];
         let failure = slot.and_then(|slot| slot.failure.as_ref());
         let is_lost = failure.is_some_and(|failure| {
             !failure.miss.is_reply() && !failure.was_heard && entry.seen < failure.since
         });
+        let has_dropped = !self.silences.contains_key(&peer)
+            && slot.and_then(|slot| slot.age(self.now)).is_some_and(|age| age <= STALE);
         match entry.state {
-            State::Live if is_lost && peer != self.roll.own => State::Suspect,
+            State::Live if (is_lost || has_dropped) && peer != self.roll.own => State::Suspect,
             state => state,
         }
     }
