@@ -227,7 +227,7 @@ async fn a_failing_collector_is_named_once_and_gets_its_spans_later() {
     until("a retry", || async { collector.received.refused.load(SeqCst) >= 2 }).await;
     let findings = node.client.doctor().await.unwrap().findings;
     let finding = findings.iter().find(|finding| finding.about == "traces").unwrap();
-    assert!(finding.says.contains("503") && finding.advice.is_some(), "{finding:?}");
+    assert!(finding.says.contains("503") && finding.hinders, "{finding:?}");
 
     collector.received.refusal.store(0, SeqCst);
     let exported = "aether_traces_spans_exported_total 1\n";

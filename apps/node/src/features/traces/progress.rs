@@ -77,7 +77,7 @@ impl Progress {
         health.failure = Some(error);
     }
 
-    /// Describes the export. Its failure doesn't hinder the node, which works without it.
+    /// Describes the export. Only a failing collector is a problem: drops may be long past.
     pub(super) fn finding(&self) -> Finding {
         let url = &self.url;
         let dropped = self.sink.dropped();
@@ -86,7 +86,8 @@ impl Progress {
             Some(error) => format!("failed to export spans to {url}: {error}"),
             None => format!("spans exported to {url}: {}", self.exported.load(Relaxed)),
         };
-        let mut advice = failure.map(|_| CHECK_COLLECTOR);
+        let hinders = failure.is_some();
+        let mut advice = hinders.then_some(CHECK_COLLECTOR);
         let losses = [
             ("from a full queue", dropped.queue_full, "if drops continue, lower traces.sample"),
             ("by traces.remote_rate", dropped.remote_rate, "raise it, or let callers sample less"),
@@ -96,7 +97,7 @@ impl Progress {
             advice.get_or_insert(remedy);
         }
         let advice = advice.map(str::to_owned);
-        Finding { about: "traces".to_owned(), hinders: false, says, advice }
+        Finding { about: "traces".to_owned(), hinders, says, advice }
     }
 
     fn health(&self) -> MutexGuard<'_, Health> {
