@@ -1,4 +1,4 @@
-// Requests to the node that serves the page. URLs are relative, so that they work below a proxy's path.
+// Requests to the node that serves the page. URLs are relative, to work below a proxy's path.
 
 /** The explorer keeps its token under the same key, so one token serves both. */
 const TOKEN = "aether token";

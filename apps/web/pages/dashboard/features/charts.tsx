@@ -58,8 +58,7 @@ export const OwnCharts = ({ page }: { page?: string }) => (
 );
 
 function OthersCharts({ peer, name }: { peer: string; name: string }) {
-  const source = useGather<History>(PATH, SAMPLED);
-  const value = source.value?.filter((answer) => answer.peer === peer);
+  const source = useGather<History>(PATH, peer);
   const rows = ({ times, series }: History) => [
     {
       times: times.map(Number),
@@ -67,7 +66,7 @@ function OthersCharts({ peer, name }: { peer: string; name: string }) {
     },
   ];
   return (
-    <MeshPanel title={`The last hour on ${name}`} source={{ ...source, value }} rows={rows}>
+    <MeshPanel title={`The last hour on ${name}`} source={source} rows={rows}>
       {([history]) => history && <Grid history={history} />}
     </MeshPanel>
   );

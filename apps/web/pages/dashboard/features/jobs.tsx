@@ -187,7 +187,7 @@ function Progress({ job }: { job: Job }) {
         Started: `${ago(job.submitted)}, ${job.ended ? "took" : "running for"} ${took(job)}`,
         Coordinator: job.coordinator && <NodeLink peer={job.coordinator} />,
         Result: job.result && [
-          bytes(job.result.bytes),
+          `${bytes(job.result.bytes)} `,
           <Command text={`aether job result ${quoted(job.id)}`} />,
         ],
       }}

@@ -34,7 +34,7 @@ interface Called {
 type Call = From<Called["instances"][number] & { service: string }>;
 
 /** The services by which the node's own features talk to each other. */
-const isBuiltIn = (service: string) => /^aether[.-]/.test(service);
+const isBuiltIn = (service: string) => /^aether[.-]|^cdn\.[0-9a-f]{32}$/.test(service);
 
 const distinct = (texts: string[]) => [...new Set(texts)].join(", ");
 

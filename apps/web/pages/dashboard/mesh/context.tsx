@@ -4,7 +4,7 @@ import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 
 import { route } from "../api.js";
-import { type Maybe, shortId } from "../format.js";
+import { type Maybe, byName, shortId } from "../format.js";
 import type { Source } from "../source.js";
 
 export interface Overview {
@@ -80,9 +80,13 @@ export function NodeLink({ peer }: { peer: string }) {
 }
 
 /** Names a few nodes, and counts the rest. */
-export const NodeList = ({ peers, most = 5 }: { peers: string[]; most?: number }) => (
-  <>
-    {peers.slice(0, most).map((peer, index) => [index > 0 && ", ", <NodeLink peer={peer} />])}
-    {peers.length > most && ` and ${peers.length - most} more`}
-  </>
-);
+export function NodeList({ peers, most = 5 }: { peers: string[]; most?: number }) {
+  const { value } = useMesh();
+  const named = peers.toSorted((a, b) => byName(nameOf(value, a), nameOf(value, b))).slice(0, most);
+  return (
+    <>
+      {named.map((peer, index) => [index > 0 && ", ", <NodeLink peer={peer} />])}
+      {peers.length > most && ` and ${peers.length - most} more`}
+    </>
+  );
+}

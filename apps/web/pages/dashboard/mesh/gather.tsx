@@ -20,8 +20,11 @@ export interface Gathered<T> {
 /** A row, with the node that reported it. */
 export type From<Row> = Row & { from: string; isStale: boolean };
 
-export const useGather = <T,>(path: string, options?: { everyMs: number }) =>
-  useSource<Gathered<T>[]>(route`overview/gather?path=${`/v1/${path}`}`, options);
+/** Polls all nodes, or one. */
+export function useGather<T>(path: string, node?: string) {
+  const only = node ? route`&node=${node}` : "";
+  return useSource<Gathered<T>[]>(route`overview/gather?path=${`/v1/${path}`}` + only);
+}
 
 interface Props<T, Row> {
   title: string;

@@ -18,7 +18,7 @@ export const Prose = ({ text }: { text: string }) => (
   <>{text.split("`").map((part, index) => (index % 2 ? code(part) : part))}</>
 );
 
-function One({ problem: { severity, says, advice, nodes, since } }: { problem: Problem }) {
+function One({ problem: { severity, about, says, advice, nodes, since } }: { problem: Problem }) {
   return (
     <div class={`verdict ${TONES[severity]}`}>
       <div>
@@ -31,7 +31,7 @@ function One({ problem: { severity, says, advice, nodes, since } }: { problem: P
           </div>
         )}
         <small>
-          {severity} · since {clock(since)}
+          {severity} · {about} · since {clock(since)}
           {nodes.length > 0 && [" · ", <NodeList peers={nodes} />]}
         </small>
       </div>
