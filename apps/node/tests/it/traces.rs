@@ -189,7 +189,7 @@ async fn push_by_nats(node: &Node) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn publishes_and_failures_are_spans_and_the_log_names_their_trace() {
     let collector = Collector::start().await;
-    let log = "warn,aether_mesh::services::client_task=debug";
+    let log = "warn,aether_mesh::services=debug";
     let flags = ["--nats", "127.0.0.1:0", "--log", log, "--log-format", "json"];
     let mut node = start("spans and logs", &collector, "sample = 0", &flags).await;
     run(&node, &["queue", "create", "--members", "1"]);
