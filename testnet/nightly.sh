@@ -123,6 +123,7 @@ web() {
 
 tour() {
     cargo test --locked --workspace --test it twenty_five_nodes &&
+        DASHBOARD_NODES=25 ./apps/web/tests/run.sh tests/dashboard.test.mjs &&
         ./testnet/run.sh --nodes 5 && ./testnet/run.sh --nodes 25 && ./testnet/run.sh --nodes 50
 }
 

@@ -123,8 +123,8 @@ pub(crate) struct Stored {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
     /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
-    /// `spaces`, `store`, `map`, `broker`, `group`, `ledger`, `chain`, `cluster`, `jobs`,
-    /// `pipeline` or `certificate`.
+    /// `disk`, `api`, `blobs`, `service`, `spaces`, `store`, `map`, `broker`, `queue`, `group`,
+    /// `ledger`, `chain`, `cluster`, `jobs`, `pipeline`, `site`, `app`, `traces` or `certificate`.
     pub about: String,
     /// Whether the finding is a problem that impairs the node.
     pub hinders: bool,

@@ -167,7 +167,7 @@ enum Command {
     Status(Remote),
     /// Show the members of the mesh and the connected peers
     Peers(Remote),
-    /// Diagnose network connectivity and suggest fixes; exits with 5 if there is a problem
+    /// Diagnose the network, the disk and each feature; exits with 5 if there is a problem
     ///
     /// Queries the running node. If none is running, starts one with the same settings for a few
     /// seconds. Contacts only the seeds and peers that the node would use anyway.
