@@ -28,7 +28,7 @@ AETHER_METRICS__LISTEN=127.0.0.1:0 "$aether" run --preset local --data "$scratch
     --api 127.0.0.1:0 --api-auth token --api-tls 2>"$scratch/locked.log" &
 is_ready() {
     "$aether" testnet status -o json | tee "$scratch/status.json" |
-        jq -e '[.nodes[] | select(.state == "ready")] | length == 3'
+        jq -e '[.nodes[] | select(.ready)] | length == 3'
 }
 eventually is_ready
 eventually grep '^metrics ' "$scratch/locked.log"
