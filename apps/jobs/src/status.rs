@@ -150,7 +150,7 @@ pub struct LogEntry {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct JobResult {
-    /// The collection that holds the parts. Only [`JobOutput`](crate::JobOutput) knows their format.
+    /// The collection that holds the parts. [`JobOutput`](crate::JobOutput) reads their format.
     #[n(0)] pub collection: Blob,
     /// The size of the result as text.
     #[n(1)] pub bytes: u64,

@@ -1,4 +1,4 @@
-//! The output of a map that a reduce follows: a [run](super::runs) for each partition, then an index.
+//! The output of a map before a reduce: a [run](super::runs) for each partition, then an index.
 //!
 //! For each partition, the index has its end, its number of lines and the length of its longest
 //! line, in 8 bytes each, little-endian. It ends with [`MAGIC`]. Spills have the same format,

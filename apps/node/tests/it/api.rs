@@ -35,13 +35,14 @@ async fn every_route_is_described_and_answers() {
     let paths: Vec<_> = document["paths"].as_object().unwrap().keys().cloned().collect();
     // Skip routes that this generic check doesn't fit. Blob routes reject a bad id first, and an
     // empty body is a valid blob but not a valid archive. No app, space, map, group, ledger,
-    // chain, site or broker exists yet, and the `namesakes` route needs a name.
+    // chain, site or broker exists yet, `namesakes` needs a name, and `gather` a path.
     let named = |path: &str| {
         let is_archive = matches!(path, "/v1/spaces/import" | "/v1/groups/restore");
         let described = document["paths"][path].to_string();
         let has_tag = |tag| described.contains(&format!(r#""tags":["{tag}"]"#));
         is_archive
             || path.ends_with("/namesakes")
+            || path.ends_with("/gather")
             || path.starts_with("/v1/blobs")
             || path.starts_with("/v1/cdn")
             || path.contains("{app}")

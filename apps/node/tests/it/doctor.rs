@@ -117,16 +117,21 @@ async fn an_origin_that_fails_and_an_app_that_is_missing_are_named() {
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let origin = format!("http://{}", server.local_addr().unwrap());
     let failing = axum::Router::new().fallback(async || reqwest::StatusCode::BAD_GATEWAY);
+    // If all servers fail their checks, none is taken out of rotation.
+    let other = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let second = format!("http://{}", other.local_addr().unwrap());
+    let working = axum::Router::new().fallback(async || "up");
     let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("c.toml"), "cdn.listen = '127.0.0.1:0'").unwrap();
     let flags = ["--config", "c.toml", "--app", "shop=127.0.0.1:0"];
     let node = Node::start_in(home, "origin", &flags).await;
     assert!(!until_found(&node, "site", "nothing to serve").await.hinders);
     assert!(!until_found(&node, "app", "shop: visitors are expected").await.hinders);
-    run(&node, &format!("cdn origin {origin} --health /up"));
+    run(&node, &format!("cdn origin {origin} {second} --health /up"));
     let words = format!("origin {origin} is failing");
     tokio::select! {
         finding = until_found(&node, "site", &words) => assert!(finding.hinders),
         ended = axum::serve(server, failing) => panic!("the origin ended: {ended:?}"),
+        ended = axum::serve(other, working) => panic!("the origin ended: {ended:?}"),
     }
 }

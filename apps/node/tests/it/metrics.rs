@@ -1,5 +1,7 @@
 //! What nodes export, in which format and at which port, and the list that describes it.
 
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 mod generated;
 mod list;
 
@@ -92,7 +94,10 @@ async fn a_node_exports_what_the_list_has_and_nothing_else() {
     run(&node, &["queue", "push", "mail", "hello"]);
     run(&node, &["space", "create", "say \"hi\""]);
     until("a complete scrape", || async {
-        value(&scrape(node.client.url()).await, &["aether_scrape_complete"]) == Some(1.0)
+        let text = scrape(node.client.url()).await;
+        // A group sets its gauges at its first tick.
+        value(&text, &["aether_scrape_complete"]) == Some(1.0)
+            && value(&text, &["aether_group_height"]).is_some()
     })
     .await;
     let text = scrape(node.client.url()).await;

@@ -90,7 +90,7 @@ async fn faults_by_http_show_in_the_overview() {
         let answering = view.nodes.iter().filter(|node| node.answer == OverviewAnswer::Ok);
         answering.map(|node| &node.name).eq(["node1", "node2", "node3"])
             && view.links.len() == 3
-            && view.nodes.iter().any(|node| node.leads.iter().any(|led| led == "broker"))
+            && view.nodes.iter().any(|node| node.leads.iter().any(|led| led == "broker default"))
     })
     .await;
     for wrong in [

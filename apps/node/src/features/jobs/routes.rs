@@ -214,7 +214,8 @@ async fn cancel(
     Ok(Json(api.jobs.cancel(job.parse()?, consent.parse()?).await?.into()))
 }
 
-/// Deletes the result of a job that has ended. Linearizable; the nodes remove their copies afterwards.
+/// Deletes the result of a job that has ended. Linearizable; the nodes remove their copies
+/// afterwards.
 #[utoipa::path(delete, path = "/v1/jobs/{job}/result", params(JobPath, ConsentQuery),
     responses((status = 200, body = Job)))]
 async fn delete(

@@ -3,7 +3,7 @@
 
 use aether_listener::budget;
 use aether_mesh::{Node, memory};
-use aether_store::{CommitError, Store, files};
+use aether_store::{CommitError, Store};
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 
 use super::readings::Readings;
@@ -37,7 +37,7 @@ pub(super) fn memory(node: &Node, readings: &mut Readings) {
 }
 
 pub(super) fn storage(store: &Store, readings: &mut Readings) {
-    if let Ok(free) = files::free_space(store.path()) {
+    if let Ok(free) = store.free_space() {
         readings.set("aether_disk_free_bytes", free);
     }
     let is_full = matches!(store.check_room(MIN_FREE_SPACE), Err(CommitError::DiskFull { .. }));

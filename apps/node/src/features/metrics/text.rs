@@ -152,7 +152,8 @@ mod tests {
     #[test]
     fn plain_families_are_named_as_their_samples() {
         let open = "# HELP a_bytes Sent so far.\n# TYPE a_bytes counter\n# UNIT a_bytes bytes\n\
-                    a_bytes_total{x=\"# EOF\"} 1\n# HELP b Build.\n# TYPE b info\nb_info 1\n# EOF\n";
+                    a_bytes_total{x=\"# EOF\"} 1\n# HELP b Build.\n# TYPE b info\nb_info 1\n\
+                    # EOF\n";
         let plain = "# HELP a_bytes_total Sent so far.\n# TYPE a_bytes_total counter\n\
                      a_bytes_total{x=\"# EOF\"} 1\n# HELP b_info Build.\n# TYPE b_info gauge\n\
                      b_info 1\n";

@@ -252,7 +252,9 @@ impl Supervisor {
         command.arg("--data").arg(self.folder.data(node));
         // The user's variables would override the node's config file.
         for (name, _) in env::vars_os() {
-            if name.to_string_lossy().starts_with("AETHER_") && name != "AETHER_LOG__FILTER" {
+            let text = name.to_string_lossy();
+            let is_passed = text == "AETHER_LOG__FILTER" || text.starts_with("AETHER_TRACES__");
+            if text.starts_with("AETHER_") && !is_passed {
                 command.env_remove(name);
             }
         }

@@ -27,7 +27,7 @@ pub(crate) fn disk(store: &Store, data: &Path) -> Option<Finding> {
         return Some(problem("disk", &says, Some(advice)));
     }
     let is_full = matches!(store.check_room(MIN_ROOM), Err(CommitError::DiskFull { .. }));
-    Some(space(free_space(store.path()).ok()?, is_full, data))
+    Some(space(store.free_space().ok()?, is_full, data))
 }
 
 /// Describes the disk of a data folder on which no node runs, and which need not exist yet.
