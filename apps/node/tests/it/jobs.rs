@@ -173,7 +173,9 @@ async fn download(home: &Path, lengths: &'static [usize]) -> Output {
         "id": "0123456789ab", "name": "", "key": "", "state": "succeeded", "submitted": 0,
         "phases": [], "tasks": [], "counters": {}, "sharers": [], "left_out": {}, "outvoted": {},
         "log": [],
-        "result": { "collection": "", "bytes": COUNTS.len(), "holders": [], "expires": 0 },
+        "result": {
+            "collection": "", "bytes": COUNTS.len(), "parts": 1, "holders": [], "expires": 0,
+        },
     });
     let lengths = Arc::new(Mutex::new(lengths.iter().copied()));
     let result = async move || &COUNTS[..lengths.lock().expect("no panic").next().unwrap_or(0)];
