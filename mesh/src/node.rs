@@ -7,6 +7,7 @@ mod listen;
 mod shutdown;
 mod start;
 mod storage;
+mod topics;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

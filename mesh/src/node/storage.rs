@@ -1,8 +1,5 @@
 //! Opening a node's data folder, or temporary folders, at startup.
 
-#[path = "topics.rs"]
-mod topics;
-
 use std::{
     fs::{self, DirEntry},
     path::Path,
