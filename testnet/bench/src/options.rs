@@ -11,8 +11,8 @@ use crate::works::evm;
 use crate::{
     report::Report,
     works::{
-        Effort, blob, cdn, consensus, crdt, documents, gossip, jobs, kv, ledger, pipelines, queue,
-        service, shards, soak,
+        Effort, blob, cdn, consensus, crdt, dashboard, documents, gossip, jobs, kv, ledger,
+        pipelines, queue, service, shards, soak,
     },
 };
 
@@ -81,7 +81,8 @@ pub enum Name {
     /// A group at full load whose validators are killed again and again. The exit status is 1 if an
     /// acknowledged command is lost, or any is applied twice.
     Kills,
-    /// All workloads except `soak`, `shards`, `backlog`, `kills`, `jobs` and `pipelines`.
+    /// All workloads except `soak`, `shards`, `backlog`, `kills`, `jobs`, `pipelines` and
+    /// `dashboard`.
     All,
 }
 
@@ -124,6 +125,7 @@ pub(crate) enum Workload {
     Named(Name),
     Jobs,
     Pipelines,
+    Dashboard,
     #[cfg(feature = "evm")]
     Evm,
     #[cfg(feature = "evm")]
@@ -136,6 +138,7 @@ impl Workload {
             Self::Named(name) => name.workloads(),
             Self::Jobs => &["jobs"],
             Self::Pipelines => &["pipelines"],
+            Self::Dashboard => &["dashboard"],
             #[cfg(feature = "evm")]
             Self::Evm => &["evm"],
             #[cfg(feature = "evm")]
@@ -150,7 +153,7 @@ impl ValueEnum for Workload {
             let named = Name::value_variants().iter().copied().map(Named);
             #[cfg(feature = "evm")]
             let named = named.chain([Workload::Evm, Workload::EvmGrowth]);
-            named.chain([Workload::Jobs, Workload::Pipelines]).collect()
+            named.chain([Workload::Jobs, Workload::Pipelines, Workload::Dashboard]).collect()
         });
         &ALL
     }
@@ -165,6 +168,10 @@ impl ValueEnum for Workload {
             Self::Pipelines => {
                 Some(PossibleValue::new("pipelines").help("Live windows, compared with bytewax"))
             }
+            Self::Dashboard => Some(
+                PossibleValue::new("dashboard")
+                    .help("Services and the store with an open dashboard and traces, and without"),
+            ),
             #[cfg(feature = "evm")]
             Self::EvmGrowth => Some(PossibleValue::new("evm-growth").help(
                 "An EVM chain of 10 million transactions. The exit status is 1 if its memory or \
@@ -233,6 +240,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             "queue" => runtime.block_on(queue::measure(effort, &mut report)),
             "jobs" => runtime.block_on(jobs::measure(effort, &mut report))?,
             "pipelines" => runtime.block_on(pipelines::measure(effort, &mut report)),
+            "dashboard" => runtime.block_on(dashboard::measure(effort, &mut report))?,
             "cdn" => runtime.block_on(cdn::measure(effort, &mut report)),
             other => anyhow::bail!("unknown workload {other}"),
         }

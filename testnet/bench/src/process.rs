@@ -48,6 +48,12 @@ pub fn peer(name: &str) -> Option<PathBuf> {
     Some(folder.join(name)).filter(|program| program.is_file())
 }
 
+/// Returns the path in a variable, or else that of a file beside this program.
+pub(crate) fn configured(variable: &str, name: &str) -> std::io::Result<PathBuf> {
+    let beside = std::env::current_exe()?.with_file_name(name);
+    std::path::absolute(std::env::var_os(variable).map_or(beside, PathBuf::from))
+}
+
 /// Runs a program and parses its JSON output. Failures and stderr are handled as in [`fresh`].
 pub async fn output<S: DeserializeOwned>(
     program: &Path,

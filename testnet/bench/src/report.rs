@@ -124,6 +124,8 @@ pub const GOALS: &[Goal] = &[
     at_least("pipelines/events", 1.0),
     at_least("pipelines/events-beside-bytewax", 3.0),
     at_most("pipelines/result-latency", 1.0),
+    at_least("dashboard/calls", 0.97),
+    at_least("dashboard/puts", 0.97),
     at_least("cdn/hits-1k", 1.0),
     at_least("cdn/hits-64k", 1.0),
     at_least("cdn/hits-10m", 0.9),

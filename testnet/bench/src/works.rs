@@ -4,6 +4,7 @@ pub mod blob;
 pub mod cdn;
 pub mod consensus;
 pub mod crdt;
+pub mod dashboard;
 pub mod documents;
 #[cfg(feature = "evm")]
 pub mod evm;

@@ -15,7 +15,7 @@
 //! etcd is looked up in `PATH` or given by `AETHER_ETCD`. Without etcd, the goals that compare with
 //! it are not measured.
 
-mod client;
+pub(super) mod client;
 pub mod member;
 pub mod trial;
 

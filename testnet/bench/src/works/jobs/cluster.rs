@@ -15,8 +15,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::data::configured;
-use crate::process::memory_of;
+use crate::process::{configured, memory_of};
 
 pub(super) const NODES: usize = 5;
 const TIMEOUT: Duration = Duration::from_secs(1800);

@@ -3,7 +3,6 @@
 use std::{
     cell::RefCell,
     collections::BTreeMap,
-    env,
     fs::{self, File},
     hash::{DefaultHasher, Hash as _, Hasher as _},
     io::{self, BufRead as _, BufReader, Write as _},
@@ -14,6 +13,8 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+
+use crate::process::configured;
 use tempfile::TempDir;
 
 const FILE_BYTES: usize = 16 << 20;
@@ -50,12 +51,6 @@ pub(super) struct Data {
     pub(super) folder: TempDir,
     files: usize,
     expected: RefCell<BTreeMap<Set, Digest>>,
-}
-
-/// Returns the path in a variable, or else that of a file beside this program.
-pub(super) fn configured(variable: &str, name: &str) -> io::Result<PathBuf> {
-    let beside = env::current_exe()?.with_file_name(name);
-    std::path::absolute(env::var_os(variable).map_or(beside, PathBuf::from))
 }
 
 /// Lists the files of a folder whose names start with `part`, in order.

@@ -24,7 +24,7 @@ pub(super) fn random_key(draw: &mut ChaCha8Rng) -> Bytes {
     format!("bench/{:08}", draw.next_u32() % KEYS).into()
 }
 
-pub(super) fn random_put(draw: &mut ChaCha8Rng) -> PutRequest {
+pub(crate) fn random_put(draw: &mut ChaCha8Rng) -> PutRequest {
     let mut value = vec![0; VALUE];
     draw.fill_bytes(&mut value);
     PutRequest { key: random_key(draw), value: value.into(), ..PutRequest::default() }
@@ -32,14 +32,14 @@ pub(super) fn random_put(draw: &mut ChaCha8Rng) -> PutRequest {
 
 /// A connection to one member.
 #[derive(Clone, Debug)]
-pub(super) struct Client {
+pub(crate) struct Client {
     sender: SendRequest<Full<Bytes>>,
     port: u16,
     _connection: Arc<JoinSet<hyper::Result<()>>>,
 }
 
 impl Client {
-    pub(super) async fn connect(port: u16) -> anyhow::Result<Self> {
+    pub(crate) async fn connect(port: u16) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         stream.set_nodelay(true)?;
         let (sender, connection) =
@@ -49,7 +49,7 @@ impl Client {
         Ok(Self { sender, port, _connection: Arc::new(tasks) })
     }
 
-    pub(super) async fn put(self, request: PutRequest) -> anyhow::Result<()> {
+    pub(crate) async fn put(self, request: PutRequest) -> anyhow::Result<()> {
         self.call("Put", &request).await
     }
 
