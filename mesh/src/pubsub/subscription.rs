@@ -18,10 +18,10 @@ use tokio::sync::mpsc;
 
 use super::{
     MAX_MESSAGE, PullError, Topic,
-    proto::reference::Reference,
+    proto::{context, reference::Reference},
     task::{Delivery, Echo},
 };
-use crate::{common::cbor, identity::peer_id};
+use crate::{common::cbor, identity::peer_id, traces::Trace};
 
 /// A received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +86,8 @@ pub struct Subscription<T> {
     max_pulled: u64,
     /// The pull in progress, stored here for cancel safety.
     pulling: Option<PendingPull>,
+    /// The context of the last event.
+    trace: Option<Trace>,
 }
 
 /// The envelope that is being read.
@@ -135,7 +137,13 @@ impl<T> Subscription<T> {
     ) -> Self {
         let max_pulled = MAX_MESSAGE as u64;
         let (current, pulling) = (None, None);
-        Self { topic, deliveries, bytes, missed, echo, current, max_pulled, pulling }
+        Self { topic, deliveries, bytes, missed, echo, current, max_pulled, pulling, trace: None }
+    }
+
+    /// Returns the trace context of the message that was just returned, if it was published in a
+    /// sampled trace through a [`traced`](Topic::traced) handle. Reading on clears it.
+    pub const fn trace(&self) -> Option<Trace> {
+        self.trace
     }
 
     /// Also yields the messages that this node publishes from now on, numbered and in order.
@@ -184,13 +192,14 @@ impl<T: DeserializeOwned> Subscription<T> {
 
     /// Returns the next event, or `None` once the node has stopped. Cancel safe.
     pub async fn next_event(&mut self) -> Option<Event<T>> {
+        self.trace = None;
         loop {
             if let Some(pulling) = &mut self.pulling {
                 let (item, reference) = (pulling.item, pulling.reference);
                 let pulled = pulling.pulled.get_mut().await;
                 self.pulling = None;
                 return Some(match pulled {
-                    Ok(encoded) => decode(item, &encoded),
+                    Ok(encoded) => self.decode(item, &encoded),
                     Err(error) => unpulled(item, reference, error),
                 });
             }
@@ -247,7 +256,7 @@ impl<T: DeserializeOwned> Subscription<T> {
         current.number += 1;
         let item = Item { author, incarnation, number, time };
         if !Reference::is_tagged(&bytes) {
-            return Some(Next::Event(decode(item, &bytes)));
+            return Some(Next::Event(self.decode(item, &bytes)));
         }
         Some(match Reference::decode(&bytes) {
             Ok(reference) => Next::Pull(item, reference),
@@ -267,14 +276,18 @@ impl<T: DeserializeOwned> Subscription<T> {
         self.pulling = Some(PendingPull { item, reference, pulled: Mutex::new(Box::pin(pulled)) });
         None
     }
-}
 
-fn decode<T: DeserializeOwned>(item: Item, bytes: &[u8]) -> Event<T> {
-    let Item { author, incarnation, number, time } = item;
-    // ciborium refuses nesting deeper than 256.
-    match cbor::decode(bytes) {
-        Ok(value) => Event::Message(Message { value, author, life: incarnation, number, time }),
-        Err(error) => Event::Undecodable { author, number, error },
+    fn decode(&mut self, item: Item, mut bytes: &[u8]) -> Event<T> {
+        if let Some((trace, value)) = context::detach(bytes) {
+            self.trace = Some(trace);
+            bytes = value;
+        }
+        let Item { author, incarnation, number, time } = item;
+        // ciborium refuses nesting deeper than 256.
+        match cbor::decode(bytes) {
+            Ok(value) => Event::Message(Message { value, author, life: incarnation, number, time }),
+            Err(error) => Event::Undecodable { author, number, error },
+        }
     }
 }
 

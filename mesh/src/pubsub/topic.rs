@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::{
     large::LargeMessages,
-    proto::{envelope::MAX_PAYLOAD, reference::Reference},
+    proto::{context, envelope::MAX_PAYLOAD, reference::Reference},
     subscription::Subscription,
     task::{ClientId, Echo, Publish, Request, Shared, Subscriber, TooManyTopics},
 };
@@ -26,6 +26,7 @@ use crate::{
         cbor,
         handle::{Closed, request},
     },
+    traces,
 };
 
 /// Maximum size of a CBOR-encoded message: 16 MiB.
@@ -77,6 +78,7 @@ pub struct Topic<T> {
     /// internal topics.
     pub(super) owner: Option<(Blobs, Arc<LargeMessages>)>,
     express: bool,
+    is_traced: bool,
     /// The client that uses this handle, if several share the node.
     client: Option<ClientId>,
     kind: PhantomData<fn(T) -> T>,
@@ -90,6 +92,7 @@ impl<T> Clone for Topic<T> {
             max_unread: self.max_unread,
             owner: self.owner.clone(),
             express: self.express,
+            is_traced: self.is_traced,
             client: self.client.clone(),
             kind: PhantomData,
         }
@@ -123,7 +126,7 @@ impl<T: Serialize> Topic<T> {
     pub async fn publish(&self, message: &T) -> Result<Receipt, PublishError> {
         // Internal topics have no blob storage (`owner`), so they don't support large messages.
         let max = if self.owner.is_some() { MAX_MESSAGE } else { MAX_INLINE };
-        let (mut message, mut large) = (encode(message, max)?, None);
+        let (mut message, mut large) = (self.with_context(encode(message, max)?), None);
         if message.len() > MAX_INLINE
             && let Some((blobs, cache)) = &self.owner
         {
@@ -144,7 +147,7 @@ impl<T: Serialize> Topic<T> {
 
     /// Queues a message of at most 65,536 bytes, or fails immediately if the outbox is full.
     pub fn try_publish(&self, message: &T) -> Result<Receipt, PublishError> {
-        let message = encode(message, MAX_INLINE)?;
+        let message = self.with_context(encode(message, MAX_INLINE)?);
         let size = u32::try_from(message.len()).map_err(|_| Closed)?;
         let permit = self.shared.quota.clone().try_acquire_many_owned(size);
         let permit = permit.map_err(|_| PublishError::Full)?;
@@ -153,6 +156,16 @@ impl<T: Serialize> Topic<T> {
             Ok(()) => Ok(receipt),
             Err(mpsc::error::TrySendError::Full(_)) => Err(PublishError::Full),
             Err(mpsc::error::TrySendError::Closed(_)) => Err(Closed.into()),
+        }
+    }
+
+    /// Adds the current trace context, unless the message would then exceed a limit that it keeps.
+    fn with_context(&self, message: Bytes) -> Bytes {
+        let max = if message.len() <= MAX_INLINE { MAX_INLINE } else { MAX_MESSAGE };
+        let may_add = self.is_traced && message.len() + context::LEN <= max;
+        match traces::current() {
+            Some(trace) if may_add && trace.is_sampled() => context::attach(trace, &message).into(),
+            _ => message,
         }
     }
 
@@ -184,6 +197,7 @@ impl<T> Topic<T> {
                 max_unread,
                 owner,
                 express: false,
+                is_traced: false,
                 client: None,
                 kind: PhantomData,
             }),
@@ -196,6 +210,19 @@ impl<T> Topic<T> {
     #[must_use]
     pub fn express(mut self) -> Self {
         self.express = true;
+        self
+    }
+
+    /// Sends the [current](traces::current) trace context, if it is sampled, with each message
+    /// published through this handle. Subscribers find it in [`Subscription::trace`].
+    ///
+    /// The context is 36 bytes of CBOR tags. A subscriber of a release that has no
+    /// `Subscription::trace` skips them in front of strings, numbers, sequences, structs and plain
+    /// enums. It fails to decode `None`, and types that take any value, such as `serde_json::Value`
+    /// or an enum with `#[serde(tag)]` or `#[serde(untagged)]`: upgrade such subscribers first.
+    #[must_use]
+    pub fn traced(mut self) -> Self {
+        self.is_traced = true;
         self
     }
 
@@ -330,6 +357,31 @@ mod tests {
         assert_eq!(topic.try_publish(&message).unwrap_err(), Closed.into());
         assert_eq!(topic.publish(&message.repeat(2)).await.unwrap_err(), Closed.into());
         assert!(node.blobs().list().is_empty());
+    }
+
+    const SAMPLED: traces::Trace = traces::Trace { trace: [1; 16], span: [2; 8], flags: 1 };
+
+    #[tokio::test]
+    async fn only_a_sampled_context_on_a_traced_handle_is_sent() {
+        let node = crate::Node::spawn(crate::Preset::Local).await.unwrap();
+        let plain = node.topic::<String>("t").await.unwrap();
+        let traced = plain.clone().traced();
+        let mut subscription = plain.subscribe().await.unwrap().with_echo();
+        let cases = [
+            (&traced, Some(SAMPLED), 1, Some(SAMPLED)),
+            (&traced, Some(SAMPLED.with_sampled(false)), 1, None),
+            (&traced, Some(SAMPLED), MAX_INLINE, Some(SAMPLED)),
+            (&traced, None, 1, None),
+            (&traced, Some(SAMPLED), MAX_INLINE - 3, None),
+            (&plain, Some(SAMPLED), 1, None),
+        ];
+        for (topic, current, len, expected) in cases {
+            let text = "x".repeat(len);
+            traces::scope(current, topic.publish(&text)).await.unwrap();
+            assert_eq!(subscription.next().await.unwrap().value, text);
+            assert_eq!(subscription.trace(), expected, "{current:?}, {len} bytes");
+        }
+        node.shutdown().await;
     }
 
     #[test]

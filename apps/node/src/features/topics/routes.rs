@@ -1,17 +1,13 @@
 //! Topic routes. Messages are text: a CBOR text string on the wire, a `Topic<String>` in Rust.
 
 pub(crate) mod cache;
+mod events;
 mod inspection;
 mod lines;
 
-use std::{
-    pin::pin,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{pin::pin, time::Duration};
 
-use aether_mesh::{
-    Event as Received, MAX_MESSAGE, PublishError, Subscription, Topic, TopicError, access::Role,
-};
+use aether_mesh::{MAX_MESSAGE, PublishError, Topic, TopicError, access::Role};
 use axum::{
     Json,
     body::{Body, to_bytes},
@@ -20,7 +16,7 @@ use axum::{
     middleware,
     response::sse::{Event, Sse},
 };
-use futures::{Stream, stream};
+use futures::Stream;
 use serde::Deserialize;
 use utoipa_axum::{router::UtoipaMethodRouterExt as _, routes};
 
@@ -171,7 +167,7 @@ async fn publish(
     body: Body,
 ) -> Result<Json<Published>, Problem> {
     let kind = BodyKind::from_headers(&headers)?;
-    let topic = open(&api, &name, query.client_id.as_deref()).await?;
+    let topic = open(&api, &name, query.client_id.as_deref()).await?.traced();
     let mut shutdown = api.shutdown();
     wait(&topic, &query, &mut shutdown).await?;
     let published = match kind {
@@ -327,6 +323,8 @@ fn bad_line(error: &LineError) -> Problem {
 /// Streams future messages as server-sent events named `message`, `missed`, `undecodable` and
 /// `unpulled`. Comments keep an idle stream alive. Messages published on this node are included,
 /// except those published with the subscriber's own `client_id`.
+///
+/// A message that was published in a sampled trace also has `traceparent`, its W3C trace context.
 #[utoipa::path(get, path = "/v1/topics/{name}/messages",
     params(
         ("name" = String, Path, description = "The topic's name, 1 to 255 bytes."),
@@ -352,42 +350,5 @@ async fn subscribe(
     if query.echo {
         subscription = subscription.with_echo();
     }
-    Ok(api.events(permit, stream::unfold(subscription, next)))
-}
-
-type NamedEvent = (&'static str, TopicEvent);
-
-async fn next(mut from: Subscription<String>) -> Option<(NamedEvent, Subscription<String>)> {
-    loop {
-        if let Some(event) = api_event(from.next_event().await?) {
-            return Some((event, from));
-        }
-    }
-}
-
-fn api_event(event: Received<String>) -> Option<NamedEvent> {
-    Some(match event {
-        Received::Message(message) => {
-            let since = message.time.duration_since(UNIX_EPOCH).unwrap_or_default();
-            let event = TopicEvent::Message {
-                value: message.value,
-                author: message.author,
-                life: message.life,
-                number: message.number,
-                time_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
-            };
-            ("message", event)
-        }
-        Received::Missed(count) => ("missed", TopicEvent::Missed { count }),
-        Received::Undecodable { author, number, error } => {
-            ("undecodable", TopicEvent::Undecodable { author, number, error })
-        }
-        Received::Unpulled { author, number, id, size, error } => {
-            let blob = id.to_string();
-            let error = error.to_string();
-            ("unpulled", TopicEvent::Unpulled { author, number, blob, size, error })
-        }
-        // Skip event kinds added by later releases of the library.
-        _ => return None,
-    })
+    Ok(api.events(permit, events::of(name, subscription)))
 }

@@ -75,6 +75,16 @@ pub enum TopicEvent {
     },
 }
 
+/// An event of a subscription, with the trace that its message is in.
+#[derive(Debug, Serialize)]
+pub(super) struct TracedTopicEvent {
+    #[serde(flatten)]
+    pub(super) event: TopicEvent,
+    /// The W3C trace context to continue. Only a message published in a sampled trace has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) traceparent: Option<String>,
+}
+
 /// A joined topic on this node. The counts start when the node joins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
