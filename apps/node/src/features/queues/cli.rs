@@ -59,6 +59,7 @@ pub(crate) enum QueueCommand {
     /// A non-zero exit status fails the attempt, with the end of stderr as the error; status 65
     /// fails the task permanently. The program's environment has TASK_NUMBER, TASK_TOKEN,
     /// TASK_ATTEMPT and TASK_QUEUE, plus TASK_ID, TASK_KIND and TASK_KEY if the task has them.
+    /// TRACEPARENT is the trace context of the task's push, if it had one.
     /// Ctrl-C or SIGTERM lets running tasks finish; a second signal returns them to the queue.
     Work(WorkArgs),
     /// List a queue's tasks in one state, with their workers and errors

@@ -11,9 +11,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     BROKER,
     types::{
-        Broker, NewBroker, NewSchedule, NewTask, Queue, QueuePause, QueueSettings, Schedule, Task,
-        TaskCount, TaskDemand, TaskPushed, TaskReport, TaskState, Worker, WorkerBeat, WorkerOrder,
-        WorkerSignal,
+        Broker, LeasedTask, NewBroker, NewSchedule, NewTask, Queue, QueuePause, QueueSettings,
+        Schedule, Task, TaskCount, TaskDemand, TaskPushed, TaskReport, TaskState, Worker,
+        WorkerBeat, WorkerOrder, WorkerSignal,
         batches::{TaskBatch, TaskBatchOutcome},
     },
 };
@@ -168,6 +168,11 @@ impl Client {
 
     /// Leases tasks.
     pub async fn lease_tasks(&self, demand: &TaskDemand) -> Answer<Vec<Task>> {
+        self.ask_broker(&["tasks", "lease"], demand).await
+    }
+
+    /// Leases tasks, with their trace contexts.
+    pub(super) async fn lease_traced_tasks(&self, demand: &TaskDemand) -> Answer<Vec<LeasedTask>> {
         self.ask_broker(&["tasks", "lease"], demand).await
     }
 

@@ -230,6 +230,16 @@ pub struct Task {
     pub result: Option<TaskContent>,
 }
 
+/// A leased task, with the trace that it was pushed in.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(super) struct LeasedTask {
+    #[serde(flatten)]
+    pub(super) task: Task,
+    /// The W3C trace context of the task's push, if it had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) traceparent: Option<String>,
+}
+
 /// The result of a bulk operation on tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskCount {

@@ -25,7 +25,7 @@ use self::{
 use crate::{
     features::queues::{
         cli::WorkArgs,
-        types::{Task, TaskDemand, TaskOutcome, TaskReport, WorkerBeat, WorkerSignal},
+        types::{LeasedTask, Task, TaskDemand, TaskOutcome, TaskReport, WorkerBeat, WorkerSignal},
     },
     system::Signals,
     terminal::{
@@ -239,12 +239,12 @@ impl Worker<'_> {
         };
         let mut phase = self.phase.subscribe();
         while *phase.wait_for(|phase| *phase != Phase::Quiet).await? == Phase::Running {
-            let leasing = self.link.call(async |node| node.lease_tasks(&demand).await);
+            let leasing = self.link.call(async |node| node.lease_traced_tasks(&demand).await);
             match self.unless_overdue(Phase::Stopping, leasing).await.unwrap_or(Ok(Vec::new())) {
                 Ok(tasks) => {
-                    for task in tasks {
+                    for LeasedTask { task, traceparent } in tasks {
                         self.tasks.borrow_mut().insert(task.task);
-                        let attended = self.attend(&task).await;
+                        let attended = self.attend(&task, traceparent.as_deref()).await;
                         self.tasks.borrow_mut().remove(&task.task);
                         attended?;
                     }
@@ -294,7 +294,7 @@ impl Worker<'_> {
 
 /// Working on a task.
 impl Worker<'_> {
-    async fn attend(&self, task: &Task) -> anyhow::Result<()> {
+    async fn attend(&self, task: &Task, traceparent: Option<&str>) -> anyhow::Result<()> {
         let release = report(task, TaskOutcome::Release);
         if self.is_stopping() {
             self.conclude(task, &release, "released").await;
@@ -304,7 +304,7 @@ impl Worker<'_> {
         note(&format!("task {number} from {} started, attempt {attempts}", sanitize(queue)));
         let clock = Clock::start();
         let start = clock.now();
-        let run = match self.execute(task).await {
+        let run = match self.execute(task, traceparent).await {
             Ok(run) => run,
             Err(error) => {
                 self.conclude(task, &release, "released").await;
@@ -322,7 +322,7 @@ impl Worker<'_> {
 
     /// Runs the program. The task's lease is renewed until all of the program's processes have
     /// exited, so that no other worker starts the task in the meantime.
-    async fn execute(&self, task: &Task) -> std::io::Result<Run<Stop>> {
+    async fn execute(&self, task: &Task, traceparent: Option<&str>) -> std::io::Result<Run<Stop>> {
         let lost = Notify::new();
         let time_limit = async {
             let Some(limit) = self.args.timeout else { return pending().await };
@@ -340,7 +340,8 @@ impl Worker<'_> {
             self.renew(task).await;
             lost.notify_one();
         };
-        let running = program::run(&self.args.program, task, self.args.kill_after, stop);
+        let running =
+            program::run(&self.args.program, task, traceparent, self.args.kill_after, stop);
         alongside(renewing, running).await
     }
 

@@ -9,7 +9,8 @@ use axum::http::StatusCode;
 
 use crate::{
     features::queues::types::{
-        NewTask, Queue, QueueSettings, Schedule, Task, TaskContent, TaskState, Worker, WorkerSignal,
+        LeasedTask, NewTask, Queue, QueueSettings, Schedule, Task, TaskContent, TaskState, Worker,
+        WorkerSignal,
     },
     server::Problem,
 };
@@ -143,6 +144,13 @@ impl From<tasks::Task> for Task {
             error: task.error,
             result: task.result.map(Into::into),
         }
+    }
+}
+
+impl From<tasks::Task> for LeasedTask {
+    fn from(task: tasks::Task) -> Self {
+        let traceparent = task.trace().map(|trace| trace.to_string());
+        Self { task: task.into(), traceparent }
     }
 }
 

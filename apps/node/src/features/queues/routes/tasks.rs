@@ -18,7 +18,7 @@ use super::{
 use crate::{
     features::queues::{
         Api,
-        types::{NewTask, Task, TaskDemand, TaskOutcome, TaskPushed, TaskReport},
+        types::{LeasedTask, NewTask, Task, TaskDemand, TaskOutcome, TaskPushed, TaskReport},
     },
     server::Problem,
 };
@@ -80,11 +80,11 @@ pub(super) async fn task(
 
 /// Leases tasks to a worker. The worker must report on each task before its lease expires at `due`.
 #[utoipa::path(post, path = "/v1/tasks/lease", operation_id = "leaseTasks",
-    request_body = TaskDemand, responses((status = 200, body = Vec<Task>)))]
+    request_body = TaskDemand, responses((status = 200, body = Vec<LeasedTask>)))]
 pub(super) async fn lease(
     State(api): State<Api>,
     Json(TaskDemand { worker, queues, limit, wait_seconds }): Json<TaskDemand>,
-) -> Result<Json<Vec<Task>>, Problem> {
+) -> Result<Json<Vec<LeasedTask>>, Problem> {
     let tasks = open(&api)?.tasks();
     let lease = |wait| tasks.lease(&worker, &queues, limit.unwrap_or(1), wait);
     Ok(all(waiting(&api, wait_seconds, lease).await?))

@@ -40,7 +40,7 @@ pub(super) struct Run<R> {
     pub(super) stderr: String,
 }
 
-fn command(program: &[OsString], task: &Task) -> Command {
+fn command(program: &[OsString], task: &Task, traceparent: Option<&str>) -> Command {
     let mut command = Command::new(&program[0]);
     command.args(&program[1..]);
     command.env("TASK_NUMBER", task.task.to_string());
@@ -55,6 +55,12 @@ fn command(program: &[OsString], task: &Task) -> Command {
             None => command.env_remove(name),
         };
     }
+    match traceparent {
+        Some(context) => command.env("TRACEPARENT", context),
+        // The worker's own trace isn't the task's.
+        None => command.env_remove("TRACEPARENT"),
+    };
+    command.env_remove("TRACESTATE");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
@@ -64,10 +70,11 @@ fn command(program: &[OsString], task: &Task) -> Command {
 pub(super) async fn run<R>(
     program: &[OsString],
     task: &Task,
+    traceparent: Option<&str>,
     patience: Duration,
     stop: impl Future<Output = R>,
 ) -> io::Result<Run<R>> {
-    let mut group = ProcessGroup::spawn(&mut command(program, task))?;
+    let mut group = ProcessGroup::spawn(&mut command(program, task, traceparent))?;
     let mut stdin = group.leader.stdin.take().expect("stdin is piped");
     let stdout = group.leader.stdout.take().expect("stdout is piped");
     let stderr = group.leader.stderr.take().expect("stderr is piped");
