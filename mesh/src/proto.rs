@@ -4,7 +4,6 @@
 //! | module | responsibility |
 //! |---|---|
 //! | [`envelope`] | the signed message format |
-//! | [`context`] | the trace context of a message |
 //! | [`link`] | direct frames between neighbours, outside gossip |
 //! | [`outbox`] | coalescing, sealing and sending messages, paced by their readers |
 //! | [`inbox`] | deduplication, ordered delivery and gap repair |
@@ -24,6 +23,6 @@ pub use crate::{
     common::proto::budget,
     link::proto as link,
     membership::proto as roster,
-    pubsub::proto::{context, envelope, inbox, outbox, reference},
+    pubsub::proto::{envelope, inbox, outbox, reference},
     services::proto as service,
 };

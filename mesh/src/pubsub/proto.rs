@@ -1,6 +1,7 @@
 //! The pubsub protocols and their wire formats.
 
-pub mod context;
+#[cfg(feature = "net")]
+pub(super) mod context;
 pub mod envelope;
 pub mod inbox;
 pub mod outbox;

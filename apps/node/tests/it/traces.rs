@@ -1,6 +1,7 @@
 //! Traces, as a collector receives them, and the metrics that are counted at the same places.
 
 mod collector;
+mod onward;
 
 use std::{fs, sync::atomic::Ordering::SeqCst};
 

@@ -16,10 +16,10 @@ const HEAD: [u8; 3] = [0xdb, b'a', b'e'];
 const PART: usize = 6;
 
 /// The size of the tags, in bytes.
-pub const LEN: usize = 4 * (HEAD.len() + PART);
+pub(crate) const LEN: usize = 4 * (HEAD.len() + PART);
 
 /// Returns an encoded value with a context in front.
-pub fn attach(trace: Trace, value: &[u8]) -> Vec<u8> {
+pub(crate) fn attach(trace: Trace, value: &[u8]) -> Vec<u8> {
     let mut item = Vec::with_capacity(LEN + value.len());
     for part in trace.to_bytes().chunks_exact(PART) {
         item.extend_from_slice(&HEAD);
@@ -30,7 +30,7 @@ pub fn attach(trace: Trace, value: &[u8]) -> Vec<u8> {
 }
 
 /// Splits a message into its context and its value. Returns `None` if it has no valid context.
-pub fn detach(item: &[u8]) -> Option<(Trace, &[u8])> {
+pub(crate) fn detach(item: &[u8]) -> Option<(Trace, &[u8])> {
     let (tags, value) = item.split_at_checked(LEN)?;
     let mut bytes = [0; 25];
     for (part, tag) in bytes.chunks_exact_mut(PART).zip(tags.chunks_exact(HEAD.len() + PART)) {

@@ -7,7 +7,7 @@ mod lines;
 
 use std::{pin::pin, time::Duration};
 
-use aether_mesh::{MAX_MESSAGE, PublishError, Topic, TopicError, access::Role};
+use aether_mesh::{MAX_MESSAGE, PublishError, Topic, TopicError, access::Role, traces};
 use axum::{
     Json,
     body::{Body, to_bytes},
@@ -167,7 +167,9 @@ async fn publish(
     body: Body,
 ) -> Result<Json<Published>, Problem> {
     let kind = BodyKind::from_headers(&headers)?;
-    let topic = open(&api, &name, query.client_id.as_deref()).await?.traced();
+    let topic = open(&api, &name, query.client_id.as_deref()).await?;
+    // Some subscribers of earlier releases can't skip a context, so the operator decides.
+    let topic = if traces::is_installed() { topic.traced() } else { topic };
     let mut shutdown = api.shutdown();
     wait(&topic, &query, &mut shutdown).await?;
     let published = match kind {
