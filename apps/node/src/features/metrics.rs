@@ -9,7 +9,6 @@ pub(crate) mod config;
 mod history;
 mod list;
 mod listener;
-mod patterns;
 mod process;
 mod readings;
 mod replicas;

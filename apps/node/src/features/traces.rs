@@ -8,7 +8,6 @@ mod exporter;
 mod middleware;
 mod otlp;
 mod progress;
-mod route_names;
 
 use std::{sync::Arc, time::Duration};
 

@@ -8,7 +8,7 @@ use aether_mesh::{
 };
 use axum::{
     body::Body,
-    extract::{Request, State},
+    extract::{MatchedPath, Request, State},
     http::{HeaderMap, HeaderValue, StatusCode, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
@@ -48,19 +48,6 @@ struct Inner {
 struct Gate {
     auth: Auth,
     role: Role,
-    routes: Vec<Arc<str>>,
-}
-
-/// Returns the route that a path was sent to. Like the router, prefers a word to a parameter.
-fn route_of(routes: &[Arc<str>], path: &str) -> Arc<str> {
-    let fits = |route: &&Arc<str>| {
-        let mut given = path.split('/');
-        let is_next =
-            |part: &str| given.next().is_some_and(|at| at == part || part.starts_with('{'));
-        route.split('/').all(is_next) && given.next().is_none()
-    };
-    // Letters sort before `{`.
-    routes.iter().filter(fits).min().cloned().unwrap_or_default()
 }
 
 /// The reason a request was denied.
@@ -86,8 +73,7 @@ impl Auth {
         S: Clone + Send + Sync + 'static,
     {
         describe(routes.get_openapi_mut(), role, self.0.needs_token);
-        let paths = routes.get_openapi().paths.paths.keys().map(|path| path.as_str().into());
-        let gate = Arc::new(Gate { auth: self.clone(), role, routes: paths.collect() });
+        let gate = Arc::new(Gate { auth: self.clone(), role });
         routes.route_layer(middleware::from_fn_with_state(gate, authorize))
     }
 
@@ -190,7 +176,8 @@ impl IntoResponse for Denied {
 
 async fn authorize(State(gate): State<Arc<Gate>>, request: Request, next: Next) -> Response {
     let auth = gate.auth.clone();
-    let route = route_of(&gate.routes, request.uri().path());
+    // The route only labels the request: the role is the gate's.
+    let route = request.extensions().get().map_or("", MatchedPath::as_str).into();
     let mut caller = Caller {
         key: None,
         is_invite: false,
@@ -272,14 +259,6 @@ mod tests {
             headers.insert(header::AUTHORIZATION, value.parse().unwrap());
         }
         bearer_token(&headers).map(str::to_owned)
-    }
-
-    #[test]
-    fn a_path_is_told_by_its_route() {
-        let routes = ["/v1/jobs/{job}", "/v1/jobs/nodes", "/v1/jobs/{job}/parts"].map(Arc::from);
-        assert_eq!(&*route_of(&routes, "/v1/jobs/nodes"), "/v1/jobs/nodes");
-        assert_eq!(&*route_of(&routes, "/v1/jobs/parts"), "/v1/jobs/{job}");
-        assert_eq!(&*route_of(&routes, "/v1/jobs/nodes/parts"), "/v1/jobs/{job}/parts");
     }
 
     #[test]

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use aether_mesh::Node;
 use axum::{
-    Router,
-    extract::{Request, State},
+    extract::{MatchedPath, Request, State},
     http::{Method, StatusCode},
     middleware::{self, Next},
     response::Response,
@@ -15,9 +14,8 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family, histogram::Histogram},
     registry::Unit,
 };
-use tokio::{sync::OnceCell, time::Instant};
+use tokio::time::Instant;
 
-use super::patterns::Patterns;
 use crate::server::Server;
 
 /// The label of a path that no route matches, and of a method that no route has.
@@ -46,9 +44,6 @@ impl Labels {
 struct Requests {
     counts: Family<Labels, Counter>,
     seconds: Histogram,
-    router: Router,
-    /// The router's patterns, from the first request on.
-    patterns: OnceCell<Patterns>,
 }
 
 /// Makes the server count and time its requests.
@@ -61,21 +56,18 @@ pub(super) fn count(node: &Node, server: &mut Server) {
     registry.register("aether_api_requests", "Requests at the HTTP API", counts.clone());
     let help = "Time until the response of the HTTP API begins";
     registry.register_with_unit("aether_api_request", help, Unit::Seconds, seconds.clone());
-    server.wrap(|router| {
-        let patterns = OnceCell::new();
-        let requests = Requests { counts, seconds, router: router.clone(), patterns };
-        router.layer(middleware::from_fn_with_state(Arc::new(requests), measure))
-    });
+    let requests = Arc::new(Requests { counts, seconds });
+    server.wrap(|router| router.layer(middleware::from_fn_with_state(requests, measure)));
 }
 
 async fn measure(State(requests): State<Arc<Requests>>, request: Request, next: Next) -> Response {
     let method = request.method().clone();
-    let patterns = requests.patterns.get_or_try_init(|| Patterns::of(requests.router.clone()));
-    let route = patterns.await.ok().and_then(|patterns| patterns.find(request.uri().path()));
+    let matched = request.extensions().get::<MatchedPath>().cloned();
     #[expect(clippy::disallowed_methods, reason = "the server times its own requests")]
     let started = Instant::now();
     let response = next.run(request).await;
     requests.seconds.observe(started.elapsed().as_secs_f64());
+    let route = matched.as_ref().map(MatchedPath::as_str);
     requests.counts.get_or_create(&Labels::new(&method, route, response.status())).inc();
     response
 }

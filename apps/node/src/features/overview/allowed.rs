@@ -42,7 +42,8 @@ const ROUTES: &[(&str, &[&str])] = &[
 
 /// Parses a path with its query, unless it can't be gathered.
 ///
-/// Like the router, this compares segments before decoding them, so both find the same route.
+/// Like the router, this compares segments before decoding them, so both find the same route. It
+/// can't leave that to the router, because a viewer checks a path before it asks other nodes.
 pub(super) fn check(target: &str) -> Result<PathAndQuery, Problem> {
     let invalid = |why: String| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why);
     if target.len() > MAX_PATH {

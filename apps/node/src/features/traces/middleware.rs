@@ -1,29 +1,24 @@
 //! The spans of requests to the HTTP API.
 
-use std::sync::Arc;
-
 use aether_mesh::traces::{self, Span, SpanKind, Trace};
 use axum::{
     Router,
-    extract::{Request, State},
+    extract::{MatchedPath, Request},
     http::Method,
-    middleware::{Next, from_fn_with_state},
+    middleware::{Next, from_fn},
     response::Response,
 };
 use percent_encoding::percent_decode_str;
-
-use super::route_names::RouteNames;
 
 const PUBLISH: &str = "/v1/topics/{name}/messages";
 
 /// Runs each request to a router in the trace that it names.
 pub(super) fn wrap(router: Router) -> Router {
-    let names = Arc::new(RouteNames::new(router.clone()));
-    router.layer(from_fn_with_state(names, trace))
+    router.layer(from_fn(trace))
 }
 
 /// Runs a request in a span that is named by its route. The span ends when the response begins.
-async fn trace(State(names): State<Arc<RouteNames>>, request: Request, next: Next) -> Response {
+async fn trace(request: Request, next: Next) -> Response {
     // Probes, scrapes and the files of pages aren't worth a trace.
     if !request.uri().path().starts_with("/v1/") {
         return next.run(request).await;
@@ -34,7 +29,8 @@ async fn trace(State(names): State<Arc<RouteNames>>, request: Request, next: Nex
     }
     let method = request.method().clone();
     // The path itself is left out: it holds the keys of stores and maps.
-    let route = names.find(request.uri().path()).await;
+    let matched = request.extensions().get::<MatchedPath>().cloned();
+    let route = matched.as_ref().map(MatchedPath::as_str);
     let mut span = match route {
         Some(route) => Span::remote(parent, SpanKind::Server, format_args!("{method} {route}")),
         None => Span::remote(parent, SpanKind::Server, &method),
