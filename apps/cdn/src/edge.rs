@@ -44,6 +44,7 @@ pub use self::{
     path_rules::PathRule,
     roster::{EdgeState, EdgeStatus, Location, Place},
     settings::{Receipt, Rule, Source},
+    state::RecentPurge,
     warming::WarmReport,
 };
 use self::{

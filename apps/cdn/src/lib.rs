@@ -89,7 +89,7 @@ pub use self::{
     disk::DiskError,
     edge::{
         Edge, EdgeError, EdgeGuard, EdgeLayer, EdgeState, EdgeStatus, Location, PartnerTicket,
-        PathRule, Place, Receipt, Rule, Source, WarmReport,
+        PathRule, Place, Receipt, RecentPurge, Rule, Source, WarmReport,
     },
     figures::Figures,
     files::Files,

@@ -59,6 +59,16 @@ pub(super) enum Record {
     Partner(Option<Secret>),
 }
 
+/// A purge that an edge has applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecentPurge {
+    /// What was purged, and by which edge. It is the same on all edges.
+    pub id: String,
+    /// When that edge last made this purge, by its clock, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
+}
+
 /// An edge's local view of its site.
 #[derive(Default)]
 pub(super) struct State {
@@ -141,6 +151,24 @@ pub(super) fn readable<T>(read: Result<T, LookupError>) -> Result<Option<T>, Loo
 }
 
 impl Edge {
+    /// Returns the last `limit` purges that this edge has applied, newest first. A change of the
+    /// source, a rule or the maintenance page is a purge too.
+    pub fn recent_purges(&self, limit: usize) -> Vec<RecentPurge> {
+        let state = self.state();
+        let mut newest = BTreeSet::new();
+        for (row, purge) in &state.purged {
+            newest.insert((purge.at, row));
+            if newest.len() > limit {
+                newest.pop_first();
+            }
+        }
+        newest
+            .into_iter()
+            .rev()
+            .map(|(at_ms, row)| RecentPurge { id: row.clone(), at_ms })
+            .collect()
+    }
+
     /// Loads the purges that were applied before a restart.
     pub(super) fn load_purges(&self) -> Result<(), EdgeError> {
         let mut state = self.state();

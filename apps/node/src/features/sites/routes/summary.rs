@@ -1,47 +1,26 @@
 //! The route that shows any reader how the node's sites are doing.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
-use aether_store::{Keyspace, ReadError};
-use axum::{Json, extract::State, http::StatusCode};
+use aether_cdn::RecentPurge;
+use axum::{Json, extract::State};
 
-use crate::{
-    errors::error_chain,
-    features::sites::{
-        Api,
-        host::{SiteHost, hosting::HostedSite},
-        types::summary::{SiteAppliedPurge, SiteSummary},
-    },
-    server::Problem,
+use crate::features::sites::{
+    Api,
+    host::{SiteHost, hosting::HostedSite},
+    types::summary::{SiteAppliedPurge, SiteSummary},
 };
 
 /// Maximum purges listed per site.
 const MAX_PURGES: usize = 20;
 
-/// The keyspace in which edges record the purges that they have applied. A key is the site's
-/// internal host name, a space and the purge's id. The value is the purge's time, big-endian.
-const APPLIED_PURGES: &str = "cdn-purges";
-
 /// Lists the node's sites with this edge's statistics and the last purges that it has applied.
 /// Contacts no other edge: compare the answers of several edges to see which still lack a purge.
 #[utoipa::path(get, path = "/v1/cdn/sites", operation_id = "listSites",
     responses((status = 200, body = Vec<SiteSummary>)))]
-pub(super) async fn list(State(api): State<Api>) -> Result<Json<Vec<SiteSummary>>, Problem> {
-    let Some(sites) = api.host.as_deref().map(sites) else { return Ok(Json(Vec::new())) };
-    let purges = api.node().store().keyspace(APPLIED_PURGES).map_err(|error| unreadable(&error))?;
-    let permit = api.work_permit().await?;
-    let summaries = tokio::task::spawn_blocking(move || {
-        let _permit = permit;
-        let sites = sites.into_iter().enumerate();
-        sites.map(|(at, site)| summary(&purges, site, at == 0)).collect::<Result<_, _>>()
-    });
-    let summaries = summaries.await.map_err(|error| unreadable(&error))?;
-    summaries.map(Json).map_err(|error| unreadable(&error))
-}
-
-fn unreadable(error: &dyn std::error::Error) -> Problem {
-    let detail = format!("failed to read the applied purges: {}", error_chain(error));
-    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
+pub(super) async fn list(State(api): State<Api>) -> Json<Vec<SiteSummary>> {
+    let sites = api.host.as_deref().map(sites).unwrap_or_default();
+    Json(sites.into_iter().enumerate().map(|(at, site)| summary(site, at == 0)).collect())
 }
 
 /// A site, and the host names that select it.
@@ -61,34 +40,16 @@ fn sites(host: &SiteHost) -> Vec<Hosted> {
     sites
 }
 
-fn summary(
-    purges: &Keyspace,
-    (site, hosts): Hosted,
-    is_first: bool,
-) -> Result<SiteSummary, ReadError> {
+fn summary((site, hosts): Hosted, is_first: bool) -> SiteSummary {
     let edge = &site.edge;
-    let id = String::from_utf8_lossy(edge.host().as_bytes()).into_owned();
-    Ok(SiteSummary {
-        purges: last_purges(purges, &id)?,
-        id,
+    let purge = |RecentPurge { id, at_ms, .. }| SiteAppliedPurge { id, at_ms };
+    SiteSummary {
+        id: String::from_utf8_lossy(edge.host().as_bytes()).into_owned(),
         is_first,
         hosts,
         in_maintenance: edge.is_in_maintenance(),
         figures: edge.figures().into(),
         roster: edge.roster().into_iter().map(Into::into).collect(),
-    })
-}
-
-fn last_purges(purges: &Keyspace, site: &str) -> Result<Vec<SiteAppliedPurge>, ReadError> {
-    let prefix = format!("{site} ");
-    let mut newest = BTreeSet::new();
-    for row in purges.prefix(prefix.as_bytes()) {
-        let (key, value) = row?;
-        let Ok(at) = value[..].try_into().map(u64::from_be_bytes) else { continue };
-        newest.insert((at, String::from_utf8_lossy(&key[prefix.len()..]).into_owned()));
-        if newest.len() > MAX_PURGES {
-            newest.pop_first();
-        }
+        purges: edge.recent_purges(MAX_PURGES).into_iter().map(purge).collect(),
     }
-    Ok(newest.into_iter().rev().map(|(at_ms, id)| SiteAppliedPurge { id, at_ms }).collect())
 }
