@@ -262,6 +262,14 @@ impl Edge {
         }
     }
 
+    /// Returns whether the site has origin servers, and all of them fail this edge's health checks.
+    pub fn all_servers_fail_checks(&self) -> bool {
+        match &self.state().source {
+            Some((_, SiteOrigin::Servers(servers))) => servers.all_fail_checks(),
+            _ => false,
+        }
+    }
+
     /// Waits until this edge knows the site's source, or until the timeout expires.
     pub async fn wait_for_source(&self, timeout: Duration) {
         let known = self.wait_for(|state| state.source.as_ref().map(drop));

@@ -78,6 +78,8 @@ struct State {
     next: u64,
     /// For each file version, the server that last returned a slice of it.
     holders: LruCache<FileVersion, usize>,
+    /// Whether every server fails its health checks. The balancer isn't told of that.
+    all_fail_checks: bool,
 }
 
 /// The status of one upstream server.
@@ -151,7 +153,8 @@ impl Upstreams {
         let seed = RandomState::new().hash_one(timeout);
         let balancer = Balancer::new(config, seed);
         let holders = LruCache::new(MAX_VERSIONS);
-        let state = State { balancer, requests: BTreeMap::new(), next: 0, holders };
+        let state =
+            State { balancer, requests: BTreeMap::new(), next: 0, holders, all_fail_checks: false };
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
             let mut checks = JoinSet::new();
             if let Some(path) = health {
@@ -178,6 +181,12 @@ impl Upstreams {
             UpstreamStatus { url, is_asked: is_available(&one), latency: one.latency }
         });
         known.collect()
+    }
+
+    /// Returns whether every server fails its health checks. All of them then get requests, so
+    /// [`standings`](Self::standings) doesn't show it.
+    pub fn all_fail_checks(&self) -> bool {
+        self.inner.state().all_fail_checks
     }
 
     /// Sends a request through the balancer. Returns the response and the server's index.
@@ -422,6 +431,7 @@ async fn run_health_checks(inner: Weak<Inner>, path: Uri) {
                 }
             }
             let nobody = failed.iter().all(|failed| *failed >= MAX_FAILURES);
+            inner.state().all_fail_checks = nobody;
             inner.set_health(|index| nobody || failed[index] < MAX_FAILURES);
             let is_unsure = failed.iter().any(|failed| (1..MAX_FAILURES).contains(failed));
             if is_unsure { RECHECK_INTERVAL } else { CHECK_INTERVAL }

@@ -117,7 +117,6 @@ async fn an_origin_that_fails_and_an_app_that_is_missing_are_named() {
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let origin = format!("http://{}", server.local_addr().unwrap());
     let failing = axum::Router::new().fallback(async || reqwest::StatusCode::BAD_GATEWAY);
-    // If all servers fail their checks, none is taken out of rotation.
     let other = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let second = format!("http://{}", other.local_addr().unwrap());
     let working = axum::Router::new().fallback(async || "up");
@@ -129,8 +128,16 @@ async fn an_origin_that_fails_and_an_app_that_is_missing_are_named() {
     assert!(!until_found(&node, "app", "shop: visitors are expected").await.hinders);
     run(&node, &format!("cdn origin {origin} {second} --health /up"));
     let words = format!("origin {origin} is failing");
+    let checked = async {
+        assert!(until_found(&node, "site", &words).await.hinders);
+        let all_fail = "every origin fails its health checks";
+        assert!(!local(&node, "site").await.iter().any(|one| one.says.contains(all_fail)));
+        // The only server stays in rotation, and no visitor comes to find it failing.
+        run(&node, &format!("cdn origin {origin} --health /up"));
+        assert!(until_found(&node, "site", all_fail).await.hinders);
+    };
     tokio::select! {
-        finding = until_found(&node, "site", &words) => assert!(finding.hinders),
+        () = checked => {}
         ended = axum::serve(server, failing) => panic!("the origin ended: {ended:?}"),
         ended = axum::serve(other, working) => panic!("the origin ended: {ended:?}"),
     }

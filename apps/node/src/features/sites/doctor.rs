@@ -38,6 +38,14 @@ fn of_site(host: Option<&str>, edge: &Edge) -> Vec<Finding> {
         let advice = format!("to open it, run `aether cdn maintenance{flag} --off`");
         findings.push(info("site", &format!("{prefix}closed for maintenance"), Some(&advice)));
     }
+    if edge.all_servers_fail_checks() {
+        let says = format!("{prefix}every origin fails its health checks, but still gets requests");
+        let advice = format!(
+            "start the servers, or correct them or their check: `aether cdn origin{flag} URL \
+             --health PATH`"
+        );
+        findings.push(problem("site", &says, Some(&advice)));
+    }
     let servers = edge.servers();
     let left = servers.iter().filter(|server| server.is_asked).count();
     for server in servers.iter().filter(|server| !server.is_asked) {
