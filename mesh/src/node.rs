@@ -83,7 +83,7 @@ struct Inner {
     /// The handle to access control, in a closed mesh.
     access: Option<AccessHandle>,
     clock: Clock,
-    delay: crate::net::transport::Delay,
+    reception: crate::net::transport::Reception,
     shutdown: Shutdown,
 }
 
@@ -264,7 +264,7 @@ impl Node {
     /// Delays all that this node receives over TCP, to try a program on a slow network. Zero ends
     /// the delay. QUIC and WebSocket connections are not affected.
     pub fn simulate_latency(&self, delay: Duration) {
-        self.inner.delay.set(delay);
+        self.inner.reception.delay.set(delay);
     }
 
     /// Stops hearing these peers while they still hear this node, to try a program on a network
@@ -276,7 +276,7 @@ impl Node {
     /// # Errors
     /// The node has stopped.
     pub async fn simulate_one_way_cut(&self, unheard: &[PeerId]) -> Result<(), Closed> {
-        let restored = self.inner.delay.hearing.cut(unheard.iter().copied().collect());
+        let restored = self.inner.reception.hearing.cut(unheard.iter().copied().collect());
         for peer in restored.iter().filter_map(public_key) {
             let why = "a simulated one-way cut has ended".to_owned();
             self.inner.network.send(Command::Disconnect { peer, why }).await.map_err(|_| Closed)?;
@@ -287,8 +287,9 @@ impl Node {
     /// Returns the time since anything arrived from each connected peer. Peers ping each other
     /// every ten seconds, so a longer silence means that the peer hangs or that its packets are
     /// lost. [`members`](Self::members) doesn't show the latter while other nodes reach the peer.
+    /// A time may be up to half a second too short.
     pub fn silences(&self) -> BTreeMap<PeerId, Duration> {
-        self.inner.delay.hearing.silences()
+        self.inner.reception.hearing.silences()
     }
 
     /// Returns the metrics registry, shared by the node and the application.

@@ -46,6 +46,7 @@ use self::{
 use super::{
     behaviour::{Behaviour, BehaviourEvent},
     channels::{AccessHooks, BacklogSender, EventSenders},
+    transport::Hearing,
 };
 use crate::{
     access::{AccessEvent, Admission},
@@ -99,6 +100,7 @@ pub(crate) struct Network {
     pub(crate) metrics: Metrics,
     pub(crate) libp2p_metrics: libp2p::metrics::Metrics,
     pub(crate) address_book: AddressBook,
+    hearing: Hearing,
     dialer: Dialer,
     dns: Dns,
     /// The seeds that have a DNS name, which is resolved repeatedly.
@@ -182,6 +184,7 @@ struct Link {
 impl Network {
     pub(crate) fn new(
         swarm: Swarm<Behaviour>,
+        hearing: Hearing,
         config: Config,
         parts: Parts,
         senders: EventSenders,
@@ -205,6 +208,7 @@ impl Network {
             metrics: parts.metrics,
             libp2p_metrics: parts.libp2p_metrics,
             address_book: parts.address_book,
+            hearing,
             dialer,
             dns: parts.dns,
             names: config.dns.iter().map(|name| Protocol::Dnsaddr(name.into()).into()).collect(),

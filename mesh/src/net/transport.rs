@@ -32,10 +32,10 @@ use libp2p::{
 use prometheus_client::registry::Registry;
 
 use self::{
-    close_timeout::CloseTimeout, end_streams::EndStreams, peer_check::PeerCheck,
+    close_timeout::CloseTimeout, delay::Delay, end_streams::EndStreams, peer_check::PeerCheck,
     reloading_dns::ReloadingDns,
 };
-pub(crate) use self::{delay::Delay, peer_check::WrongPeer};
+pub(crate) use self::{hearing::Hearing, peer_check::WrongPeer};
 use crate::{
     access::{Admission, exchange},
     config::{Config, Limits},
@@ -48,13 +48,20 @@ const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum streams that a peer may have open on a connection, on either transport.
 const MAX_STREAMS: usize = 256;
 
+/// A node's handles on what arrives over its connections.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reception {
+    pub(crate) delay: Delay,
+    pub(crate) hearing: Hearing,
+}
+
 pub(crate) fn build(
     key: &identity::Keypair,
     relay: relay::client::Transport,
     admission: Option<Admission>,
     dns: &Dns,
     config: &Config,
-    delay: Delay,
+    Reception { delay, hearing }: Reception,
     registry: &mut Registry,
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, io::Error> {
     let noise = noise::Config::new(key).map_err(io::Error::other)?;
@@ -64,7 +71,6 @@ pub(crate) fn build(
         .authenticate(noise.clone())
         .multiplex(yamux())
         .timeout(UPGRADE_TIMEOUT);
-    let hearing = delay.hearing.clone();
     let streams = tcp()
         .map(move |socket, _| delay.wrap(socket))
         .upgrade(Version::V1)

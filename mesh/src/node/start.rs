@@ -40,7 +40,7 @@ use crate::{
     net::{
         self, Network,
         behaviour::Behaviour,
-        transport::{self, Delay},
+        transport::{self, Reception},
     },
     pubsub::{self, LargeMessages, TopicsDriver},
     services::{ServicesDriver, ServicesEvent, proto::directory},
@@ -73,8 +73,8 @@ async fn start_inner(
     let (access_parts, access) = access_parts.unzip();
     let admission = access.as_ref().map(|access: &net::AccessHooks| access.admission.clone());
     let dns = Dns::new(config.dns_server)?;
-    let delay = Delay::default();
-    let mut swarm = build_swarm(&config, &key, admission, &dns, delay.clone(), &mut registry)?;
+    let reception = Reception::default();
+    let mut swarm = build_swarm(&config, &key, admission, &dns, reception.clone(), &mut registry)?;
     let metrics = Metrics::new(&mut registry);
     let libp2p_metrics = metrics::libp2p(&mut registry);
     // Members of a closed mesh must find each other even after all were offline for months.
@@ -95,7 +95,7 @@ async fn start_inner(
         config,
         (key, store),
         (incarnation, blobs),
-        (swarm, delay),
+        (swarm, reception),
         parts,
         access_parts,
         registry,
@@ -130,14 +130,14 @@ fn build_swarm(
     key: &SecretKey,
     admission: Option<Admission>,
     dns: &Dns,
-    delay: Delay,
+    reception: Reception,
     registry: &mut Registry,
 ) -> Result<Swarm<Behaviour>, SpawnError> {
     let keypair = identity::keypair(key);
     let local = keypair.public().to_peer_id();
     let (relay_transport, relay_client) = relay::client::new(local);
     let transport =
-        transport::build(&keypair, relay_transport, admission, dns, config, delay, registry)?;
+        transport::build(&keypair, relay_transport, admission, dns, config, reception, registry)?;
     let behaviour = Behaviour::new(config, &keypair, relay_client, registry)?;
     let swarm_config = swarm::Config::with_tokio_executor()
         .with_idle_connection_timeout(config.idle_timeout())
@@ -150,7 +150,7 @@ fn run(
     config: Config,
     (key, store): (SecretKey, Store),
     (incarnation, blob_store): (u64, BlobStore),
-    (swarm, delay): (Swarm<Behaviour>, Delay),
+    (swarm, reception): (Swarm<Behaviour>, Reception),
     parts: net::Parts,
     access_parts: Option<AccessParts>,
     mut registry: Registry,
@@ -172,7 +172,7 @@ fn run(
 
     let (mesh, network) = (config.genesis.mesh_id(), network_tx.clone());
     let common = DriverContext { mesh, key: key.clone(), incarnation, clock, network };
-    let network = Network::new(swarm, config.clone(), parts, senders);
+    let network = Network::new(swarm, reception.hearing.clone(), config.clone(), parts, senders);
     let topics = TopicsDriver::new(pubsub_config(&config), &common, metrics.clone());
     let services = ServicesDriver::new(config.services.clone(), common.clone(), &mut registry);
     let blobs =
@@ -208,7 +208,7 @@ fn run(
         member_events,
         access,
         clock,
-        delay,
+        reception,
         shutdown: Shutdown::new(tasks),
     });
     Node { guard: Some(Arc::new(ShutdownGuard::new(&inner))), inner, _subsystem: None }

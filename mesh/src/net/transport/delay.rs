@@ -15,8 +15,6 @@ use std::{
 use futures::{AsyncRead, AsyncWrite};
 use tokio::time::{Sleep, sleep};
 
-use super::hearing::Hearing;
-
 /// The maximum size of one read, and the maximum number of reads that a connection holds back.
 const CHUNK: usize = 16 * 1024;
 const MAX_CHUNKS: usize = 256;
@@ -26,8 +24,6 @@ const MAX_CHUNKS: usize = 256;
 pub(crate) struct Delay {
     /// The latency that all TCP connections add, in milliseconds.
     millis: Arc<AtomicU64>,
-    /// The peers whose bytes never arrive, and when the others' last did.
-    pub(crate) hearing: Hearing,
 }
 
 impl Delay {

@@ -2,6 +2,8 @@
 //!
 //! Peers ping each other every ten seconds, so a longer silence on a connection means that the
 //! peer's bytes don't arrive. Indirect probes hide that from the roster.
+//!
+//! A read only sets a flag. The network driver's tick turns the flags into times.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +30,9 @@ use crate::common::clock::Clock;
 #[derive(Debug)]
 struct Source {
     clock: Clock,
-    /// The time of the last read, in microseconds.
+    /// Whether bytes have arrived since the last sample.
+    has_read: AtomicBool,
+    /// The time of the last sample that found `has_read` set, in microseconds.
     heard: AtomicU64,
     is_cut: AtomicBool,
 }
@@ -48,8 +52,19 @@ impl Hearing {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the time since each connected peer's last byte, or since it connected.
+    /// Notes the time for the peers that were heard since the last call.
+    pub(crate) fn sample(&self) {
+        for source in self.sources().connected.values().filter_map(Weak::upgrade) {
+            if source.has_read.swap(false, Relaxed) {
+                source.heard.store(source.clock.now().as_micros(), Relaxed);
+            }
+        }
+    }
+
+    /// Returns the time since each connected peer's last byte, or since it connected. It is too
+    /// short by at most the time between two samples.
     pub(crate) fn silences(&self) -> BTreeMap<PeerId, Duration> {
+        self.sample();
         let silence = |(peer, source): (&PeerId, &Weak<Source>)| {
             let source = source.upgrade()?;
             let heard = Time::from_micros(source.heard.load(Relaxed));
@@ -77,7 +92,12 @@ impl Hearing {
         sources.connected.retain(|_, source| source.strong_count() > 0);
         let source = sources.connected.get(&peer).and_then(Weak::upgrade).unwrap_or_else(|| {
             let is_cut = sources.cut.contains(&peer).into();
-            Arc::new(Source { clock: Clock::start(), heard: AtomicU64::new(0), is_cut })
+            Arc::new(Source {
+                clock: Clock::start(),
+                has_read: false.into(),
+                heard: 0.into(),
+                is_cut,
+            })
         });
         sources.connected.insert(peer, Arc::downgrade(&source));
         Heard { inner: muxer, source }
@@ -137,7 +157,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Heard<S> {
         }
         let len = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer))?;
         if len > 0 {
-            self.source.heard.store(self.source.clock.now().as_micros(), Relaxed);
+            self.source.has_read.store(true, Relaxed);
         }
         Poll::Ready(Ok(len))
     }
@@ -185,6 +205,22 @@ mod tests {
         assert!(reads(&mut connect(other)));
         assert_eq!(hearing.cut(BTreeSet::new()), [cut]);
         assert!(reads(&mut later));
+    }
+
+    #[test]
+    fn a_read_gets_its_time_from_the_next_sample_alone() {
+        const UNTOUCHED: u64 = u64::MAX;
+        let hearing = Hearing::default();
+        let mut stream = hearing.wrap(PeerId::random(), Cursor::new(vec![0; 8]));
+        let source = Arc::clone(&stream.source);
+        let is_timed = || source.heard.swap(UNTOUCHED, Relaxed) != UNTOUCHED;
+        source.heard.store(UNTOUCHED, Relaxed);
+        assert!(stream.read(&mut [0]).now_or_never().is_some());
+        assert!(!is_timed());
+        hearing.sample();
+        assert!(is_timed());
+        hearing.sample();
+        assert!(!is_timed());
     }
 
     #[test]
