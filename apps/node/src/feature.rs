@@ -124,7 +124,8 @@ pub(crate) struct Stored {
 pub struct Finding {
     /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
     /// `disk`, `api`, `blobs`, `service`, `spaces`, `store`, `map`, `broker`, `queue`, `group`,
-    /// `ledger`, `chain`, `cluster`, `jobs`, `pipeline`, `site`, `app`, `traces` or `certificate`.
+    /// `ledger`, `chain`, `cluster`, `jobs`, `pipeline`, `site`, `app`, `traces`, `audit` or
+    /// `certificate`.
     pub about: String,
     /// Whether the finding is a problem that impairs the node.
     pub hinders: bool,

@@ -31,7 +31,7 @@ use self::{
     types::DebugSetting,
 };
 use crate::{
-    feature::{Feature, Startup, StopStage},
+    feature::{Feature, Finding, Startup, StopStage},
     server::{self, Routes},
 };
 
@@ -51,6 +51,7 @@ impl DiagnosticsFeature {
         let data = start.settings.node.data.clone();
         let settings: AuditSettings = start.settings.section()?;
         let audit = Audit::start(&data, &settings).context("failed to start the audit log")?;
+        audit.register_metrics(start.node);
         if settings.level != AuditLevel::Off {
             let layer = middleware::from_fn_with_state(audit.clone(), audit::requests::record);
             start.server.wrap(|router| router.layer(layer));
@@ -64,6 +65,10 @@ impl DiagnosticsFeature {
 impl Feature for DiagnosticsFeature {
     fn routes(&self) -> Routes<Self> {
         routes::table()
+    }
+
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        async { self.audit.finding().into_iter().collect() }.boxed()
     }
 
     fn stop(&self, stage: StopStage) -> BoxFuture<'_, ()> {

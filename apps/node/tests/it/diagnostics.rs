@@ -123,6 +123,11 @@ async fn an_audit_log_that_cannot_be_written_stops_nothing_and_tells_of_the_gap(
     fs::write(node.data().join("audit"), "in the way of the folder").unwrap();
     ok(home, "space create notes");
     node.until_logged("can't write the audit log").await;
+    let hinders = async || {
+        let findings = node.client.doctor().await.unwrap().findings;
+        findings.iter().find(|finding| finding.about == "audit").map(|finding| finding.hinders)
+    };
+    assert_eq!(hinders().await, Some(true));
     fs::remove_file(node.data().join("audit")).unwrap();
     assert!(send(&node, Method::PUT, "/v1/spaces/notes/maps/m/k", "", json!(1)).await < 300);
     let log = node.client.audit_log(None, 100).await.unwrap();
@@ -130,6 +135,10 @@ async fn an_audit_log_that_cannot_be_written_stops_nothing_and_tells_of_the_gap(
     assert!(log.lost > 0 && gaps == log.lost, "{log:?}");
     assert_eq!(log.entries.last().unwrap().kind, AuditKind::Write);
     assert!(stderr(&run(home, "debug audit")).contains("entries lost"));
+    assert_eq!(hinders().await, Some(false));
+    let scraped = http().get(format!("{}/metrics", node.client.url())).send().await.unwrap();
+    let line = format!("\naether_audit_entries_lost_total {}\n", log.lost);
+    assert!(scraped.text().await.unwrap().contains(&line), "{line}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

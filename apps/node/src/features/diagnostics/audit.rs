@@ -11,12 +11,14 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread,
     time::Duration,
 };
 
+use aether_mesh::Node;
+use prometheus_client::metrics::counter::Counter;
 use tokio::{
     sync::{mpsc, oneshot},
     time::timeout,
@@ -25,6 +27,10 @@ use tokio::{
 use super::{
     config::{AuditLevel, AuditSettings},
     types::{AuditEntry, AuditKind, AuditLog},
+};
+use crate::{
+    feature::Finding,
+    features::node::doctor::{info, problem},
 };
 
 /// The most entries that wait to be written.
@@ -49,22 +55,44 @@ struct Inner {
     level: AuditLevel,
     data: PathBuf,
     queue: mpsc::Sender<Message>,
-    lost: Arc<AtomicU64>,
+    lost: Counter,
+    /// Whether the last entry could not be written.
+    is_failing: Arc<AtomicBool>,
 }
 
 impl Audit {
     pub(super) fn start(data: &Path, settings: &AuditSettings) -> io::Result<Self> {
         let (queue, messages) = mpsc::channel(MAX_BACKLOG);
-        let lost = Arc::<AtomicU64>::default();
+        let lost: Counter = Counter::default();
+        let is_failing = Arc::<AtomicBool>::default();
         let writer = Writer {
             data: data.to_path_buf(),
             max_size: settings.max_size(),
-            lost: Arc::clone(&lost),
+            lost: lost.clone(),
             reported: 0,
-            is_failing: false,
+            is_failing: Arc::clone(&is_failing),
         };
         thread::Builder::new().name("aether-audit".to_owned()).spawn(|| writer.run(messages))?;
-        Ok(Self(Arc::new(Inner { level: settings.level, data: data.to_path_buf(), queue, lost })))
+        let data = data.to_path_buf();
+        Ok(Self(Arc::new(Inner { level: settings.level, data, queue, lost, is_failing })))
+    }
+
+    pub(super) fn register_metrics(&self, node: &Node) {
+        let help = "Entries that the audit log has lost";
+        node.metrics().lock().register("aether_audit_entries_lost", help, self.0.lost.clone());
+    }
+
+    /// Tells of lost entries. Only a log that still fails is a problem: a gap may be long past.
+    pub(super) fn finding(&self) -> Option<Finding> {
+        let lost = self.0.lost.get();
+        let entries = if lost == 1 { "entry" } else { "entries" };
+        let says = format!("the audit log has lost {lost} {entries} since the node started");
+        if self.0.is_failing.load(Relaxed) {
+            let advice = "free up space, or make `audit` in the data folder a folder that the node \
+                          can write to; the next entry that is written ends this";
+            return Some(problem("audit", &format!("{says}, and can't be written"), Some(advice)));
+        }
+        (lost > 0).then(|| info("audit", &says, Some("`aether debug audit` shows the gaps")))
     }
 
     /// Queues an entry. Half the queue is kept for changes, so that a flood can't crowd them out.
@@ -72,7 +100,7 @@ impl Audit {
         let Inner { queue, lost, .. } = &*self.0;
         let has_room = entry.kind == AuditKind::Change || queue.capacity() > MAX_BACKLOG / 2;
         if !has_room || queue.try_send(Message::Entry(Box::new(entry))).is_err() {
-            lost.fetch_add(1, Relaxed);
+            lost.inc();
         }
     }
 
@@ -91,17 +119,17 @@ impl Audit {
         let data = self.0.data.clone();
         let entries =
             tokio::task::spawn_blocking(move || files::read(&data, kind, limit)).await??;
-        Ok(AuditLog { entries, lost: self.0.lost.load(Relaxed) })
+        Ok(AuditLog { entries, lost: self.0.lost.get() })
     }
 }
 
 struct Writer {
     data: PathBuf,
     max_size: u64,
-    lost: Arc<AtomicU64>,
+    lost: Counter,
     /// How many of the lost entries the files tell of.
     reported: u64,
-    is_failing: bool,
+    is_failing: Arc<AtomicBool>,
 }
 
 impl Writer {
@@ -115,24 +143,24 @@ impl Writer {
     }
 
     fn write(&mut self, mut entry: AuditEntry) {
-        let lost = self.lost.load(Relaxed);
+        let lost = self.lost.get();
         entry.lost_before = (lost > self.reported).then(|| lost - self.reported);
         let written = files::append(&self.data, &entry, self.max_size);
-        match &written {
+        let was_failing = self.is_failing.swap(written.is_err(), Relaxed);
+        match written {
             Ok(()) => {
                 // Under a flood most entries follow a gap, and the log needn't hear of each.
-                if self.is_failing || lost.checked_ilog2() > self.reported.checked_ilog2() {
+                if was_failing || lost.checked_ilog2() > self.reported.checked_ilog2() {
                     tracing::warn!(lost, "the audit log has lost entries since the node started");
                 }
                 self.reported = lost;
             }
             Err(error) => {
-                self.lost.fetch_add(1, Relaxed);
-                if !self.is_failing {
+                self.lost.inc();
+                if !was_failing {
                     tracing::warn!(%error, "can't write the audit log: requests go unrecorded");
                 }
             }
         }
-        self.is_failing = written.is_err();
     }
 }
