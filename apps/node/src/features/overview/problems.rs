@@ -183,7 +183,8 @@ fn hidden(viewer: PeerId, all: &[Observed], links: &[OverviewLink]) -> Vec<Overv
 fn merged(all: &[Observed]) -> Vec<OverviewProblem> {
     let mut problems = BTreeMap::<String, OverviewProblem>::new();
     let names = all.iter().map(|one| (one.node.peer.to_string(), one.node.name.as_str())).collect();
-    for one in all {
+    // What a node found before it fell silent may no longer hold.
+    for one in all.iter().filter(|one| one.node.answer != Answer::Silent) {
         let hindering = one.findings.iter().filter(|finding| finding.hinders);
         for finding in hindering.take(MAX_FINDINGS_PER_NODE) {
             let about = shortened(&finding.about, MAX_ABOUT);

@@ -56,6 +56,15 @@ fn like_findings_are_one_problem_and_the_worst_comes_first() {
 }
 
 #[test]
+fn the_findings_of_a_node_that_has_fallen_silent_are_dropped() {
+    let mut all = mesh(2);
+    all[1].findings = vec![finding("queue", "mail: paused")];
+    assert_eq!(texts(&all, &[]), ["Warning 1 mail: paused"]);
+    all[1].node.answer = Answer::Silent;
+    assert!(texts(&all, &[]).is_empty());
+}
+
+#[test]
 fn a_cut_names_its_direction_and_explains_a_silence() {
     let mut all = mesh(3);
     all[1].node.answer = Answer::Silent;
