@@ -38,7 +38,6 @@
 #[cfg(feature = "evm")]
 pub use crate::features::evm::types::*;
 pub use crate::{
-    feature::Finding,
     features::{
         access::types::{Revoked, Roll, RollMember, Token},
         apps::types::{App, AppGrant, AppInvite, AppRequest, AppResource, AppSource, AppTicket},
@@ -74,8 +73,8 @@ pub use crate::{
         },
         metrics::types::*,
         node::types::{
-            Access, Diagnosis, Dial, Health, MemberChange, Mesh, Peer, PeerAccess, PeerPath,
-            PeerState, Status,
+            Access, Diagnosis, Dial, Finding, Health, MemberChange, Mesh, Peer, PeerAccess,
+            PeerPath, PeerState, Status,
         },
         overview::types::*,
         pipelines::types::{

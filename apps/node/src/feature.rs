@@ -120,20 +120,24 @@ pub(crate) struct Stored {
 }
 
 /// One finding of a diagnosis.
+// Programs can build `api::Finding`, so that can't gain fields. It reads the same JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
     /// `disk`, `api`, `blobs`, `service`, `spaces`, `store`, `map`, `broker`, `queue`, `group`,
     /// `ledger`, `chain`, `cluster`, `jobs`, `pipeline`, `site`, `app`, `traces`, `audit` or
     /// `certificate`.
-    pub about: String,
+    pub(crate) about: String,
     /// Whether the finding is a problem that impairs the node.
-    pub hinders: bool,
+    pub(crate) hinders: bool,
+    /// Whether requests fail because of the problem, as without a majority or with a full disk.
+    #[serde(default)]
+    pub(crate) critical: bool,
     /// A human-readable description.
-    pub says: String,
+    pub(crate) says: String,
     /// A human-readable remedy.
     #[serde(default)]
-    pub advice: Option<String>,
+    pub(crate) advice: Option<String>,
 }
 
 /// Everything that a feature needs in order to open.

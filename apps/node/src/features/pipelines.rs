@@ -41,6 +41,7 @@ fn finding(status: PipelineStatus) -> Option<Finding> {
     Some(Finding {
         about: "pipeline".into(),
         hinders: true,
+        critical: false,
         says: format!("pipeline {name} is {}: {reason}", part.state),
         advice: Some(format!("see `aether pipeline status {name}`")),
     })

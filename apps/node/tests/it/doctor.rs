@@ -108,6 +108,13 @@ async fn queues_and_a_lost_majority_are_explained_from_local_state() {
         assert!(lost.hinders && lost.advice.unwrap().contains(&recover));
     }
     assert!(until_found(&second, "map", "no majority for 1 of 1 shards").await.hinders);
+    let asked = http().get(format!("{}/v1/doctor?local=true", second.client.url())).send().await;
+    let diagnosis: Value = asked.unwrap().json().await.unwrap();
+    let findings = diagnosis["findings"].as_array().unwrap().iter();
+    let critical = findings.filter(|one| one["critical"] == true);
+    let mut subjects: Vec<_> = critical.map(|one| one["about"].as_str().unwrap()).collect();
+    subjects.sort_unstable();
+    assert_eq!(subjects, ["broker", "map", "store"]);
     let paused = until_found(&second, "queue", "paused").await;
     assert!(paused.hinders && paused.advice.unwrap().contains("`aether queue resume mail`"));
 }

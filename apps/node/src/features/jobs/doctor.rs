@@ -6,13 +6,22 @@ use aether_jobs::{Config, Jobs};
 use aether_process::check_program;
 use tokio::time::timeout;
 
-use crate::{feature::Finding, features::node::doctor::is_local};
+use crate::{
+    feature::Finding,
+    features::node::doctor::{info, is_local},
+};
 
 /// How long the doctor waits for the list of nodes.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 fn problem(says: String, advice: &str) -> Finding {
-    Finding { about: "jobs".to_owned(), hinders: true, says, advice: Some(advice.to_owned()) }
+    Finding {
+        about: "jobs".to_owned(),
+        hinders: true,
+        critical: false,
+        says,
+        advice: Some(advice.to_owned()),
+    }
 }
 
 /// Returns the problems that can be found without asking other nodes.
@@ -46,7 +55,7 @@ pub(super) async fn diagnose(jobs: &Jobs, config: &Config) -> Vec<Finding> {
     }
     for key in &config.allowed.commands {
         let says = format!("key {key} may run any command on this machine");
-        findings.push(Finding { about: "jobs".to_owned(), hinders: false, says, advice: None });
+        findings.push(info("jobs", &says, None));
     }
     if is_local() {
         return findings;

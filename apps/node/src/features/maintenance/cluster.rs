@@ -29,6 +29,7 @@ impl Feature for ClusterFeature {
         let finding = |Pending { labels, why }| Finding {
             about: "cluster".to_owned(),
             hinders: true,
+            critical: false,
             says: format!("not founded or joined yet: {}; {why}", labels.join(", ")),
             advice: Some(
                 "start all of cluster.members with the same [cluster] settings, and with seeds \

@@ -10,10 +10,7 @@ use tokio::runtime::Runtime;
 use super::{cli::Doctor, start};
 use crate::{
     feature::Finding,
-    features::node::{
-        doctor::{self, Facts, resources},
-        types::Diagnosis,
-    },
+    features::node::doctor::{self, Diagnosis, Facts, resources},
     settings::NodeSettings,
     terminal::{Common, Connected, NetworkProblem, NoNode, Output, output},
 };
@@ -43,7 +40,7 @@ pub(crate) fn doctor(runtime: Runtime, common: &Common, args: &Doctor) -> anyhow
 
 async fn query_node(common: &Common, args: &Doctor) -> anyhow::Result<Diagnosis> {
     let node = Connected::new(common, &args.remote)?;
-    let diagnosis = node.explain(node.client.doctor().await)?;
+    let diagnosis = node.explain(node.client.diagnosis().await)?;
     anyhow::ensure!(
         args.overrides().is_empty(),
         "a node is already running on this data folder with its own settings: omit --preset, \
@@ -129,7 +126,7 @@ async fn spawn(settings: &NodeSettings) -> anyhow::Result<(Node, Vec<Multiaddr>)
 }
 
 fn table(diagnosis: &Diagnosis) -> io::Result<()> {
-    for Finding { about, hinders, says, advice } in &diagnosis.findings {
+    for Finding { about, hinders, says, advice, .. } in &diagnosis.findings {
         let mark = if *hinders { "!!" } else { "ok" };
         output::line(&format!("{mark}  {about:<9} {}", output::sanitize(says)))?;
         if let Some(advice) = advice {

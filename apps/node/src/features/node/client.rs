@@ -1,6 +1,9 @@
 //! Client methods for the node itself and its peers.
 
-use super::types::{Diagnosis, Dial, Health, MemberChange, Peer, Status};
+use super::{
+    doctor,
+    types::{Diagnosis, Dial, Health, MemberChange, Peer, Status},
+};
 use crate::client::{Client, ClientError, Events, TIMEOUT};
 
 impl Client {
@@ -27,6 +30,11 @@ impl Client {
 
     /// Returns a diagnosis of the node's connectivity, with advice.
     pub async fn doctor(&self) -> Result<Diagnosis, ClientError> {
+        self.json(self.get("/v1/doctor").timeout(TIMEOUT)).await
+    }
+
+    /// Like [`doctor`](Self::doctor), with all that the node says of each finding.
+    pub(crate) async fn diagnosis(&self) -> Result<doctor::Diagnosis, ClientError> {
         self.json(self.get("/v1/doctor").timeout(TIMEOUT)).await
     }
 

@@ -13,8 +13,9 @@ use aether_mesh::{
     Closed, Egress, Member, Multiaddr, NameServer, NetworkStatus, Node, Reachability,
     access::wall_now,
 };
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-use super::types::Diagnosis;
 use crate::{
     feature::Finding,
     replication::{Replication, ReplicationState},
@@ -23,6 +24,16 @@ use crate::{
 
 /// The most findings that one feature reports, however many resources it has.
 const MAX_FINDINGS: usize = 16;
+
+/// A diagnosis of a node's connectivity, with advice.
+// `api::Diagnosis` reads the same JSON, into the findings that programs know.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Diagnosis {
+    /// `true` if no finding impairs the node.
+    pub(crate) ok: bool,
+    /// The findings, one per subject.
+    pub(crate) findings: Vec<Finding>,
+}
 
 tokio::task_local! {
     /// Whether the diagnosis that this task makes must not wait for other nodes.
@@ -131,12 +142,17 @@ pub(crate) fn conclude(findings: Vec<Finding>) -> Diagnosis {
 pub(crate) fn info(about: &str, says: &str, advice: Option<&str>) -> Finding {
     let about = about.to_owned();
     let says = says.to_owned();
-    Finding { about, hinders: false, says, advice: advice.map(str::to_owned) }
+    Finding { about, hinders: false, critical: false, says, advice: advice.map(str::to_owned) }
 }
 
 /// Returns a finding that does.
 pub(crate) fn problem(about: &str, says: &str, advice: Option<&str>) -> Finding {
     Finding { hinders: true, ..info(about, says, advice) }
+}
+
+/// Returns a problem that makes requests fail.
+fn critical(about: &str, says: &str, advice: Option<&str>) -> Finding {
+    Finding { critical: true, ..problem(about, says, advice) }
 }
 
 fn peers(facts: &Facts) -> Finding {
@@ -340,6 +356,7 @@ pub(crate) fn replication_finding(replication: &Replication) -> Finding {
     Finding {
         about: kind.to_string(),
         hinders: *state != ReplicationState::Healthy && !is_founding,
+        critical: *state == ReplicationState::Unavailable,
         says: format!("{name}: {summary}"),
         advice: advice.clone(),
     }

@@ -22,10 +22,8 @@ use utoipa_axum::routes;
 use self::replication::Selection;
 use super::{
     Api, NodeFeature,
-    doctor::{self, Facts, RelayFacts, resources},
-    types::{
-        Access, Diagnosis, Dial, MemberChange, Mesh, Peer, PeerAccess, PeerPath, PeerState, Status,
-    },
+    doctor::{self, Diagnosis, Facts, RelayFacts, resources},
+    types::{Access, Dial, MemberChange, Mesh, Peer, PeerAccess, PeerPath, PeerState, Status},
 };
 use crate::{
     replication::{Replication, Subject},

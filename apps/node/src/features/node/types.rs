@@ -4,8 +4,6 @@ use aether_mesh::{Direction, Multiaddr, PeerId, Reachability};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::feature::Finding;
-
 /// The node's current status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
@@ -177,6 +175,23 @@ pub struct Diagnosis {
     pub ok: bool,
     /// The findings, one per subject.
     pub findings: Vec<Finding>,
+}
+
+/// One finding of a diagnosis.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Finding {
+    /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
+    /// `disk`, `api`, `blobs`, `service`, `spaces`, `store`, `map`, `broker`, `queue`, `group`,
+    /// `ledger`, `chain`, `cluster`, `jobs`, `pipeline`, `site`, `app`, `traces`, `audit` or
+    /// `certificate`.
+    pub about: String,
+    /// Whether the finding is a problem that impairs the node.
+    pub hinders: bool,
+    /// A human-readable description.
+    pub says: String,
+    /// A human-readable remedy.
+    #[serde(default)]
+    pub advice: Option<String>,
 }
 
 /// The node's own membership of a closed mesh.

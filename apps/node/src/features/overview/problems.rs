@@ -21,18 +21,6 @@ const MAX_NAMED: usize = 4;
 /// How long a live node may leave requests unanswered before that is a problem.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The phrases by which a finding says that requests fail. Findings have no severity of their own.
-const CRITICAL: &[&str] = &[
-    "no leader",
-    "no majority",
-    "no quorum",
-    "halted",
-    "not agreed on a leader",
-    "writes fail",
-    "the disk is full",
-    "stores nothing more",
-];
-
 pub(super) const UPGRADE: &str = "upgrade `aether` there, or ask that node's own API";
 
 /// A node, with what it has found.
@@ -190,17 +178,19 @@ fn merged(all: &[Observed]) -> Vec<OverviewProblem> {
             let about = shortened(&finding.about, MAX_ABOUT);
             let says = shortened(&finding.says, MAX_TEXT);
             let id = format!("{about}: {}", without_figures(&says));
-            let is_critical = CRITICAL.iter().any(|phrase| says.contains(phrase));
             let advice = finding.advice.as_ref().map(|advice| shortened(advice, MAX_TEXT));
             let problem = problems.entry(id.clone()).or_insert_with(|| OverviewProblem {
                 id,
-                severity: if is_critical { Severity::Critical } else { Severity::Warning },
+                severity: Severity::Warning,
                 about,
                 nodes: Vec::new(),
                 says: with_names(&says, &names),
                 advice: advice.map(|advice| with_names(&advice, &names)),
                 since: 0,
             });
+            if finding.critical {
+                problem.severity = Severity::Critical;
+            }
             if !problem.nodes.contains(&one.node.peer) {
                 problem.nodes.push(one.node.peer);
             }

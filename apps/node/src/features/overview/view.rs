@@ -15,7 +15,7 @@ use super::{
     types::{Gathered, Overview, OverviewAnswer as Answer, OverviewNode, OverviewState as State},
     wire::Miss,
 };
-use crate::{features::node::types::Diagnosis, replication::Replication};
+use crate::{features::node::doctor::Diagnosis, replication::Replication};
 
 /// The routes that the overview is made of. The last is asked of this node only, for the leaders.
 pub(super) const REPORT: &str = "/v1/overview/report";

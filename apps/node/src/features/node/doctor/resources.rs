@@ -6,7 +6,7 @@ use aether_mesh::{Node, PeerId, services::Announced};
 use aether_store::{CommitError, Options, Store, files::free_space};
 use indicatif::HumanBytes;
 
-use super::{info, limited, problem};
+use super::{critical, info, limited, problem};
 use crate::{errors::error_chain, feature::Finding, settings, terminal::output::quote};
 
 /// The room above the store's reserve that the readiness probe asks for.
@@ -24,7 +24,7 @@ pub(crate) fn disk(store: &Store, data: &Path) -> Option<Finding> {
         let says = format!("this node stores nothing more: {}", error_chain(&error));
         let advice = "free up space or mend the disk, then restart the node; if it doesn't start, \
                       run `aether repair --dry-run`";
-        return Some(problem("disk", &says, Some(advice)));
+        return Some(critical("disk", &says, Some(advice)));
     }
     let is_full = matches!(store.check_room(MIN_ROOM), Err(CommitError::DiskFull { .. }));
     Some(space(store.free_space().ok()?, is_full, data))
@@ -45,7 +45,7 @@ fn space(free: u64, is_full: bool, data: &Path) -> Finding {
     );
     if is_full {
         let says = format!("the disk is full: {left}, and writes are refused until there is more");
-        problem("disk", &says, Some(&advice))
+        critical("disk", &says, Some(&advice))
     } else if free < NEARLY_FULL {
         let says = format!("the disk is nearly full: {left}, and jobs fail with less than 256 MiB");
         problem("disk", &says, Some(&advice))
@@ -118,7 +118,7 @@ mod tests {
         let store = Store::open(data.path(), options).unwrap();
         let mut batch = Batch::new();
         batch.put(&store.keyspace("k").unwrap(), b"key", b"value");
-        let says = || disk(&store, data.path()).filter(|found| found.hinders).unwrap().says;
+        let says = || disk(&store, data.path()).filter(|found| found.critical).unwrap().says;
         faults.fill_disk(0);
         assert!(says().starts_with("the disk is full"), "{}", says());
         faults.free_disk();
@@ -132,6 +132,7 @@ mod tests {
         let at = |mebibytes: u64, is_full| space(mebibytes << 20, is_full, Path::new("/my data"));
         assert!(at(0, true).hinders && at(0, true).says.starts_with("the disk is full: 0 B free"));
         assert!(at(197, false).hinders && at(197, false).says.contains("jobs fail"));
+        assert!(at(0, true).critical && !at(197, false).critical);
         assert!(at(197, false).advice.unwrap().contains("`df -h '/my data'`"));
         assert!(!at(256, false).hinders && at(256, false).advice.is_some());
         assert_eq!(at(2048, false), info("disk", "2.00 GiB free", None));

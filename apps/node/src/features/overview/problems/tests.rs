@@ -1,4 +1,5 @@
 use super::{super::types::OverviewPath, *};
+use crate::features::node::doctor::problem;
 
 fn mesh(count: usize) -> Vec<Observed> {
     let node = |number| OverviewNode {
@@ -22,7 +23,7 @@ fn mesh(count: usize) -> Vec<Observed> {
 }
 
 fn finding(about: &str, says: &str) -> Finding {
-    Finding { about: about.to_owned(), hinders: true, says: says.to_owned(), advice: None }
+    problem(about, says, None)
 }
 
 fn texts(all: &[Observed], links: &[OverviewLink]) -> Vec<String> {
@@ -40,7 +41,8 @@ fn like_findings_are_one_problem_and_the_worst_comes_first() {
     all[0].findings = vec![finding("queue", "1: 5 waiting"), finding("queue", "2: 5 waiting")];
     all[1].findings = vec![finding("queue", "1: 7 waiting")];
     all[2].findings = vec![finding("disk", "the disk is full: 3.00 MiB free")];
-    all[3].findings = vec![finding("disk", "the disk is full: 0 B free")];
+    all[3].findings =
+        vec![Finding { critical: true, ..finding("disk", "the disk is full: 0 B free") }];
     all[3].node.answer = Answer::Refused;
     all[4..].iter_mut().for_each(|one| one.node.state = State::Dead);
     assert_eq!(
@@ -62,6 +64,13 @@ fn the_findings_of_a_node_that_has_fallen_silent_are_dropped() {
     assert_eq!(texts(&all, &[]), ["Warning 1 mail: paused"]);
     all[1].node.answer = Answer::Silent;
     assert!(texts(&all, &[]).is_empty());
+}
+
+#[test]
+fn a_users_words_make_no_finding_critical() {
+    let mut all = mesh(1);
+    all[0].findings = vec![finding("queue", "halted: paused")];
+    assert_eq!(texts(&all, &[]), ["Warning 1 halted: paused"]);
 }
 
 #[test]

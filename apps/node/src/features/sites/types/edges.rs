@@ -209,7 +209,13 @@ impl SiteCertificate {
         };
         let hinders = is_ending || self.problem.is_some();
         let advice = hinders.then(|| advice.to_owned());
-        Finding { about: "certificate".to_owned(), hinders, says: self.summary(), advice }
+        Finding {
+            about: "certificate".to_owned(),
+            hinders,
+            critical: false,
+            says: self.summary(),
+            advice,
+        }
     }
 }
 
