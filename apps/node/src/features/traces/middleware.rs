@@ -51,7 +51,7 @@ async fn trace(request: Request, next: Next) -> Response {
     response
 }
 
-/// Runs a publish in a producer's span. The trace ends there: an envelope carries no context.
+/// Runs a publish in a producer's span.
 async fn publish(request: Request, next: Next) -> Response {
     let topic = request.uri().path().split('/').nth(3).unwrap_or_default();
     let topic = percent_decode_str(topic).decode_utf8_lossy();
