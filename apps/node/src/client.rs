@@ -2,6 +2,7 @@
 
 mod file;
 mod options;
+mod retry_after;
 pub(crate) mod sse;
 
 use std::{error::Error, pin::Pin, sync::Arc, time::Duration};
@@ -14,6 +15,7 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::retry_after::retry_after;
 pub use self::{file::ApiFile, options::ClientOptions};
 use self::{options::TlsFailure, sse::EventReader};
 use crate::{server::Problem, tls::TlsFileError};

@@ -61,6 +61,9 @@ pub(crate) trait RaftApp: Clone + Send + Sync + 'static {
     /// Returns the reason why the application has stopped on this node, or `None` if it is running.
     fn stopped(&self) -> Option<Stopped>;
 
+    /// Returns this node's view of the application's main Raft group, unless it has stopped.
+    fn raft_status(&self) -> Option<raft::Status>;
+
     /// Waits until this node has caught up with a majority, and returns whether it did.
     fn is_ready(&self) -> impl Future<Output = bool> + Send;
 

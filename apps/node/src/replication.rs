@@ -31,6 +31,11 @@ pub(crate) trait Replicated: Send + Sync {
     /// Whether the resource failed to open, or has stopped on this node. Contacts no peers.
     fn has_stopped(&self) -> BoxFuture<'_, bool>;
 
+    /// Returns this node's view of the resource's main Raft group, if it has one that is running.
+    fn raft_status(&self) -> Option<raft::Status> {
+        None
+    }
+
     /// Whether this node has caught up and can reach a majority. Doesn't wait for members that are
     /// down.
     fn is_ready<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, bool>;

@@ -222,6 +222,14 @@ impl ShardedMap {
         self.0.router.directory.table()
     }
 
+    /// Returns this node's view of the Raft group that holds the table. Asks no other node.
+    ///
+    /// # Errors
+    /// The node was drained, or the map has stopped on it.
+    pub fn table_status(&self) -> Result<raft::Status, Error> {
+        Ok(self.0.router.directory.group.status()?)
+    }
+
     /// Waits, without a timeout, until this node's table satisfies a condition, such as
     /// [`Table::is_settled`]. The table only says where shards are assigned; use
     /// [`health`](Self::health) to check the replicas themselves. Cancel safe.

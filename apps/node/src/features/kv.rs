@@ -4,7 +4,6 @@ pub(crate) mod cli;
 mod client;
 pub(crate) mod commands;
 pub(crate) mod config;
-mod doctor;
 pub(crate) mod etcd;
 pub(crate) mod maps;
 pub(crate) mod routes;
@@ -18,7 +17,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 pub(crate) use self::store::STORE;
 use crate::{
-    feature::{Endpoint, Feature, Finding, Report, Startup},
+    feature::{Endpoint, Feature, Report, Startup},
     raft::Registry,
     server::{self, Routes},
 };
@@ -58,10 +57,6 @@ impl Feature for KvFeature {
         let mut replicas = self.stores.replicas();
         replicas.extend(self.maps.replicas());
         async { Report { replicas, endpoints: self.etcd.clone(), ..Report::default() } }.boxed()
-    }
-
-    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
-        doctor::diagnose(&self.stores, &self.maps).boxed()
     }
 
     /// Dropping a Raft group's last handle closes the group at once, before this node could

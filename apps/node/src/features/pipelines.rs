@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::{
     feature::{Feature, Finding, StopStage},
-    features::{jobs::JobsFeature, node::doctor::is_local},
+    features::{jobs::JobsFeature, node::doctor::is_brief},
     server::{self, Routes},
 };
 
@@ -55,7 +55,7 @@ impl Feature for PipelinesFeature {
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
         async {
             // Only the members that run a pipeline's parts know their state.
-            if is_local() {
+            if is_brief() {
                 return Vec::new();
             }
             match timeout(DOCTOR_TIMEOUT, self.pipelines.list()).await {

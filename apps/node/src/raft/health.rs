@@ -1,12 +1,10 @@
 //! The health of an application that is one Raft group.
 
-use std::collections::BTreeSet;
-
-use aether_consensus::raft::{Health, MemberState, Status};
+use aether_consensus::raft::{Health, MemberState};
 use aether_core::PublicKey;
-use aether_mesh::{Node, PeerId, identity::peer_id};
+use aether_mesh::{PeerId, identity::peer_id};
 
-use super::{LocalStatus, Registry, SingleGroup};
+use super::{LocalStatus, SingleGroup};
 use crate::replication::{
     Replica, ReplicaState, Replication, ReplicationState, Stopped, Subject, Verdict, replica_state,
     spare_text,
@@ -39,32 +37,6 @@ pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -
     Replication { spare: health.spare(), has_joined, members, ..subject.report(verdict) }
 }
 
-/// Judges a node's groups from its own replicas and the mesh's list of members, asking no member.
-/// Unlike [`describe`], it can't tell that a running member lags, or has lost its data.
-pub(crate) async fn describe_locally<A: SingleGroup>(registry: &Registry<A>) -> Vec<Replication> {
-    let alive = alive_nodes(registry.node()).await;
-    let is_writable = registry.node().store().check_room(1).is_ok();
-    let describe = |(name, entry): (String, Result<A, String>)| {
-        let subject = registry.subject(&name);
-        let own = entry.map_err(|why| Stopped { why, successor: None });
-        subject.report(match own.and_then(|handle| status(&handle)) {
-            Ok(own) => {
-                let voters = Voters::observed(&own.group, &alive, is_writable);
-                with_usage(subject, judge(subject, &voters), &own)
-            }
-            Err(Stopped { why, successor }) => subject.stopped_verdict(&why, successor),
-        })
-    };
-    registry.all().into_iter().map(describe).collect()
-}
-
-/// Returns this node, and the members of the mesh that it doesn't suspect of having failed.
-pub(crate) async fn alive_nodes(node: &Node) -> BTreeSet<PeerId> {
-    let members = node.members().await.unwrap_or_default();
-    let alive = members.iter().filter(|member| !member.suspect);
-    alive.map(|member| member.peer).chain([node.id()]).collect()
-}
-
 /// What is known of a group's voters.
 struct Voters {
     states: Vec<(PeerId, MemberState)>,
@@ -86,27 +58,6 @@ impl Voters {
             is_available: health.is_available(),
             has_joined: health.has_joined(me),
             spare: health.spare(),
-        }
-    }
-
-    /// Takes each voter to be current if its node is alive.
-    fn observed(own: &Status, alive: &BTreeSet<PeerId>, is_writable: bool) -> Self {
-        let states = own.membership.voters.iter().map(|voter| match peer_id(&voter.node) {
-            peer if !alive.contains(&peer) => (peer, MemberState::Down),
-            peer if *voter == own.me && !is_writable => (peer, MemberState::DiskFull),
-            peer => (peer, MemberState::Current),
-        });
-        let states: Vec<_> = states.collect();
-        let majority = states.len() / 2 + 1;
-        let up = states.iter().filter(|(_, state)| state.is_up()).count();
-        let current = states.iter().filter(|(_, state)| *state == MemberState::Current).count();
-        Self {
-            states,
-            target: own.membership.target.into(),
-            has_majority: up >= majority,
-            is_available: own.leader.is_some() && current >= majority,
-            has_joined: own.has_joined(),
-            spare: current.saturating_sub(majority),
         }
     }
 }

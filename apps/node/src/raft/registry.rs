@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use aether_consensus::raft::{Namespace, OpenError, Ticket};
+use aether_consensus::raft::{Namespace, OpenError, Status, Ticket};
 use aether_mesh::{Closed, Node, PeerId, identity::peer_id};
 use axum::http::StatusCode;
 use futures::future::{BoxFuture, FutureExt as _};
@@ -386,6 +386,10 @@ impl<A: RaftApp> Replicated for Named<A> {
 
     fn has_stopped(&self) -> BoxFuture<'_, bool> {
         async { !self.entry.as_ref().is_ok_and(|handle| handle.stopped().is_none()) }.boxed()
+    }
+
+    fn raft_status(&self) -> Option<Status> {
+        self.entry.as_ref().ok()?.raft_status()
     }
 
     fn is_ready<'a>(&'a self, _: Subject<'a>) -> BoxFuture<'a, bool> {

@@ -195,12 +195,13 @@ async fn a_bundle_has_no_secret_and_no_data_whether_the_node_is_up_or_down() {
 }
 
 #[test]
-fn a_bundle_is_written_although_the_node_hangs_or_its_settings_are_invalid() {
+fn a_bundle_is_never_empty_and_needs_no_valid_settings() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    ok(home, &format!("debug bundle a.tgz --timeout 100ms --api {}", silent.local_addr().unwrap()));
-    assert!(unpack(&home.join("a.tgz"))["README"].contains("no answer within 100ms"));
+    let line = format!("debug bundle a.tgz --timeout 100ms --api {}", silent.local_addr().unwrap());
+    assert!(failure(&run(home, &line), 1).contains("no answer within 100ms"));
+    assert!(!home.join("a.tgz").exists());
 
     fs::write(home.join("c.toml"), "nats.credentials = 7654321").unwrap();
     ok(home, "debug bundle b.tgz --config c.toml");

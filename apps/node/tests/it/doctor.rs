@@ -53,6 +53,7 @@ async fn a_node_looks_around_where_none_runs_and_leaves_nothing_behind() {
     failure(&taken_one, 5);
     let said = String::from_utf8(taken_one.stdout).unwrap();
     assert!(said.contains(&format!("another program is listening on {taken}")), "{said}");
+    assert!(said.contains("so nothing else was checked"), "{said}");
 }
 
 fn run(node: &Node, line: &str) -> String {
@@ -61,17 +62,17 @@ fn run(node: &Node, line: &str) -> String {
     stdout(&done)
 }
 
-async fn local(node: &Node, about: &str) -> Vec<Finding> {
-    let asked = http().get(format!("{}/v1/doctor?local=true", node.client.url())).send().await;
+async fn brief(node: &Node, about: &str) -> Vec<Finding> {
+    let asked = http().get(format!("{}/v1/doctor?brief=true", node.client.url())).send().await;
     let diagnosis: Diagnosis = asked.expect("it runs").json().await.expect("a diagnosis");
     diagnosis.findings.into_iter().filter(|finding| finding.about == about).collect()
 }
 
-/// Waits for a local finding that has these words, and returns it.
+/// Waits for a finding of a brief diagnosis that has these words, and returns it.
 async fn until_found(node: &Node, about: &str, words: &str) -> Finding {
     within(words, async {
         loop {
-            let mut found = local(node, about).await.into_iter();
+            let mut found = brief(node, about).await.into_iter();
             if let Some(finding) = found.find(|finding| finding.says.contains(words)) {
                 return finding;
             }
@@ -82,7 +83,7 @@ async fn until_found(node: &Node, about: &str, words: &str) -> Finding {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn queues_and_a_lost_majority_are_explained_from_local_state() {
+async fn queues_and_a_lost_majority_are_explained_briefly() {
     let (first, second) = Node::pair("stalled").await;
     for kind in ["queue", "kv"] {
         let ticket = run(&first, &format!("{kind} create"));
@@ -90,8 +91,8 @@ async fn queues_and_a_lost_majority_are_explained_from_local_state() {
     }
     let ticket = run(&first, "kv map create carts --shards 1");
     run(&second, &format!("kv map join {ticket}"));
-    assert_eq!(local(&first, "disk").await.len(), 1);
-    assert_eq!(local(&first, "queue").await, []);
+    assert_eq!(brief(&first, "disk").await.len(), 1);
+    assert_eq!(brief(&first, "queue").await, []);
     run(&first, "queue push mail hello");
     let unserved = until_found(&first, "queue", "mail: 1 task waiting, and no worker").await;
     assert!(unserved.advice.unwrap().contains("`aether queue work mail -- PROGRAM`"));
@@ -108,7 +109,7 @@ async fn queues_and_a_lost_majority_are_explained_from_local_state() {
         assert!(lost.hinders && lost.advice.unwrap().contains(&recover));
     }
     assert!(until_found(&second, "map", "no majority for 1 of 1 shards").await.hinders);
-    let asked = http().get(format!("{}/v1/doctor?local=true", second.client.url())).send().await;
+    let asked = http().get(format!("{}/v1/doctor?brief=true", second.client.url())).send().await;
     let diagnosis: Value = asked.unwrap().json().await.unwrap();
     let findings = diagnosis["findings"].as_array().unwrap().iter();
     let critical = findings.filter(|one| one["critical"] == true);
@@ -117,6 +118,16 @@ async fn queues_and_a_lost_majority_are_explained_from_local_state() {
     assert_eq!(subjects, ["broker", "map", "store"]);
     let paused = until_found(&second, "queue", "paused").await;
     assert!(paused.hinders && paused.advice.unwrap().contains("`aether queue resume mail`"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_node_without_its_data_does_not_count_as_a_voter() {
+    let (first, second) = Node::pair("wiped").await;
+    let ticket = run(&first, "kv create");
+    run(&second, &format!("kv join {ticket}"));
+    run(&first, "kv leave --force");
+    let lost = until_found(&second, "store", "no leader: ").await;
+    assert!(lost.advice.unwrap().contains("`aether kv recover`"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

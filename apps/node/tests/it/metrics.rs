@@ -118,6 +118,13 @@ async fn a_node_exports_what_the_list_has_and_nothing_else() {
     assert_eq!(read(&[&format!("aether_group_votes{{{id}}}")]), 1.0);
 }
 
+#[tokio::test]
+async fn a_store_with_too_few_voters_is_degraded() {
+    let node = Node::start("few voters", &[]).await;
+    run(&node, &["kv", "create"]);
+    until_state(&node, &["store"], "degraded").await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scrape_shows_a_lost_member_and_a_lost_majority() {
     let settings = "[cluster]\nsecret = 'only for this very test'\nmembers = ['a', 'b', 'c']\n\

@@ -240,6 +240,15 @@ async fn a_failing_collector_is_named_once_and_gets_its_spans_later() {
     assert_eq!(node.logged("open-sesame"), [""; 0]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_login_page_is_not_taken_for_a_collector() {
+    let collector = Collector::start().await;
+    collector.received.refusal.store(200, SeqCst);
+    let node = start("a login page", &collector, "sample = 1", &[]).await;
+    node.client.status().await.unwrap();
+    node.until_logged("the answer is a web page").await;
+}
+
 #[test]
 fn bad_settings_are_explained_and_headers_never_shown() {
     let home = tempfile::tempdir().unwrap();

@@ -6,7 +6,7 @@ use std::{fmt::Write as _, io, path::Path};
 
 use aether_mesh::access::wall_now;
 use aether_store::files::{self, Readers};
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use flate2::{Compression, write::GzEncoder};
 use serde_json::json;
 
@@ -40,6 +40,9 @@ pub(super) async fn write(
         file.display()
     );
     let Collected { mut found, missing } = parts::collect(common, remote, args.timeout).await;
+    if let (None, Some((_, why))) = (found.first(), missing.first()) {
+        bail!("nothing to put into a bundle: {why}; on the node's machine, try without --api");
+    }
     let version = env!("CARGO_PKG_VERSION");
     let mut readme = format!("A debug bundle, made by aether {version} at {time}.\n\nIt has:\n");
     for (name, about, _) in &found {

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::{
     feature::Finding,
-    features::node::doctor::{info, is_local},
+    features::node::doctor::{info, is_brief},
 };
 
 /// How long the doctor waits for the list of nodes.
@@ -57,7 +57,7 @@ pub(super) async fn diagnose(jobs: &Jobs, config: &Config) -> Vec<Finding> {
         let says = format!("key {key} may run any command on this machine");
         findings.push(info("jobs", &says, None));
     }
-    if is_local() {
+    if is_brief() {
         return findings;
     }
     if let Err(error) = jobs.check_one_broker().await {

@@ -73,6 +73,10 @@ impl RaftApp for ShardedMap {
         self.ready().await.is_ok()
     }
 
+    fn raft_status(&self) -> Option<raft::Status> {
+        self.table_status().ok()
+    }
+
     async fn describe(&self, subject: Subject<'_>) -> Replication {
         match self.health().await {
             Ok(health) => health::describe(subject, self.stopped(), &health),

@@ -1,6 +1,6 @@
 //! A store as a Raft application.
 
-use aether_consensus::raft::Health;
+use aether_consensus::raft::{Health, Status};
 use aether_core::PublicKey;
 use aether_kv::{Error, OpenError, Options, Store, Ticket};
 use aether_mesh::Node;
@@ -72,6 +72,10 @@ impl RaftApp for Store {
 
     async fn is_ready(&self) -> bool {
         self.ready().await.is_ok()
+    }
+
+    fn raft_status(&self) -> Option<Status> {
+        Some(self.local_status().ok()?.group)
     }
 
     async fn describe(&self, subject: Subject<'_>) -> Replication {

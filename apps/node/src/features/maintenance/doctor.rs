@@ -72,7 +72,12 @@ fn without_node(
         }
         Err(error) => return Err(error),
     };
-    Ok(doctor::conclude(network.into_iter().chain(disk).collect()))
+    let stopped = doctor::info(
+        "node",
+        &format!("none runs on {}, so nothing else was checked", settings.data.display()),
+        Some("start it with `aether run`"),
+    );
+    Ok(doctor::conclude(network.into_iter().chain(disk).chain([stopped]).collect()))
 }
 
 /// Runs a node for at most `time` and returns its diagnosis.

@@ -13,7 +13,7 @@ use crate::{
     features::{
         groups::GroupsFeature, kv::KvFeature, queues::QueuesFeature, spaces::SpacesFeature,
     },
-    replication::{Cluster, Replicated, ReplicationState, Subject},
+    replication::{Cluster, Membership, Replicated, ReplicationState, Subject},
 };
 
 /// The time that a space or a group has to answer. One that is stuck mustn't hide the others.
@@ -97,7 +97,13 @@ pub(super) fn stores(features: &Features, readings: &mut Readings) {
 
 /// Reads the health of stores, sharded maps and the broker. Their own reports ask all members, so
 /// this one is derived from the metrics of their Raft groups, which are part of `registry`.
-pub(super) async fn raft(features: &Features, registry: &str, readings: &mut Readings) {
+pub(super) async fn raft(
+    node: &Node,
+    features: &Features,
+    registry: &str,
+    readings: &mut Readings,
+) {
+    let is_disk_full = node.store().check_room(1).is_err();
     let kv = features.get::<KvFeature>().map(KvFeature::report);
     let queues = features.get::<QueuesFeature>().map(QueuesFeature::report);
     let reports = join_all(kv.into_iter().chain(queues)).await;
@@ -107,9 +113,17 @@ pub(super) async fn raft(features: &Features, registry: &str, readings: &mut Rea
         let cluster = replica.cluster();
         let group = cluster.kind.namespace.and_then(|own| own.group(cluster.name).ok());
         let Some(group) = group else { continue };
-        let state = match views.get(group.as_str()) {
+        // A map's table takes more voters than the map needs nodes.
+        let is_one_group = matches!(cluster.kind.membership, Membership::Voters);
+        let lacks_voters = replica.raft_status().filter(|_| is_one_group).is_some_and(|status| {
+            status.membership.voters.len() < usize::from(status.membership.target)
+        });
+        let state = match views.get(group.as_str()).map(RaftView::state) {
             _ if has_stopped => ReplicationState::Stopped,
-            Some(view) => view.state(),
+            Some(ReplicationState::Healthy) if lacks_voters || is_disk_full => {
+                ReplicationState::Degraded
+            }
+            Some(state) => state,
             None => ReplicationState::Joining,
         };
         add_state(readings, cluster, &group, state);

@@ -55,7 +55,7 @@ impl Scraper {
             (node.metrics().encode(), readings)
         });
         let (mut text, mut readings) = read.await.map_err(|_| Closed)?;
-        replicas::raft(&self.features, &text, &mut readings).await;
+        replicas::raft(&self.node, &self.features, &text, &mut readings).await;
         let has_spaces = replicas::spaces(&self.features, &mut readings).await;
         let has_groups = replicas::groups(&self.node, &self.features, &mut readings).await;
         readings.set("aether_scrape_complete", has_spaces && has_groups);

@@ -36,13 +36,13 @@ pub(crate) struct Diagnosis {
 }
 
 tokio::task_local! {
-    /// Whether the diagnosis that this task makes must not wait for other nodes.
-    pub(super) static IS_LOCAL: bool;
+    /// Whether the diagnosis that this task makes is one of many, which are asked of all nodes.
+    pub(super) static IS_BRIEF: bool;
 }
 
-/// Whether a feature's `diagnose` must answer from local state alone.
-pub(crate) fn is_local() -> bool {
-    IS_LOCAL.try_with(|is_local| *is_local).unwrap_or(false)
+/// Whether a feature's `diagnose` must answer from local state alone, as for the dashboard.
+pub(crate) fn is_brief() -> bool {
+    IS_BRIEF.try_with(|is_brief| *is_brief).unwrap_or(false)
 }
 
 /// Puts problems first, and replaces the findings above the limit by their number. `command` lists

@@ -5,6 +5,7 @@ pub(crate) mod replication;
 
 use std::collections::BTreeMap;
 
+use aether_consensus::raft;
 use aether_mesh::{
     Connection, Member, MemberEvent, NetworkStatus, PeerId,
     access::{self, AccessStatus},
@@ -19,14 +20,13 @@ use futures::{Stream, future::join_all, stream};
 use serde::Deserialize;
 use utoipa_axum::routes;
 
-use self::replication::Selection;
 use super::{
     Api, NodeFeature,
     doctor::{self, Diagnosis, Facts, RelayFacts, resources},
     types::{Access, Dial, MemberChange, Mesh, Peer, PeerAccess, PeerPath, PeerState, Status},
 };
 use crate::{
-    replication::{Replication, Subject},
+    replication::Subject,
     server::{Problem, Routes, Tag, openapi},
     settings::parse_address,
 };
@@ -81,11 +81,10 @@ async fn status(State(api): State<Api>) -> Result<Json<Status>, Problem> {
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 struct Scope {
-    /// Answer at once from this node's own state, and ask no other node. A member of a store, map
-    /// or broker then counts as current while its node is alive, and pipelines and the nodes of
-    /// jobs aren't checked.
+    /// Leave out what another node reports, for callers that ask all nodes: the stores, maps and
+    /// broker in which this node follows a leader. Pipelines and the nodes of jobs aren't checked.
     #[serde(default)]
-    local: bool,
+    brief: bool,
 }
 
 /// Diagnoses the node: its connectivity from past observations, its disk, the health of its
@@ -97,32 +96,26 @@ struct Scope {
 ))]
 async fn doctor(
     State(api): State<Api>,
-    Query(Scope { local }): Query<Scope>,
+    Query(Scope { brief }): Query<Scope>,
 ) -> Result<Json<Diagnosis>, Problem> {
     let mut findings = doctor::diagnose(&Facts::collect(api.node()).await?).findings;
     findings.extend(resources::disk(api.node().store(), &api.data));
     findings.extend(resources::blobs(api.node()));
     findings.extend(resources::services(api.node().id(), &api.node().services().await?));
     findings.extend(api.exposure.clone());
-    let replicated = async {
-        match local {
-            true => Ok(describe_groups(&api).await),
-            false => replication::describe(&api, &Selection::default()).await,
-        }
-    };
-    let of_features = doctor::IS_LOCAL.scope(local, async { api.features.diagnose().await });
+    let mut replicas = api.features.report().await.replicas;
+    replicas.retain(|replica| !(brief && replica.raft_status().is_some_and(is_following)));
+    let replicated =
+        join_all(replicas.iter().map(|one| one.describe(Subject::new(one.cluster(), api.node()))));
+    let of_features = doctor::IS_BRIEF.scope(brief, async { api.features.diagnose().await });
     let (replicated, of_features) = tokio::join!(replicated, of_features);
-    findings.extend(replicated?.iter().map(doctor::replication_finding));
+    findings.extend(replicated.iter().map(doctor::replication_finding));
     findings.extend(of_features);
     Ok(Json(doctor::conclude(findings)))
 }
 
-/// Describes the replicas that aren't Raft's, which takes no request to other nodes. In a local
-/// diagnosis, Raft's are described by their features.
-async fn describe_groups(api: &Api) -> Vec<Replication> {
-    let replicas = api.features.report().await.replicas;
-    let groups = replicas.iter().filter(|replica| replica.cluster().kind.namespace.is_none());
-    join_all(groups.map(|group| group.describe(Subject::new(group.cluster(), api.node())))).await
+fn is_following(status: raft::Status) -> bool {
+    status.leader.is_some() && !status.is_leader()
 }
 
 /// Lists mesh members and connected peers together, ordered by peer id.

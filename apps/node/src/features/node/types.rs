@@ -182,8 +182,8 @@ pub struct Diagnosis {
 pub struct Finding {
     /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
     /// `disk`, `api`, `blobs`, `service`, `spaces`, `store`, `map`, `broker`, `queue`, `group`,
-    /// `ledger`, `chain`, `cluster`, `jobs`, `pipeline`, `site`, `app`, `traces`, `audit` or
-    /// `certificate`.
+    /// `ledger`, `chain`, `cluster`, `jobs`, `pipeline`, `site`, `app`, `traces`, `audit`,
+    /// `certificate` or `node`.
     pub about: String,
     /// Whether the finding is a problem that impairs the node.
     pub hinders: bool,

@@ -13,7 +13,7 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("/v1/broker", &[]),
     ("/v1/cdn/sites", &[]),
     ("/v1/chains", &[]),
-    ("/v1/doctor", &["local"]),
+    ("/v1/doctor", &["brief"]),
     ("/v1/groups", &[]),
     ("/v1/groups/{group}", &[]),
     ("/v1/groups/{group}/members", &[]),
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn only_listed_routes_and_parameters_pass() {
-        assert!(check("/v1/doctor?local=true").is_ok());
+        assert!(check("/v1/doctor?brief=true").is_ok());
         assert!(check("/v1/topics/a%2Fb/arrivals").is_ok());
         for path in [
             "",
@@ -100,7 +100,7 @@ mod tests {
             "/v1/groups/g/ticket",
             "/v1/groups/g/ticket?/members",
             "/v1/groups/g/items/members",
-            "/v1/doctor?local=true&%6cocal=1",
+            "/v1/doctor?brief=true&%62rief=1",
             "/v1/cdn",
             "/v1/overview",
             "/v1/overview/gather?path=/v1/status",

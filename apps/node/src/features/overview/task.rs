@@ -26,6 +26,8 @@ use crate::{founding::Founding, server::Listeners};
 const INTERVAL: Duration = Duration::from_millis(1500);
 /// The same for the routes that cost a node more.
 const SLOW_INTERVAL: Duration = Duration::from_millis(3500);
+/// The age beyond which the overview waits for a newer answer.
+const RECENT: Duration = Duration::from_secs(5);
 /// The time limit of a report, which takes a healthy node no time.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long callers share one assembled overview.
@@ -187,8 +189,8 @@ impl Task {
             return Some(Arc::clone(shared));
         }
         let imminent = [
-            self.refresh(REPORT, None, INTERVAL, STALE),
-            self.refresh(DOCTOR, None, SLOW_INTERVAL, STALE),
+            self.refresh(REPORT, None, INTERVAL, RECENT),
+            self.refresh(DOCTOR, None, SLOW_INTERVAL, RECENT),
         ];
         // Never wait for this one, which itself waits for members that are down.
         self.refresh(REPLICATION, Some(self.roll.own), SLOW_INTERVAL, STALE);

@@ -19,7 +19,7 @@ use crate::{features::node::doctor::Diagnosis, replication::Replication};
 
 /// The routes that the overview is made of. The last is asked of this node only, for the leaders.
 pub(super) const REPORT: &str = "/v1/overview/report";
-pub(super) const DOCTOR: &str = "/v1/doctor?local=true";
+pub(super) const DOCTOR: &str = "/v1/doctor?brief=true";
 pub(super) const REPLICATION: &str = "/v1/replication";
 
 /// The age up to which a node's findings count.

@@ -1,6 +1,6 @@
 //! The broker as a Raft application.
 
-use aether_consensus::raft::{Health, Ticket};
+use aether_consensus::raft::{Health, Status, Ticket};
 use aether_core::PublicKey;
 use aether_mesh::Node;
 use aether_queue::{Broker, Error, OpenError, Options};
@@ -65,6 +65,10 @@ impl RaftApp for Broker {
 
     async fn is_ready(&self) -> bool {
         self.ready().await.is_ok()
+    }
+
+    fn raft_status(&self) -> Option<Status> {
+        Some(self.local_status().ok()?.group)
     }
 
     async fn describe(&self, subject: Subject<'_>) -> Replication {

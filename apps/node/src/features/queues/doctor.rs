@@ -9,8 +9,8 @@ use aether_queue::{
 
 use crate::{
     feature::Finding,
-    features::node::doctor::{info, is_local, limited, problem, replication_finding},
-    raft::{Registry, health::describe_locally},
+    features::node::doctor::{info, limited, problem},
+    raft::Registry,
     terminal::output::quote,
 };
 
@@ -18,16 +18,11 @@ use crate::{
 const PATIENCE: Duration = Duration::from_secs(10);
 
 pub(super) async fn diagnose(brokers: &Registry<Broker>) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    if is_local() {
-        findings.extend(describe_locally(brokers).await.iter().map(replication_finding));
-    }
     // A broker that is not running has a finding of its own.
-    let Ok((_, Ok(broker))) = brokers.single() else { return findings };
+    let Ok((_, Ok(broker))) = brokers.single() else { return Vec::new() };
     let queues = broker.with_stale_reads().queues().await.unwrap_or_default();
     let of_queues = queues.iter().flat_map(|queue| [stalled(queue), full(queue), dead(queue)]);
-    findings.extend(limited(of_queues.flatten().collect(), "aether queue list"));
-    findings
+    limited(of_queues.flatten().collect(), "aether queue list")
 }
 
 fn tasks(count: u64) -> String {

@@ -15,7 +15,7 @@ use super::{
     otlp::{self, Resource},
     progress::Progress,
 };
-use crate::errors::error_chain;
+use crate::{client::retry_after, errors::error_chain};
 
 const MAX_BATCH: usize = 512;
 /// How long spans wait for their batch to fill.
@@ -23,6 +23,8 @@ const BATCH_DELAY: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pauses between the attempts to post one batch.
 const RETRY_SECONDS: [u64; 4] = [1, 2, 4, 8];
+/// The longest pause that a collector can ask for.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// The statuses after which OTLP allows a retry.
 const TRANSIENT: [u16; 4] = [429, 502, 503, 504];
 /// The number of bytes that are read of a response.
@@ -31,7 +33,8 @@ const MAX_RESPONSE: usize = 4096;
 /// Why the collector didn't take a batch, or a part of it.
 struct Failure {
     reason: String,
-    is_transient: bool,
+    /// If the batch may be posted again, the least time to wait.
+    retry_after: Option<Duration>,
     /// The number of spans that it took anyway.
     accepted: u64,
 }
@@ -96,7 +99,7 @@ impl Exporter {
                 return self.progress.succeeded();
             };
             self.progress.failed(failure.reason);
-            let pause = pauses.next().filter(|_| failure.is_transient);
+            let pause = failure.retry_after.zip(pauses.next()).map(|(asked, own)| asked.max(own));
             let gives_up = match pause {
                 Some(pause) => self.pause(pause).await,
                 None => true,
@@ -112,19 +115,26 @@ impl Exporter {
         let request = request.header(CONTENT_TYPE, "application/x-protobuf").body(body);
         let response = request.send().await.map_err(|error| Failure {
             reason: error_chain(&error.without_url()),
-            is_transient: true,
+            retry_after: Some(Duration::ZERO),
             accepted: 0,
         })?;
         let status = response.status();
+        let asked = retry_after(response.headers()).unwrap_or_default().min(MAX_PAUSE);
+        let kind = response.headers().get(CONTENT_TYPE);
+        let is_page = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
         let body = beginning(response).await;
         if !status.is_success() {
-            let is_transient = TRANSIENT.contains(&status.as_u16());
-            return Err(Failure { reason: format!("status {status}"), is_transient, accepted: 0 });
+            let retry_after = TRANSIENT.contains(&status.as_u16()).then_some(asked);
+            return Err(Failure { reason: format!("status {status}"), retry_after, accepted: 0 });
+        }
+        if is_page {
+            let reason = "the answer is a web page, not a collector's".to_owned();
+            return Err(Failure { reason, retry_after: None, accepted: 0 });
         }
         otlp::rejections(&body).map_or(Ok(()), |partial| {
             let rejected = partial.rejected_spans.min(count);
             let reason = format!("{rejected} spans rejected: {:?}", partial.error_message);
-            Err(Failure { reason, is_transient: false, accepted: count - rejected })
+            Err(Failure { reason, retry_after: None, accepted: count - rejected })
         })
     }
 }

@@ -10,6 +10,7 @@ use axum::{
     Router,
     extract::State,
     http::{HeaderMap, StatusCode},
+    response::{Html, IntoResponse as _, Response},
     routing::post,
 };
 use bytes::Bytes;
@@ -76,17 +77,17 @@ pub(super) struct Collector {
     _task: JoinSet<()>,
 }
 
-async fn export(State(all): State<Arc<Received>>, headers: HeaderMap, body: Bytes) -> StatusCode {
+async fn export(State(all): State<Arc<Received>>, headers: HeaderMap, body: Bytes) -> Response {
     if let Ok(status) = StatusCode::from_u16(all.refusal.load(SeqCst)) {
         all.refused.fetch_add(1, SeqCst);
-        return status;
+        return (status, Html("<h1>Not now</h1>")).into_response();
     }
     assert_eq!(headers["x-api-key"], "open-sesame");
     assert_eq!(headers["content-type"], "application/x-protobuf");
     let resources = Export::decode(body).expect("the body is OTLP").resources;
     let scopes = resources.into_iter().flat_map(|resource| resource.scopes);
     all.spans.lock().expect("nobody panics with it").extend(scopes.flat_map(|scope| scope.spans));
-    StatusCode::OK
+    StatusCode::OK.into_response()
 }
 
 impl Collector {

@@ -48,7 +48,6 @@ const PARTS: &[Part] = &[
     part("status.json", "/v1/status", "the node"),
     part("peers.json", "/v1/peers", "its peers"),
     part("doctor.json", "/v1/doctor", "what `aether doctor` finds"),
-    part("doctor-local.json", "/v1/doctor?local=true", "the same, without asking other nodes"),
     part("replication.json", "/v1/replication", "the health of the replicas"),
     part("metrics.txt", "/metrics", "the metrics"),
     part("features/access.json", "/v1/access", "the members of a closed mesh"),

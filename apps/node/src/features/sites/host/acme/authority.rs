@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use axum::http::{HeaderMap, Request, Response, header};
+use axum::http::{Request, Response};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use instant_acme::{
@@ -17,11 +17,9 @@ use instant_acme::{
 };
 use serde_json::Value;
 
-use super::{
-    folder::{ACCOUNT, Folder},
-    now,
-};
+use super::folder::{ACCOUNT, Folder};
 use crate::{
+    client::retry_after,
     features::sites::{config::Cdn, host::challenges::Challenges},
     tls,
 };
@@ -169,13 +167,6 @@ impl Authority {
         folder.write(ACCOUNT, serde_json::to_string(&credentials)?);
         Ok(account)
     }
-}
-
-/// Reads `Retry-After`, which is seconds or a date (RFC 9110, section 10.2.3).
-fn retry_after(fields: &HeaderMap) -> Option<Duration> {
-    let text = fields.get(header::RETRY_AFTER)?.to_str().ok()?;
-    let until = || httpdate::parse_http_date(text).ok()?.duration_since(now()).ok();
-    text.parse().map(Duration::from_secs).ok().or_else(until)
 }
 
 /// An HTTP client that records the `Retry-After` of error responses (RFC 8555, section 6.6).
