@@ -41,6 +41,7 @@ export async function visit(browser, url) {
       await page.setViewport(size);
       const excess = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
       assert(excess <= 0, `${name} scrolls sideways at ${size.width} px`);
+      if (process.env.GALLERY) await exhibit(page, `${name}-${size.width}`);
     }
   };
   tab.picture = async (name, height, scheme = "light") => {
@@ -51,6 +52,15 @@ export async function visit(browser, url) {
     await page.screenshot({ path: join(root, "docs/pictures", `${name}.png`) });
   };
   return tab;
+}
+
+/** Writes the whole page in both themes to the folder that GALLERY names. */
+async function exhibit(page, name) {
+  for (const scheme of ["dark", "light"]) {
+    await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: scheme }]);
+    const path = join(process.env.GALLERY, `${name}-${scheme}.png`);
+    await page.screenshot({ path, fullPage: true });
+  }
 }
 
 /** Takes a lock as etcd's clients do: with a lease, and a key named after it. */

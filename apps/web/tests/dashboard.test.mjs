@@ -130,6 +130,15 @@ test("on a testnet, below a proxy's path", async (t) => {
     await tab.isSound("problems");
     await tab.picture("dashboard", 1500);
   });
+  await t.test("a node delayed, paused and restarted by clicks", async () => {
+    await inflict(tab, "node2", "Delay node2", "node2 is delayed.");
+    await tab.shows(row("Nodes"), /^node2\s/, "200 ms late");
+    await tab.click("Pause node2");
+    await tab.shows(row("Nodes"), /^node2\s/, "paused");
+    await tab.click("Restart node2");
+    await tab.shows("[role=status]", "node2 was restarted.");
+    await eventually(() => testnet.on(2, "status"));
+  });
   await t.test("a full disk", async () => {
     await inflict(tab, "node2", "Fill the disk node2", "node2 has a full disk.");
     await tab.shows(PROBLEM, "node2", /disk/, /free/i);
