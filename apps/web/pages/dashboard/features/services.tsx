@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 
 import { type Maybe, NONE, count, grouped, millis, sum } from "../format.js";
-import { NodeLink, NodeList } from "../mesh/context.js";
+import { NodeLink, NodeList, nameOf, useMesh } from "../mesh/context.js";
 import { type From, MeshPanel, useGather, withText } from "../mesh/gather.js";
 import { Empty } from "../parts/actions.js";
 import { Mark, State } from "../parts/marks.js";
@@ -118,21 +118,30 @@ function breakerOf(calls: Call[]) {
   );
 }
 
-const Calls = ({ calls }: { calls: Call[] }) => (
-  <Table
-    rows={grouped(calls, ({ service, peer }) => `${service} ${peer}`)}
-    id={([id]) => id}
-    empty={
-      <Empty type="aether service call SERVICE ENDPOINT '{}'">No node has called a service.</Empty>
-    }
-    columns={[
-      ["Service", ([, [call]]) => call?.service, "text"],
-      ["Instance", ([, [call]]) => (call ? <NodeLink peer={call.peer} /> : NONE)],
-      ["Callers", ([, all]) => <NodeList peers={all.map((call) => call.from)} most={3} />, "text"],
-      ["Median", ([, all]) => millis(latencyOf(all).median), "number"],
-      ["Worst", ([, all]) => millis(latencyOf(all).worst), "number"],
-      ["In flight", ([, all]) => total(all), "number"],
-      ["Breaker", ([, all]) => breakerOf(all), "text"],
-    ]}
-  />
-);
+function Calls({ calls }: { calls: Call[] }) {
+  const mesh = useMesh().value;
+  return (
+    <Table
+      rows={grouped(calls, ({ service, peer }) => `${service} ${nameOf(mesh, peer)} ${peer}`)}
+      id={([id]) => id}
+      empty={
+        <Empty type="aether service call SERVICE ENDPOINT '{}'">
+          No node has called a service.
+        </Empty>
+      }
+      columns={[
+        ["Service", ([, [call]]) => call?.service, "text"],
+        ["Instance", ([, [call]]) => (call ? <NodeLink peer={call.peer} /> : NONE)],
+        [
+          "Callers",
+          ([, all]) => <NodeList peers={all.map((call) => call.from)} most={3} />,
+          "text",
+        ],
+        ["Median", ([, all]) => millis(latencyOf(all).median), "number"],
+        ["Worst", ([, all]) => millis(latencyOf(all).worst), "number"],
+        ["In flight", ([, all]) => total(all), "number"],
+        ["Breaker", ([, all]) => breakerOf(all), "text"],
+      ]}
+    />
+  );
+}

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 
 import { route } from "../api.js";
 import { type Maybe, NONE, ago, count, seconds } from "../format.js";
-import { NodeLink } from "../mesh/context.js";
+import { NodeLink, useNameOrder } from "../mesh/context.js";
 import { Prose } from "../mesh/problems.js";
 import { Empty } from "../parts/actions.js";
 import { Mark, State } from "../parts/marks.js";
@@ -94,19 +94,22 @@ const rank = (member: Member) => Number(member.is_leader) + Number(member.is_vot
 const roleOf = ({ is_leader, is_voter }: Member) =>
   is_leader ? <State of="leader" /> : is_voter ? "voter" : "learner";
 
-const Members = ({ members }: { members: Member[] }) => (
-  <Table
-    rows={members.toSorted((a, b) => rank(b) - rank(a))}
-    first={10}
-    id={(member) => member.peer}
-    columns={[
-      ["Member", (member) => <NodeLink peer={member.peer} />],
-      ["Role", roleOf],
-      ["State", (member) => <State of={member.state} />],
-      ["Entries behind", (member) => count(member.behind), "number"],
-    ]}
-  />
-);
+function Members({ members }: { members: Member[] }) {
+  const byNode = useNameOrder();
+  return (
+    <Table
+      rows={members.toSorted((a, b) => rank(b) - rank(a) || byNode(a.peer, b.peer))}
+      first={10}
+      id={(member) => member.peer}
+      columns={[
+        ["Member", (member) => <NodeLink peer={member.peer} />],
+        ["Role", roleOf],
+        ["State", (member) => <State of={member.state} />],
+        ["Entries behind", (member) => count(member.behind), "number"],
+      ]}
+    />
+  );
+}
 
 function LocksOf({ stores }: { stores: string[] }) {
   const [chosen = "", choose] = useState<string>();

@@ -79,10 +79,15 @@ export function NodeLink({ peer }: { peer: string }) {
   );
 }
 
+/** Returns a comparison of peer ids by their nodes' names. */
+export function useNameOrder() {
+  const { value } = useMesh();
+  return (a: string, b: string) => byName(nameOf(value, a), nameOf(value, b));
+}
+
 /** Names a few nodes, and counts the rest. */
 export function NodeList({ peers, most = 5 }: { peers: string[]; most?: number }) {
-  const { value } = useMesh();
-  const named = peers.toSorted((a, b) => byName(nameOf(value, a), nameOf(value, b))).slice(0, most);
+  const named = peers.toSorted(useNameOrder()).slice(0, most);
   return (
     <>
       {named.map((peer, index) => [index > 0 && ", ", <NodeLink peer={peer} />])}
