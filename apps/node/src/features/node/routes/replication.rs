@@ -33,7 +33,7 @@ pub(super) struct Selection {
 }
 
 /// Returns the health of everything that matches a selection.
-pub(super) async fn describe(api: &Api, only: &Selection) -> Result<Vec<Replication>, Problem> {
+async fn describe(api: &Api, only: &Selection) -> Result<Vec<Replication>, Problem> {
     let mut replicas = api.features.report().await.replicas;
     replicas.retain(|replica| {
         let Cluster { kind, name } = replica.cluster();

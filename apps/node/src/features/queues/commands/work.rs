@@ -182,7 +182,8 @@ impl Worker<'_> {
             program[0].display(),
             queues.join(", ")
         ));
-        let slot = async |_| self.work().await.inspect_err(|_| self.advance(Phase::Stopping));
+        let slot =
+            async |_| Box::pin(self.work()).await.inspect_err(|_| self.advance(Phase::Stopping));
         let slots = join_all((0..*concurrency).map(slot));
         alongside(self.keep_beating(), slots).await.into_iter().collect()
     }
