@@ -100,6 +100,8 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     start.add(apps);
     let sites = Box::pin(sites::SitesFeature::open(start, &spaces)).await?;
     start.add(sites);
+    let diagnostics = diagnostics::DiagnosticsFeature::open(start).await?;
+    start.add(diagnostics);
     // These come last, because they report on the other features.
     start.founding.start(start.listeners).await?;
     start.add(maintenance::cluster::ClusterFeature(start.founding.clone()));
@@ -108,8 +110,6 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     start.add(node);
     let metrics = metrics::MetricsFeature::open(start).await?;
     start.add(metrics);
-    let diagnostics = diagnostics::DiagnosticsFeature::open(start).await?;
-    start.add(diagnostics);
     let overview = overview::OverviewFeature::open(start).await?;
     start.add(overview);
     start.add(dashboard::DashboardFeature);

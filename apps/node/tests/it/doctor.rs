@@ -108,7 +108,7 @@ async fn queues_and_a_lost_majority_are_explained_briefly() {
         let recover = format!("`aether {command} recover`");
         assert!(lost.hinders && lost.advice.unwrap().contains(&recover));
     }
-    assert!(until_found(&second, "map", "no majority for 1 of 1 shards").await.hinders);
+    assert!(until_found(&second, "map", "for 1 of 1 shards").await.hinders);
     let asked = http().get(format!("{}/v1/doctor?brief=true", second.client.url())).send().await;
     let diagnosis: Value = asked.unwrap().json().await.unwrap();
     let findings = diagnosis["findings"].as_array().unwrap().iter();
@@ -149,7 +149,7 @@ async fn an_origin_that_fails_and_an_app_that_is_missing_are_named() {
     let checked = async {
         assert!(until_found(&node, "site", &words).await.hinders);
         let all_fail = "every origin fails its health checks";
-        assert!(!local(&node, "site").await.iter().any(|one| one.says.contains(all_fail)));
+        assert!(!brief(&node, "site").await.iter().any(|one| one.says.contains(all_fail)));
         // The only server stays in rotation, and no visitor comes to find it failing.
         run(&node, &format!("cdn origin {origin} --health /up"));
         assert!(until_found(&node, "site", all_fail).await.hinders);

@@ -236,7 +236,7 @@ pub(super) struct LeasedTask {
     #[serde(flatten)]
     pub(super) task: Task,
     /// The W3C trace context of the task's push, if it had one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub(super) traceparent: Option<String>,
 }
 

@@ -58,7 +58,7 @@ async fn publish(request: Request, next: Next) -> Response {
     let mut span = Span::child(SpanKind::Producer, format_args!("publish {topic}"));
     span.set("messaging.system", "aether");
     span.set("messaging.destination.name", topic);
-    let response = next.run(request).await;
+    let response = span.scope(next.run(request)).await;
     if !response.status().is_success() {
         span.fail(response.status());
     }
