@@ -13,6 +13,7 @@
 //! - [`Batch`], [`Durability`] and [`Ticket`]: writes and their acknowledgement.
 //! - [`Log`]: a small append-only file, for actions that must never be repeated or forgotten.
 //! - [`Segments`]: a log's earlier files, for large records that rows refer to.
+//! - [`Cut`]: everything at one moment, for backups.
 //! - [`DamagedStore`]: recovery of data from a corrupted data folder.
 //! - [`Faults`]: failed syncs, torn writes, lost tails, full disks and flipped bits, for tests.
 //! - [`files`]: portable private files and atomic writes, for use outside a store.
@@ -73,6 +74,7 @@
 mod batch;
 mod close;
 mod compaction;
+mod cut;
 mod dedicated_log;
 mod engine;
 mod faults;
@@ -96,6 +98,7 @@ mod writer;
 
 pub use batch::{Batch, Durability, MAX_KEY, MAX_VALUE};
 pub use close::CloseWaiter;
+pub use cut::Cut;
 pub use faults::Faults;
 pub use folder::OpenError;
 pub use log::{Log, LogError, MAX_RECORD, Opened};

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The extension of the folder with a log's segments, which are named by their numbers.
-const EXTENSION: &str = "segments";
+pub(crate) const EXTENSION: &str = "segments";
 
 /// The position of a record in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl Segments {
     }
 }
 
-fn numbers(folder: &Path) -> io::Result<Vec<u64>> {
+pub(crate) fn numbers(folder: &Path) -> io::Result<Vec<u64>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,

@@ -392,7 +392,7 @@ impl Inner {
         }
     }
 
-    fn dedicated(&self) -> MutexGuard<'_, Vec<DedicatedLog>> {
+    pub(crate) fn dedicated(&self) -> MutexGuard<'_, Vec<DedicatedLog>> {
         self.dedicated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

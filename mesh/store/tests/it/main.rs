@@ -4,6 +4,7 @@
 
 mod commit;
 mod crash;
+mod cut;
 mod faults;
 mod folder;
 mod logs;
