@@ -103,10 +103,14 @@ mod error;
 #[cfg(feature = "net")]
 mod group;
 #[cfg(feature = "net")]
+mod restored;
+#[cfg(feature = "net")]
 mod storage;
 
 pub use aether_light::{Genesis, GroupId, Validator, Validators};
 
+#[cfg(feature = "net")]
+pub use self::restored::{Restored, mark_restored};
 #[cfg(feature = "net")]
 pub use self::{
     error::{OpenError, SubmitError},

@@ -91,6 +91,8 @@ mod ticket;
 mod transfer;
 
 #[cfg(feature = "net")]
+pub(crate) use self::storage::reincarnate_all;
+#[cfg(feature = "net")]
 pub use self::{
     error::OpenError,
     handle::{MAX_COMMAND, Options, RaftGroup, check_successor, forget, list},

@@ -16,3 +16,9 @@ pub(crate) fn short_id(group: &aether_light::GroupId) -> String {
 fn log_name(group: &aether_light::GroupId) -> String {
     format!("group-{}", short_id(group))
 }
+
+/// Whether a log of the store is a group's vote log.
+pub(crate) fn is_vote_log(name: &str) -> bool {
+    let is_id = |id: &str| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    name.strip_prefix("group-").is_some_and(is_id)
+}

@@ -35,6 +35,7 @@ use super::{
     proto::{Base, Entry, HardState, Lineage, Log, Mark, ReplicaId, Stored, Write},
     ticket::{Invitation, MAX_PREDECESSORS, Secret, Tombstone},
 };
+use crate::env::random_number;
 
 /// The keyspaces in which a node stores its Raft groups. They are usable only together.
 pub const KEYSPACES: [&str; 2] = ["raft", "raft-rows"];
@@ -143,6 +144,18 @@ pub fn salvage_names(store: &Store) -> Vec<Option<String>> {
     // An empty record is a group that was being deleted.
     let records = records.filter(|record| !record.as_ref().is_some_and(|value| value.is_empty()));
     records.map(|record| Some(Invitation::read(&mut Reader::new(&record?)).ok()?.name)).collect()
+}
+
+/// Gives all replicas of a store that no node has open new incarnations, and starts a new lineage,
+/// as a running node does when a peer shows it that it has lost writes.
+pub(crate) fn reincarnate_all(store: &Store, batch: &mut Batch) -> Result<(), OpenError> {
+    let storage = Storage::open(store)?;
+    let Inventory { mark, mut lineage, .. } = storage.inventory()?;
+    if let Some(last) = mark {
+        storage.put_mark(batch, random_number(), &lineage.forgive(&last, &last, random_number()));
+        storage.put_lineage(batch, &lineage);
+    }
+    Ok(())
 }
 
 pub(super) fn encode(write: impl FnOnce(&mut Writer)) -> Vec<u8> {

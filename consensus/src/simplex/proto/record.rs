@@ -74,15 +74,19 @@ pub enum Record {
 }
 
 impl Record {
+    /// The first bytes of the records about incarnations.
+    pub(crate) const LIFE: u8 = 1;
+    pub(crate) const KNOWN: u8 = 2;
+
     /// Returns the encoding described in the table above.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         match self {
             Self::Life { epoch, number, nonce } => {
-                writer.u8(1).u64(*epoch).u64(*number).array(nonce)
+                writer.u8(Self::LIFE).u64(*epoch).u64(*number).array(nonce)
             }
             Self::Known { epoch, validator, number, nonce } => {
-                writer.u8(2).u64(*epoch).u16(*validator).u64(*number).array(nonce)
+                writer.u8(Self::KNOWN).u64(*epoch).u16(*validator).u64(*number).array(nonce)
             }
             Self::Abstain { through: (epoch, view) } => writer.u8(3).u64(*epoch).u64(*view),
             Self::Floor { through: (epoch, view) } => writer.u8(4).u64(*epoch).u64(*view),
@@ -117,8 +121,10 @@ impl Record {
     pub fn decode(group: &GroupId, bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader::new(bytes);
         let record = match reader.u8()? {
-            1 => Self::Life { epoch: reader.u64()?, number: reader.u64()?, nonce: reader.array()? },
-            2 => Self::Known {
+            Self::LIFE => {
+                Self::Life { epoch: reader.u64()?, number: reader.u64()?, nonce: reader.array()? }
+            }
+            Self::KNOWN => Self::Known {
                 epoch: reader.u64()?,
                 validator: reader.u16()?,
                 number: reader.u64()?,
