@@ -1,0 +1,94 @@
+//! Backups of a whole node: `aether backup`.
+//!
+//! | file | content |
+//! |---|---|
+//! | format.rs | the archive, and its checks |
+//! | save.rs | what goes into it |
+//! | restore.rs | how it becomes a data folder |
+
+pub(crate) mod cli;
+pub(crate) mod commands;
+mod format;
+mod restore;
+mod routes;
+mod save;
+
+use std::path::PathBuf;
+
+use aether_mesh::Node;
+use futures::future::{BoxFuture, FutureExt as _};
+
+use crate::{
+    feature::{Feature, Features, Finding, Startup},
+    replication::{Replicated, ReplicationKind, Subject},
+    server::{self, Routes},
+};
+
+type Api = server::Api<BackupFeature>;
+
+pub(crate) struct BackupFeature {
+    node: Node,
+    data: PathBuf,
+    /// The features that were opened earlier, for their replicas.
+    features: Features,
+}
+
+impl BackupFeature {
+    pub(crate) async fn open(start: &mut Startup<'_>) -> anyhow::Result<Self> {
+        let data = start.settings.node.data.clone();
+        anyhow::ensure!(
+            !tokio::fs::try_exists(data.join(restore::UNFINISHED)).await?,
+            "a restore into {} was interrupted: empty that folder, and run `aether backup \
+             restore` again",
+            data.display()
+        );
+        Ok(Self { node: start.node.clone(), data, features: start.features.clone() })
+    }
+
+    /// Explains a Raft group that knows this node only as it was before a restore.
+    fn lost_vote(&self, replica: &dyn Replicated) -> Option<Finding> {
+        let status = replica.raft_status()?;
+        let own: Vec<_> =
+            status.membership.members().filter(|id| id.node == status.me.node).collect();
+        if own.is_empty() || own.contains(&&status.me) {
+            return None;
+        }
+        let subject = Subject::new(replica.cluster(), &self.node);
+        let recover = subject.command("recover", "");
+        let advice = match status.membership.members().count() {
+            1 => format!("it was the only member: run {recover}"),
+            _ => format!(
+                "it rejoins by itself once a majority of the voters runs without it; if they are \
+                 lost or restored too, run {recover} on one node, and join the others"
+            ),
+        };
+        let about = match subject.kind.id {
+            ReplicationKind::Shardmap => "map",
+            id => id.as_str(),
+        };
+        Some(Finding {
+            about: about.to_owned(),
+            hinders: true,
+            critical: false,
+            says: format!(
+                "this node has no vote in the {} {:?}, because its data was restored or lost",
+                subject.kind, subject.name
+            ),
+            advice: Some(advice),
+        })
+    }
+}
+
+impl Feature for BackupFeature {
+    fn routes(&self) -> Routes<Self> {
+        routes::table()
+    }
+
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        async {
+            let replicas = self.features.report().await.replicas;
+            replicas.iter().filter_map(|replica| self.lost_vote(&**replica)).collect()
+        }
+        .boxed()
+    }
+}
