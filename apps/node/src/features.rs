@@ -34,7 +34,8 @@
 //! | `jobs` | MapReduce |
 //! | `pipelines` | filters and windows over streams |
 //! | `sites` | the edge cache |
-//! | `maintenance` | starting the mesh node; the commands `key`, `config`, `doctor` and `repair` |
+//! | `maintenance` | starting the mesh node; `key`, `config`, `doctor`, `drain` and `repair` |
+//! | `upgrade` | what earlier releases can do with the data folder |
 //! | `metrics` | the list of metrics, their last hour, and the port for monitoring |
 //! | `diagnostics` | the audit log, the log's level, and debug bundles |
 //! | `overview` | the whole mesh, gathered from its nodes |
@@ -66,3 +67,4 @@ pub(crate) mod spaces;
 pub(crate) mod testnet;
 pub(crate) mod topics;
 pub(crate) mod traces;
+pub(crate) mod upgrade;

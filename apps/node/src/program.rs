@@ -5,14 +5,20 @@
 mod banner;
 mod flags;
 mod http;
+mod journal;
 mod log;
 mod reload;
 mod run;
 #[cfg(test)]
 mod tests;
 
-use std::{io, process::ExitCode};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
+use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use tokio::runtime::Runtime;
 
@@ -27,7 +33,7 @@ use crate::{
     features::{
         access, apps, blobs, dashboard, diagnostics, documents, groups, jobs, kv, ledgers,
         maintenance, metrics, node, overview, pipelines, pmaps, queues, services, sites, spaces,
-        testnet, topics, traces,
+        testnet, topics, traces, upgrade,
     },
     replication::Kind,
     settings::{self, Flags, Override, Schema},
@@ -136,6 +142,12 @@ fn log_start(
     );
 }
 
+/// The version, with the commit if `build.rs` has found one.
+const VERSION: &str = match option_env!("PROGRAM_VERSION") {
+    Some(version) => version,
+    None => env!("CARGO_PKG_VERSION"),
+};
+
 const AFTER_HELP: &str = "\
 Exit codes: 0 success, 1 failure, 2 invalid command line or settings, 3 node unreachable,
 4 timed out, 5 `aether doctor` found a problem, 130 interrupted (the command may have taken effect).
@@ -146,7 +158,7 @@ whole. `aether config default` prints a file with every key.";
 
 /// A node of an Aether mesh: peers that discover each other and communicate without a server.
 #[derive(Debug, Parser)]
-#[command(name = "aether", version, after_help = AFTER_HELP)]
+#[command(name = "aether", version = VERSION, after_help = AFTER_HELP)]
 struct Cli {
     #[command(flatten)]
     common: Common,
@@ -165,6 +177,13 @@ enum Command {
     Key(maintenance::cli::Key),
     /// Show the status of the running node
     Status(Remote),
+    /// Check that the running node is ready; exits with 0 only if it is
+    Health(node::cli::Health),
+    /// Wait until the node may be stopped without costing any majority
+    ///
+    /// Says what it waits for. It stops nothing and reserves nothing, so drain and stop one node at
+    /// a time. The node hands over what it leads when it stops.
+    Drain(maintenance::cli::Drain),
     /// Show the members of the mesh and the connected peers
     Peers(Remote),
     /// Diagnose the network, the disk and each feature; exits with 5 if there is a problem
@@ -238,6 +257,14 @@ enum Command {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Check an upgrade to this program beforehand
+    #[command(subcommand)]
+    Upgrade(upgrade::cli::Upgrade),
+    /// Write a man page for each command
+    Man {
+        /// The folder, which is created if it is missing
+        folder: PathBuf,
+    },
     /// Print completions for a shell
     Completions {
         /// The shell
@@ -304,6 +331,8 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
         Command::Testnet(args) => run_testnet(common, args),
         Command::Key(key) => maintenance::key::key(common, key),
         Command::Status(remote) => block_on(node::commands::status(common, &remote)),
+        Command::Health(args) => block_on(node::commands::health(common, &args)),
+        Command::Drain(args) => block_on(maintenance::drain::drain(common, RAFT_KINDS, &args)),
         Command::Peers(remote) => block_on(node::commands::peers(common, &remote)),
         Command::Doctor(args) => maintenance::doctor::doctor(runtime()?, common, &args),
         Command::Debug(args) => block_on(diagnostics::commands::debug(common, *args)),
@@ -321,17 +350,7 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
         }
         Command::Job(job) => block_on_stdin(jobs::commands::job(common, *job)),
         Command::Pipeline(args) => block_on(pipelines::commands::pipeline(common, *args)),
-        Command::Ledger(ledger) => match *ledger {
-            ledgers::cli::Ledger::Dev(dev) => {
-                let chain = ledgers::commands::dev::Chain::new(common, dev)?;
-                let start =
-                    async |up: &Running<'_>| chain.start(up.node, up.features, up.api_file).await;
-                run::run(runtime()?, common, &chain.settings(), start)
-            }
-            ledgers::cli::Ledger::Client(args) => {
-                block_on(ledgers::commands::ledger(common, *args))
-            }
-        },
+        Command::Ledger(ledger) => run_ledger(common, *ledger),
         #[cfg(feature = "evm")]
         Command::Evm(command) => run_evm(common, *command),
         Command::App(app) => block_on(apps::commands::app(common, *app)),
@@ -347,12 +366,31 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
         Command::Api(api) => block_on(access::tokens::api(common, *api)),
         Command::Config(config) => maintenance::config::config(common, &config),
         Command::Repair { dry_run } => maintenance::repair::repair(common, RAFT_KINDS, dry_run),
+        Command::Upgrade(command) => upgrade::upgrade(common, &command),
+        Command::Man { folder } => write_man_pages(&folder),
         Command::Completions { shell } => {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "aether", &mut text);
             Ok(io::Write::write_all(&mut io::stdout(), &text)?)
         }
     }
+}
+
+fn write_man_pages(folder: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir_all(folder)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), folder))
+        .with_context(|| format!("can't write man pages to {}", folder.display()))
+}
+
+fn run_ledger(common: &Common, command: ledgers::cli::Ledger) -> anyhow::Result<()> {
+    let chain = match command {
+        ledgers::cli::Ledger::Client(args) => {
+            return block_on(ledgers::commands::ledger(common, *args));
+        }
+        ledgers::cli::Ledger::Dev(dev) => ledgers::commands::dev::Chain::new(common, dev)?,
+    };
+    let start = async |up: &Running<'_>| chain.start(up.node, up.features, up.api_file).await;
+    run::run(runtime()?, common, &chain.settings(), start)
 }
 
 fn run_testnet(common: &Common, args: testnet::cli::Testnet) -> anyhow::Result<()> {

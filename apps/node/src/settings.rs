@@ -9,9 +9,11 @@ pub(crate) mod keys;
 mod layers;
 pub(crate) mod log;
 pub(crate) mod node;
+pub(crate) mod secrets;
 pub(crate) mod values;
 
 use std::{
+    collections::BTreeSet,
     ffi::OsString,
     path::{Path, PathBuf},
 };
@@ -72,6 +74,8 @@ pub(crate) struct Sources {
     pub(crate) node: NodeSettings,
     /// The file that was read, if any.
     pub(crate) file: Option<PathBuf>,
+    /// The keys that are set, as they were written.
+    pub(crate) given: BTreeSet<String>,
     schemas: &'static [Schema],
     figment: Figment,
 }
@@ -90,28 +94,37 @@ impl Sources {
             Some(file) => Some(file.to_path_buf()),
             None => default_path().filter(|path| path.exists()),
         };
-        let mut given = match &file {
+        let from_file = match &file {
             Some(path) => layers::from_file(path)?,
             None => Vec::new(),
         };
-        let known = keys::all(schemas);
-        given.extend(layers::from_environment(&known, environment)?);
-        given.extend(flags);
-        for value in &given {
+        let known = [&keys::all(schemas), secrets::FILE_KEYS].concat();
+        let layers = [from_file, layers::from_environment(&known, environment)?, flags];
+        for value in layers.iter().flatten() {
             layers::check_key(&known, value)?;
         }
-        let figment =
-            given.into_iter().map(Override::with_home).fold(Figment::new(), Figment::merge);
+        let given = layers.iter().flatten().map(|value| value.key.clone()).collect();
+        let figment = secrets::resolve(&layers)?.into_iter().fold(Figment::new(), Figment::merge);
         let mut node: NodeSettings = figment.extract().map_err(SettingsError::value)?;
         if node.data.as_os_str().is_empty() {
             node.data = default_data().ok_or(SettingsError::NoHome)?;
         }
-        let sources = Self { node, file, schemas, figment };
+        let sources = Self { node, file, given, schemas, figment };
         for schema in schemas {
             (schema.read)(&sources)?;
         }
         sources.node.check(&sources)?;
         Ok(sources)
+    }
+
+    /// Reads only where a file's node is: its data folder, if that is set, and its API. This works
+    /// for a user who can't read the secrets that the file names.
+    pub(crate) fn locate(file: &Path) -> Result<(Option<PathBuf>, Api), SettingsError> {
+        let given = layers::from_file(file)?;
+        let data = given.iter().find(|value| value.key == "data").and_then(Override::text);
+        let data = data.map(PathBuf::from);
+        let figment = given.into_iter().fold(Figment::new(), Figment::merge);
+        Ok((data, figment.focus(Api::NAME).extract().map_err(SettingsError::value)?))
     }
 
     /// Reads a section.

@@ -219,3 +219,60 @@ fn an_interface_is_not_secured_by_halves() {
     assert_eq!(names("[::]:1"), ["127.0.0.1", "::1", "localhost", "node1.example"]);
     assert_eq!(names("192.0.2.1:1")[1], "192.0.2.1");
 }
+
+/// Returns a file with this content, and its path.
+fn secret_file(content: &[u8]) -> (tempfile::NamedTempFile, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, content).unwrap();
+    let path = file.path().to_str().unwrap().to_owned();
+    (file, path)
+}
+
+#[test]
+fn a_secret_may_be_in_a_file_as_editors_save_it() {
+    for content in ["~/hush ", "~/hush \n", "~/hush \r\n\r\n", "\u{feff}~/hush \r\n"] {
+        let (_file, path) = secret_file(content.as_bytes());
+        let variable = [("AETHER_NATS__CREDENTIALS_FILE", path.as_str())];
+        let loaded = load_from("nats.credentials = 'overridden'", &variable, Vec::new()).unwrap();
+        assert_eq!(loaded.settings.nats.credentials.as_deref(), Some("~/hush "));
+        assert!(loaded.origin("nats.credentials").contains(&path));
+        assert!(!loaded.sources.to_json().unwrap().to_string().contains("hush"));
+        assert_eq!(loaded.sources.secrets(), ["~/hush "], "bundles are cleaned of it");
+    }
+    let variable = [("AETHER_NATS__CREDENTIALS", "later")];
+    let loaded = load_from("nats.credentials_file = 'missing'", &variable, Vec::new()).unwrap();
+    assert_eq!(loaded.settings.nats.credentials.as_deref(), Some("later"));
+}
+
+#[test]
+fn a_file_that_holds_no_secret_is_named() {
+    let large = vec![b'h'; 70_000];
+    for (content, why) in [(&b"\r\n"[..], "empty"), (b"\xff\xfeh\0", "UTF-8"), (&large, "64 KiB")] {
+        let (_file, path) = secret_file(content);
+        let error = error_from("", &[("AETHER_CLUSTER__SECRET_FILE", &path)]);
+        assert!(error.contains(&path) && error.contains(why), "{error}");
+    }
+    for (text, why) in [
+        ("cluster.secret_file = 'missing'", "can't use missing"),
+        ("cluster.secret_file = 7", "expected a file's path"),
+        ("cluster.secret_file = 'a'\ncluster.secret = 'b'", "keep one"),
+        ("cluster.secret_flie = 'a'", "did you mean `cluster.secret_file`"),
+        ("mesh_file = 'a'", "unknown key"),
+    ] {
+        let error = error_from(text, &[]);
+        assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
+fn every_secret_has_a_file_form() {
+    let file_keys = crate::settings::secrets::FILE_KEYS;
+    let examples = KEYS.iter().filter(|key| !key.example.contains("..."));
+    let text: Vec<_> = examples.map(|key| format!("{} = {}", key.name, key.example)).collect();
+    let shown = load_from(&text.join("\n"), &[], Vec::new()).unwrap().sources.to_json().unwrap();
+    for key in KEYS.iter().filter(|key| !key.example.contains("...")) {
+        let value = shown.pointer(&format!("/{}", key.name.replace('.', "/"))).unwrap();
+        let has_form = file_keys.iter().any(|form| form.name == format!("{}_file", key.name));
+        assert_eq!(has_form, value == values::HIDDEN, "{}", key.name);
+    }
+}

@@ -1,5 +1,6 @@
 //! The node itself: its status, peers, health and diagnosis.
 
+pub(crate) mod cli;
 mod client;
 pub(crate) mod commands;
 pub(crate) mod doctor;

@@ -1,10 +1,7 @@
 //! HTTP API setup for `aether run`: the socket, certificates, and `api.json`, which tells the
 //! user's CLI commands where the API is.
 
-use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use aether_listener::Tls;
 use aether_mesh::{
@@ -61,23 +58,6 @@ pub(super) fn setup_tls(
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
     });
     tls.map(Some).context("failed to set up TLS for the HTTP API")
-}
-
-/// Returns the URL at which this machine can reach the API.
-pub(super) fn url(bound: SocketAddr, is_tls: bool) -> String {
-    let scheme = if is_tls { "https" } else { "http" };
-    format!("{scheme}://{}", reachable(bound))
-}
-
-/// Returns an address at which this machine can reach the API.
-fn reachable(mut bound: SocketAddr) -> SocketAddr {
-    if bound.ip().is_unspecified() {
-        bound.set_ip(match bound.ip() {
-            IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-        });
-    }
-    bound
 }
 
 /// The writer that keeps `api.json` up to date while the node runs.
@@ -150,7 +130,7 @@ mod tests {
 
     #[test]
     fn an_unspecified_address_is_reached_over_loopback() {
-        let reached = |text: &str, tls| url(text.parse().unwrap(), tls);
+        let reached = |text: &str, tls| crate::settings::api::url(text.parse().unwrap(), tls);
         assert_eq!(reached("0.0.0.0:1", false), "http://127.0.0.1:1");
         assert_eq!(reached("[::]:1", true), "https://[::1]:1");
         assert_eq!(reached("10.0.0.1:1", false), "http://10.0.0.1:1");

@@ -13,9 +13,11 @@ use tracing_subscriber::{
     reload, util::SubscriberInitExt as _,
 };
 
+use super::journal::Prioritized;
 use crate::{
     features::diagnostics::{level, recent::RecentLines},
     settings::{LogFormat, log},
+    system,
     terminal::output,
 };
 
@@ -35,6 +37,7 @@ impl Log {
     pub(super) fn start(settings: &log::Log) -> Self {
         let queue = NonBlockingBuilder::default().buffered_lines_limit(MAX_BACKLOG);
         let (writer, guard) = queue.thread_name("aether-log").finish(io::stderr());
+        let writer = Prioritized { writer, is_journal: system::is_stderr_journal() };
         let lines = tracing_subscriber::fmt::layer()
             .with_writer(writer.and(|| RecentLines))
             .with_ansi(io::stderr().is_terminal() && !output::no_color());

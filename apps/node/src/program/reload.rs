@@ -11,7 +11,7 @@ use crate::{
     features::diagnostics::level,
     server::Listeners,
     settings::{self, SettingsError, Sources},
-    system::{Caught, Signals},
+    system::{self, Caught, Signals},
 };
 
 /// The interval between checks for new certificates, and for whether the token in `api.json` needs
@@ -46,6 +46,9 @@ impl Reloader<'_> {
         let reload = async {
             loop {
                 let is_asked = timeout(INTERVAL, hangup.notified()).await.is_ok();
+                if is_asked {
+                    system::notify_supervisor("RELOADING=1");
+                }
                 listeners.certificates.reload().await;
                 api_file.refresh(wall_now());
                 if is_asked {
@@ -54,6 +57,7 @@ impl Reloader<'_> {
                         warn_of_failure(&error);
                         tracing::info!("SIGHUP: reread certificates and reopened the access log");
                     }
+                    system::notify_supervisor("READY=1");
                 }
             }
         };

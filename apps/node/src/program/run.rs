@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 
 use super::{
     RAFT_KINDS,
-    http::{ApiFileWriter, bind, setup_tls, url},
+    http::{ApiFileWriter, bind, setup_tls},
     log::Log,
     open_features,
     reload::Reloader,
@@ -87,7 +87,7 @@ async fn run_node(
     })?;
     prepare_key(settings, &data.join(KEY))?;
     let socket = bind(&api).await?;
-    let api_url = url(socket.local_addr()?, api.is_tls());
+    let api_url = settings::api::url(socket.local_addr()?, api.is_tls());
     // Install the handlers before the node starts, so that even an early stop is graceful.
     let mut signals = Signals::catch_for_server()?;
     let node = spawn(&settings.node, limit_handshakes).await.map_err(suggest_repair)?;

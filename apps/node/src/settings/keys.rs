@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Schema, node};
+use super::{Schema, node, secrets};
 
 /// A configuration key.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +61,10 @@ pub(crate) fn default_file(keys: &[Key]) -> String {
         }
         writeln!(text, "\n# {}\n#{name} = {}", key.help, key.example)
             .expect("writing to a String never fails");
+        if secrets::is_secret(key.name) {
+            writeln!(text, "# Or set {name}_file to the path of a file that holds it.")
+                .expect("writing to a String never fails");
+        }
     }
     text
 }

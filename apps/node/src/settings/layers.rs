@@ -16,9 +16,20 @@ use toml::{Spanned, de::DeTable};
 
 use super::{Key, keys, values};
 
-/// `AETHER_*` variables that the program reads directly, and that aren't settings.
-const OTHER_VARIABLES: [&str; 9] =
-    ["API", "CA", "CERT", "CONFIG", "JOB_KEY", "KEY", "PASSWORD", "TESTNET", "TOKEN"];
+/// `AETHER_*` variables that the program or its build reads directly, and that aren't settings.
+const OTHER_VARIABLES: [&str; 11] = [
+    "API",
+    "CA",
+    "CERT",
+    "COMMIT",
+    "CONFIG",
+    "JOB_KEY",
+    "KEY",
+    "PASSWORD",
+    "SYSTEM_CONFIG",
+    "TESTNET",
+    "TOKEN",
+];
 
 /// The last parts of the keys whose values are paths.
 const PATHS: [&str; 8] =
@@ -38,6 +49,11 @@ impl Override {
     /// Creates a value from a command-line flag.
     pub fn flag(flag: &str, key: &str, value: impl Into<Value>) -> Self {
         Self { origin: flag.to_owned(), key: key.to_owned(), value: value.into() }
+    }
+
+    /// Returns the value, if it is text.
+    pub(super) fn text(&self) -> Option<&str> {
+        self.value.as_str()
     }
 
     /// Expands `~` if the value is a path.

@@ -97,6 +97,14 @@ pub(crate) fn notify_supervisor(state: &str) {
     }
 }
 
+/// Whether stderr leads to systemd's journal. Children inherit `JOURNAL_STREAM`, so it is compared
+/// with the stream's device and inode (systemd.exec(5)).
+pub(crate) fn is_stderr_journal() -> bool {
+    let own =
+        rustix::fs::fstat(io::stderr()).map(|stat| format!("{}:{}", stat.st_dev, stat.st_ino));
+    env::var("JOURNAL_STREAM").is_ok_and(|stream| own == Ok(stream))
+}
+
 /// Prevents Ctrl-C from terminating the program.
 pub(crate) fn catch_interrupt() -> io::Result<Signal> {
     signal(SignalKind::interrupt())

@@ -61,6 +61,11 @@ impl Signals {
 /// Does nothing, as there is no systemd to tell.
 pub(crate) const fn notify_supervisor(_state: &str) {}
 
+/// Windows has no journal.
+pub(crate) const fn is_stderr_journal() -> bool {
+    false
+}
+
 /// Prevents Ctrl-C from terminating the program.
 pub(crate) fn catch_interrupt() -> io::Result<CtrlC> {
     windows::ctrl_c()

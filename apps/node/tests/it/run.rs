@@ -194,7 +194,8 @@ async fn input_that_is_no_text_is_named() {
 fn completions_and_version_are_printed() {
     let home = tempfile::tempdir().unwrap();
     let version = stdout(&output(aether(home.path()).arg("--version")));
-    assert_eq!(version.trim(), concat!("aether ", env!("CARGO_PKG_VERSION")));
+    let expected = option_env!("PROGRAM_VERSION").unwrap_or(env!("CARGO_PKG_VERSION"));
+    assert_eq!(version.trim(), format!("aether {expected}"));
     for shell in ["bash", "zsh", "fish"] {
         let printed = output(aether(home.path()).args(["completions", shell]));
         assert!(stdout(&printed).contains("aether"), "{shell}: {}", stderr(&printed));

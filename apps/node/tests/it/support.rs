@@ -57,6 +57,8 @@ fn isolated(mut command: Command, home: &Path) -> Command {
             command.env_remove(name);
         }
     }
+    // A node that is installed on this machine must stay out of reach.
+    command.env("AETHER_SYSTEM_CONFIG", "");
     command.env("HOME", home).current_dir(home).stdin(Stdio::null());
     command
 }

@@ -45,7 +45,7 @@ struct IssuedToken {
 }
 
 fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::Result<()> {
-    let data = common.data_folder()?;
+    let data = common.node_folder()?;
     let key = key(&data)?;
     let now = wall_now();
     let made = tokens::token(&key, role, now, now + expires)?;
@@ -101,7 +101,7 @@ struct Revoked {
 }
 
 async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Result<()> {
-    let data = common.data_folder()?;
+    let data = common.node_folder()?;
     let key = key(&data)?;
     let revoked = key_of(&what.0, key.public())?;
     let issuer = Issuer::root(&tokens::genesis(key.public()), key.clone())?;
@@ -109,6 +109,9 @@ async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Resu
     if !send_revocation(common, remote, &revocation).await? {
         let file = ApiTokens::open(&data, key.public(), wall_now())?;
         file.revoke(revocation, wall_now())?;
+        // Root may have written the list, and the node must be able to read it.
+        #[cfg(unix)]
+        crate::system::give(&tokens::revocations_file(&data), &fs::metadata(&data)?)?;
     }
     let revoked = peer_id(&revoked).to_string();
     // Only warn about an unknown id: the first release didn't record issued tokens.

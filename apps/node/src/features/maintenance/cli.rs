@@ -1,4 +1,4 @@
-//! Arguments of `aether key`, `aether config` and `aether doctor`.
+//! Arguments of `aether key`, `aether config`, `aether drain` and `aether doctor`.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -31,6 +31,18 @@ pub(crate) enum Config {
     Show,
     /// Print a config file with every key and its meaning
     Default,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Drain {
+    /// First leave every store, sharded map and broker for good, as before scaling down
+    #[arg(long)]
+    pub(super) leave: bool,
+    /// How long to wait before exiting with 4
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = time)]
+    pub(super) timeout: Duration,
+    #[command(flatten)]
+    pub(super) remote: Remote,
 }
 
 /// Flags of `aether doctor`. Flags shared with `aether run` apply only if no node is running.

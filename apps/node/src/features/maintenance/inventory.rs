@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns what the node stored when it last ran, or `None` if the file is missing or unreadable.
 /// Earlier releases didn't write it.
-pub(super) fn read(data: &Path) -> Option<Vec<Stored>> {
+pub(crate) fn read(data: &Path) -> Option<Vec<Stored>> {
     serde_json::from_slice(&fs::read(data.join(FILE)).ok()?).ok()
 }
 

@@ -14,7 +14,12 @@ impl Client {
 
     /// Returns whether the node is ready, and the reasons if it isn't.
     pub async fn health(&self) -> Result<Health, ClientError> {
-        let sent = self.get("/health/ready").timeout(TIMEOUT).send().await;
+        self.probe("/health/ready").await
+    }
+
+    /// Returns the result of one of the health checks.
+    pub(super) async fn probe(&self, path: &str) -> Result<Health, ClientError> {
+        let sent = self.get(path).timeout(TIMEOUT).send().await;
         let response = match sent {
             Ok(response) => response,
             Err(source) => return Err(self.send_error(source).await),

@@ -1,11 +1,11 @@
-//! `aether status` and `aether peers`.
+//! `aether status`, `aether health` and `aether peers`.
 
 use aether_mesh::{Direction, access::Wall};
 use comfy_table::{Cell, Color};
 use serde::Serialize;
 
 use super::{
-    doctor,
+    cli, doctor,
     types::{Access, Peer, PeerPath, PeerState, Status},
 };
 use crate::{
@@ -19,6 +19,28 @@ struct StatusOutput {
     #[serde(flatten)]
     status: Status,
     replication: Vec<Replication>,
+}
+
+pub(crate) async fn health(common: &Common, args: &cli::Health) -> anyhow::Result<()> {
+    let path = match (args.live, args.local) {
+        (true, _) => "/health/live",
+        (_, true) => "/health/ready?local=true",
+        _ => "/health/ready",
+    };
+    let node = Connected::new(common, &args.remote)?;
+    let health = node.explain(node.client.probe(path).await)?;
+    let printed = match common.output {
+        Output::Json => output::json(&health),
+        Output::Table if health.ok => output::line("ok"),
+        Output::Table => Ok(()),
+    };
+    // This comes first, because a closed pipe counts as success.
+    anyhow::ensure!(
+        health.ok,
+        "the check failed: {}",
+        output::sanitize(&health.reasons.join("; "))
+    );
+    Ok(printed?)
 }
 
 pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<()> {

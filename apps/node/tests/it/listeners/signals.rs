@@ -107,10 +107,15 @@ async fn systemd_is_told_of_readiness_and_of_a_stop() {
     let path = folder.path().join("notify");
     let systemd = UnixDatagram::bind(&path).unwrap();
     let node = start(&format!("export NOTIFY_SOCKET='{}'", path.display()), "").await;
-    node.program.signal("TERM");
-    for expected in ["READY=1", "STOPPING=1"] {
+    let told = async |expected: &str| {
         let mut state = Vec::with_capacity(64);
         within(expected, systemd.recv_buf(&mut state)).await.unwrap();
         assert_eq!(state, expected.as_bytes());
-    }
+    };
+    told("READY=1").await;
+    node.program.signal("HUP");
+    told("RELOADING=1").await;
+    told("READY=1").await;
+    node.program.signal("TERM");
+    told("STOPPING=1").await;
 }

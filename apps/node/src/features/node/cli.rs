@@ -1,0 +1,17 @@
+//! Arguments of `aether health`.
+
+use clap::Args;
+
+use crate::terminal::Remote;
+
+#[derive(Debug, Args)]
+pub(crate) struct Health {
+    /// Check only that the node needs no restart (/health/live)
+    #[arg(long, conflicts_with = "local")]
+    pub(super) live: bool,
+    /// Leave out the checks that need a majority (/health/ready?local=true)
+    #[arg(long)]
+    pub(super) local: bool,
+    #[command(flatten)]
+    pub(super) remote: Remote,
+}

@@ -1,0 +1,61 @@
+//! `aether upgrade check`.
+
+use std::{fs, path::Path, process::Output};
+
+use serde_json::Value;
+
+use crate::support::{Node, aether, data, failure, output, stderr};
+
+fn check(home: &Path) -> Output {
+    output(aether(home).args(["upgrade", "check", "-o", "json"]))
+}
+
+fn report(home: &Path) -> Value {
+    let checked = check(home);
+    assert!(checked.status.success(), "{}", stderr(&checked));
+    serde_json::from_slice(&checked.stdout).unwrap()
+}
+
+fn write(home: &Path, name: &str, text: &str) {
+    let path = data(home).join(name);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, text).unwrap();
+}
+
+/// If this fails after a change of format, update `features/upgrade/releases.rs`.
+#[tokio::test]
+async fn the_check_knows_the_formats_of_a_running_node() {
+    let node = Node::start("upgrade", &[]).await;
+    assert!(node.data().join("blobs/FORMAT").exists());
+    assert_eq!(report(node.home.path())["way_back"], true);
+}
+
+#[test]
+fn other_formats_are_told_apart_and_left_alone() {
+    let folder = tempfile::tempdir().unwrap();
+    let home = folder.path();
+    assert!(failure(&check(home), 1).contains("has no node's data"));
+    assert!(!data(home).exists());
+    write(home, "store/FORMAT", "aether store 1\n");
+    let old = report(home);
+    assert!(old["release"] == "7561603" && old["way_back"] == false, "{old}");
+    assert_eq!(fs::read(data(home).join("store/FORMAT")).unwrap(), b"aether store 1\n");
+    for (text, why) in [("aether store 99\n", "store format 99"), ("?", "is corrupt")] {
+        write(home, "store/FORMAT", text);
+        assert!(failure(&check(home), 1).contains(why), "{text}");
+    }
+}
+
+#[test]
+fn what_the_last_release_lacks_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let home = folder.path();
+    write(home, "store/FORMAT", "aether store 2\n");
+    fs::create_dir_all(home.join(".config/aether")).unwrap();
+    fs::write(home.join(".config/aether/config.toml"), "mesh = 'm'\njobs.slots = 2").unwrap();
+    let steps = report(home)["steps"].to_string();
+    assert!(steps.contains("jobs.slots") && !steps.contains("mesh"), "{steps}");
+    write(home, "replicas.json", r#"[{"kind":"chain","name":"shop"}]"#);
+    let closed = report(home);
+    assert!(closed["way_back"] == false && closed.to_string().contains("chain shop"), "{closed}");
+}
