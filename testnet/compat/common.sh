@@ -48,3 +48,19 @@ target_folder() {
     cargo metadata --manifest-path "$root/Cargo.toml" --format-version 1 --no-deps |
         sed 's/.*"target_directory":"\([^"]*\)".*/\1/'
 }
+
+# need_old COMMIT: builds that release's program from the git history, unless AETHER_OLD names it.
+need_old() {
+    local release=$1 target
+    if [[ -z ${AETHER_OLD-} ]]; then
+        git -C "$root" cat-file -e "$release" ||
+            fail "no commit $release: fetch it, or set AETHER_OLD"
+        target=$(target_folder)/compat/$release
+        mkdir "$scratch/release"
+        git -C "$root" archive "$release" | tar -x -C "$scratch/release"
+        RUSTC_WORKSPACE_WRAPPER='' CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked -p aether-node \
+            --manifest-path "$scratch/release/Cargo.toml" --target-dir "$target"
+        AETHER_OLD=$target/debug/aether
+    fi
+    [[ -f $AETHER_OLD && -x $AETHER_OLD ]] || fail "$AETHER_OLD isn't a program"
+}

@@ -6,18 +6,7 @@
 # AETHER_BUILT names a folder with this tree's `aether`, built already.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
-release=75616030e60d41aac0d541900b4610eefe1641d3
-
-if [[ -z ${AETHER_OLD-} ]]; then
-    git -C "$root" cat-file -e "$release" || fail "no commit $release: fetch it, or set AETHER_OLD"
-    target=$(target_folder)/compat/$release
-    mkdir "$scratch/release"
-    git -C "$root" archive "$release" | tar -x -C "$scratch/release"
-    RUSTC_WORKSPACE_WRAPPER='' CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked -p aether-node \
-        --manifest-path "$scratch/release/Cargo.toml" --target-dir "$target"
-    AETHER_OLD=$target/debug/aether
-fi
-[[ -f $AETHER_OLD && -x $AETHER_OLD ]] || fail "$AETHER_OLD isn't a program"
+need_old 75616030e60d41aac0d541900b4610eefe1641d3
 built=$("$root/testnet/built.sh" -p aether-node)
 declare -A programs=([old]=$(realpath "$AETHER_OLD") [new]=$built/aether)
 isolate
