@@ -12,7 +12,7 @@ use crate::support::{Node, Running, aether, data, failure, output, stderr, stdou
 /// Runs a command on a system that has this config file.
 fn on_system(home: &Path, config: &str, arguments: &[&str]) -> Output {
     let file = home.join("system.toml");
-    fs::write(&file, config).unwrap();
+    fs::write(&file, config).expect("there is room");
     output(aether(home).env("AETHER_SYSTEM_CONFIG", file).args(arguments))
 }
 

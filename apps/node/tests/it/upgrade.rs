@@ -13,13 +13,13 @@ fn check(home: &Path) -> Output {
 fn report(home: &Path) -> Value {
     let checked = check(home);
     assert!(checked.status.success(), "{}", stderr(&checked));
-    serde_json::from_slice(&checked.stdout).unwrap()
+    serde_json::from_slice(&checked.stdout).expect("the output is JSON")
 }
 
 fn write(home: &Path, name: &str, text: &str) {
     let path = data(home).join(name);
-    fs::create_dir_all(path.parent().unwrap()).unwrap();
-    fs::write(path, text).unwrap();
+    fs::create_dir_all(path.parent().expect("it is in a folder")).expect("there is room");
+    fs::write(path, text).expect("there is room");
 }
 
 /// If this fails after a change of format, update `features/upgrade/releases.rs`.
