@@ -45,7 +45,7 @@ async fn a_drain_never_costs_a_store_its_majority() {
     c.program.signal("KILL");
     c.program.ended().await;
     until("the loss of the majority", || async { !run(&a, "health").status.success() }).await;
-    assert!(failure(&run(&a, "health"), 1).contains("default"));
+    assert!(failure(&run(&a, "health"), 1).contains("no majority"));
     assert_eq!(ok(&a, "health --live"), "ok");
     assert_eq!(ok(&a, "health --local"), "ok");
 }
