@@ -35,6 +35,7 @@
 //! | `pipelines` | filters and windows over streams |
 //! | `sites` | the edge cache |
 //! | `maintenance` | starting the mesh node; `key`, `config`, `doctor`, `drain` and `repair` |
+//! | `backup` | saving and restoring a whole node |
 //! | `upgrade` | what earlier releases can do with the data folder |
 //! | `metrics` | the list of metrics, their last hour, and the port for monitoring |
 //! | `diagnostics` | the audit log, the log's level, and debug bundles |
@@ -44,6 +45,7 @@
 
 pub(crate) mod access;
 pub(crate) mod apps;
+pub(crate) mod backup;
 pub(crate) mod blobs;
 pub(crate) mod dashboard;
 pub(crate) mod diagnostics;

@@ -31,7 +31,7 @@ use crate::features::evm;
 use crate::{
     feature::{Endpoint, Startup},
     features::{
-        access, apps, blobs, dashboard, diagnostics, documents, groups, jobs, kv, ledgers,
+        access, apps, backup, blobs, dashboard, diagnostics, documents, groups, jobs, kv, ledgers,
         maintenance, metrics, node, overview, pipelines, pmaps, queues, services, sites, spaces,
         testnet, topics, traces, upgrade,
     },
@@ -108,6 +108,8 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     start.add(sites);
     let diagnostics = diagnostics::DiagnosticsFeature::open(start).await?;
     start.add(diagnostics);
+    let backup = backup::BackupFeature::open(start).await?;
+    start.add(backup);
     // These come last, because they report on the other features.
     start.founding.start(start.listeners).await?;
     start.add(maintenance::cluster::ClusterFeature(start.founding.clone()));
@@ -248,6 +250,8 @@ enum Command {
     /// Check and show settings
     #[command(subcommand)]
     Config(maintenance::cli::Config),
+    /// Back up a whole node, verify a backup, and restore it
+    Backup(Box<backup::cli::Backup>),
     /// Rebuild a corrupted store from the data that is still readable; the node must be stopped
     ///
     /// The corrupted store is kept next to the new one. Missing data of spaces is fetched from
@@ -365,6 +369,7 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
         Command::Mesh(mesh) => block_on(access::commands::mesh(common, *mesh)),
         Command::Api(api) => block_on(access::tokens::api(common, *api)),
         Command::Config(config) => maintenance::config::config(common, &config),
+        Command::Backup(args) => backup::commands::backup(runtime()?, common, *args),
         Command::Repair { dry_run } => maintenance::repair::repair(common, RAFT_KINDS, dry_run),
         Command::Upgrade(command) => upgrade::upgrade(common, &command),
         Command::Man { folder } => write_man_pages(&folder),
