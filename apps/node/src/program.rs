@@ -108,7 +108,7 @@ async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
     start.add(sites);
     let diagnostics = diagnostics::DiagnosticsFeature::open(start).await?;
     start.add(diagnostics);
-    let backup = backup::BackupFeature::open(start).await?;
+    let backup = backup::BackupFeature::new(start);
     start.add(backup);
     // These come last, because they report on the other features.
     start.founding.start(start.listeners).await?;

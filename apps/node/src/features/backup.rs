@@ -34,15 +34,9 @@ pub(crate) struct BackupFeature {
 }
 
 impl BackupFeature {
-    pub(crate) async fn open(start: &mut Startup<'_>) -> anyhow::Result<Self> {
+    pub(crate) fn new(start: &Startup<'_>) -> Self {
         let data = start.settings.node.data.clone();
-        anyhow::ensure!(
-            !tokio::fs::try_exists(data.join(restore::UNFINISHED)).await?,
-            "a restore into {} was interrupted: empty that folder, and run `aether backup \
-             restore` again",
-            data.display()
-        );
-        Ok(Self { node: start.node.clone(), data, features: start.features.clone() })
+        Self { node: start.node.clone(), data, features: start.features.clone() }
     }
 
     /// Explains a Raft group that knows this node only as it was before a restore.

@@ -17,10 +17,13 @@ use tokio::runtime::Runtime;
 use super::{
     cli::{Backup, BackupCommand},
     format::{self, Summary},
-    restore::{UNFINISHED, restore},
+    restore::restore,
     save::{STORE, save},
 };
-use crate::terminal::{Common, Connected, Output, Remote, output};
+use crate::{
+    features::maintenance::start::UNFINISHED,
+    terminal::{Common, Connected, Output, Remote, output},
+};
 
 pub(crate) fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result<()> {
     match args.command {

@@ -16,11 +16,9 @@ use anyhow::{Context as _, anyhow, ensure};
 
 use super::{
     format::{self, Part, Summary},
-    save::{KEY, STORE, present},
+    save::{STORE, present},
 };
-
-/// The folder in which a restore is built.
-pub(super) const UNFINISHED: &str = "unfinished-restore";
+use crate::features::maintenance::start::{KEY, UNFINISHED};
 
 pub(super) fn restore(input: impl Read, data: &Path, how: Restored) -> anyhow::Result<Summary> {
     files::create_private_dir(data)?;

@@ -15,8 +15,8 @@ use aether_store::{Store, files};
 use anyhow::{Context as _, ensure};
 
 use super::format::{Manifest, VERSION, Writer};
+use crate::features::maintenance::start::KEY;
 
-pub(super) const KEY: &str = "identity.key";
 pub(super) const STORE: &str = "store";
 const BLOBS: &str = "blobs/blobs";
 

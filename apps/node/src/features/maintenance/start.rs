@@ -14,6 +14,9 @@ use crate::{
 /// The name of the node's key file in the data folder.
 pub(crate) const KEY: &str = "identity.key";
 
+/// The folder, in the data folder, in which a restore is built.
+pub(crate) const UNFINISHED: &str = "unfinished-restore";
+
 /// The time limit for the store to close cleanly after the node has stopped.
 pub(crate) const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,6 +28,12 @@ pub(crate) async fn spawn(
     anyhow::ensure!(
         !repair::is_interrupted(&settings.data),
         "a repair was interrupted: run `aether repair` again to finish it"
+    );
+    anyhow::ensure!(
+        !settings.data.join(UNFINISHED).exists(),
+        "a restore into {} was interrupted: run `aether backup restore` again, after emptying that \
+         folder if it asks for it",
+        settings.data.display()
     );
     let mut builder = settings.builder().configure(change);
     let admin = settings.access.admin.as_ref().map(|folder| Admin::open(folder, &settings.data));
