@@ -9,8 +9,9 @@
 #   --out FOLDER    target/packages unless named
 #   --fast          compress lightly
 #
-# Needs cargo, git, binutils and Python 3.11 with venv; dpkg-deb for `deb`. It installs its other
-# tools in target/tools: Helm, and ARM's standard library where rustup has none, by micromamba.
+# Needs cargo, git, binutils and Python 3.11 with venv; dpkg-deb for `deb`; for `image`, what
+# image/build.sh names. It installs its other tools in target/tools: Zig by pip, and by micromamba
+# Helm and, where rustup has none, ARM's standard library.
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022
@@ -91,7 +92,11 @@ make_wheel() {
         --level "$level" --out "$made"
 }
 
-make_image() { "$deploy/image/build.sh" "$program" "$arch" "$made/aether-$version-$arch.oci.tar"; }
+make_image() {
+    add_licences "$stage"
+    AETHER_NOTICES=$stage/THIRD-PARTY-LICENSES \
+        "$deploy/image/build.sh" "$program" "$arch" "$made/aether-$version-$arch.oci.tar" >&2
+}
 
 make_chart() {
     local helm

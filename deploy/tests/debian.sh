@@ -23,9 +23,12 @@ sed -i '/^Version:/s/$/+next/' next/DEBIAN/control
 dpkg-deb -Znone --build next system/srv/new.deb >/dev/null
 
 timeout --kill-after 30 600 systemd-nspawn --quiet --directory system --boot --register=no \
-    --keep-unit --private-network --console=passive --machine "aether-test-$$" &
+    --keep-unit --private-network --console=passive --machine "aether-test-$$" >console 2>&1 &
 container=$!
-stop() { kill "$container" && wait "$container" || true; }
+stop() {
+    kill "$container" 2>/dev/null || cat console >&2
+    wait "$container" || true
+}
 find_init() { init=$(pgrep -x systemd -P "$(pgrep -P "$container")"); }
 eventually find_init
 inside() {
@@ -51,16 +54,18 @@ echo kept >system/srv/file
 blob=$(inside aether blob add /srv/file | grep -oP '^\S+' | sed -n 1p)
 
 echo "debian: a plain user"
-expect 1 "" as_user aether status
-token=$(inside aether api token --role reader)
-expect 0 "$first_peer" as_user env "AETHER_TOKEN=$token" aether status --api 127.0.0.1:7070
+expect 1 "run the command with sudo" as_user aether status
+token=$(inside aether api token --role reader 2>/dev/null)
+expect 0 "$first_peer" as_user env "AETHER_TOKEN=$token" aether status
 as_user /srv/use.sh aether
+foreign=$(inside find /var/lib/aether ! -user aether)
+[[ -z $foreign ]] || fail "root's commands left files that the node can't use: $foreign"
 
 echo "debian: reload"
 pid=$(main_pid)
 cp "$config" valid.toml
 echo 'no_such_key = 1' >>"$config"
-expect 1 "" inside systemctl reload aether
+expect 1 "failed" inside systemctl reload aether
 # The container's own network is where the preset `lan` can be tried inside the unit's sandbox.
 sed 's/^preset = .*/preset = "lan"/' valid.toml >"$config"
 inside systemctl reload aether

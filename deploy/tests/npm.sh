@@ -41,7 +41,7 @@ expect_exit() {
 for signal in TERM INT; do
     start_node
     kill -HUP "$launcher"
-    eventually grep -qi reload log
+    eventually grep -q "SIGHUP: reread" log
     kill "-$signal" "$launcher"
     expect_exit 0
 done
