@@ -58,8 +58,8 @@ expect 1 "run the command with sudo" as_user aether status
 token=$(inside aether api token --role reader 2>/dev/null)
 expect 0 "$first_peer" as_user env "AETHER_TOKEN=$token" aether status
 as_user /srv/use.sh aether
-foreign=$(inside find /var/lib/aether ! -user aether)
-[[ -z $foreign ]] || fail "root's commands left files that the node can't use: $foreign"
+unreadable=$(inside runuser -u aether -- find /var/lib/aether ! -readable)
+[[ -z $unreadable ]] || fail "root's commands left files that the node can't read: $unreadable"
 
 echo "debian: reload"
 pid=$(main_pid)

@@ -6,7 +6,8 @@ need actionlint mypy npm ruff shellcheck
 cd "$root"
 
 actionlint .github/workflows/*.yml
-find deploy -name '*.sh' -exec shellcheck --external-sources deploy/debian/p{ostinst,rerm,ostrm} {} +
+find deploy -name '*.sh' \
+    -exec shellcheck --external-sources deploy/debian/p{ostinst,rerm,ostrm} {} +
 
 ruff check --quiet --no-cache deploy
 ruff format --check --quiet --no-cache --line-length 100 deploy

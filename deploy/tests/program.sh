@@ -34,7 +34,7 @@ for work in tokio libp2p aws-lc-sys TweetNaCl.js preact; do
     grep -q "^${work}[ :].*\[[0-9]*\]$" "$licences" || fail "no licence text for $work"
 done
 for work in proptest serde_derive cc aether-mesh; do
-    if grep -q "^$work [0-9]" "$licences"; then fail "$work is listed, but is ours or not linked"; fi
+    ! grep -q "^$work [0-9]" "$licences" || fail "$work is ours or not linked, but is listed"
 done
 expect 0 "Mozilla Public License" cat "$licences"
 

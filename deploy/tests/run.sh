@@ -13,7 +13,7 @@ python3 -m venv venv
 venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r "$tests/requirements.txt"
 PATH=$scratch/venv/bin:$scratch/conda/bin:$PATH:/usr/sbin
 from_conda=(actionlint=1.7.12 kubernetes-helm=4.2)
-(($# == 0)) || from_conda+=(docker-compose=5.5 kubernetes-{client,server}=1.34)
+(($# == 0)) || from_conda+=(docker-compose=5.5 kubernetes-{client,server}"=1.34")
 if command -v micromamba >/dev/null; then
     micromamba create -q -y -p "$scratch/conda" -c conda-forge "${from_conda[@]}"
 fi
