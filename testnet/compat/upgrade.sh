@@ -13,7 +13,7 @@ old=$(realpath "$AETHER_OLD")
 new=$("$root/testnet/built.sh" -p aether-node)/aether
 isolate
 cd "$scratch"
-export AETHER_PASSWORD=upgrade
+export AETHER_PASSWORD=dev
 kinds=(space ledger store queue)
 declare -A programs pids
 
@@ -32,6 +32,7 @@ start() {
         >>"$1.log" 2>&1 &
     pids[$1]=$!
     eventually test -s "$1/api.json"
+    cp -a wallet/wallet "$1/"
     on "$1" status -o json | jq -er '.addresses[0]' >"$1.address"
 }
 
@@ -41,14 +42,20 @@ stop() {
     unset "pids[$1]"
 }
 
+# Takes the keys of a development ledger. Unlocking any other would take longer than a payment.
+make_wallet() {
+    AETHER_API__LISTEN=127.0.0.1:0 "$old" --data wallet ledger dev >wallet.log 2>&1 &
+    local pid=$!
+    eventually test -s wallet/api.json
+    kill -TERM "$pid"
+    wait "$pid" || true
+}
+
 found() {
     local node space ledger store broker
-    must "$old" --data wallet ledger keys new
-    payee=$("$old" --data wallet ledger keys new payee -o json | jq -er .address)
-    cp -a wallet/wallet 1/
     must on 1 space create notes
     space=$(on 1 space ticket notes)
-    ledger=$(on 1 ledger init coins --validators 5 --fund main=100000 2>command.log)
+    ledger=$(on 1 ledger init coins --validators 5 --fund alice=100000 2>command.log)
     store=$(on 1 kv create --members 5 2>command.log)
     broker=$(on 1 queue create --members 5 2>command.log)
     for node in 2 3 4 5; do
@@ -57,7 +64,7 @@ found() {
         must on "$node" kv join "$store"
         must on "$node" queue join "$broker"
     done
-    eventually on 1 ledger balance coins "$payee"
+    eventually on 1 ledger balance coins bob
 }
 
 # write KIND NODE NUMBER: makes one write, which is safe to repeat. Clients are never upgraded.
@@ -66,7 +73,7 @@ write() {
     api=$(jq -er .api "$2/api.json") || return
     case $1 in
         space) command=(map put notes keys "write-$3" "$3") ;;
-        ledger) command=(ledger send coins "$payee" 1 --id "write-$3") ;;
+        ledger) command=(ledger send coins bob 1 --from alice --id "write-$3") ;;
         store) command=(kv put "write-$3" "$3") ;;
         queue) command=(queue push work "$3" --kind "write-$3" --id "write-$3") ;;
     esac
@@ -86,7 +93,7 @@ client() {
             sleep 0.05
         done
         echo "write-$number $(($(milliseconds) - begun))" >>"$1.acked"
-        sleep 0.3
+        sleep 0.5
     done
 }
 
@@ -106,7 +113,7 @@ await_writes() {
 holds() {
     case $2 in
         space) on "$1" map export notes keys ;;
-        ledger) on "$1" ledger balance coins "$payee" --local -o json | payments ;;
+        ledger) on "$1" ledger balance coins bob --local -o json | payments ;;
         store) on "$1" kv scan --limit 10000 -o json ;;
         queue) on "$1" queue tasks work --limit 10000 -o json ;;
     esac | grep -oE 'write-[0-9]+' | sort >held || return
@@ -138,6 +145,7 @@ replace() {
     catch_up "$1"
 }
 
+make_wallet
 for node in 1 2 3 4 5; do start "$node" "$old"; done
 found
 clients=()
@@ -173,7 +181,7 @@ await_writes
 touch "done"
 wait "${clients[@]}"
 for node in 1 2 3 4 5; do holds_all "$node" acked; done
-paid=$(on 2 ledger balance coins "$payee" -o json | payments | wc -l)
+paid=$(on 2 ledger balance coins bob -o json | payments | wc -l)
 ((paid == $(count ledger.acked))) || fail "$paid payments took effect, not $(count ledger.acked)"
 for kind in "${kinds[@]}"; do
     longest=$(cut -d' ' -f2 "$kind.acked" | sort -n | tail -n 1)
