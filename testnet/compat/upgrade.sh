@@ -115,7 +115,7 @@ holds() {
         space) on "$1" map export notes keys ;;
         ledger) on "$1" ledger balance coins bob --local -o json | payments ;;
         store) on "$1" kv scan --limit 10000 -o json ;;
-        queue) on "$1" queue tasks work --limit 10000 -o json ;;
+        queue) on "$1" queue tasks work --limit 10000 -o json | jq -r '.[].kind' ;;
     esac | grep -oE 'write-[0-9]+' | sort >held || return
     ! { cut -d' ' -f1 "$3" | sort | comm -23 - held && uniq -d held; } | grep .
 }
