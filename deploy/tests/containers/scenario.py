@@ -48,6 +48,18 @@ def is_whole(cluster: Cluster) -> bool:
     )
 
 
+def has_data(pod: Pod) -> bool:
+    """A read may fail on a busy machine, but must never give a wrong answer."""
+    try:
+        assert pod.aether("kv", "get", "greeting").strip() == "hello"
+        assert pod.aether("kv", "map", "get", "carts", "tea").strip() == "two"
+        assert "mail" in pod.aether("queue", "list")
+    except RuntimeError as error:
+        print(error)
+        return False
+    return True
+
+
 def serves_page(pod: Pod) -> bool:
     return fetch(pod.url("site", "/")) == "a page"
 
@@ -60,9 +72,7 @@ def check(cluster: Cluster, step: str) -> None:
         print(cluster.pods[0].aether("status"))
         raise
     for pod in cluster.pods.values():
-        assert pod.aether("kv", "get", "greeting").strip() == "hello"
-        assert pod.aether("kv", "map", "get", "carts", "tea").strip() == "two"
-        assert "mail" in pod.aether("queue", "list")
+        wait_for(f"the data at {pod.name}", partial(has_data, pod))
         wait_for(f"the site at {pod.name}", partial(serves_page, pod))
     print(f"{step}: ok", flush=True)
 
