@@ -11,7 +11,7 @@
 #             and 100,000 exchanges in which no visitor sees anything of another
 #   kills     200 kills of a node under load            AETHER_KILLS says another number
 #             and 160 of a ledger's node, one at each step to the disk; and ten minutes of
-#             a group at full load
+#             a group at full load; validators on full disks
 #   store     300 histories of a key-value store        AETHER_HISTORIES
 #             under faults, with clock jumps if there is faketime; 200 kills of all its members;
 #             100 drills of an operator               AETHER_DRILLS
@@ -23,12 +23,15 @@
 #             5,000 seeds of their simulations; 1,000 jobs with two wrong workers; and their benchmarks
 #   evm       Ethereum's tools under faults, 10,000 transactions beside anvil, hostile blocks, ten
 #             million transactions, and the program without the chain
-#   web       10,000 histories through three edges; real web applications, bare and behind edges
+#   web       10,000 histories through three edges; real web applications, bare and behind edges;
+#             edges that restart in turn under load
 #   tour      all of the tour, with 5, 25 and 50 nodes
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
 #   systems   whether all compiles for macOS and Windows
 #   compat    programs written for an earlier release, built from the packed libraries and from a
 #             git URL; and its nodes in one mesh with today's    AETHER_OLD names its program
+#   upgrade   five nodes go from the last release to today's under load, and one back
+#   packages  the portable program, each package, the image, the Compose file and the chart
 #   api       whether the libraries' public API still has all of the last release's
 #   soak      steady writing, 30 minutes in each way    AETHER_SOAK_MINUTES
 #   fuzz      each decoder, ten minutes                 AETHER_FUZZ_SECONDS
@@ -71,6 +74,7 @@ values() {
 kills() {
     AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --nodes 2 --stages kills &&
         ./apps/node/tests/kills.sh 40 &&
+        { ./apps/node/tests/disks.sh || [[ $? == 77 ]]; } &&
         cargo run --release --locked -p aether-bench -- kills --minutes 10
 }
 
@@ -118,7 +122,7 @@ evm() {
 
 web() {
     AETHER_HISTORIES=10000 cargo test --locked -p aether-cdn --all-features --test it histories:: &&
-        ./apps/cdn/tests/applications/run.sh all
+        ./apps/cdn/tests/applications/run.sh all && ./apps/node/tests/rolling.sh
 }
 
 tour() {
@@ -148,6 +152,14 @@ compat() {
     return "$status"
 }
 
+upgrade() {
+    ./testnet/compat/upgrade.sh
+}
+
+packages() {
+    ./deploy/tests/run.sh all
+}
+
 soak() {
     cargo run --release --locked -p aether-bench -- soak --minutes "${AETHER_SOAK_MINUTES:-30}"
 }
@@ -174,11 +186,11 @@ bench() {
 parts=("$@")
 [[ ${#parts[@]} -gt 0 ]] ||
     parts=(seeds model values kills store queue jobs evm web tour networks systems compat api soak
-        fuzz mutants bench)
+        upgrade packages fuzz mutants bench)
 for part in "${parts[@]}"; do
     case $part in
         seeds | values | kills | store | queue | web | tour | networks | systems | compat | api) ;;
-        jobs | evm | model | soak | fuzz | mutants | bench) ;;
+        jobs | evm | model | soak | upgrade | packages | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac
 done
