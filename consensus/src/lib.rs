@@ -82,6 +82,7 @@
 //! | `founding` | agreeing on a genesis, tickets, the node's list of groups |
 //! | `group` | the handle, its task, the vote log and links to other members |
 //! | `raft` | groups whose members only crash: protocol, storage, links, handle |
+//! | `restored` | preparing a store that comes from a backup |
 //! | `conformance` | the determinism check |
 //! | `proto` | the public paths of the pure protocols |
 

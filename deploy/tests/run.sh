@@ -9,6 +9,8 @@ source "$(dirname "$0")/common.sh"
 [[ $* == @(|all) ]] || fail "usage: run.sh [all]"
 need python3
 
+# The user who runs podman needs these tools too.
+chmod 755 "$scratch"
 python3 -m venv venv
 venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r "$tests/requirements.txt"
 PATH=$scratch/venv/bin:$scratch/conda/bin:$PATH:/usr/sbin
