@@ -20,6 +20,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 use crate::{
     feature::{Feature, Features, Finding, Startup},
+    raft::health::has_lost_vote,
     replication::{Replicated, ReplicationKind, Subject},
     server::{self, Routes},
 };
@@ -41,12 +42,7 @@ impl BackupFeature {
 
     /// Explains a Raft group that knows this node only as it was before a restore.
     fn lost_vote(&self, replica: &dyn Replicated) -> Option<Finding> {
-        let status = replica.raft_status()?;
-        let own: Vec<_> =
-            status.membership.members().filter(|id| id.node == status.me.node).collect();
-        if own.is_empty() || own.contains(&&status.me) {
-            return None;
-        }
+        let status = replica.raft_status().filter(has_lost_vote)?;
         let subject = Subject::new(replica.cluster(), &self.node);
         let recover = subject.command("recover", "");
         let advice = match status.membership.members().count() {

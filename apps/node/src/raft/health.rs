@@ -1,6 +1,6 @@
 //! The health of an application that is one Raft group.
 
-use aether_consensus::raft::{Health, MemberState};
+use aether_consensus::raft::{Health, MemberState, Status};
 use aether_core::PublicKey;
 use aether_mesh::{PeerId, identity::peer_id};
 
@@ -24,6 +24,7 @@ pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -
     // If a recovery or restore has superseded this group, its members have moved to the new group.
     let is_superseded = own.as_ref().is_err_and(|stopped| stopped.successor.is_some());
     let verdict = match own {
+        Ok(own) if !health.has_majority() && has_lost_vote(&own.group) => restored(subject),
         Ok(own) => {
             with_usage(subject, judge(subject, &Voters::reported(health, &subject.me)), &own)
         }
@@ -35,6 +36,22 @@ pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -
     });
     let members = members.filter(|_| !is_superseded).collect();
     Replication { spare: health.spare(), has_joined, members, ..subject.report(verdict) }
+}
+
+/// Whether the group knows this node only as it was before its data was restored or lost.
+pub(crate) fn has_lost_vote(own: &Status) -> bool {
+    let mut selves = own.membership.members().filter(|id| id.node == own.me.node).peekable();
+    selves.peek().is_some() && selves.all(|id| *id != own.me)
+}
+
+/// Restored members answer as new replicas, so their reports would call them down or empty.
+fn restored(subject: Subject<'_>) -> Verdict {
+    let summary = "no leader: restored members such as this node have no vote, and show as having \
+                   no copy";
+    Verdict::new(ReplicationState::Unavailable, summary).advise(format!(
+        "start the voters that were not restored; if they are no majority, run {}",
+        subject.command("recover", "")
+    ))
 }
 
 /// What is known of a group's voters.

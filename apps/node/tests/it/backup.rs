@@ -91,6 +91,7 @@ async fn a_lone_node_is_saved_under_writes_and_has_no_vote_until_it_is_recovered
     ok(&node, "map put notes ages ada 37");
     assert_eq!(ok(&node, "group get sales price"), "3");
     ok(&node, "group put sales price 4");
+    assert!(stdout(&run(&node, "kv status")).contains("restored members such as this node"));
     let findings = stdout(&run(&node, "doctor -o json"));
     for line in ["kv recover", "kv map recover carts", "queue recover"] {
         assert!(findings.contains(&format!("only member: run `aether {line}`")), "{findings}");
@@ -159,6 +160,9 @@ async fn a_backup_is_private_and_audited_and_goes_through_a_pipe() {
 async fn a_restore_is_whole_or_leaves_nothing() {
     let node = Node::start("backup-whole", &[]).await;
     ok(&node, "backup create saved");
+    let full = File::options().write(true).open("/dev/full").unwrap();
+    let unwritten = output(node.aether(&["backup", "create", "-"]).stdout(full));
+    assert!(failure(&unwritten, 1).contains("can't write the backup: No space"));
     let saved = node.home.path().join("saved");
     let bytes = fs::read(&saved).unwrap();
     let mut altered = bytes.clone();

@@ -9,7 +9,7 @@ use std::{
 
 use aether_consensus::Restored;
 use aether_store::{Options, Store, files};
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use indicatif::HumanBytes;
 use tokio::runtime::Runtime;
@@ -21,6 +21,7 @@ use super::{
     save::{STORE, save},
 };
 use crate::{
+    client::ClientError,
     features::maintenance::start::UNFINISHED,
     terminal::{Common, Connected, Output, Remote, output},
 };
@@ -112,7 +113,12 @@ fn download(
 ) -> anyhow::Result<Summary> {
     let node = Connected::new(common, remote)?;
     let request = async { node.client.send(node.client.get("/v1/backup")).await };
-    let response = node.explain(runtime.block_on(request))?;
+    let response = match runtime.block_on(request) {
+        Err(ClientError::Refused(problem)) if problem.status == 404 => {
+            bail!("the node runs a release without backups: stop it, and pass --stopped")
+        }
+        response => node.explain(response)?,
+    };
     copy_checked(Download { runtime, response, piece: Bytes::new() }, out)
 }
 
@@ -144,18 +150,27 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 
 /// Copies a backup, and checks it on the way.
 fn copy_checked(from: impl Read, to: &mut dyn Write) -> anyhow::Result<Summary> {
-    format::read(Tee { from, to }, |_| Ok(())).context("the backup failed")
+    let mut tee = Tee { from, to, unwritten: None };
+    let checked = format::read(&mut tee, |_| Ok(()));
+    match tee.unwritten {
+        Some(error) => Err(error).context("can't write the backup"),
+        None => checked.context("the backup failed"),
+    }
 }
 
 struct Tee<'a, R> {
     from: R,
     to: &'a mut dyn Write,
+    /// Why a write failed. The reader would take that for a damaged backup.
+    unwritten: Option<io::Error>,
 }
 
 impl<R: Read> Read for Tee<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.from.read(buffer)?;
-        self.to.write_all(&buffer[..len])?;
+        if let Err(error) = self.to.write_all(&buffer[..len]) {
+            return Err(self.unwritten.insert(error).kind().into());
+        }
         Ok(len)
     }
 }

@@ -167,7 +167,7 @@ async fn status(
     Path(group): Path<String>,
 ) -> Result<Json<GroupStatus>, Problem> {
     let joined = api.groups.get(&group).await.map_err(group_problem)?;
-    let agreed = match joined.registry() {
+    let mut agreed = match joined.registry() {
         Ok(group) => {
             let status = group.status().await.map_err(submit_problem)?;
             let known = group.query_local(|machine, view| {
@@ -178,6 +178,9 @@ async fn status(
         }
         Err(_) => joined.status().await.map(|status| consensus_status(&status, 0, false, &[])),
     };
+    if let Some(agreed) = &mut agreed {
+        agreed.is_voting &= !joined.progress().await.is_abstaining;
+    }
     Ok(Json(GroupStatus { group: describe(&joined).await, agreed }))
 }
 
