@@ -86,7 +86,7 @@ gather() {
 
     install -Dm644 -t "$root/usr/share/doc/aether" "$here"/../../LICENSE-*
     if [[ -n ${AETHER_NOTICES:-} ]]; then
-        install -m644 "$AETHER_NOTICES" "$root/usr/share/doc/aether/"
+        gzip -9n < "$AETHER_NOTICES" > "$root/usr/share/doc/aether/${AETHER_NOTICES##*/}.gz"
     fi
     install -Dm644 -t "$root/usr/share/common-licenses" /usr/share/common-licenses/{LGPL-2.1,MPL-2.0}
     add_notice "libc6$suffix"
