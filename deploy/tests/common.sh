@@ -19,7 +19,8 @@ esac
 scratch=$(mktemp -d)
 # A test that starts a process redefines this.
 stop() { :; }
-trap 'stop; rm -rf "$scratch"' EXIT
+# A container's monitor may still write for a moment.
+trap 'stop; rm -rf "$scratch" 2>/dev/null || { sleep 2; rm -rf "$scratch"; }' EXIT
 cd "$scratch"
 
 fail() { echo "$name: $*" >&2; exit 1; }

@@ -44,6 +44,8 @@ load_image() {
         strip -o stripped "$AETHER_BUILT/aether"
         "$root/deploy/image/build.sh" stripped "$arch" image.tar
     fi
+    # A node that has only loopback addresses isn't ready.
+    ip address add 10.99.0.1/24 dev lo
     mkdir -p home/run home/.config/containers
     # These work without a systemd session, and with either version of cgroups.
     printf '%s\n' '[engine]' 'runtime = "runc"' 'cgroup_manager = "cgroupfs"' \

@@ -140,6 +140,9 @@ async fn a_scrape_shows_a_lost_member_and_a_lost_majority() {
             value(&scrape(node.client.url()).await, &["aether_raft_voters"]) == Some(3.0)
         })
         .await;
+        // Founding ends later, and needs all members.
+        until("readiness", || async { node.client.health().await.unwrap().ok }).await;
+        until_state(node, &["store"], "healthy").await;
     }
     nodes.pop();
     until("the leader to miss a member", || async {
