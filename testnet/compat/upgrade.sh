@@ -114,10 +114,17 @@ holds() {
     case $2 in
         space) on "$1" map export notes keys ;;
         ledger) on "$1" ledger balance coins bob --local -o json | payments ;;
-        store) on "$1" kv scan --limit 10000 -o json ;;
+        store) keys "$1" "$3" ;;
         queue) on "$1" queue tasks work --limit 10000 -o json | jq -r '.[].kind' ;;
     esac | grep -oE 'write-[0-9]+' | sort >held || return
     ! { cut -d' ' -f1 "$3" | sort | comm -23 - held && uniq -d held; } | grep .
+}
+
+# keys NODE LIST: prints the store's keys. The release can't scan, and is asked for those in the list.
+keys() {
+    local key
+    [[ ${programs[$1]} == "$old" ]] || { on "$1" kv scan --limit 10000 -o json; return; }
+    while read -r key _; do on "$1" kv get "$key" >/dev/null && echo "$key"; done <"$2"
 }
 
 # Each payment is one coin, so a balance stands for the first so many.
@@ -165,6 +172,8 @@ done
 
 catch_up 5
 for kind in "${kinds[@]}"; do cp "$kind.so-far" "$kind.saved"; done
+# For three seconds a block may be only in the vote log, from which a lone node can't finalize it.
+sleep 4
 must on 5 backup create node.backup
 must "$new" backup verify node.backup
 
@@ -195,4 +204,4 @@ start restored "$new"
 must on restored kv recover --force
 must on restored queue recover --force
 holds_all restored saved
-echo "the backup has all that was acknowledged before it"
+echo "the backup has all that was acknowledged four seconds before it"
