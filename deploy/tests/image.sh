@@ -26,7 +26,10 @@ tar -xOf image.tar "$layer" | tar -t >files
 [[ $(grep 'bin/.' files) == usr/bin/aether ]] || fail "the image has other programs than aether"
 expect 0 '' grep -x etc/ssl/certs/ca-certificates.crt files
 expect 0 65532:65532 podman image inspect --format '{{.Config.User}}' "$image"
-echo "unpacked: $(($(podman image inspect --format '{{.Size}}' "$image") / 1000000)) MB"
+size=$(podman image inspect --format '{{.Size}}' "$image")
+echo "unpacked: $size bytes"
+# Without packages, the image has a debug program.
+[[ -z ${AETHER_PACKAGES:-} ]] || ((size <= 60000000)) || fail "the image has more than 60 MB"
 
 podman create --name first --network host --read-only --cap-drop all --volume data:/data \
     "$image" >/dev/null
