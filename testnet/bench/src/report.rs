@@ -401,9 +401,10 @@ mod tests {
     fn goal_names_are_unique_and_belong_to_a_work() {
         let ids: BTreeSet<_> = GOALS.iter().map(|goal| goal.id).collect();
         assert_eq!(ids.len(), GOALS.len());
-        use crate::options::Workload::{Jobs, Named, Pipelines};
-        let works =
-            [Named(crate::Name::All), Jobs, Pipelines].map(|work| work.workloads()).concat();
+        use crate::options::Workload::{Dashboard, Jobs, Named, Pipelines};
+        let works = [Named(crate::Name::All), Jobs, Pipelines, Dashboard]
+            .map(|work| work.workloads())
+            .concat();
         assert!(
             ids.iter().all(|id| id.split_once('/').is_some_and(|(work, _)| works.contains(&work)))
         );
