@@ -126,7 +126,8 @@ impl<T: Serialize> Topic<T> {
     pub async fn publish(&self, message: &T) -> Result<Receipt, PublishError> {
         // Internal topics have no blob storage (`owner`), so they don't support large messages.
         let max = if self.owner.is_some() { MAX_MESSAGE } else { MAX_INLINE };
-        let (mut message, mut large) = (self.with_context(encode(message, max)?), None);
+        let mut message = self.with_context(encode(message, max)?);
+        let mut large = None;
         if message.len() > MAX_INLINE
             && let Some((blobs, cache)) = &self.owner
         {
