@@ -18,7 +18,8 @@ def connect(name: str) -> Any:
             "ttl": 60,
             "loop_wait": 1,
             "retry_timeout": 20,
-            "etcd3": {"hosts": sys.argv[1]},
+            # As the manual says. Patroni would else keep only the endpoint in a node's member list.
+            "etcd3": {"hosts": sys.argv[1], "use_proxies": True},
         }
     )
 
