@@ -172,8 +172,6 @@ done
 
 catch_up 5
 for kind in "${kinds[@]}"; do cp "$kind.so-far" "$kind.saved"; done
-# For three seconds a block may be only in the vote log, from which a lone node can't finalize it.
-sleep 4
 must on 5 backup create node.backup
 must "$new" backup verify node.backup
 
@@ -204,4 +202,4 @@ start restored "$new"
 must on restored kv recover --force
 must on restored queue recover --force
 holds_all restored saved
-echo "the backup has all that was acknowledged four seconds before it"
+echo "the backup has all that was acknowledged before it"

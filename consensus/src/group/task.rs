@@ -252,6 +252,7 @@ impl<S: StateMachine> Driver<S> {
         self.build_snapshot();
         self.drain_outputs();
         let mut stopping = std::pin::pin!(node.stopping());
+        let mut flushes = self.store.flush_requests();
         let mut handled = 0;
         loop {
             // Don't let busy links starve requests and timers. Events that were already queued are
@@ -271,6 +272,7 @@ impl<S: StateMachine> Driver<S> {
                 result = next_commit(&mut self.log.commits) => self.on_log_synced(result),
                 result = next_commit(&mut self.writer.commits) => self.on_committed(result),
                 done = self.snapshots.next() => self.on_snapshot(done),
+                request = flushes.next() => self.flush(request),
                 event = events.recv(), if !is_others_turn || requests.is_empty() => match event {
                     Some(event) => {
                         self.on_event(event);

@@ -3,6 +3,7 @@
 #![cfg(feature = "net")]
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
+mod backups;
 mod changes;
 mod epochs;
 mod founding;

@@ -4,7 +4,11 @@ use std::{
     fs::{self, File},
     io::{self, Read as _, Take},
     path::Path,
+    sync::{Mutex, MutexGuard, PoisonError, mpsc as blocking},
+    time::Duration,
 };
+
+use futures::{StreamExt as _, channel::mpsc};
 
 use crate::{
     CopyError, Keyspace, Snapshot, Store,
@@ -12,6 +16,9 @@ use crate::{
     folder::{LOGS, is_name},
     segments,
 };
+
+/// How long a cut waits for deferred writes, which a full disk can hold up indefinitely.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A state that a crash could have left, with every commit that was acknowledged before
 /// [`Store::cut`]. Later commits don't change it. It keeps the store open.
@@ -29,13 +36,72 @@ pub struct Cut {
     pub files: Vec<(String, Take<File>)>,
 }
 
+/// The requests of cuts to a writer that defers its commits: see [`Store::flush_requests`].
+#[derive(Debug)]
+pub struct FlushRequests(mpsc::Receiver<FlushRequest>);
+
+impl FlushRequests {
+    /// Waits until a cut is about to be taken. Cancel safe.
+    pub async fn next(&mut self) -> FlushRequest {
+        match self.0.next().await {
+            Some(request) => request,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// Holds up a cut until it is dropped. Drop it once the deferred writes are acknowledged.
+#[derive(Debug)]
+pub struct FlushRequest {
+    _waiting: blocking::Sender<()>,
+}
+
+/// The writers that defer their commits.
+#[derive(Debug, Default)]
+pub(crate) struct DeferringWriters(Mutex<Vec<mpsc::Sender<FlushRequest>>>);
+
+impl DeferringWriters {
+    /// Returns the writers that are still running.
+    fn running(&self) -> MutexGuard<'_, Vec<mpsc::Sender<FlushRequest>>> {
+        let mut writers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        writers.retain(|writer| !writer.is_closed());
+        writers
+    }
+
+    /// Asks each writer to flush, and waits for all of them.
+    fn flush(&self) {
+        let (waiting, flushed) = blocking::channel();
+        for writer in self.running().iter() {
+            // A new sender always has a free slot, so only a writer that has stopped is missed.
+            let _ = writer.clone().try_send(FlushRequest { _waiting: waiting.clone() });
+        }
+        drop(waiting);
+        if flushed.recv_timeout(FLUSH_TIMEOUT) == Err(blocking::RecvTimeoutError::Timeout) {
+            tracing::warn!(
+                "deferred writes were not flushed within {FLUSH_TIMEOUT:?}, so the backup may lack \
+                 them: check the disk, and take another"
+            );
+        }
+    }
+}
+
 impl Store {
-    /// Takes a cut. Commits wait while the logs and segments are opened, but not while they are
-    /// read: a log is only ever appended to or replaced, so an open file and its length suffice.
+    /// Subscribes a writer that acknowledges changes before it commits them, so that cuts can ask
+    /// it to commit them first.
+    pub fn flush_requests(&self) -> FlushRequests {
+        let (writer, requests) = mpsc::channel(0);
+        self.inner.deferring.running().push(writer);
+        FlushRequests(requests)
+    }
+
+    /// Takes a cut, after waiting up to ten seconds for [deferred writes](Self::flush_requests).
+    /// Commits wait while the logs and segments are opened, but not while they are read: a log is
+    /// only ever appended to or replaced, so an open file and its length suffice.
     ///
     /// # Errors
     /// A file or keyspace can't be opened.
     pub fn cut(&self) -> Result<Cut, CopyError> {
+        self.inner.deferring.flush();
         let path = self.inner.shared.folder.logs();
         let (snapshot, files) = {
             // With every writer held, no log can rely on rows that the snapshot lacks, and no row

@@ -98,7 +98,7 @@ mod writer;
 
 pub use batch::{Batch, Durability, MAX_KEY, MAX_VALUE};
 pub use close::CloseWaiter;
-pub use cut::Cut;
+pub use cut::{Cut, FlushRequest, FlushRequests};
 pub use faults::Faults;
 pub use folder::OpenError;
 pub use log::{Log, LogError, MAX_RECORD, Opened};

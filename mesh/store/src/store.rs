@@ -13,6 +13,7 @@ use std::{
 use crate::{
     Batch, CloseWaiter, CommitError, Durability, Faults, Keyspace, Log, LogError, OpenError,
     Opened, Snapshot, Stats, Ticket, Usage,
+    cut::DeferringWriters,
     dedicated_log::DedicatedLog,
     engine,
     folder::{Folder, State, is_name},
@@ -108,6 +109,7 @@ pub(crate) struct Inner {
     /// Serializes low-priority commits. Holds the store's sync count at the end of the last such
     /// commit.
     pub(crate) low_priority: Mutex<u64>,
+    pub(crate) deferring: DeferringWriters,
     trimmed: u64,
 }
 
@@ -161,6 +163,7 @@ impl Store {
             shared,
             places: Arc::default(),
             low_priority: Mutex::default(),
+            deferring: DeferringWriters::default(),
             trimmed,
         };
         Ok(Self { inner: Arc::new(inner) })

@@ -10,7 +10,7 @@
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
-use aether_store::{Batch, CommitError, Durability, Ticket};
+use aether_store::{Batch, CommitError, Durability, FlushRequest, Ticket};
 use rand::RngExt as _;
 use tokio::time::{Instant, sleep};
 
@@ -41,6 +41,8 @@ pub(super) enum OnCommit {
     /// Everything up to this view is synced. `ends` is set if the view is the last of its epoch. No
     /// stored row refers to a vote log segment below `segment` any more.
     Stored { epoch: u64, view: u64, ends: bool, segment: Option<u64> },
+    /// Everything is written that was applied when a backup asked for it.
+    Flushed(FlushRequest),
 }
 
 /// Finalized blocks that are not synced yet.
@@ -86,6 +88,12 @@ impl<S: StateMachine> Driver<S> {
         let (epoch, segment) = (self.config.epoch, self.chain.take_pruned_segment());
         let after = OnCommit::Stored { epoch, view, ends, segment };
         self.commit(Batch::new(), Durability::Synced, after);
+    }
+
+    /// Writes the applied blocks for a backup. From the vote log alone, they could be finalized
+    /// again only with a quorum.
+    pub(super) fn flush(&mut self, request: FlushRequest) {
+        self.commit(Batch::new(), Durability::Buffered, OnCommit::Flushed(request));
     }
 
     /// Commits the changes of applied blocks.
@@ -174,6 +182,7 @@ impl<S: StateMachine> Driver<S> {
                     self.update_work();
                 }
             }
+            Ok(OnCommit::Flushed(request)) => drop(request),
             Err(error) => self.on_disk_error(error),
         }
     }
