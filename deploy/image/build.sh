@@ -40,8 +40,8 @@ revision=${AETHER_COMMIT:-$(git -C "$here" rev-parse --short HEAD 2> /dev/null |
 epoch=${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2> /dev/null || date +%s)}
 work=$(mktemp -d)
 root=$work/context/root
-# buildah's storage has read-only folders.
-trap 'chmod -R u+w "$work"; rm -rf "$work"' EXIT
+# Without root, parts of buildah's storage belong to this user's subordinate ids.
+trap 'if ((EUID)); then buildah unshare rm -rf "$work"; else rm -rf "$work"; fi' EXIT
 
 # Copies a library to a path in the image.
 add_library() {

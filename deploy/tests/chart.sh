@@ -59,6 +59,7 @@ eventually has_pods 6
 
 echo "refuse what isn't safe"
 expect 1 'can never change' upgrade --set replicas=6,founders=5
+expect 1 'start with a letter' helm template 1.x "$root/deploy/chart"
 more=(--set 'replicas=6,settings.cluster.stores={default,events}')
 expect 1 'stores/events is new' upgrade "${more[@]}"
 helm template aether "$root/deploy/chart" --set founders=5 -s templates/statefulset.yaml >five.yaml

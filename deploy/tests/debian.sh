@@ -79,6 +79,17 @@ expect 0 "+next" inside dpkg -i /srv/new.deb
 expect 0 'preset = "lan"' cat "$config"
 expect 0 "${blob:0:8}" inside aether blob list -o json
 
+echo "debian: a backup is restored, and a stopped service stays stopped"
+expect 0 saved inside aether backup create /srv/node.backup
+inside systemctl stop aether
+expect 1 "sudo -u" inside aether run --config /etc/aether/config.toml
+inside find /var/lib/aether -mindepth 1 -delete
+expect 0 "Setting up aether" inside dpkg -i /srv/new.deb
+expect 3 inactive inside systemctl is-active aether
+expect 0 restored inside aether backup restore /srv/node.backup
+inside systemctl start aether
+[[ $(peer) == "$first_peer" ]] || fail "the service doesn't run the restored node"
+
 echo "debian: a disabled service stays off"
 inside systemctl disable --quiet --now aether
 expect 0 success inside systemctl show --value -p Result aether

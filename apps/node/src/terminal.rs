@@ -6,7 +6,7 @@ mod flags;
 pub(crate) mod input;
 pub(crate) mod output;
 mod remote;
-mod system_node;
+pub(crate) mod system_node;
 mod waiting;
 
 pub(crate) use self::{

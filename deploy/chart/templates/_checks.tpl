@@ -6,6 +6,9 @@
 {{- if gt (include "aether.name" . | len) 52 }}
 {{- fail (printf "the name %s has more than 52 characters: shorten the release's name" (include "aether.name" .)) }}
 {{- end }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]*$" .Release.Name) }}
+{{- fail (printf "the release's name %s can't name a Service: start with a letter, and use no dots" .Release.Name) }}
+{{- end }}
 {{- if eq $founders 2 }}
 {{- fail "founders is 2, which survives no failure: use 1, or at least 3" }}
 {{- end }}

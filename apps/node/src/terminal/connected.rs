@@ -45,10 +45,15 @@ impl Connected {
         let file =
             ApiFile::read(&data).with_context(|| format!("can't read {}", path.display()))?;
         let Some(file) = file else {
+            let system = SystemNode::installed().ok().flatten().and_then(|node| node.data);
+            let system = system.filter(|system| *system != data);
             let message = format!(
                 "no node runs on {}; start it with `aether run`, or point to another with --data \
-                 or --api",
-                data.display()
+                 or --api{}",
+                data.display(),
+                system.map_or(String::new(), |system| {
+                    format!(" (the system's node has --data {})", system.display())
+                })
             );
             return Err(NoNode(message).into());
         };

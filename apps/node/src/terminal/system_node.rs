@@ -28,12 +28,17 @@ pub(super) struct SystemNode {
 impl SystemNode {
     /// Returns the system's node, unless the user has named or has any settings or node.
     pub(super) fn find(common: &Common) -> anyhow::Result<Option<Self>> {
+        if has_own(common) { Ok(None) } else { Self::installed() }
+    }
+
+    /// Returns the system's node, if this machine has one.
+    pub(super) fn installed() -> anyhow::Result<Option<Self>> {
         let file = PathBuf::from(env::var_os(CONFIG_VARIABLE).unwrap_or_else(|| CONFIG.into()));
-        if !file.exists() || has_own(common) {
+        if !file.exists() {
             return Ok(None);
         }
         let (data, api) = Sources::locate(&file).context(
-            "can't find the system's node (run the command with sudo, or pass --api or --data)",
+            "can't read the settings of the system's node (pass --api or --data instead)",
         )?;
         Ok(Some(Self { file, data, api }))
     }
@@ -52,6 +57,26 @@ impl SystemNode {
             output::sanitize(&self.file.to_string_lossy())
         )
     }
+}
+
+/// Keeps root from opening the store of the system's node, whose user couldn't read the new files.
+#[cfg(unix)]
+pub(crate) fn check_user(data: &Path) -> anyhow::Result<()> {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let Some(system) = SystemNode::installed().ok().flatten().and_then(|node| node.data) else {
+        return Ok(());
+    };
+    let owner = data.metadata().map_or(0, |folder| folder.uid());
+    anyhow::ensure!(
+        !rustix::process::geteuid().is_root()
+            || owner == 0
+            || system.canonicalize().ok() != data.canonicalize().ok(),
+        "{} belongs to the system's node, which couldn't read the files that root writes there: \
+         run the command with `sudo -u '#{owner}'`",
+        data.display()
+    );
+    Ok(())
 }
 
 /// A stopped node counts too: commands that are meant for it must not reach another.

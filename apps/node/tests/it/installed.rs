@@ -39,9 +39,29 @@ async fn the_systems_node_serves_only_users_without_their_own() {
     for own in [home.join(".config/aether/config.toml"), data(home).join("identity.key")] {
         fs::create_dir_all(own.parent().unwrap()).unwrap();
         fs::write(&own, "").unwrap();
-        assert!(failure(&on_system(home, &readable, &["status"]), 3).contains("aether run"));
+        let message = failure(&on_system(home, &readable, &["status"]), 3);
+        assert!(message.contains("aether run") && message.contains("the system's node has"));
         fs::remove_file(own).unwrap();
     }
+}
+
+#[tokio::test]
+async fn backups_and_repairs_use_the_folder_of_the_systems_node() {
+    let node = Node::start("system-restore", &[]).await;
+    let folder = tempfile::tempdir().unwrap();
+    let home = folder.path();
+    let running = format!("data = '{}'", node.data().display());
+    let empty = format!("data = '{}'", home.join("service").display());
+    for (config, arguments) in [
+        (&running, &["backup", "create", "first"][..]),
+        (&empty, &["backup", "restore", "first"]),
+        (&empty, &["backup", "create", "--stopped", "second"]),
+        (&empty, &["repair", "--dry-run"]),
+    ] {
+        let done = on_system(home, config, arguments);
+        assert!(done.status.success(), "{arguments:?}: {}", stderr(&done));
+    }
+    assert!(home.join("service/identity.key").exists() && !data(home).exists());
 }
 
 #[tokio::test]

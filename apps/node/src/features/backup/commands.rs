@@ -29,7 +29,7 @@ use crate::{
 pub(crate) fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result<()> {
     match args.command {
         BackupCommand::Create { file, stopped: true, .. } => {
-            let data = common.data_folder()?;
+            let data = common.node_folder()?;
             create(common, &file, |out| read_stopped(&data, out))
         }
         BackupCommand::Create { file, remote, .. } => {
@@ -41,16 +41,17 @@ pub(crate) fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow:
             print(common, "intact", &summary)
         }
         BackupCommand::Restore { file, whole_mesh } => {
-            let data = common.data_folder()?;
+            let data = common.node_folder()?;
             let how = if whole_mesh { Restored::WholeMesh } else { Restored::Member };
             let summary = restore(open(&file)?, &data, how).with_context(|| {
                 format!("can't restore {} into {}", file.display(), data.display())
             })?;
             print(common, "restored", &summary)?;
-            output::note(
-                "start the node, and never the old one again; `aether doctor` then says which \
-                 stores, maps and brokers need `recover`",
-            );
+            output::note(&format!(
+                "start the node on {}, and never the old one again; `aether doctor` then says \
+                 which stores, maps and brokers need `recover`",
+                data.display()
+            ));
             Ok(())
         }
     }
@@ -128,6 +129,8 @@ fn read_stopped(data: &Path, out: &mut dyn Write) -> anyhow::Result<Summary> {
         "{} is not the data folder of a node: choose another with --data",
         data.display()
     );
+    #[cfg(unix)]
+    crate::terminal::system_node::check_user(data)?;
     #[cfg(unix)]
     crate::system::raise_file_limit();
     let store = Store::open(data.join(STORE), Options::default())?;

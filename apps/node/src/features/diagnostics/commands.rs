@@ -57,7 +57,7 @@ async fn read_audit(
     };
     match asked.await {
         Err(error) if remote.api.is_none() && error.is::<NoNode>() => {
-            let data = common.data_folder()?;
+            let data = common.node_folder()?;
             if !data.is_dir() {
                 return Err(error);
             }

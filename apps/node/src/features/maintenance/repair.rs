@@ -98,7 +98,7 @@ pub(crate) fn is_interrupted(data: &Path) -> bool {
 }
 
 pub(crate) fn repair(common: &Common, kinds: &[&Kind], is_dry: bool) -> anyhow::Result<()> {
-    let data = common.data_folder()?;
+    let data = common.node_folder()?;
     #[cfg(unix)]
     crate::system::raise_file_limit();
     let key = data.join("identity.key");

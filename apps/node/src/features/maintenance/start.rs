@@ -25,6 +25,8 @@ pub(crate) async fn spawn(
     settings: &NodeSettings,
     change: impl FnOnce(&mut Config),
 ) -> anyhow::Result<Node> {
+    #[cfg(unix)]
+    crate::terminal::system_node::check_user(&settings.data)?;
     anyhow::ensure!(
         !repair::is_interrupted(&settings.data),
         "a repair was interrupted: run `aether repair` again to finish it"

@@ -4,6 +4,7 @@ use std::{
     env,
     fs::{self, File},
     net::Ipv4Addr,
+    path::PathBuf,
     process::Stdio,
     time::Duration,
 };
@@ -86,6 +87,8 @@ impl Slot {
 }
 
 pub(super) struct Supervisor {
+    /// This program's path, as it was at the start. Linux changes it when the file is replaced.
+    program: PathBuf,
     folder: Folder,
     manifest: Manifest,
     slots: Vec<Slot>,
@@ -113,6 +116,7 @@ impl Supervisor {
         (1..=manifest.nodes).try_for_each(|node| manifest.check_ports(node))?;
         folder.save(&manifest)?;
         let mut supervisor = Self {
+            program: env::current_exe()?,
             folder: folder.clone(),
             manifest,
             slots: (0..manifest.nodes).map(|_| Slot::default()).collect(),
@@ -247,7 +251,7 @@ impl Supervisor {
 
     fn spawn(&mut self, node: u8) -> anyhow::Result<()> {
         self.folder.prepare(&self.manifest, node)?;
-        let mut command = Command::new(env::current_exe()?);
+        let mut command = Command::new(&self.program);
         command.args(["testnet", "node", "--config"]).arg(self.folder.config(node));
         command.arg("--data").arg(self.folder.data(node));
         // The user's variables would override the node's config file.

@@ -102,7 +102,11 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
     }
     if let Some(status) = network {
         if !config.listen.is_empty() && status.addresses.is_empty() {
-            reasons.push("the node is not listening on any address yet".to_owned());
+            reasons.push(
+                "the node has no address for its peers yet: only the preset `local` counts \
+                 loopback, and `internet` and `closed` need a public address or a relay"
+                    .to_owned(),
+            );
         }
         if !config.seeds.is_empty() && status.connections.is_empty() {
             let seeds = config.seeds.len();
