@@ -42,7 +42,8 @@
 //! All Raft groups of a node share one thread (`host`), one link to each peer (`links`), and one
 //! log with one sync (`storage`). A `replica` connects one group's [protocol](proto) to these
 //! shared resources, to the group's `executor`, and to the `proposals` and `reads` of local
-//! callers. Queries run on the caller's thread, on a [`Snapshot`] that the replica has `published`.
+//! callers, each paced by a `pipeline`. Queries run on the caller's thread, on a [`Snapshot`] that
+//! the replica has `published`.
 //!
 //! Outside the Raft protocol, a node can ask another for a status `report` on its replicas
 //! (`inquiry`). A `survey` collects the reports of all members to determine a group's [`Health`].
@@ -69,6 +70,8 @@ mod links;
 mod metrics;
 #[cfg(feature = "net")]
 mod namespace;
+#[cfg(feature = "net")]
+mod pipeline;
 #[cfg(feature = "net")]
 mod proposals;
 #[cfg(feature = "net")]

@@ -47,7 +47,7 @@ use super::{
 };
 use crate::{env::wall, error::SubmitError};
 
-/// The resolution of all timers.
+/// The resolution of all timers, except that for held requests.
 const TICK: Duration = Duration::from_millis(50);
 /// The interval at which a voter with new writes sends its disk's `Mark` to the other voters.
 const MARK_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,6 +98,8 @@ struct Host {
     slots: BTreeMap<Secret, Slot>,
     /// The replicas that have had input in this round.
     dirty: BTreeSet<Slot>,
+    /// The replicas that hold local requests back, and until when.
+    held: BTreeMap<Slot, Time>,
     commit: Option<Commit>,
     /// The work that waits for the next commit.
     deferred: Vec<Deferred>,
@@ -184,6 +186,7 @@ impl Host {
             replicas: BTreeMap::new(),
             slots: BTreeMap::new(),
             dirty: BTreeSet::new(),
+            held: BTreeMap::new(),
             commit: None,
             deferred: deferred.collect(),
             is_write_due: false,
@@ -214,6 +217,9 @@ impl Host {
                 biased;
                 Some(result) = committed => self.on_committed(result),
                 _ = ticks.tick() => is_tick = true,
+                () = self.clock.sleep_until(self.held.values().min().copied()) => {
+                    self.dirty.extend(mem::take(&mut self.held).into_keys());
+                }
                 () = &mut stopping, if stop_at.is_none() => {
                     stop_at = Some(self.clock.now() + HANDOVER);
                     self.for_all(|replica, now| replica.raft.handle(now, Input::StepDown));
@@ -383,8 +389,10 @@ impl Host {
         while let Some(slot) = self.dirty.pop_first() {
             let Some(replica) = self.replicas.get_mut(&slot) else { continue };
             let _entered = replica.span.clone().entered();
-            if let Err(reason) = replica.drive(now, wall, &mut self.io) {
-                self.on_stopped(slot, reason);
+            self.held.remove(&slot);
+            match replica.drive(now, wall, &mut self.io) {
+                Ok(()) => self.held.extend(replica.next_request_at().map(|at| (slot, at))),
+                Err(reason) => self.on_stopped(slot, reason),
             }
         }
         self.io.links.flush(now, &self.witness.mark(), |peer| self.witness.greeting(peer));

@@ -16,7 +16,10 @@ use aether_core::{
 };
 use tokio::sync::oneshot;
 
-use super::proto::{read_bytes, write_bytes};
+use super::{
+    pipeline::Pipeline,
+    proto::{read_bytes, write_bytes},
+};
 use crate::{
     env::random_nonce,
     error::SubmitError,
@@ -24,9 +27,10 @@ use crate::{
     simplex::proto::item::CommandBatchId,
 };
 
-/// The maximum batches in flight. Further commands wait, and make the next batch larger.
-const MAX_INFLIGHT: usize = 2;
-/// The size at which a batch is full.
+/// The number of batches that may always be in flight.
+const BURST: usize = 2;
+/// The size at which a batch is full. More than [`BURST`] batches are in flight only while all of
+/// them are smaller together, because unanswered batches are sent again, also over a slow link.
 const FULL_BATCH: usize = 512 << 10;
 /// The initial and maximum delay before an unanswered batch is proposed again. The delay doubles
 /// each time.
@@ -92,6 +96,7 @@ pub(super) struct Proposals {
     queue: VecDeque<(Vec<u8>, Reply)>,
     queued_bytes: usize,
     inflight: BTreeMap<CommandBatchId, Inflight>,
+    pipeline: Pipeline,
 }
 
 fn new_session() -> CommandBatchId {
@@ -100,8 +105,14 @@ fn new_session() -> CommandBatchId {
 
 impl Proposals {
     pub(super) fn new(me: PublicKey) -> Self {
-        let (queue, inflight) = (VecDeque::new(), BTreeMap::new());
-        Self { me, last: (new_session(), 0), queue, queued_bytes: 0, inflight }
+        Self {
+            me,
+            last: (new_session(), 0),
+            queue: VecDeque::new(),
+            queued_bytes: 0,
+            inflight: BTreeMap::new(),
+            pipeline: Pipeline::new(BURST),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -120,12 +131,21 @@ impl Proposals {
         self.queue.push_back((command, reply));
     }
 
+    /// Returns the time at which a batch is due for the queued commands.
+    pub(super) fn next_at(&self) -> Option<Time> {
+        let bytes = || self.inflight.values().map(|batch| batch.data.len()).sum::<usize>();
+        if self.queue.is_empty() || (self.inflight.len() >= BURST && bytes() >= FULL_BATCH) {
+            return None;
+        }
+        self.pipeline.next_at(self.inflight.len())
+    }
+
     /// Returns a new batch to propose. The expiry is based on `time`, the time of the last applied
     /// entry, so it does not depend on this node's clock.
     pub(super) fn next_batch(&mut self, now: Time, time: u64) -> Option<Arc<[u8]>> {
+        self.next_at().filter(|at| *at <= now)?;
         let (mut commands, mut replies, mut len) = (Vec::new(), Vec::new(), 0);
-        while self.inflight.len() < MAX_INFLIGHT
-            && len < FULL_BATCH
+        while len < FULL_BATCH
             && let Some((command, reply)) = self.queue.pop_front()
         {
             self.queued_bytes -= command.len();
@@ -150,6 +170,7 @@ impl Proposals {
         let (data, backoff) = (batch.encode(), RESEND.0);
         let inflight = Inflight { data: data.clone(), replies, resend_at: now + backoff, backoff };
         self.inflight.insert(id, inflight);
+        self.pipeline.on_sent(now);
         Some(data)
     }
 
@@ -200,5 +221,36 @@ impl Proposals {
             let _ = reply.send(Err(SubmitError::Expired));
             self.last.0 = new_session();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Submits a command each millisecond for a second, and answers none. Returns the times at
+    /// which batches left.
+    fn departures(command_len: usize) -> Vec<u64> {
+        let mut proposals = Proposals::new(PublicKey::from_bytes([1; 32]));
+        let mut callers = Vec::new();
+        let leaves = |millis: &u64| {
+            let (reply, caller) = oneshot::channel();
+            callers.push(caller);
+            proposals.submit(vec![0; command_len], reply, 4 * FULL_BATCH);
+            proposals.next_batch(Time::ZERO + Duration::from_millis(*millis), 0).is_some()
+        };
+        (0..1000).filter(leaves).collect()
+    }
+
+    #[test]
+    fn commands_do_not_wait_for_a_long_round_trip_and_stay_bounded() {
+        let times = departures(100);
+        assert_eq!(times[..5], [0, 1, 5, 9, 13]);
+        assert_eq!(times.len(), 128);
+    }
+
+    #[test]
+    fn large_batches_wait_for_an_answer() {
+        assert_eq!(departures(FULL_BATCH / 2), [0, 1]);
     }
 }

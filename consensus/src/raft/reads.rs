@@ -1,10 +1,12 @@
-//! Linearizable reads by local callers. They are batched, with one request to the leader in flight
-//! at a time.
+//! Linearizable reads by local callers. They are batched, and the [`Pipeline`] paces the requests
+//! to the leader.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, mem, time::Duration};
 
 use aether_core::Time;
 use tokio::sync::oneshot;
+
+use super::pipeline::Pipeline;
 
 /// The time after which the leader is asked again.
 const RESEND: Duration = Duration::from_millis(300);
@@ -16,9 +18,11 @@ pub(super) type Waiter = oneshot::Sender<()>;
 pub(super) struct Reads {
     /// The id of the latest request.
     id: u64,
-    /// The reads that the pending request covers, and when to resend the request.
-    asked: Option<(Vec<Waiter>, Time)>,
-    /// The reads that arrived after the pending request was sent.
+    /// The unanswered requests, oldest first, each with the reads that had arrived before it.
+    asked: VecDeque<(u64, Vec<Waiter>)>,
+    resend_at: Time,
+    pipeline: Pipeline,
+    /// The reads that arrived after the latest request was sent.
     queued: Vec<Waiter>,
     /// The reads that wait for an index to be applied.
     indexed: VecDeque<(u64, Vec<Waiter>)>,
@@ -28,37 +32,48 @@ impl Reads {
     /// Starts at a random id, so that a late reply to an earlier run matches no request of this
     /// run.
     pub(super) const fn new(id: u64) -> Self {
-        Self { id, asked: None, queued: Vec::new(), indexed: VecDeque::new() }
+        Self {
+            id,
+            asked: VecDeque::new(),
+            resend_at: Time::ZERO,
+            pipeline: Pipeline::new(1),
+            queued: Vec::new(),
+            indexed: VecDeque::new(),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.asked.is_none() && self.queued.is_empty() && self.indexed.is_empty()
+        self.asked.is_empty() && self.queued.is_empty() && self.indexed.is_empty()
     }
 
     pub(super) fn push(&mut self, waiter: Waiter) {
         self.queued.push(waiter);
     }
 
+    /// Returns the time at which a request is due for the queued reads.
+    pub(super) fn next_at(&self) -> Option<Time> {
+        self.pipeline.next_at(self.asked.len()).filter(|_| !self.queued.is_empty())
+    }
+
     /// Returns the id of the read request to send to the leader, if a new request or a retry is
-    /// due.
+    /// due. A retry repeats only the newest request, whose answer serves the older ones too. It
+    /// keeps its id, so that a slow reply to the first attempt still counts.
     pub(super) fn next_request(&mut self, now: Time, is_new_leader: bool) -> Option<u64> {
-        match self.asked.take_if(|(_, at)| is_new_leader || *at <= now) {
-            Some((waiters, _)) if !waiters.is_empty() => {
-                // Reuse the id, so that a slow reply to the first attempt still counts.
-                self.asked = Some((waiters, now + RESEND));
-                return Some(self.id);
-            }
-            _ if self.asked.is_some() || self.queued.is_empty() => return None,
-            _ => {}
+        if self.next_at().is_some_and(|at| at <= now) {
+            self.id = self.id.wrapping_add(1);
+            self.asked.push_back((self.id, mem::take(&mut self.queued)));
+            self.pipeline.on_sent(now);
+        } else if !is_new_leader && now < self.resend_at {
+            return None;
         }
-        let waiters = std::mem::take(&mut self.queued);
-        (self.id, self.asked) = (self.id.wrapping_add(1), Some((waiters, now + RESEND)));
-        Some(self.id)
+        self.resend_at = now + RESEND;
+        self.asked.back().map(|(id, _)| *id)
     }
 
     pub(super) fn on_index(&mut self, id: u64, index: u64) {
-        if let Some((waiters, _)) = self.asked.take_if(|_| id == self.id) {
-            self.indexed.push_back((index, waiters));
+        if let Some(answered) = self.asked.iter().position(|(asked, _)| *asked == id) {
+            let waiters = self.asked.drain(..=answered).map(|(_, waiters)| (index, waiters));
+            self.indexed.extend(waiters);
         }
     }
 
@@ -73,12 +88,13 @@ impl Reads {
 
     /// Forgets the reads whose callers have given up.
     pub(super) fn prune(&mut self) {
-        let indexed = self.indexed.iter_mut().map(|(_, waiters)| waiters);
-        let asked = self.asked.iter_mut().map(|(waiters, _)| waiters);
-        for waiters in indexed.chain(asked).chain([&mut self.queued]) {
-            waiters.retain(|waiter| !waiter.is_closed());
+        self.queued.retain(|waiter| !waiter.is_closed());
+        for batches in [&mut self.asked, &mut self.indexed] {
+            batches.retain_mut(|(_, waiters)| {
+                waiters.retain(|waiter| !waiter.is_closed());
+                !waiters.is_empty()
+            });
         }
-        self.indexed.retain(|(_, waiters)| !waiters.is_empty());
     }
 }
 
@@ -86,13 +102,22 @@ impl Reads {
 mod tests {
     use super::*;
 
+    fn ms(millis: u64) -> Time {
+        Time::ZERO + Duration::from_millis(millis)
+    }
+
+    fn read(reads: &mut Reads) -> oneshot::Receiver<()> {
+        let (waiter, woken) = oneshot::channel();
+        reads.push(waiter);
+        woken
+    }
+
     #[test]
     fn a_read_never_uses_an_index_that_was_requested_before_it() {
         let mut reads = Reads::new(7);
-        let ((first, mut early), (second, mut late)) = (oneshot::channel(), oneshot::channel());
-        reads.push(first);
+        let mut early = read(&mut reads);
         assert_eq!(reads.next_request(Time::ZERO, false), Some(8));
-        reads.push(second);
+        let mut late = read(&mut reads);
         assert_eq!(reads.next_request(Time::ZERO, false), None);
         assert_eq!(reads.next_request(Time::ZERO, true), Some(8));
         reads.on_index(8, 5);
@@ -102,5 +127,20 @@ mod tests {
         assert!(early.try_recv().is_err());
         reads.release(5);
         assert!(early.try_recv().is_ok() && late.try_recv().is_err());
+    }
+
+    #[test]
+    fn requests_overlap_and_an_answer_serves_the_earlier_ones() {
+        let mut reads = Reads::new(0);
+        let mut woken = [1, 2, 3].map(|id| {
+            let woken = read(&mut reads);
+            assert_eq!(reads.next_request(ms(10 * id), false), Some(id));
+            woken
+        });
+        reads.on_index(2, 5);
+        reads.release(5);
+        assert_eq!(woken.each_mut().map(|woken| woken.try_recv().is_ok()), [true, true, false]);
+        assert_eq!(reads.next_request(ms(300), false), None);
+        assert_eq!(reads.next_request(ms(330), false), Some(3));
     }
 }

@@ -225,6 +225,12 @@ impl Replica {
         result
     }
 
+    /// Returns the time at which local requests that were held back are due.
+    pub(super) fn next_request_at(&self) -> Option<Time> {
+        self.raft.leader()?;
+        self.proposals.next_at().into_iter().chain(self.reads.next_at()).min()
+    }
+
     fn pass_requests(&mut self, now: Time) {
         let Some(leader) = self.raft.leader() else { return };
         let current = Some((self.raft.term(), leader));
