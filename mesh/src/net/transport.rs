@@ -1,9 +1,9 @@
 //! The transport stack.
 //!
-//! TCP and WebSocket use multistream-select, Noise and Yamux; QUIC has its own equivalents. A
-//! relayed connection is a stream through a relay, upgraded like TCP. DNS names are resolved before
-//! dialing. The DNS layer sits below the WebSocket layer, because TLS needs the host name to check
-//! the certificate.
+//! TCP uses multistream-select, TLS or Noise, and Yamux; QUIC has its own equivalents. WebSocket
+//! and relayed connections, which are streams through a relay, use Noise and Yamux. DNS names are
+//! resolved before dialing. The DNS layer sits below the WebSocket layer, because `wss` needs the
+//! host name to check the certificate.
 //!
 //! The stack is assembled without libp2p's builder, so that a step can run between authentication
 //! and the first protocol. After [`authenticate`](libp2p::core::transport::upgrade::Builder), the
@@ -15,8 +15,10 @@ mod delay;
 mod end_streams;
 mod hearing;
 mod interfaces;
+mod multiplexer;
 mod peer_check;
 mod reloading_dns;
+mod security;
 
 use std::{io, time::Duration};
 
@@ -27,13 +29,13 @@ use libp2p::{
         muxing::StreamMuxerBox,
         transport::{Boxed, MemoryTransport, OrTransport, upgrade::Version},
     },
-    identity, noise, quic, relay, tcp, websocket, yamux,
+    identity, noise, quic, relay, tcp, websocket,
 };
 use prometheus_client::registry::Registry;
 
 use self::{
-    close_timeout::CloseTimeout, delay::Delay, end_streams::EndStreams, peer_check::PeerCheck,
-    reloading_dns::ReloadingDns,
+    close_timeout::CloseTimeout, delay::Delay, end_streams::EndStreams, multiplexer::Yamux,
+    peer_check::PeerCheck, reloading_dns::ReloadingDns, security::Security,
 };
 pub(crate) use self::{hearing::Hearing, peer_check::WrongPeer};
 use crate::{
@@ -69,18 +71,18 @@ pub(crate) fn build(
     let web = websocket::Config::new(ReloadingDns::new(tcp(), dns.clone()))
         .upgrade(Version::V1)
         .authenticate(noise.clone())
-        .multiplex(yamux())
+        .multiplex(Yamux)
         .timeout(UPGRADE_TIMEOUT);
     let streams = tcp()
         .map(move |socket, _| delay.wrap(socket))
         .upgrade(Version::V1)
-        .authenticate(noise.clone())
-        .multiplex(yamux())
+        .authenticate(Security::new(key, noise.clone())?)
+        .multiplex(Yamux)
         .timeout(UPGRADE_TIMEOUT);
     let memory = OrTransport::new(MemoryTransport::new(), relay)
         .upgrade(Version::V1)
         .authenticate(noise)
-        .multiplex(yamux())
+        .multiplex(Yamux)
         .timeout(UPGRADE_TIMEOUT);
     let mut quic = quic::Config::new(key);
     quic.max_concurrent_stream_limit = MAX_STREAMS as u32;
@@ -132,7 +134,7 @@ fn plain(key: &identity::Keypair) -> Boxed<(PeerId, StreamMuxerBox)> {
     let streams = tcp
         .upgrade(Version::V1)
         .authenticate(libp2p::plaintext::Config::new(key))
-        .multiplex(yamux())
+        .multiplex(Yamux)
         .timeout(UPGRADE_TIMEOUT);
     streams.map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer))).boxed()
 }
@@ -145,12 +147,6 @@ fn window(limits: &Limits) -> Option<u32> {
     let connections = usize::try_from(limits.max_connections).unwrap_or(usize::MAX).max(1);
     let each = limits.max_memory? / 4 / connections;
     u32::try_from(each.clamp(RANGE.0, RANGE.1)).ok()
-}
-
-fn yamux() -> yamux::Config {
-    let mut config = yamux::Config::default();
-    config.set_max_num_streams(MAX_STREAMS);
-    config
 }
 
 #[cfg(test)]
