@@ -47,6 +47,11 @@ pub(crate) enum Command {
         to: PublicKey,
         frame: Vec<u8>,
     },
+    /// Sends an encoded ping or ack of the roster, as cheaply as the peer allows.
+    Ping {
+        to: PublicKey,
+        frame: Vec<u8>,
+    },
     Penalize {
         peer: PublicKey,
         fault: Fault,

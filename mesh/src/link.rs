@@ -5,3 +5,5 @@ pub mod proto;
 
 #[cfg(feature = "net")]
 pub(crate) mod codec;
+#[cfg(feature = "net")]
+pub(crate) mod stream;

@@ -25,8 +25,9 @@
 //!    timer was late, counted from now, and at most `probe_timeout`. A node that is CPU-starved or
 //!    partitioned is thus slow to suspect others.
 //! 6. **Piggyback.** Updates are piggybacked on pings and acks, least transmitted first, each at
-//!    most `retransmit · log2(n + 1)` times. Each of our pings also carries one random card, new or
-//!    not, so that lost updates are eventually recovered.
+//!    most `retransmit · log2(n + 1)` times. Our pings also carry one random card, new or not, so
+//!    that lost updates are eventually recovered: each ping for eight passes over the members after
+//!    a change, and then every eighth.
 //! 7. **Leaving.** A node that leaves gracefully signs a final card marked as leaving. It sends the
 //!    card to connected peers first, including those not in its member list, since they may already
 //!    know the node.

@@ -110,6 +110,13 @@ impl RosterDriver {
         let mut effects = Effects::default();
         while let Some(output) = self.roster.poll_output() {
             match output {
+                roster::Output::Send {
+                    to,
+                    message: message @ (roster::Message::Ping { .. } | roster::Message::Ack { .. }),
+                } => {
+                    let frame = frame_kind::encode(frame_kind::ROSTER, &message);
+                    effects.commands.push(Command::Ping { to, frame });
+                }
                 roster::Output::Send { to, message } => {
                     effects.commands.push(Command::send(to, frame_kind::ROSTER, &message));
                 }

@@ -20,7 +20,12 @@ use libp2p::{
 };
 use prometheus_client::registry::Registry;
 
-use crate::{config::Config, discovery::mdns::MeshMdns, link::codec::Codec, streams};
+use crate::{
+    config::Config,
+    discovery::mdns::MeshMdns,
+    link::{self, codec::Codec},
+    streams,
+};
 
 #[derive(NetworkBehaviour)]
 pub(crate) struct Behaviour {
@@ -40,6 +45,7 @@ pub(crate) struct Behaviour {
     pub(crate) relay: Toggle<relay::Behaviour>,
     pub(crate) relay_client: relay::client::Behaviour,
     pub(crate) ping: ping::Behaviour,
+    pub(crate) link_stream: link::stream::Behaviour,
     pub(crate) identify: identify::Behaviour,
     pub(crate) kad: kad::Behaviour<MemoryStore>,
     pub(crate) link: request_response::Behaviour<Codec>,
@@ -55,6 +61,11 @@ pub(crate) fn identify_protocol(mesh: &MeshId) -> String {
 /// Returns the name of the given version of the link protocol.
 pub(crate) fn link_protocol(mesh: &MeshId, version: u32) -> StreamProtocol {
     let name = format!("/aether/{}/link/{version}", mesh.short());
+    StreamProtocol::try_from_owned(name).expect("the protocol name starts with a slash")
+}
+
+fn link_stream_protocol(mesh: &MeshId) -> StreamProtocol {
+    let name = format!("/aether/{}/link-stream/1", mesh.short());
     StreamProtocol::try_from_owned(name).expect("the protocol name starts with a slash")
 }
 
@@ -111,6 +122,7 @@ impl Behaviour {
                     .with_request_timeout(Duration::from_secs(5))
                     .with_max_concurrent_streams(64),
             ),
+            link_stream: link::stream::Behaviour::new(link_stream_protocol(&mesh)),
             streams: streams::Behaviour::new(
                 local,
                 streams::common_protocol(&mesh),
@@ -145,7 +157,8 @@ fn kademlia(local: PeerId, mesh: &MeshId, internet: bool) -> kad::Behaviour<Memo
     let name = StreamProtocol::try_from_owned(name).expect("the protocol name starts with a slash");
     let mut config = kad::Config::new(name);
     config.set_query_timeout(Duration::from_secs(20));
-    config.set_periodic_bootstrap_interval(Some(Duration::from_secs(60)));
+    // The driver bootstraps more often while it may find someone.
+    config.set_periodic_bootstrap_interval(Some(Duration::from_secs(600)));
     config.set_record_filtering(kad::StoreInserts::FilterBoth);
     // No limit here: remote records are limited when they are received, and local ones when they
     // are created.

@@ -147,6 +147,8 @@ struct Peer {
     connections: BTreeMap<ConnectionId, Link>,
     topics: BTreeSet<TopicId>,
     linked: bool,
+    /// Whether the peer accepts the link's stream, which older releases lack.
+    has_link_stream: bool,
     agent: String,
     /// Number of failed hole punches, and the time of the last.
     failed_punches: Option<(u32, Time)>,
@@ -333,6 +335,7 @@ impl Network {
             Command::Publish { topic, number, envelope } => self.publish(topic, number, envelope),
             Command::Verdict { id, from, verdict } => self.verdicts.push((id, from, verdict)),
             Command::Send { to, frame } => self.send(to, frame),
+            Command::Ping { to, frame } => self.send_ping(to, frame),
             Command::Penalize { peer, fault } => self.penalize(peer, fault),
             Command::Clock { peer, ahead } => self.on_clock(peer_id(&peer), ahead),
             Command::Card { peer, incarnation, addresses, admits } => {

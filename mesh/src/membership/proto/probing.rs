@@ -86,7 +86,8 @@ impl Roster {
                 revision: member.card.revision,
             })
         });
-        let updates = [Some(self.random_card()), suspicion].into_iter().flatten().collect();
+        let card = self.updates.is_card_due(self.members.len()).then(|| self.random_card());
+        let updates = [card, suspicion].into_iter().flatten().collect();
         self.send(target, Message::Ping { number, updates });
     }
 

@@ -71,6 +71,7 @@ impl Network {
                 self.on_gossip(event);
             }
             BehaviourEvent::Link(event) => self.on_link(event),
+            BehaviourEvent::LinkStream(received) => self.on_link_stream(&received),
             BehaviourEvent::Streams(streams::Event::BacklogFull) => {
                 self.metrics.record_drop("stream_queue");
             }
@@ -184,6 +185,7 @@ impl Network {
             connections: BTreeMap::new(),
             topics: BTreeSet::new(),
             linked: false,
+            has_link_stream: false,
             agent: String::new(),
             failed_punches: None,
             upgrade: None,
@@ -276,6 +278,8 @@ impl Network {
             .any(|version| info.protocols.contains(&link_protocol(&self.mesh, *version)));
         let Some(state) = self.peers.get_mut(&peer) else { return };
         let key = state.key;
+        let link_stream = self.swarm.behaviour().link_stream.protocol();
+        state.has_link_stream = speaks_link && info.protocols.contains(link_stream);
         state.agent = info.agent_version.chars().take(64).collect();
         let link = state.connections.get_mut(&connection);
         let seen = link.as_ref().map(|link| discovery::scope(&link.address));

@@ -8,7 +8,11 @@ use libp2p::{
 };
 
 use super::*;
-use crate::{common::proto::budget::Channel, link::proto::FrameError, metrics::Reason};
+use crate::{
+    common::proto::budget::Channel,
+    link::{proto::FrameError, stream},
+    metrics::Reason,
+};
 
 impl Network {
     #[tracing::instrument(level = "trace", skip(self, frame))]
@@ -25,6 +29,24 @@ impl Network {
         let link = &mut self.swarm.behaviour_mut().link;
         let request = link.send_request_with_addresses(&peer, frame, addresses);
         self.requests.insert(request);
+    }
+
+    /// Uses the link's stream, unless the peer has several connections. One of them may then be
+    /// dead, and requests take turns among them.
+    pub(super) fn send_ping(&mut self, to: PublicKey, frame: Vec<u8>) {
+        let peer = peer_id(&to);
+        let is_settled = |known: &Peer| known.has_link_stream && known.connections.len() == 1;
+        let fits = frame.len() <= stream::MAX_FRAME;
+        if fits && self.peers.get(&peer).is_some_and(is_settled) && !self.budget.is_banned(&to) {
+            self.swarm.behaviour_mut().link_stream.send(peer, frame);
+        } else {
+            self.send(to, frame);
+        }
+    }
+
+    pub(super) fn on_link_stream(&mut self, received: &stream::Received) {
+        self.on_activity(received.peer, received.connection);
+        self.on_frame(received.peer, &received.frame);
     }
 
     pub(super) fn on_link(&mut self, event: request_response::Event<Vec<u8>, ()>) {

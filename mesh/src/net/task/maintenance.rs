@@ -86,8 +86,19 @@ impl Network {
             && !links.any(|link| !link.relayed && is_global(&link.address))
     }
 
+    /// Whether every peer in the routing table is connected, as in a small mesh at rest. New
+    /// members then become known by their cards.
+    fn is_connected_to_all_known(&mut self) -> bool {
+        let mut buckets = self.swarm.behaviour_mut().kad.kbuckets();
+        buckets.all(|bucket| {
+            bucket.iter().all(|entry| self.peers.contains_key(entry.node.key.preimage()))
+        })
+    }
+
     fn discover(&mut self) {
-        self.bootstrap();
+        if !self.is_connected_to_all_known() {
+            self.bootstrap();
+        }
         self.restore_candidates();
         self.names.iter().for_each(|name| self.look_up(name.clone()));
         for address in self.config.rendezvous.clone() {

@@ -101,6 +101,21 @@ fn a_farewell_removes_at_once_and_is_passed_on() {
     assert_eq!(fixture.left(), []);
 }
 
+#[test]
+fn at_rest_few_pings_carry_a_card_and_after_a_change_all_do() {
+    let mut fixture = Fixture::with_members(Config::default(), 2..6);
+    let cards_in_16_pings = |fixture: &mut Fixture| {
+        fixture.pings.clear();
+        fixture.pass_ms(16_000);
+        assert_eq!(fixture.pings.len(), 16);
+        fixture.pings.iter().filter(|(_, _, updates)| !updates.is_empty()).count()
+    };
+    fixture.pass_ms(60_000);
+    assert_eq!(cards_in_16_pings(&mut fixture), 2);
+    fixture.says(2, hello([Update::Card(card(2, 2))]));
+    assert_eq!(cards_in_16_pings(&mut fixture), 16);
+}
+
 // Rule 8: bounds.
 
 #[test]
