@@ -180,7 +180,8 @@ mutants() {
 bench() {
     ./testnet/peers/build.sh && cargo run --release --locked -p aether-bench -- all \
         --json "$logs/bench.json" && cargo build --release --locked -p aether-node &&
-        cargo run --release --locked -p aether-bench -- dashboard
+        cargo run --release --locked -p aether-bench -- dashboard &&
+        cargo run --release --locked -p aether-bench -- distance
 }
 
 parts=("$@")

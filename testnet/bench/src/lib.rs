@@ -19,7 +19,7 @@
 //! - [`works::gossip`], [`works::service`], [`works::blob`], [`works::crdt`],
 //!   [`works::documents`], [`works::consensus`], [`works::ledger`], `works::evm`,
 //!   [`works::kv`], [`works::queue`], [`works::jobs`], [`works::pipelines`],
-//!   [`works::cdn`], [`works::dashboard`]: the workloads, and their methods.
+//!   [`works::cdn`], [`works::dashboard`], [`works::distance`]: the workloads, and their methods.
 //! - [`subjects`]: the pub/sub implementations under test.
 //! - [`process`]: child processes, and their CPU time and memory.
 //!

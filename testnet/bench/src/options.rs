@@ -11,8 +11,8 @@ use crate::works::evm;
 use crate::{
     report::Report,
     works::{
-        Effort, blob, cdn, consensus, crdt, dashboard, documents, gossip, jobs, kv, ledger,
-        pipelines, queue, service, shards, soak,
+        Effort, blob, cdn, consensus, crdt, dashboard, distance, documents, gossip, jobs, kv,
+        ledger, pipelines, queue, service, shards, soak,
     },
 };
 
@@ -81,8 +81,8 @@ pub enum Name {
     /// A group at full load whose validators are killed again and again. The exit status is 1 if an
     /// acknowledged command is lost, or any is applied twice.
     Kills,
-    /// All workloads except `soak`, `shards`, `backlog`, `kills`, `jobs`, `pipelines` and
-    /// `dashboard`.
+    /// All workloads except `soak`, `shards`, `backlog`, `kills`, `jobs`, `pipelines`,
+    /// `dashboard` and `distance`.
     All,
 }
 
@@ -126,6 +126,7 @@ pub(crate) enum Workload {
     Jobs,
     Pipelines,
     Dashboard,
+    Distance,
     #[cfg(feature = "evm")]
     Evm,
     #[cfg(feature = "evm")]
@@ -139,6 +140,7 @@ impl Workload {
             Self::Jobs => &["jobs"],
             Self::Pipelines => &["pipelines"],
             Self::Dashboard => &["dashboard"],
+            Self::Distance => &["distance"],
             #[cfg(feature = "evm")]
             Self::Evm => &["evm"],
             #[cfg(feature = "evm")]
@@ -153,7 +155,9 @@ impl ValueEnum for Workload {
             let named = Name::value_variants().iter().copied().map(Named);
             #[cfg(feature = "evm")]
             let named = named.chain([Workload::Evm, Workload::EvmGrowth]);
-            named.chain([Workload::Jobs, Workload::Pipelines, Workload::Dashboard]).collect()
+            let later =
+                [Workload::Jobs, Workload::Pipelines, Workload::Dashboard, Workload::Distance];
+            named.chain(later).collect()
         });
         &ALL
     }
@@ -171,6 +175,10 @@ impl ValueEnum for Workload {
             Self::Dashboard => Some(
                 PossibleValue::new("dashboard")
                     .help("Services and the store with an open dashboard and traces, and without"),
+            ),
+            Self::Distance => Some(
+                PossibleValue::new("distance")
+                    .help("Stores, groups and blobs with 50 ms between the hosts, and packet loss"),
             ),
             #[cfg(feature = "evm")]
             Self::EvmGrowth => Some(PossibleValue::new("evm-growth").help(
@@ -241,6 +249,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             "jobs" => runtime.block_on(jobs::measure(effort, &mut report))?,
             "pipelines" => runtime.block_on(pipelines::measure(effort, &mut report)),
             "dashboard" => runtime.block_on(dashboard::measure(effort, &mut report))?,
+            "distance" => runtime.block_on(distance::measure(effort, &mut report)),
             "cdn" => runtime.block_on(cdn::measure(effort, &mut report)),
             other => anyhow::bail!("unknown workload {other}"),
         }
@@ -277,6 +286,10 @@ fn is_steady(options: &Options) -> anyhow::Result<bool> {
 /// Runs one trial in this process and returns its sample as JSON.
 fn sample(workload: Workload, trial: &str) -> anyhow::Result<String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    if matches!(workload, Workload::Distance) {
+        let trial: distance::Trial = serde_json::from_str(trial).context(UNKNOWN)?;
+        return runtime.block_on(trial.sample());
+    }
     #[cfg(not(feature = "evm"))]
     let Named(name) = workload else { anyhow::bail!("this workload has no trials") };
     #[cfg(feature = "evm")]
@@ -293,10 +306,13 @@ fn sample(workload: Workload, trial: &str) -> anyhow::Result<String> {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(service::trial::run(&trial))?)
         }
-        Name::Blob => {
-            let trial = serde_json::from_str(trial).context(UNKNOWN)?;
-            serde_json::to_string(&runtime.block_on(blob::trial::run(&trial))?)
-        }
+        Name::Blob => match serde_json::from_str::<blob::bare::Trial>(trial) {
+            Ok(bare) => serde_json::to_string(&bare.sample()?),
+            Err(_) => {
+                let trial = serde_json::from_str(trial).context(UNKNOWN)?;
+                serde_json::to_string(&runtime.block_on(blob::trial::run(&trial))?)
+            }
+        },
         Name::Crdt => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(crdt::trial::run(&trial))?)

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 /// The default time limit for a run, including startup and shutdown.
-const DEADLINE: Duration = Duration::from_secs(180);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(180);
 
 /// Runs `trial` in a fresh process of this program and returns its sample.
 ///
@@ -62,7 +62,7 @@ pub async fn output<S: DeserializeOwned>(
     output_within(DEADLINE, program, arguments).await
 }
 
-async fn output_within<S: DeserializeOwned>(
+pub(crate) async fn output_within<S: DeserializeOwned>(
     deadline: Duration,
     program: &Path,
     arguments: &[String],

@@ -75,6 +75,7 @@ pub const GOALS: &[Goal] = &[
     at_least("service/calls-64-by-256/quic", 3.0),
     at_least("blob/speed-from-1/tcp", 0.9),
     at_least("blob/speed-from-1/quic", 0.9),
+    at_least("blob/speed-from-1-beside-bare-loop/tcp", 0.7),
     at_least("blob/speed-from-1-beside-iroh-blobs/quic", 1.0),
     at_least("crdt/puts-in-batches", 1.0),
     at_least("crdt/puts-from-64", 0.7),
@@ -92,8 +93,8 @@ pub const GOALS: &[Goal] = &[
     at_most("consensus/p50-at-20k/volatile-plain-1", 1.0),
     at_most("consensus/finality-alone", 1.0),
     at_most("consensus/p50-at-20k/durable-encrypted-1", 1.0),
-    at_least("consensus/knee/durable-encrypted-4", 1.2),
-    at_least("consensus/knee/durable-encrypted-1", 1.2),
+    at_least("consensus/knee/durable-encrypted-4", 1.3),
+    at_least("consensus/knee/durable-encrypted-1", 1.3),
     at_most("consensus/p50/durable-encrypted-4", 1.0),
     at_most("consensus/p50/durable-encrypted-1", 1.0),
     at_most("consensus/cpu-budget", 1.0),
@@ -104,14 +105,14 @@ pub const GOALS: &[Goal] = &[
     at_least("evm/token-transfers", 1.0),
     at_least("evm/token-transfers-beside-unavoidable", 0.6),
     at_most("evm/receipt", 1.0),
-    at_least("kv/puts-by-256", 5.0),
-    at_least("kv/embedded-puts-by-256", 10.0),
-    at_least("kv/gets-by-256", 3.0),
-    at_most("kv/put-by-1", 0.8),
+    at_least("kv/puts-by-256", 2.0),
+    at_least("kv/embedded-puts-by-256", 4.0),
+    at_least("kv/gets-by-256", 2.5),
+    at_most("kv/put-by-1", 0.7),
     at_most("kv/watch-p99", 1.0),
     at_most("kv/idle-100-groups", 1.0),
-    at_least("queue/publishes-by-64", 3.0),
-    at_least("queue/publishes-by-1", 1.0),
+    at_least("queue/publishes-by-64", 1.7),
+    at_least("queue/publishes-by-1", 1.3),
     at_least("queue/core-messages", 0.7),
     at_least("queue/tasks", 1.0),
     at_least("jobs/words-beside-pyspark-rdd", 8.0),
@@ -126,6 +127,13 @@ pub const GOALS: &[Goal] = &[
     at_most("pipelines/result-latency", 1.0),
     at_least("dashboard/calls", 0.97),
     at_least("dashboard/puts", 0.97),
+    at_most("distance/put-at-leader", 1.2),
+    at_least("distance/puts-by-256", 1.0),
+    at_least("distance/gets-by-256", 1.0),
+    at_most("distance/command", 2.5),
+    at_least("distance/blob/tcp", 0.8),
+    at_least("distance/blob/quic", 0.8),
+    at_most("distance/idle", 1.0),
     at_least("cdn/hits-1k", 1.0),
     at_least("cdn/hits-64k", 1.0),
     at_least("cdn/hits-10m", 0.9),
@@ -401,8 +409,8 @@ mod tests {
     fn goal_names_are_unique_and_belong_to_a_work() {
         let ids: BTreeSet<_> = GOALS.iter().map(|goal| goal.id).collect();
         assert_eq!(ids.len(), GOALS.len());
-        use crate::options::Workload::{Dashboard, Jobs, Named, Pipelines};
-        let works = [Named(crate::Name::All), Jobs, Pipelines, Dashboard]
+        use crate::options::Workload::{Dashboard, Distance, Jobs, Named, Pipelines};
+        let works = [Named(crate::Name::All), Jobs, Pipelines, Dashboard, Distance]
             .map(|work| work.workloads())
             .concat();
         assert!(

@@ -34,7 +34,7 @@ pub enum Subject {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Transport {
-    /// TCP, Noise, Yamux.
+    /// TCP and Yamux: with TLS between nodes, and with Noise for plain libp2p.
     Tcp,
     /// QUIC, with TLS.
     Quic,
@@ -52,7 +52,7 @@ impl Transport {
     /// Describes the protocol stack, for the report.
     pub fn describe(self) -> &'static str {
         match self {
-            Self::Tcp => "loopback tcp, noise, yamux",
+            Self::Tcp => "loopback tcp, encrypted, yamux",
             Self::Quic => "loopback quic, tls",
         }
     }

@@ -5,6 +5,7 @@ pub mod cdn;
 pub mod consensus;
 pub mod crdt;
 pub mod dashboard;
+pub mod distance;
 pub mod documents;
 #[cfg(feature = "evm")]
 pub mod evm;

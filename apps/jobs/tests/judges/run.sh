@@ -41,7 +41,7 @@ if [[ ${size[*]} && $* == *results* ]]; then "$here/text.sh" "$cache/text"; fi
 isolate
 export AETHER TEXT=$cache/text PATH=$cache/jobs/bin:$PATH LC_ALL=C PYTHONDONTWRITEBYTECODE=1
 cd "$scratch"
-peers=("$root"/testnet/{peers/duckdb,peers/pyspark,bench/src/works/pipelines}/*.py)
+peers=("$root"/testnet/{peers/duckdb,peers/pyspark,bench/src/works/{distance,pipelines}}/*.py)
 ruff check --quiet --no-cache "$here" "${peers[@]}"
 ruff format --check --quiet --no-cache --line-length 100 "$here" "${peers[@]}"
 # The benchmarks' peers are too large to install here, so their libraries count as untyped.

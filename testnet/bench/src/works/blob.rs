@@ -9,9 +9,11 @@
 //! - **Stream**: the same nodes with one raw libp2p stream per provider. Each provider sends its
 //!   share from a file; the downloader writes to a file and syncs it at the end. Nothing is
 //!   verified beyond the transport.
+//! - **Bare loop**: threads that only encrypt, hash, write and sync, over one TCP connection.
 //! - **iroh-blobs** (QUIC, also synced at the end) and **TCP** (not encrypted, verified or synced)
 //!   run as programs of `testnet/peers`, and are reported as skipped if those aren't built.
 
+pub(crate) mod bare;
 pub mod trial;
 
 use trial::{Subject, Trial};
@@ -63,7 +65,14 @@ impl Bench {
         let taken = if is_built { 3 } else { 2 };
         let mut all: Vec<Runs> =
             subjects.into_iter().take(taken).map(|subject| self.runs(subject)).collect();
-        interleave(self.effort.runs, &mut all).await;
+        let has_bare = self.transport == Transport::Tcp && self.providers == 1;
+        let mut bare = runs::Runs::new(WORK, bare::Trial::new(self.bytes(), 0));
+        for _ in 0..self.effort.runs {
+            interleave(1, &mut all).await;
+            if has_bare {
+                bare.run_once().await;
+            }
+        }
         let (aether, stream) = (&all[0], &all[1]);
         let conditions = format!(
             "{} MiB, one process, {}, synced, {AETHER} verified, {}",
@@ -74,6 +83,11 @@ impl Bench {
         for figure in FIGURES {
             let metric = self.metric(figure.0, "");
             let base = stream.row(STREAM, &metric, &conditions, figure);
+            compare(report, base, [aether.row(AETHER, &metric, &conditions, figure)]);
+        }
+        for figure in [FIGURES[0], FIGURES[2]].into_iter().filter(|_| has_bare) {
+            let metric = self.metric(figure.0, "-beside-bare-loop");
+            let base = bare.row("bare loop", &metric, &conditions, figure);
             compare(report, base, [aether.row(AETHER, &metric, &conditions, figure)]);
         }
         let name = other.name();

@@ -56,7 +56,9 @@ impl Load {
             }
             Self::Puts => {
                 let ports = testnet.etcd_ports.iter();
-                let clients = try_join_all(ports.map(|port| Client::connect(*port))).await?;
+                let clients =
+                    ports.map(|port| Client::connect(std::net::Ipv4Addr::LOCALHOST, *port));
+                let clients = try_join_all(clients).await?;
                 let writers = clients.iter().cycle().take(WRITERS).cloned().collect();
                 closed_loop(writers, length, async |client: &mut Client, random| {
                     client.clone().put(random_put(random)).await

@@ -1,6 +1,10 @@
 //! A minimal gRPC client for etcd's API, and a closed loop of calls.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use aether_kv::rpc::{PutRequest, RangeRequest};
 use anyhow::ensure;
@@ -15,6 +19,9 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tokio::{net::TcpStream, task::JoinSet};
 
+/// Where members listen for clients. Members reach each other by 127.0.0.1, which the workload
+/// `distance` delays.
+pub(super) const CLIENT_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 /// The number of distinct keys.
 const KEYS: u32 = 100_000;
 /// The size of a value, in bytes.
@@ -34,19 +41,20 @@ pub(crate) fn random_put(draw: &mut ChaCha8Rng) -> PutRequest {
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     sender: SendRequest<Full<Bytes>>,
-    port: u16,
+    address: SocketAddr,
     _connection: Arc<JoinSet<hyper::Result<()>>>,
 }
 
 impl Client {
-    pub(crate) async fn connect(port: u16) -> anyhow::Result<Self> {
-        let stream = TcpStream::connect(("127.0.0.1", port)).await?;
+    pub(crate) async fn connect(host: Ipv4Addr, port: u16) -> anyhow::Result<Self> {
+        let address = SocketAddr::from((host, port));
+        let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (sender, connection) =
             http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
         let mut tasks = JoinSet::new();
         tasks.spawn(connection);
-        Ok(Self { sender, port, _connection: Arc::new(tasks) })
+        Ok(Self { sender, address, _connection: Arc::new(tasks) })
     }
 
     pub(crate) async fn put(self, request: PutRequest) -> anyhow::Result<()> {
@@ -65,7 +73,7 @@ impl Client {
     async fn call(mut self, method: &str, message: &impl Message) -> anyhow::Result<()> {
         let mut body = [&[0][..], &u32::try_from(message.encoded_len())?.to_be_bytes()].concat();
         message.encode(&mut body)?;
-        let url = format!("http://127.0.0.1:{}/etcdserverpb.KV/{method}", self.port);
+        let url = format!("http://{}/etcdserverpb.KV/{method}", self.address);
         let request = Request::post(url).header("content-type", "application/grpc");
         let request = request.header("te", "trailers").body(Full::new(body.into()))?;
         let (head, body) = self.sender.send_request(request).await?.into_parts();

@@ -15,7 +15,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::client::{random_put, rate};
+use super::client::{CLIENT_HOST, random_put, rate};
 
 const WATCHES: u64 = 10_000;
 
@@ -56,7 +56,7 @@ pub async fn run(data: PathBuf) -> anyhow::Result<()> {
             }
             Ask::Door => {
                 formed(&stores).await?;
-                let listener = TcpListener::bind("127.0.0.1:0").await?;
+                let listener = TcpListener::bind((CLIENT_HOST, 0)).await?;
                 print(&listener.local_addr()?.port())?;
                 servers.spawn(Door::new(stores[0].clone()).run(listener));
             }

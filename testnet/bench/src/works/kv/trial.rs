@@ -1,6 +1,11 @@
 //! A single run: three members of one system, and the loads on them.
 
-use std::{net::TcpListener, path::Path, process::Stdio, time::Duration};
+use std::{
+    net::{Ipv4Addr, TcpListener},
+    path::Path,
+    process::Stdio,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use futures::future::try_join_all;
@@ -8,10 +13,11 @@ use peer_sample::{Latencies, now};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use super::{
-    client::{Client, random_key, random_put, rate},
+    client::{CLIENT_HOST, Client, random_key, random_put, rate},
     member::Ask,
 };
 use crate::{process::JsonProcess, works::runs};
@@ -80,20 +86,21 @@ impl runs::Sample for Sample {
 
 /// Runs one trial.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
-    let folder = tempfile::tempdir_in(".")?;
+    let mut store = Members::start(trial).await?;
+    let mut sample = Sample {
+        median_ms: lone_put_ms(trial, &store.connections).await?,
+        puts: store.puts(trial).await?,
+        gets: store.gets(trial).await?,
+        peeks: rate(store.clients(), (trial.seconds, trial.seed), |client, _| client.peek())
+            .await?,
+        ..Sample::default()
+    };
     if trial.subject == Subject::Etcd {
-        let (_servers, ports) = start_etcd(folder.path())?;
-        return by_grpc(trial, &ports).await;
+        return Ok(sample);
     }
-    let mut members = Vec::new();
-    for index in 0..MEMBERS {
-        let data = serde_json::to_string(&folder.path().join(index.to_string()))?;
-        let mut command = Command::new(std::env::current_exe()?);
-        members.push(JsonProcess::start(command.args(["kv", "--host", &data]))?);
-    }
-    create(&mut members, "bench").await?;
-    let ports = try_join_all(members.iter_mut().map(|member| ask(member, Ask::Door))).await?;
-    let (mut sample, seconds, seed) = (by_grpc(trial, &ports).await?, trial.seconds, trial.seed);
+    store.connections.clear();
+    let mut members = std::mem::take(&mut store.aether);
+    let Trial { seconds, seed, .. } = *trial;
     let put = |(index, member)| {
         let clients = (CLIENTS + index) / MEMBERS;
         ask::<f64>(member, Ask::Put { clients, seconds, seed: seed * 4 + index as u64 })
@@ -125,7 +132,10 @@ fn start_etcd(folder: &Path) -> anyhow::Result<(Vec<Child>, Vec<u16>)> {
     let free: Vec<TcpListener> = free.collect::<Result<_, _>>()?;
     let ports = free.into_iter().map(|listener| Ok(listener.local_addr()?.port()));
     let ports: Vec<u16> = ports.collect::<anyhow::Result<_>>()?;
-    let url = |index: usize| format!("http://127.0.0.1:{}", ports[index]);
+    let url = |index: usize| {
+        let host = if index < MEMBERS { CLIENT_HOST } else { Ipv4Addr::LOCALHOST };
+        format!("http://{host}:{}", ports[index])
+    };
     let all: Vec<String> = (0..MEMBERS).map(|it| format!("{it}={}", url(MEMBERS + it))).collect();
     let start = |index: usize| {
         let (client, peer) = (url(index), url(MEMBERS + index));
@@ -144,12 +154,64 @@ fn start_etcd(folder: &Path) -> anyhow::Result<(Vec<Child>, Vec<u16>)> {
     Ok(((0..MEMBERS).map(start).collect::<Result<_, _>>()?, ports[..MEMBERS].to_vec()))
 }
 
-async fn by_grpc(trial: &Trial, ports: &[u16]) -> anyhow::Result<Sample> {
-    let (mut draw, mut connections) = (ChaCha8Rng::seed_from_u64(trial.seed), Vec::new());
+/// Three running members, which are killed on drop, and the connections of their clients.
+pub(in crate::works) struct Members {
+    connections: Vec<Client>,
+    aether: Vec<JsonProcess>,
+    _etcd: Vec<Child>,
+    _folder: TempDir,
+}
+
+impl Members {
+    pub(in crate::works) async fn start(trial: &Trial) -> anyhow::Result<Self> {
+        let folder = tempfile::tempdir_in(".")?;
+        let mut aether = Vec::new();
+        let (etcd, ports) = match trial.subject {
+            Subject::Etcd => start_etcd(folder.path())?,
+            Subject::Aether => (Vec::new(), start_aether(folder.path(), &mut aether).await?),
+        };
+        let connections = connect(&ports, trial.seed).await?;
+        Ok(Self { connections, aether, _etcd: etcd, _folder: folder })
+    }
+
+    pub(in crate::works) fn one_client_each(&self) -> impl Iterator<Item = Client> {
+        self.connections.iter().take(MEMBERS).cloned()
+    }
+
+    fn clients(&self) -> impl Iterator<Item = Client> {
+        self.connections.iter().cycle().take(CLIENTS).cloned()
+    }
+
+    pub(in crate::works) async fn puts(&self, trial: &Trial) -> anyhow::Result<f64> {
+        let effort = (trial.seconds, trial.seed);
+        rate(self.clients(), effort, |client, draw| client.put(random_put(draw))).await
+    }
+
+    pub(in crate::works) async fn gets(&self, trial: &Trial) -> anyhow::Result<f64> {
+        let effort = (trial.seconds, trial.seed);
+        rate(self.clients(), effort, |client, draw| client.get(random_key(draw))).await
+    }
+}
+
+/// Starts the processes of a store, and returns their client ports.
+async fn start_aether(folder: &Path, members: &mut Vec<JsonProcess>) -> anyhow::Result<Vec<u16>> {
+    for index in 0..MEMBERS {
+        let data = serde_json::to_string(&folder.join(index.to_string()))?;
+        let mut command = Command::new(std::env::current_exe()?);
+        members.push(JsonProcess::start(command.args(["kv", "--host", &data]))?);
+    }
+    create(members, "bench").await?;
+    try_join_all(members.iter_mut().map(|member| ask(member, Ask::Door))).await
+}
+
+/// Connects to each member in turn, once it takes a put.
+async fn connect(ports: &[u16], seed: u64) -> anyhow::Result<Vec<Client>> {
+    let mut draw = ChaCha8Rng::seed_from_u64(seed);
+    let mut connections = Vec::new();
     for port in ports.iter().cycle().take(MEMBERS * CONNECTIONS) {
         let ready = async {
             loop {
-                if let Ok(client) = Client::connect(*port).await
+                if let Ok(client) = Client::connect(CLIENT_HOST, *port).await
                     && client.clone().put(random_put(&mut draw)).await.is_ok()
                 {
                     return client;
@@ -159,16 +221,21 @@ async fn by_grpc(trial: &Trial, ports: &[u16]) -> anyhow::Result<Sample> {
         };
         connections.push(tokio::time::timeout(TIMEOUT, ready).await.context("startup timed out")?);
     }
-    let (mut lone, end) = (Latencies::new()?, now() + Duration::from_secs(trial.seconds));
-    for client in connections.iter().cycle().take_while(|_| now() < end) {
+    Ok(connections)
+}
+
+/// Returns the median time of a put, with one in flight, by each client in turn.
+pub(in crate::works) async fn lone_put_ms(
+    trial: &Trial,
+    clients: &[Client],
+) -> anyhow::Result<f64> {
+    let mut draw = ChaCha8Rng::seed_from_u64(trial.seed);
+    let mut latencies = Latencies::new()?;
+    let end = now() + Duration::from_secs(trial.seconds);
+    for client in clients.iter().cycle().take_while(|_| now() < end) {
         let sent = now();
         client.clone().put(random_put(&mut draw)).await?;
-        lone.record(sent.elapsed())?;
+        latencies.record(sent.elapsed())?;
     }
-    let clients = || connections.iter().cycle().take(CLIENTS).cloned();
-    let effort = (trial.seconds, trial.seed);
-    let puts = rate(clients(), effort, |client, draw| client.put(random_put(draw))).await?;
-    let gets = rate(clients(), effort, |client, draw| client.get(random_key(draw))).await?;
-    let peeks = rate(clients(), effort, |client, _| client.peek()).await?;
-    Ok(Sample { puts, gets, peeks, median_ms: lone.millis(0.5), ..Sample::default() })
+    Ok(latencies.millis(0.5))
 }

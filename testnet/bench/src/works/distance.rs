@@ -1,0 +1,232 @@
+//! Stores, groups and blobs with 50 ms between the hosts, and 0.1 % of the packets lost.
+//!
+//! Each run has a network namespace of its own, in which `distance/link.py` delays and drops the
+//! packets between members. A client is beside its member. This needs Python 3, `unshare`, `ip`,
+//! and access to `/dev/net/tun`. TCP uses the machine's congestion control, which the report names.
+//!
+//! - **Store**: the members, clients and etcd of [`kv`]. A lone put is measured at each member; the
+//!   leader is the one with the lowest median.
+//! - **Group**: the lone command of [`consensus`].
+//! - **Blob**: a download from one provider, beside the bare loop of [`blob`], which at this rate
+//!   is as fast as plain TCP.
+//! - **Idle**: what one of five nodes at rest sends. One run of ten minutes, which is the longest
+//!   of a node's periods.
+
+mod idle;
+
+use std::{fs, path::Path, time::Duration};
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{
+    Effort, blob, consensus, kv,
+    runs::{self, Figure, Runs, compare, interleave},
+    transfer,
+};
+use crate::{
+    process::{DEADLINE, output_within},
+    report::{Report, Row},
+    subjects::Transport,
+};
+
+const WORK: &str = "distance";
+const AETHER: &str = "aether";
+
+const ROUND_TRIP_MS: f64 = 50.0;
+const LOSS: f64 = 0.001;
+const MEGABITS: f64 = 200.0;
+
+/// Runs all benchmarks over distance.
+pub async fn measure(effort: Effort, report: &mut Report) {
+    let control = fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control");
+    let conditions = format!(
+        "round trips of {ROUND_TRIP_MS} ms, {} % lost, {MEGABITS} Mbit/s, TCP by {}, durable, {}",
+        100.0 * LOSS,
+        control.unwrap_or_default().trim(),
+        effort.describe()
+    );
+    stores(effort, &conditions, report).await;
+    group(effort, &conditions, report).await;
+    blobs(effort, &conditions, report).await;
+    at_rest(effort, report).await;
+}
+
+fn round_trip(metric: &str, conditions: &str) -> Option<Row> {
+    Some(Row::new(WORK, "a round trip", metric, "ms", Some(ROUND_TRIP_MS)).under(conditions))
+}
+
+async fn stores(effort: Effort, conditions: &str, report: &mut Report) {
+    const LEADER: Figure<StoreSample> = ("leader", "ms", |sample| sample.leader_ms);
+    const PUTS: Figure<StoreSample> = ("puts", "puts/s", |sample| sample.puts);
+    const GETS: Figure<StoreSample> = ("gets", "gets/s", |sample| sample.gets);
+    let trial = |subject| kv::trial::Trial { subject, seconds: effort.seconds(), seed: 0 };
+    let subjects = [kv::trial::Subject::Aether, kv::trial::Subject::Etcd];
+    let mut both = subjects.map(|subject| Runs::new(WORK, StoreTrial(trial(subject))));
+    interleave(effort.runs, &mut both).await;
+    let [aether, etcd] = &both;
+    let metric = "put-at-leader";
+    compare(
+        report,
+        round_trip(metric, conditions),
+        [aether.row(AETHER, metric, conditions, LEADER)],
+    );
+    compare(report, None, [etcd.row("etcd", metric, conditions, LEADER)]);
+    for (metric, figure) in [("puts-by-256", PUTS), ("gets-by-256", GETS)] {
+        let base = etcd.row("etcd", metric, conditions, figure);
+        compare(report, base, [aether.row(AETHER, metric, conditions, figure)]);
+    }
+}
+
+async fn group(effort: Effort, conditions: &str, report: &mut Report) {
+    const FINALITY: Figure<consensus::trial::Sample> = ("final", "ms", |sample| sample.p50 * 1e3);
+    let mut runs = [Runs::new(WORK, GroupTrial { seconds: effort.seconds() })];
+    interleave(effort.runs, &mut runs).await;
+    let row = runs[0].row(AETHER, "command", conditions, FINALITY);
+    compare(report, round_trip("command", conditions), [row]);
+}
+
+async fn blobs(effort: Effort, conditions: &str, report: &mut Report) {
+    const SPEED: Figure<transfer::Sample> = transfer::FIGURES[0];
+    let bytes = if effort.quick { 8 << 20 } else { 64 << 20 };
+    let transports = [None, Some(Transport::Tcp), Some(Transport::Quic)];
+    let mut all = transports.map(|transport| Runs::new(WORK, BlobTrial { transport, bytes }));
+    interleave(effort.runs, &mut all).await;
+    let [bare, tcp, quic] = &all;
+    for (metric, aether) in [("blob/tcp", tcp), ("blob/quic", quic)] {
+        let base = bare.row("bare loop", metric, conditions, SPEED);
+        compare(report, base, [aether.row(AETHER, metric, conditions, SPEED)]);
+    }
+}
+
+async fn at_rest(effort: Effort, report: &mut Report) {
+    const UNIT: &str = "B/s";
+    let length = Duration::from_secs(if effort.quick { 60 } else { 600 });
+    let conditions = format!("5 nodes, QUIC, with IP headers, one run of {length:?}");
+    let deadline = DEADLINE + idle::WARM_UP + length;
+    let sent = far_within(deadline, WORK, &Trial::Idle(length), 0).await;
+    let sent = sent.inspect_err(|error| eprintln!("{WORK}: idle: {error:#}")).ok();
+    let row =
+        |subject, value| Row::new(WORK, subject, "idle", UNIT, Some(value)).under(&conditions);
+    compare(report, Some(row("allowed", 500.0)), [sent.map(|sent| row(AETHER, sent))]);
+}
+
+/// A trial of this workload's own. The others are those of `consensus` and `blob`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Trial {
+    Store(kv::trial::Trial),
+    Idle(Duration),
+}
+
+impl Trial {
+    /// Runs the trial in this process, and returns its sample as JSON.
+    pub(crate) async fn sample(&self) -> anyhow::Result<String> {
+        Ok(match self {
+            Self::Store(trial) => serde_json::to_string(&StoreSample::of(trial).await?)?,
+            Self::Idle(length) => serde_json::to_string(&idle::bytes_per_second(*length).await?)?,
+        })
+    }
+}
+
+/// Runs a workload's trial in a fresh process of this program, behind the link.
+async fn far<S: DeserializeOwned>(
+    work: &str,
+    trial: &impl Serialize,
+    seed: u64,
+) -> anyhow::Result<S> {
+    far_within(DEADLINE, work, trial, seed).await
+}
+
+async fn far_within<S: DeserializeOwned>(
+    deadline: Duration,
+    work: &str,
+    trial: &impl Serialize,
+    seed: u64,
+) -> anyhow::Result<S> {
+    // With a process namespace, all members end with a run that is killed.
+    let namespaces = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"];
+    let python = ["python3", "-c", include_str!("distance/link.py")];
+    let mut arguments: Vec<_> = namespaces.into_iter().chain(python).map(str::to_owned).collect();
+    arguments.extend([ROUND_TRIP_MS, LOSS, MEGABITS, seed as f64].map(|value| value.to_string()));
+    arguments.push(std::env::current_exe()?.display().to_string());
+    arguments.extend([work.to_owned(), "--trial".to_owned(), serde_json::to_string(trial)?]);
+    output_within(deadline, Path::new("unshare"), &arguments).await
+}
+
+#[derive(Debug)]
+struct StoreTrial(kv::trial::Trial);
+
+impl runs::Trial for StoreTrial {
+    type Sample = StoreSample;
+
+    async fn run(&self, seed: u64) -> anyhow::Result<StoreSample> {
+        far(WORK, &Trial::Store(kv::trial::Trial { seed, ..self.0 }), seed).await
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StoreSample {
+    /// The median time of a lone put at the leader.
+    leader_ms: f64,
+    puts: f64,
+    gets: f64,
+}
+
+impl StoreSample {
+    async fn of(trial: &kv::trial::Trial) -> anyhow::Result<Self> {
+        let store = kv::trial::Members::start(trial).await?;
+        let mut leader_ms = f64::INFINITY;
+        for client in store.one_client_each() {
+            leader_ms = leader_ms.min(kv::trial::lone_put_ms(trial, &[client]).await?);
+        }
+        Ok(Self { leader_ms, puts: store.puts(trial).await?, gets: store.gets(trial).await? })
+    }
+}
+
+impl runs::Sample for StoreSample {
+    const TROUBLE: &str = "did nothing";
+
+    fn is_clean(&self) -> bool {
+        self.puts > 0.0 && self.gets > 0.0
+    }
+
+    fn summary(&self) -> String {
+        let Self { leader_ms, puts, gets } = self;
+        format!("{puts:.0} puts/s, {gets:.0} gets/s, one at the leader in {leader_ms:.1} ms")
+    }
+}
+
+#[derive(Debug)]
+struct GroupTrial {
+    seconds: u64,
+}
+
+impl runs::Trial for GroupTrial {
+    type Sample = consensus::trial::Sample;
+
+    async fn run(&self, seed: u64) -> anyhow::Result<Self::Sample> {
+        let subject = consensus::trial::Subject::Idle;
+        let trial = consensus::trial::Trial { subject, seconds: self.seconds, blocks: 0, seed };
+        far("consensus", &trial, seed).await
+    }
+}
+
+#[derive(Debug)]
+struct BlobTrial {
+    /// `None` for the bare loop.
+    transport: Option<Transport>,
+    bytes: u64,
+}
+
+impl runs::Trial for BlobTrial {
+    type Sample = transfer::Sample;
+
+    async fn run(&self, seed: u64) -> anyhow::Result<Self::Sample> {
+        let Some(transport) = self.transport else {
+            return far("blob", &blob::bare::Trial::new(self.bytes, seed), seed).await;
+        };
+        let subject = blob::trial::Subject::Aether;
+        let trial =
+            blob::trial::Trial { subject, transport, providers: 1, bytes: self.bytes, seed };
+        far("blob", &trial, seed).await
+    }
+}

@@ -1,0 +1,40 @@
+//! What nodes at rest send.
+
+use std::{fs, time::Duration};
+
+use aether_mesh::{Node, Preset};
+use anyhow::{Context as _, ensure};
+use tokio::time::sleep;
+
+const NODES: u32 = 5;
+/// The time for the nodes to meet, and for the news of that to die down.
+pub(super) const WARM_UP: Duration = Duration::from_secs(60);
+
+/// Returns the bytes a second that each node sends, on average, with IP headers.
+pub(super) async fn bytes_per_second(length: Duration) -> anyhow::Result<f64> {
+    let mut nodes: Vec<Node> = Vec::new();
+    for _ in 0..NODES {
+        let seeds = match nodes.first() {
+            Some(first) => first.addresses().await?,
+            None => Vec::new(),
+        };
+        nodes.push(Node::builder(Preset::Local).mesh("bench").seeds(seeds).spawn().await?);
+    }
+    sleep(WARM_UP).await;
+    let before = sent_bytes()?;
+    sleep(length).await;
+    let sent = sent_bytes()? - before;
+    for node in &nodes {
+        ensure!(node.members().await?.len() == nodes.len() - 1, "a node lacks members");
+    }
+    Ok(sent as f64 / length.as_secs_f64() / f64::from(NODES))
+}
+
+/// Returns the bytes that have entered the link.
+fn sent_bytes() -> anyhow::Result<u64> {
+    let devices = fs::read_to_string("/proc/net/dev")?;
+    let counters = devices.lines().find_map(|line| line.trim_start().strip_prefix("far:"));
+    // Eight counters of what was received come first.
+    let sent = counters.and_then(|counters| counters.split_whitespace().nth(8));
+    Ok(sent.context("this trial must run behind the link")?.parse()?)
+}
