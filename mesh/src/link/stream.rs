@@ -29,6 +29,7 @@ pub(crate) const MAX_FRAME: usize = 8 * 1024;
 const MAX_UNSENT: usize = 64;
 
 type Upgrade = ReadyUpgrade<StreamProtocol>;
+type Reading = BoxFuture<'static, io::Result<(Stream, Vec<u8>)>>;
 
 /// A frame that has arrived.
 #[derive(Debug)]
@@ -121,7 +122,7 @@ pub(crate) struct Handler {
     unsent: VecDeque<Vec<u8>>,
     outbound: Outbound,
     /// The read of the next frame, from the stream that the peer opened last.
-    inbound: Option<BoxFuture<'static, io::Result<(Stream, Vec<u8>)>>>,
+    inbound: Option<Reading>,
 }
 
 impl Handler {

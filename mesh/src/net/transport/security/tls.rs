@@ -1,8 +1,8 @@
 //! libp2p's TLS handshake, with the cipher that is fastest on this processor.
 //!
 //! Each side shows one self-signed certificate, in which its identity key vouches for the
-//! certificate's key. `libp2p::tls` makes and checks those. Its own handshake isn't used, because it
-//! always prefers ChaCha20.
+//! certificate's key. `libp2p::tls` makes and checks those. Its own handshake isn't used, because
+//! it always prefers ChaCha20.
 
 use std::{io, net::Ipv4Addr, sync::Arc};
 
