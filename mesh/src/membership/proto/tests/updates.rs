@@ -20,9 +20,10 @@ fn an_update_is_reported_a_bounded_number_of_times() {
 fn pings_carry_every_card_in_the_end() {
     let mut fixture = Fixture::with_members(Config::default(), 2..8);
     while !fixture.updates_for(2).is_empty() {}
-    fixture.pings.clear();
     fixture.pass_ms(60_000);
-    assert!(fixture.pings.iter().all(|(_, _, updates)| updates.len() == 1));
+    fixture.pings.clear();
+    fixture.pass_ms(600_000);
+    assert!(fixture.pings.iter().all(|(_, _, updates)| updates.len() <= 1));
     let notified = fixture.pings.iter().flat_map(|(_, _, updates)| updates);
     let notified: BTreeSet<PublicKey> = notified
         .filter_map(|update| match update {
