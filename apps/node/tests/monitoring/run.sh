@@ -30,6 +30,8 @@ is_ready() {
     "$aether" testnet status -o json | tee "$scratch/status.json" |
         jq -e '[.nodes[] | select(.ready)] | length == 3'
 }
+# The nodes are ready before the site is published, and the addresses are printed after that.
+eventually grep '^dashboard ' "$scratch/testnet.log"
 eventually is_ready
 eventually grep '^metrics ' "$scratch/locked.log"
 mapfile -t targets < <(
