@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Upgrades five nodes from release a1b1ee6 to this tree one by one, while clients write to a space,
 # a ledger, a store and a queue. Then backs one node up, and takes one back to the release. Checks
-# that no acknowledged write is lost, and that the restored backup has all but its last four
-# seconds. Prints each client's longest wait. Needs jq.
+# that no acknowledged write is lost, and that the restored backup has all that came before it.
+# Prints each client's longest wait. Needs jq.
 #
 # AETHER_OLD names the release's `aether`; without it that is built from the git history.
 # AETHER_BUILT names a folder with this tree's `aether`, built already.
