@@ -6,10 +6,10 @@ use std::{
     path::Path,
 };
 
-use aether_consensus::{Restored, mark_restored};
+use aether_consensus::{Group, Restored, mark_restored};
 use aether_store::{Batch, Durability, Options, Store};
 
-use crate::groups::{Mesh, soon, total};
+use crate::groups::{Counter, Mesh, soon, total};
 
 fn copy(store: &Store, folder: &Path, how: Restored) {
     let cut = store.cut().unwrap();
@@ -33,7 +33,35 @@ fn copy(store: &Store, folder: &Path, how: Restored) {
 async fn back_up(mesh: &Mesh, index: usize, how: Restored) {
     let store = mesh.node(index).store().clone();
     let folder = mesh.data(index).with_extension("backup");
+    if folder.exists() {
+        fs::remove_dir_all(&folder).unwrap();
+    }
     tokio::task::spawn_blocking(move || copy(&store, &folder, how)).await.unwrap();
+}
+
+/// Returns each member's height and view.
+async fn positions(groups: &[Group<Counter>]) -> Vec<(u64, u64)> {
+    let mut positions = Vec::new();
+    for group in groups {
+        let status = group.status().await.unwrap();
+        positions.push((status.height, status.view));
+    }
+    positions
+}
+
+/// Backs up all members until none has moved meanwhile. A quorum of older backups could otherwise
+/// finalize another block than the newest backup has.
+async fn back_up_at_rest(mesh: &Mesh, groups: &[Group<Counter>]) {
+    loop {
+        let before = positions(groups).await;
+        for index in 0..groups.len() {
+            back_up(mesh, index, Restored::WholeMesh).await;
+        }
+        let is_level = before.iter().all(|(height, _)| *height == before[0].0);
+        if is_level && positions(groups).await == before {
+            return;
+        }
+    }
 }
 
 async fn restore(mesh: &mut Mesh, index: usize) {
@@ -66,9 +94,7 @@ async fn a_whole_mesh_goes_on_from_its_backups() {
         groups.push(mesh.open(index, &genesis).await);
     }
     soon("a command", groups[0].submit(&7)).await.unwrap();
-    for index in 0..4 {
-        back_up(&mesh, index, Restored::WholeMesh).await;
-    }
+    soon("backups of one state", back_up_at_rest(&mesh, &groups)).await;
     soon("a command after the backups", groups[0].submit(&100)).await.unwrap();
     for index in 0..4 {
         mesh.stop(index).await;
