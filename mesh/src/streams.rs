@@ -9,7 +9,7 @@ use std::{
     fmt, io,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -36,6 +36,10 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum inbound streams waiting to be accepted, per name.
 const MAX_BACKLOG: usize = 64;
+
+/// Maximum bytes of a reader's buffer that one read zeroes, as libp2p needs. The buffer may have
+/// room for megabytes, and is offered anew whether or not anything has arrived.
+const MAX_ZEROED: usize = 16 * 1024;
 
 /// Maximum names under which a node accepts streams.
 pub(crate) const MAX_NAMES: usize = 64;
@@ -112,7 +116,12 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(cx, buffer)
+        let initialized = buffer.initialized().len() - buffer.filled().len();
+        let len = initialized.max(MAX_ZEROED).min(buffer.remaining());
+        let space = buffer.initialize_unfilled_to(len);
+        let read = ready!(futures::AsyncRead::poll_read(Pin::new(self.io.get_mut()), cx, space))?;
+        buffer.advance(read);
+        Poll::Ready(Ok(()))
     }
 }
 

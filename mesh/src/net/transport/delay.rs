@@ -13,7 +13,10 @@ use std::{
 };
 
 use futures::{AsyncRead, AsyncWrite};
-use tokio::time::{Sleep, sleep};
+use tokio::{
+    runtime::Handle,
+    time::{Sleep, sleep},
+};
 
 /// The maximum size of one read, and the maximum number of reads that a connection holds back.
 const CHUNK: usize = 16 * 1024;
@@ -36,7 +39,7 @@ impl Delay {
     }
 
     pub(super) fn wrap<S>(&self, socket: S) -> Delayed<S> {
-        Delayed { socket, delay: self.clone(), held: VecDeque::new() }
+        Delayed { socket, delay: self.clone(), runtime: Handle::current(), held: VecDeque::new() }
     }
 }
 
@@ -44,6 +47,8 @@ impl Delay {
 pub(super) struct Delayed<S> {
     socket: S,
     delay: Delay,
+    /// The runtime for the timers. A stream's writer reads the socket too, on any thread.
+    runtime: Handle,
     /// What was read, and when it is due. An empty read is the end of the stream.
     held: VecDeque<(Pin<Box<Sleep>>, Vec<u8>)>,
 }
@@ -51,6 +56,7 @@ pub(super) struct Delayed<S> {
 impl<S: AsyncRead + Unpin> Delayed<S> {
     /// Takes what has arrived, so that delays overlap instead of adding up.
     fn fill(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let _entered = self.runtime.enter();
         let mut chunk = [0; CHUNK];
         while self.held.len() < MAX_CHUNKS
             && self.held.back().is_none_or(|(_, bytes)| !bytes.is_empty())

@@ -5,6 +5,7 @@
 //! round trip.
 
 mod tls;
+mod whole_frames;
 
 use std::io;
 

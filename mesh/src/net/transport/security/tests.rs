@@ -32,7 +32,7 @@ async fn aes_is_used_only_if_both_processors_have_it() {
         let (dialed, accepted) = sockets().await;
         let (dialed, _accepted) = join(client.connect(dialed), server.accept(accepted)).await;
         let (_, stream) = dialed.unwrap();
-        let suite = stream.get_ref().get_ref().1.negotiated_cipher_suite().unwrap();
+        let suite = stream.socket.get_ref().1.negotiated_cipher_suite().unwrap();
         assert_eq!(suite.suite(), expected);
     }
 }

@@ -6,7 +6,7 @@
 
 use std::{io, net::Ipv4Addr, sync::Arc};
 
-use futures::io::{BufReader, BufWriter};
+use futures::io::BufReader;
 use futures_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use libp2p::{PeerId, identity::Keypair, tls::certificate};
 use rustls::{
@@ -26,14 +26,13 @@ use rustls::{
     version::TLS13,
 };
 
-use super::Socket;
+use super::{Socket, whole_frames::WholeFrames};
 use crate::net::transport::multiplexer::MAX_FRAME;
 
 const ALPN: &[u8] = b"libp2p";
 
-/// An encrypted connection. The outer buffer joins a frame's header and body, so that they leave in
-/// one system call. The inner one saves system calls too: rustls reads 4 KiB at a time.
-pub(super) type Stream<S> = BufWriter<TlsStream<BufReader<S>>>;
+/// An encrypted connection. The buffer saves system calls: rustls reads 4 KiB at a time.
+pub(super) type Stream<S> = WholeFrames<TlsStream<BufReader<S>>>;
 
 #[derive(Clone)]
 pub(super) struct Tls {
@@ -96,8 +95,7 @@ fn identify<S: Socket>(mut stream: TlsStream<BufReader<S>>) -> io::Result<(PeerI
         TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(2 * MAX_FRAME)),
         TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(2 * MAX_FRAME)),
     }
-    // A write that fills the buffer would bypass it.
-    Ok((peer, BufWriter::with_capacity(MAX_FRAME + 1, stream)))
+    Ok((peer, WholeFrames::new(stream)))
 }
 
 fn has_aes() -> bool {
