@@ -6,13 +6,17 @@
 //! proposal refers to by short id, and which [`sessions`] deduplicate. Large commands are split
 //! into [`parts`]. [`checkpoints`] decide when to take a [`snapshot`], [`elections`] track the
 //! validator set, and [`ballots`] let validators vote on changing it. The first validators agree on
-//! a genesis through the [`founding`] protocol.
+//! a genesis through the [`founding`] protocol. [`absences`] decide which leaders to skip, and
+//! [`uncommitted`] when records are written.
 
 pub use crate::{
     elections::proto::{ballots, epochs as elections},
     execution::{parts::proto as parts, proto as sessions},
     founding::proto as founding,
     light::proto as tree,
-    simplex::proto::{block, compact, item, leaders, message, pace, record, replica as simplex},
+    simplex::proto::{
+        absences, block, compact, item, leaders, message, pace, record, replica as simplex,
+        uncommitted,
+    },
     snapshots::proto::{checkpoints, format as snapshot},
 };

@@ -3,7 +3,6 @@
 //! A single thread owns all state. Protocol outputs take effect in order: those that follow a log
 //! record wait until it is synced, while the protocol keeps running.
 
-mod absences;
 mod archive;
 mod catch_up;
 mod dissemination;
@@ -34,7 +33,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument as _;
 
 use self::{
-    absences::Absences,
     archive::Search,
     frames::preparer,
     persistence::{ChainWriter, Unsynced, next_commit},
@@ -56,6 +54,7 @@ use crate::{
     error::OpenError,
     execution::{changes::ChangeReader, executor::Execution, machine::StateMachine, pool::Pool},
     simplex::proto::{
+        absences::Absences,
         record::LogState,
         replica::{Config, Input, Scheme, Simplex, To},
     },
@@ -332,10 +331,10 @@ impl<S: StateMachine> Driver<S> {
             return self.next_tick;
         }
         let due = self.simplex.poll_timeout();
+        let due = due.into_iter().chain(self.log.uncommitted.poll_timeout()).min();
         let due = due.map(|due| self.clock.instant(due).into());
         let sync = self.writer.unsynced.map(|unsynced| unsynced.at);
-        let others =
-            [self.proposals.due(), self.pacing.due(), self.gather_until, self.log.hold_until];
+        let others = [self.proposals.due(), self.pacing.due(), self.gather_until];
         [due, sync].into_iter().chain(others).flatten().fold(self.next_tick, Instant::min)
     }
 

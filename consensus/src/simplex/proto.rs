@@ -1,5 +1,6 @@
 //! The Simplex protocol, with its messages, blocks and log records.
 
+pub mod absences;
 pub mod block;
 pub mod compact;
 pub mod item;
@@ -10,3 +11,4 @@ mod permit;
 pub mod record;
 pub mod replica;
 mod round;
+pub mod uncommitted;

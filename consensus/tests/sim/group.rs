@@ -104,6 +104,7 @@ impl Subject for Cluster {
             None => {
                 let mut member = self.member(&boot);
                 member.drain(boot.at.now);
+                member.commit_records();
                 Mixed::Honest(Box::new(member))
             }
         }
@@ -124,7 +125,7 @@ impl Subject for Cluster {
     }
 
     fn connection(&self, _: At, peer: NodeId, up: bool) -> Option<In> {
-        up.then_some(In::Connected(peer.0))
+        Some(if up { In::Connected(peer.0) } else { In::Disconnected(peer.0) })
     }
 
     fn output(&self, at: At, output: Out, effects: &mut Effects<Self>) {

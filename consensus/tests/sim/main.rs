@@ -108,13 +108,24 @@ fn runner(test: &str) -> Runner {
 
 #[test]
 fn a_group_agrees_though_everything_fails_and_rests_when_nothing_is_asked() {
-    let names = ["voted after a crash", "a view was nullified", "caught up by a chunk"];
+    let names = [
+        "voted after a crash",
+        "a view was nullified",
+        "caught up by a chunk",
+        "an absent leader was skipped",
+        "a vote waited for the next",
+    ];
     runner("a_group_agrees_though_everything_fails_and_rests_when_nothing_is_asked")
         .sometimes(&names)
         .run(|mut run| {
             let (validators, _) = size(&mut run);
             let followers = run.draw.below(2);
-            let scenario = Scenario::draw(&mut run.draw, &limits(validators + followers));
+            let mut limits = limits(validators + followers);
+            if run.draw.chance(0.5) {
+                let Limits { nodes, heals, min_bandwidth, schedules, .. } = limits;
+                limits = Limits { nodes, heals, min_bandwidth, schedules, ..Limits::streams() };
+            }
+            let scenario = Scenario::draw(&mut run.draw, &limits);
             let cluster = Cluster::new(validators, followers);
             let mut world = World::new(run, scenario, cluster.clone());
             watch(&mut world, &cluster);

@@ -7,12 +7,14 @@ use std::{
 };
 
 use aether_consensus::proto::{
+    absences::Absences,
     ballots::{Ballot, Election, Motion},
     block::{Block, Payload},
     elections::Elections,
     message::{Chunk, Message},
     record::{LogState, Record},
     simplex::{Config, Draft, Epoch, Fault, Input, Output, Peer, Scheme, Simplex, Tip, To},
+    uncommitted::{MIN_BACKLOG, Uncommitted},
 };
 use aether_core::{Domain, Hash, Protocol, PublicKey, SecretKey, Signature, Time};
 use aether_light::{Applied, Certificate, Evidence, GroupId, Validator, Validators, Verify, Vote};
@@ -137,6 +139,7 @@ pub(crate) enum In {
     /// The epoch and view up to which blocks are stored.
     Stored(u64, u64),
     Connected(usize),
+    Disconnected(usize),
 }
 
 #[derive(Debug)]
@@ -274,6 +277,10 @@ pub(crate) struct Member {
     most_unwritten: usize,
     write: Option<Time>,
     incarnation: u32,
+    absences: Absences,
+    /// The nodes whose connections have closed.
+    unlinked: BTreeSet<usize>,
+    uncommitted: Uncommitted<Out>,
     outputs: VecDeque<Out>,
 }
 
@@ -317,6 +324,9 @@ impl Member {
             most_unwritten: usize::from(nonce[0] % MAX_UNWRITTEN) * usize::from(nonce[1] % 2),
             write: None,
             incarnation,
+            absences: Absences::default(),
+            unlinked: BTreeSet::new(),
+            uncommitted: Uncommitted::default(),
             outputs: VecDeque::new(),
         };
         for stored in chain {
@@ -403,13 +413,41 @@ impl Member {
         }
     }
 
+    /// Skips an absent leader and writes the records that are due, as a driver does after an input.
+    fn finish_step(&mut self, now: Time) {
+        let unlinked: Vec<Peer> = self.unlinked.iter().map(|node| self.peer(*node)).collect();
+        self.absences.skip_absent_leader(now, &mut self.simplex, |peer| !unlinked.contains(&peer));
+        if let Some(output) = self.simplex.poll_output() {
+            self.outputs.push_back(Out::Sometimes("an absent leader was skipped"));
+            self.act(now, output);
+            self.drain(now);
+        }
+        // Two commands count as a full backlog.
+        if self.uncommitted.is_due(now, self.pool.len() * MIN_BACKLOG / 2) {
+            self.commit_records();
+        } else if self.uncommitted.poll_timeout().is_some() {
+            self.outputs.push_back(Out::Sometimes("a vote waited for the next"));
+        }
+    }
+
+    pub(crate) fn commit_records(&mut self) {
+        let (records, messages) = self.uncommitted.take();
+        self.outputs.extend(records.iter().map(|record| Out::Persist(record.encode())));
+        self.outputs.extend(messages);
+    }
+
+    fn output_when_logged(&mut self, output: Out) {
+        self.outputs.extend(self.uncommitted.hold(output));
+    }
+
     fn act(&mut self, now: Time, output: Output) {
         match output {
             Output::Persist(record) => {
                 if matches!(record, Record::Abstain { .. }) {
                     self.outputs.push_back(Out::Sometimes("abstained"));
                 }
-                self.outputs.push_back(Out::Persist(record.encode()));
+                self.absences.on_record(&self.simplex, &record);
+                self.uncommitted.push(record);
             }
             Output::Send { to, message } => self.send(to, message),
             Output::Build { view, ancestors, even_empty } => {
@@ -418,6 +456,7 @@ impl Member {
             }
             Output::Verify { block, ancestors } => self.decide(now, block, ancestors),
             Output::Finalized { block, finalization } => {
+                self.commit_records();
                 if let Some(finalization) = &finalization {
                     self.outputs.push_back(Out::Certified(*finalization.vote()));
                 }
@@ -438,13 +477,13 @@ impl Member {
     fn send(&mut self, to: To, message: Message) {
         match &message {
             Message::Vote(signed) | Message::Proposal { vote: signed, .. } => {
-                self.outputs.push_back(Out::Said(signed.vote));
+                self.output_when_logged(Out::Said(signed.vote));
                 if self.incarnation > 1 {
                     self.outputs.push_back(Out::Sometimes("voted after a crash"));
                 }
             }
             Message::Certificate(certificate) => {
-                self.outputs.push_back(Out::Certified(*certificate.vote()));
+                self.output_when_logged(Out::Certified(*certificate.vote()));
             }
             _ => {}
         }
@@ -456,7 +495,7 @@ impl Member {
         };
         let meant = (0..self.nodes).filter(is_meant).filter(|node| key(*node) != self.key);
         for peer in meant.collect::<Vec<_>>() {
-            self.outputs.push_back(Out::Send(peer, Packet::Simplex(message.clone())));
+            self.output_when_logged(Out::Send(peer, Packet::Simplex(message.clone())));
         }
     }
 
@@ -538,6 +577,7 @@ impl Member {
         let epoch = Some(Epoch { number, validators, me });
         let (tip, finalization) = newest(&self.config, &self.chain);
         self.early.clear();
+        self.absences = Absences::default();
         self.run(now, Input::Resumed { epoch, tip, finalization });
         self.work(now);
     }
@@ -559,6 +599,9 @@ impl Protocol for Member {
         match input {
             In::Packet(from, Packet::Simplex(message)) => {
                 let from = self.peer(from);
+                if let Message::Vote(signed) | Message::Proposal { vote: signed, .. } = &message {
+                    self.absences.on_vote(&self.simplex, from, &signed.vote);
+                }
                 self.run(now, Input::Message { from, message });
             }
             In::Packet(_, Packet::Commands(commands)) => {
@@ -585,8 +628,13 @@ impl Protocol for Member {
                 self.run(now, Input::Timeout);
             }
             In::Stored(epoch, view) => self.on_stored(now, (epoch, view)),
-            In::Connected(peer) => self.run(now, Input::Connected(self.peer(peer))),
+            In::Connected(peer) => {
+                self.unlinked.remove(&peer);
+                self.run(now, Input::Connected(self.peer(peer)));
+            }
+            In::Disconnected(peer) => _ = self.unlinked.insert(peer),
         }
+        self.finish_step(now);
     }
 
     fn poll_output(&mut self) -> Option<Out> {
@@ -594,6 +642,7 @@ impl Protocol for Member {
     }
 
     fn poll_timeout(&self) -> Option<Time> {
-        [self.simplex.poll_timeout(), self.resend_at, self.write].into_iter().flatten().min()
+        let held = self.uncommitted.poll_timeout();
+        [self.simplex.poll_timeout(), held, self.resend_at, self.write].into_iter().flatten().min()
     }
 }

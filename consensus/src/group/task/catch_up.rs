@@ -7,12 +7,13 @@ use aether_light::Handover;
 use aether_store::{Batch, Durability};
 use tokio_util::bytes::Bytes;
 
-use super::{Driver, absences::Absences, persistence::OnCommit};
+use super::{Driver, persistence::OnCommit};
 use crate::{
     env::now,
     error::OpenError,
     execution::{machine::StateMachine, replies::Completion, subscriber::Subscriber},
     group::links,
+    simplex::proto::absences::Absences,
     simplex::proto::{
         message::Message,
         replica::{Config, Epoch, Input, Peer, To},

@@ -79,7 +79,7 @@ impl<S: StateMachine> Driver<S> {
         let (height, is_chunk) = (self.simplex.tip().height, matches!(message, Message::Chunk(_)));
         match message {
             Message::Block(block) => message = self.proposals.on_block(from, block),
-            Message::Vote(signed) => self.note_vote(from, &signed.vote),
+            Message::Vote(signed) => self.absences.on_vote(&self.simplex, from, &signed.vote),
             _ => {}
         }
         self.step(Input::Message { from, message });
@@ -91,7 +91,7 @@ impl<S: StateMachine> Driver<S> {
 
     fn on_compact(&mut self, from: Peer, compact: Compact) {
         let vote = compact.vote;
-        self.note_vote(from, &vote.vote);
+        self.absences.on_vote(&self.simplex, from, &vote.vote);
         // Only buffer a proposal that its signer, a validator, sent. Other senders are faulty, or
         // in another epoch.
         let is_own = from == Peer::validator(vote.signer)

@@ -18,7 +18,10 @@ impl<S: StateMachine> Driver<S> {
     /// Carries out the protocol's outputs, in order.
     pub(super) fn drain_outputs(&mut self) {
         self.build();
-        self.skip_absent_leader();
+        if self.failed.is_none() {
+            let is_linked = |peer| self.peers.is_linked(peer);
+            self.absences.skip_absent_leader(self.clock.now(), &mut self.simplex, is_linked);
+        }
         let mut has_sent = false;
         while let Some(output) = self.simplex.poll_output() {
             // Commit the earlier records first, so that a message doesn't wait for records that
@@ -35,8 +38,8 @@ impl<S: StateMachine> Driver<S> {
     fn on_output(&mut self, output: Output) {
         match output {
             Output::Persist(record) => {
-                self.note_record(&record);
-                self.log.push(record);
+                self.absences.on_record(&self.simplex, &record);
+                self.log.uncommitted.push(record);
             }
             Output::Send { to: To::Validators, message: Message::Proposal { vote, block } } => {
                 let compact = Compact::new(vote, &block).encode();

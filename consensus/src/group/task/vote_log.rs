@@ -1,32 +1,20 @@
 //! The write-ahead log of votes.
 //!
 //! A validator's vote, and the block that it votes for, are synced to this log before any message
-//! or reply that depends on them is sent. The protocol determines which [`Record`]s are written.
-//!
-//! A validator votes twice per view. When many commands are pending, the next proposal is imminent,
-//! so the finalize vote is held back until the vote on that proposal. Both votes then share one
-//! sync and one packet.
+//! or reply that depends on them is sent. The protocol determines which records are written, and
+//! [when](Uncommitted).
 
-use std::{collections::VecDeque, time::Duration};
+use std::collections::VecDeque;
 
-use aether_light::{Choice, Vote};
 use aether_store::{CommitError, Durability, Ticket};
-use tokio::time::Instant;
 use tokio_util::bytes::Bytes;
 
 use super::Driver;
 use crate::{
-    env::now,
     execution::{machine::StateMachine, replies::Completion},
-    simplex::proto::{record::Record, replica::To},
+    simplex::proto::{replica::To, uncommitted::Uncommitted},
     storage::log_file::LogFile,
 };
-
-/// A finalize vote is delayed if at least this many bytes of commands are not yet in a notarized
-/// block.
-const MIN_BACKLOG: usize = 128 << 10;
-/// The maximum delay of a finalize vote.
-const MAX_HOLD: Duration = Duration::from_millis(10);
 
 /// Outputs deferred until a log commit completes.
 pub(super) struct Deferred<S: StateMachine> {
@@ -38,54 +26,29 @@ pub(super) struct Deferred<S: StateMachine> {
 
 pub(super) struct VoteLog<S: StateMachine> {
     pub(super) file: LogFile,
-    /// Records that have not been committed yet.
-    records: Vec<Record>,
-    /// The messages that depend on the uncommitted records.
-    sends: Vec<(To, Bytes)>,
-    /// The deadline for committing records that are held back for the next vote.
-    pub(super) hold_until: Option<Instant>,
+    pub(super) uncommitted: Uncommitted<(To, Bytes)>,
     /// Pending commits of the vote log, each with the messages and replies that depend on it. They
     /// are independent of the commits that store finalized blocks.
     pub(super) commits: VecDeque<(Ticket, Deferred<S>)>,
 }
 
 impl<S: StateMachine> VoteLog<S> {
-    pub(super) const fn new(file: LogFile) -> Self {
-        Self {
-            file,
-            records: Vec::new(),
-            sends: Vec::new(),
-            hold_until: None,
-            commits: VecDeque::new(),
-        }
+    pub(super) fn new(file: LogFile) -> Self {
+        Self { file, uncommitted: Uncommitted::default(), commits: VecDeque::new() }
     }
 
     /// Returns the size of the messages that wait for a sync.
     pub(super) fn unsent_bytes(&self) -> usize {
         let committed = self.commits.iter().flat_map(|(_, deferred)| &deferred.sends);
-        committed.chain(&self.sends).map(|(_, bytes)| bytes.len()).sum()
+        committed.chain(self.uncommitted.messages()).map(|(_, bytes)| bytes.len()).sum()
     }
-
-    pub(super) fn push(&mut self, record: Record) {
-        self.records.push(record);
-    }
-}
-
-/// Whether the next proposal can be made and voted on without this record.
-const fn can_wait(record: &Record) -> bool {
-    matches!(
-        record,
-        Record::Vote(Vote { choice: Choice::Finalize(_), .. })
-            | Record::Certificate(_)
-            | Record::Floor { .. }
-    )
 }
 
 impl<S: StateMachine> Driver<S> {
     /// Sends a message once all records before it are synced.
     pub(super) fn send_logged(&mut self, to: To, bytes: Bytes) {
+        let Some((to, bytes)) = self.log.uncommitted.hold((to, bytes)) else { return };
         match self.log.commits.back_mut() {
-            _ if !self.log.records.is_empty() => self.log.sends.push((to, bytes)),
             Some((_, deferred)) => deferred.sends.push((to, bytes)),
             None => self.send(to, bytes),
         }
@@ -93,10 +56,8 @@ impl<S: StateMachine> Driver<S> {
 
     /// Commits the pending records, unless they are being held back for the next vote.
     pub(super) fn offer_records(&mut self) {
-        let may_wait = !self.log.records.is_empty()
-            && self.log.records.iter().all(can_wait)
-            && self.backlog() >= MIN_BACKLOG;
-        if !may_wait || *self.log.hold_until.get_or_insert_with(|| now() + MAX_HOLD) <= now() {
+        let backlog = self.backlog();
+        if self.log.uncommitted.is_due(self.clock.now(), backlog) {
             self.commit_records();
         }
     }
@@ -108,13 +69,12 @@ impl<S: StateMachine> Driver<S> {
 
     /// Commits the pending records.
     pub(super) fn commit_records(&mut self) {
-        self.log.hold_until = None;
-        if self.log.records.is_empty() {
+        let (records, sends) = self.log.uncommitted.take();
+        if records.is_empty() {
             return;
         }
-        let records = std::mem::take(&mut self.log.records);
         let batch = self.log.file.write(&records, self.simplex.memory(), self.chain.height());
-        let then = Deferred { sends: std::mem::take(&mut self.log.sends), answers: Vec::new() };
+        let then = Deferred { sends, answers: Vec::new() };
         self.log.commits.push_back((self.store.commit(batch, Durability::Synced), then));
     }
 

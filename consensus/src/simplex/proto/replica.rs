@@ -12,7 +12,7 @@
 //! 2. **Notarize.** A validator votes to notarize the leader's first proposal in its current view,
 //!    unless it has nullified the view. It must have the notarization and nullifications that rule
 //!    1 requires and the parent block, and its application must accept the block.
-//! 3. **Nullify.** On timeout, or at once if [the leader is absent](Simplex::skip_leader), a
+//! 3. **Nullify.** On timeout, or at once if [the leader is absent](super::absences), a
 //!    validator nullifies its current view, unless it has voted to finalize in it.
 //! 4. **Next.** A notarization or nullification of the current or a later view ends the view. With
 //!    its proposal, a leader sends the certificates that ended the preceding views. Other members
@@ -443,6 +443,11 @@ impl<S: Scheme> Simplex<S> {
             let signed = self.sign(vote);
             self.rounds.entry(vote.view).or_default().count_own(signed);
         }
+    }
+
+    /// Returns the configuration of the current epoch.
+    pub(super) fn config(&self) -> &Config {
+        &self.config
     }
 
     /// Returns the latest finalized block.
