@@ -1,6 +1,7 @@
 //! The server for the etcd-compatible API: etcd v3 over gRPC and JSON, on one port.
 
 mod authority;
+mod batching;
 mod cluster;
 mod election;
 mod exchange;
@@ -129,6 +130,7 @@ impl Door {
         if store.is_none() {
             builder = builder.http1_only();
         }
+        let writer = batching::Batching::new(writer);
         let stream = TokioIo::new(io::join(authority::FixAuthority::new(reader), writer));
         let stop = async {
             tokio::select! {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use fjall::Slice;
+
 use crate::{
     CommitError, Keyspace, Log,
     log::{LogWrite, MAX_RECORD},
@@ -24,12 +26,13 @@ pub enum Durability {
     Buffered,
 }
 
-/// A change to a key: a new value, or `None` for a removal.
+/// A change to a key: a new value, or `None` for a removal. It has the engine's own buffers, so
+/// that the storage thread neither copies nor frees them.
 #[derive(Debug)]
 pub(crate) struct Change {
     pub(crate) keyspace: usize,
-    pub(crate) key: Vec<u8>,
-    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) key: Slice,
+    pub(crate) value: Option<Slice>,
 }
 
 impl Change {
@@ -91,12 +94,12 @@ impl Batch {
         }
         let key = key.into();
         let stored = with_checksum(keyspace.seed, &key, value);
-        self.change(keyspace, key, Some(stored))
+        self.change(keyspace, &key, Some(stored.into()))
     }
 
     /// Removes a key, if it exists.
     pub fn remove(&mut self, keyspace: &Keyspace, key: impl Into<Vec<u8>>) -> &mut Self {
-        self.change(keyspace, key.into(), None)
+        self.change(keyspace, &key.into(), None)
     }
 
     /// Appends a record of at most [`MAX_RECORD`] bytes to a log.
@@ -147,14 +150,14 @@ impl Batch {
         self.changes.is_empty() && self.logs.is_empty()
     }
 
-    fn change(&mut self, keyspace: &Keyspace, key: Vec<u8>, value: Option<Vec<u8>>) -> &mut Self {
+    fn change(&mut self, keyspace: &Keyspace, key: &[u8], value: Option<Slice>) -> &mut Self {
         self.bind_store(keyspace.store_id());
         if key.is_empty() || key.len() > MAX_KEY {
             return self.refuse(CommitError::Length { len: key.len(), max: MAX_KEY });
         }
         assert!(self.dedicated.is_none(), "a dedicated log needs its own batch");
-        self.bytes += (key.len() + value.as_ref().map_or(0, Vec::len)) as u64;
-        self.changes.push(Change { keyspace: keyspace.index, key, value });
+        self.bytes += (key.len() + value.as_ref().map_or(0, |value| value.len())) as u64;
+        self.changes.push(Change { keyspace: keyspace.index, key: key.into(), value });
         self
     }
 

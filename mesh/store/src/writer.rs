@@ -439,7 +439,9 @@ impl Shared {
             match value {
                 Some(mut value) => {
                     if let Some(faults) = self.faults() {
-                        faults.flip(&mut value);
+                        let mut bytes = value.to_vec();
+                        faults.flip(&mut bytes);
+                        value = bytes.into();
                     }
                     write.insert(keyspace, key, value);
                 }
