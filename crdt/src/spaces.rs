@@ -103,9 +103,7 @@ impl Spaces {
     /// Joins a space, optionally as the control space of a partitioned map.
     async fn join_with(&self, ticket: &Ticket, is_map: bool) -> Result<Space, OpenError> {
         ticket.check_mesh(&self.driver.node.config().genesis)?;
-        for seed in ticket.seeds() {
-            self.driver.node.dial(seed.clone()).await.map_err(|_| OpenError::Closed)?;
-        }
+        self.driver.node.dial_all(ticket.seeds().to_vec()).await.map_err(|_| OpenError::Closed)?;
         self.open_with(ticket.genesis().clone(), is_map).await
     }
 

@@ -18,7 +18,7 @@ use crate::{
 /// | | `Local` | `Lan` | `Internet`, `Closed` |
 /// |---|---|---|---|
 /// | listens on | loopback, free ports | all interfaces, free ports | all interfaces, port 4001 |
-/// | QUIC, TCP | yes | yes | yes |
+/// | of QUIC and TCP, prefers | TCP | TCP | QUIC |
 /// | mDNS | no (it doesn't see loopback) | yes | no |
 /// | DCUtR, AutoNAT v2, UPnP | no | no | yes |
 /// | gossip heartbeat | 200 ms | 700 ms | 1 s |

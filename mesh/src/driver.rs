@@ -70,7 +70,7 @@ pub(crate) enum Command {
         admits: bool,
     },
     Dial {
-        address: Multiaddr,
+        addresses: Vec<Multiaddr>,
     },
     /// Blocks a peer. Replies false if the block list is full.
     Block {

@@ -110,6 +110,9 @@ mod requests;
 #[cfg(feature = "net")]
 mod streams;
 
+#[cfg(feature = "bench")]
+#[doc(hidden)]
+pub use self::net::transport::simulated::simulated_gossip;
 #[cfg(feature = "net")]
 pub use self::{
     blobs::{BlobStore, Blobs, GetError},

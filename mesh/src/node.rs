@@ -239,7 +239,13 @@ impl Node {
 
     /// Adds a seed address, and dials it if the node needs more peers.
     pub async fn dial(&self, address: Multiaddr) -> Result<(), Closed> {
-        self.inner.network.send(Command::Dial { address }).await.map_err(|_| Closed)
+        self.dial_all(vec![address]).await
+    }
+
+    /// Like [`dial`](Self::dial), for several addresses. Those of one peer are tried together, so
+    /// that the preferred transport is used, and a dead address delays no other.
+    pub async fn dial_all(&self, addresses: Vec<Multiaddr>) -> Result<(), Closed> {
+        self.inner.network.send(Command::Dial { addresses }).await.map_err(|_| Closed)
     }
 
     /// Blocks a peer: closes its connections and makes no new ones until it is

@@ -103,9 +103,7 @@ impl Memberships {
         if mesh != table.node.mesh() {
             return Err(FoundingError::Mesh);
         }
-        for seed in &ticket.seeds {
-            table.node.dial(seed.clone()).await?;
-        }
+        table.node.dial_all(ticket.seeds.clone()).await?;
         let record = Membership::new(ticket.target.clone(), table.me(), wants_vote);
         let record = table.add(record).await?;
         table.serve().await?;

@@ -185,9 +185,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         if ticket.mesh != node.mesh() {
             return Err(OpenError::Mesh);
         }
-        for seed in &ticket.seeds {
-            node.dial(seed.clone()).await?;
-        }
+        node.dial_all(ticket.seeds.clone()).await?;
         Box::pin(check_successor(node, ticket)).await?;
         Self::open(node, Target::Join(ticket.invitation.clone()), machine, options).await
     }

@@ -8,6 +8,10 @@
 //!   records a fault for an oversized envelope. After a frame above even this limit, its sender
 //!   can't gossip on that connection any more: gossipsub closes the stream, and a sender using the
 //!   same implementation never reopens it.
+//! - A node forwards to two or three peers, where gossipsub's default is five to twelve. It gets a
+//!   copy from each of them but one, so that is under two copies instead of six, at a few more hops.
+//!   An author sends to all its neighbours. A node that this misses asks for the message when a
+//!   neighbour announces it (IHAVE), within a heartbeat, or else the inbox repairs the gap.
 //! - IHAVE is limited to 700 ids: gossipsub rejects control messages above 16 KiB, which its
 //!   default of 5000 ids exceeds.
 //! - The per-peer queue is bounded in messages: 256, or at most 16 MiB.
@@ -36,6 +40,9 @@ use crate::{
 /// much.
 const MAX_TRANSMIT: usize = 256 * 1024;
 const _: () = assert!(MAX_TRANSMIT >= MAX_PAYLOAD + OVERHEAD + 9 * 1024);
+
+/// Maximum peers with which a node exchanges every message of a topic.
+const MESH_DEGREE: usize = 3;
 
 struct Timing {
     heartbeat: u64,
@@ -74,6 +81,11 @@ pub(crate) fn behaviour(
         .connection_handler_queue_len(256)
         .publish_queue_duration(Duration::from_secs(5))
         .forward_queue_duration(Duration::from_secs(2))
+        .mesh_n(MESH_DEGREE)
+        .mesh_n_high(MESH_DEGREE)
+        .mesh_n_low(MESH_DEGREE - 1)
+        .mesh_outbound_min(1)
+        .retain_scores(1)
         .idontwant_on_publish(true)
         .heartbeat_interval(Duration::from_millis(timing.heartbeat))
         .heartbeat_initial_delay(Duration::from_millis(timing.initial_delay))

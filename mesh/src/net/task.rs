@@ -344,8 +344,8 @@ impl Network {
                 }
                 self.on_card(peer, incarnation, addresses);
             }
-            Command::Dial { address } => {
-                self.add_seed(address);
+            Command::Dial { addresses } => {
+                addresses.into_iter().for_each(|address| self.add_seed(address));
                 self.dial();
             }
             Command::Block { peer, reply } => drop(reply.send(self.block(peer))),

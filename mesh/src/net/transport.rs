@@ -19,6 +19,9 @@ mod multiplexer;
 mod peer_check;
 mod reloading_dns;
 mod security;
+#[cfg(feature = "bench")]
+pub(crate) mod simulated;
+mod tcp_first;
 
 use std::{io, time::Duration};
 
@@ -35,7 +38,7 @@ use prometheus_client::registry::Registry;
 
 use self::{
     close_timeout::CloseTimeout, delay::Delay, end_streams::EndStreams, multiplexer::Yamux,
-    peer_check::PeerCheck, reloading_dns::ReloadingDns, security::Security,
+    peer_check::PeerCheck, reloading_dns::ReloadingDns, security::Security, tcp_first::TcpFirst,
 };
 pub(crate) use self::{hearing::Hearing, peer_check::WrongPeer};
 use crate::{
@@ -74,7 +77,7 @@ pub(crate) fn build(
         .multiplex(Yamux)
         .timeout(UPGRADE_TIMEOUT);
     let streams = tcp()
-        .map(move |socket, _| delay.wrap(socket))
+        .map(move |socket, _| delay.wrap(with_timeout(socket)))
         .upgrade(Version::V1)
         .authenticate(Security::new(key, noise.clone())?)
         .multiplex(Yamux)
@@ -124,7 +127,22 @@ pub(crate) fn build(
             (peer, StreamMuxerBox::new(EndStreams::new(muxer)))
         })
         .boxed();
-    Ok(PeerCheck::new(counted).boxed())
+    let checked = PeerCheck::new(counted).boxed();
+    Ok(if config.preset.is_internet() { checked } else { TcpFirst::new(checked).boxed() })
+}
+
+/// Makes Linux close a connection whose bytes stay unacknowledged for as long as QUIC would wait.
+/// TCP's retransmissions back off, so after an outage a new connection works sooner than the old.
+fn with_timeout(socket: tcp::tokio::TcpStream) -> tcp::tokio::TcpStream {
+    #[cfg(target_os = "linux")]
+    {
+        const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
+        let options = socket2::SockRef::from(&socket.0);
+        if let Err(error) = options.set_tcp_user_timeout(Some(UNACKNOWLEDGED)) {
+            tracing::debug!(%error, "failed to set a TCP connection's timeout");
+        }
+    }
+    socket
 }
 
 /// Builds multiplexed plaintext TCP, for benchmarks.

@@ -139,9 +139,13 @@ fn build_swarm(
     let transport =
         transport::build(&keypair, relay_transport, admission, dns, config, reception, registry)?;
     let behaviour = Behaviour::new(config, &keypair, relay_client, registry)?;
-    let swarm_config = swarm::Config::with_tokio_executor()
-        .with_idle_connection_timeout(config.idle_timeout())
-        .with_smart_dial();
+    let swarm_config =
+        swarm::Config::with_tokio_executor().with_idle_connection_timeout(config.idle_timeout());
+    // libp2p's order of dialing prefers QUIC. Without NAT, the transport prefers TCP.
+    let swarm_config = match config.preset.is_internet() {
+        true => swarm_config.with_smart_dial(),
+        false => swarm_config.with_dial_concurrency_factor(std::num::NonZeroU8::MAX),
+    };
     Ok(Swarm::new(transport, behaviour, local, swarm_config))
 }
 

@@ -134,6 +134,20 @@ async fn nodes_one_link_version_apart_talk() {
     shutdown(nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn gossip_passes_a_hub_that_has_more_leaves_than_it_forwards_to() {
+    let hub = builder("hub").spawn().await.unwrap();
+    let seeds = hub.addresses().await.unwrap();
+    let mut nodes = vec![hub];
+    for _ in 0..8 {
+        let none: [Multiaddr; 0] = [];
+        nodes.push(builder("hub").listen(none).seeds(seeds.clone()).spawn().await.unwrap());
+    }
+    all_know_all(&nodes).await;
+    gossip_reaches_all(&nodes).await;
+    shutdown(nodes).await;
+}
+
 async fn over(transport: &str) {
     let mesh = format!("over {transport}");
     let first = builder(&mesh).listen([transport]).spawn().await.unwrap();
@@ -144,6 +158,18 @@ async fn over(transport: &str) {
     let nodes = vec![first, second];
     all_know_all(&nodes).await;
     gossip_reaches_all(&nodes).await;
+    shutdown(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_nat_a_peer_with_both_transports_is_dialed_by_tcp() {
+    let first = builder("both").spawn().await.unwrap();
+    let second = builder("both").spawn().await.unwrap();
+    second.dial_all(first.addresses().await.unwrap()).await.unwrap();
+    let nodes = vec![first, second];
+    all_know_all(&nodes).await;
+    let address = nodes[1].status().await.unwrap().connections[0].address.to_string();
+    assert!(address.contains("/tcp/"), "{address}");
     shutdown(nodes).await;
 }
 

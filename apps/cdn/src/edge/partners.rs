@@ -132,9 +132,7 @@ impl Edge {
             let why = "the ticket is for a different mesh: start the node in the site's mesh";
             return Err(EdgeError::Partner(why.to_owned()));
         }
-        for seed in &ticket.seeds {
-            node.dial(seed.clone()).await?;
-        }
+        node.dial_all(ticket.seeds.clone()).await?;
         Self::start(node, space, cache, Some(ticket)).await
     }
 

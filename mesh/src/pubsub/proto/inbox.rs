@@ -32,11 +32,12 @@
 //!    envelope's stream, or if the author gossiped the envelope directly to us. An author with such
 //!    a clock skew is reported once, if the signature is valid, and again when its clock is
 //!    corrected.
-//! 7. **Forwarding.** An envelope of `hold_above` bytes or more is delivered immediately but
-//!    forwarded after a delay. By then, neighbours that already have it have sent IDONTWANT
-//!    (gossipsub 1.2) and get no copy. The delay is random between `least_hold` and `most_hold`, so
-//!    that one neighbour of a node forwards first and the others receive the node's IDONTWANT in
-//!    time (the random assessment delay of Ni et al. 1999, "The broadcast storm problem").
+//! 7. **Forwarding.** An envelope of `hold_above` bytes or more that came from its author is
+//!    delivered immediately but forwarded after a delay. By then, the author's other neighbours
+//!    have sent IDONTWANT (gossipsub 1.2) and get no copy. The delay is random between `least_hold`
+//!    and `most_hold`, so that one neighbour of a node forwards first and the others receive the
+//!    node's IDONTWANT in time (the random assessment delay of Ni et al. 1999, "The broadcast storm
+//!    problem"). Later hops forward at once.
 //! 8. **Bounds.** Streams, buffered bytes and cached bytes are bounded per topic. With too many
 //!    streams, the least recently active one is evicted, and only its position is retained. With
 //!    too many buffered bytes, the gap that holds up the most bytes is skipped. With too many
@@ -247,7 +248,9 @@ impl Inbox {
             return self.emit_verdict(origin, Verdict::Ignore);
         }
         match origin {
-            Origin::Gossip { id, from } if envelope.bytes().len() >= self.config.hold_above => {
+            Origin::Gossip { id, from }
+                if from == envelope.author && envelope.bytes().len() >= self.config.hold_above =>
+            {
                 let due = self.now + self.forward_delay();
                 self.delayed.add(due, id, from);
             }

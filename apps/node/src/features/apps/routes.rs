@@ -156,9 +156,8 @@ async fn open(
             "the ticket was made in another mesh: start this node with the publisher's --mesh",
         ));
     }
-    for seed in ticket.seeds.iter().take(MAX_SEEDS).filter_map(|seed| seed.parse().ok()) {
-        api.node().dial(seed).await?;
-    }
+    let seeds = ticket.seeds.iter().take(MAX_SEEDS).filter_map(|seed| seed.parse().ok());
+    api.node().dial_all(seeds.collect()).await?;
     let offer = |(target, offer): (String, Offer)| Ok((target.parse()?, offer));
     let offers: Result<_, String> = ticket.offers.into_iter().take(MAX_GRANTS).map(offer).collect();
     let offers = offers.map_err(invalid)?;

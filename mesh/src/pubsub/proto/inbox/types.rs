@@ -45,10 +45,10 @@ pub struct Config {
     /// Maximum delay before processed bytes are reported to their author. Should be well below the
     /// outbox's `stall` timeout.
     pub report_after: Duration,
-    /// Envelope size in bytes from which forwarding is delayed.
+    /// Envelope size in bytes from which the author's neighbours delay forwarding.
     pub hold_above: usize,
     /// Minimum forwarding delay. A longer delay avoids duplicates, but adds latency to large
-    /// messages on every hop after the first. It is effective if it exceeds the time that an
+    /// messages that need a second hop. It is effective if it exceeds the time that an
     /// author's in-flight data takes to reach the last subscriber.
     pub least_hold: Duration,
     /// Maximum forwarding delay. On average, the first of a node's `n` neighbours forwards at `1 /

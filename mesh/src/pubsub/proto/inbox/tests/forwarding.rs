@@ -8,7 +8,7 @@ fn holds(config: &Config, count: u64) -> Vec<Duration> {
     let size = config.hold_above - OVERHEAD;
     let mut holds = Vec::new();
     for number in 1..=count {
-        fixture.gossip(ALICE, &sized(AUTHOR, number, size));
+        fixture.gossip(AUTHOR, &sized(AUTHOR, number, size));
         assert_eq!(fixture.delivered(), [(number, 0)], "delivered at once");
         let start = fixture.now;
         let verdicts = loop {
@@ -39,7 +39,14 @@ fn a_large_envelope_is_delivered_at_once_and_forwarded_a_random_moment_later() {
 fn a_small_envelope_is_forwarded_at_once() {
     let mut fixture = Fixture::new(Config::default());
     let size = Config::default().hold_above - OVERHEAD - 1;
-    fixture.gossip(ALICE, &sized(AUTHOR, 1, size));
+    fixture.gossip(AUTHOR, &sized(AUTHOR, 1, size));
+    assert_eq!(fixture.verdicts(), [Verdict::Accept]);
+}
+
+#[test]
+fn a_large_envelope_waits_only_on_its_first_hop() {
+    let mut fixture = Fixture::new(Config::default());
+    fixture.gossip(ALICE, &sized(AUTHOR, 1, Config::default().hold_above));
     assert_eq!(fixture.verdicts(), [Verdict::Accept]);
 }
 
@@ -48,7 +55,7 @@ fn the_one_that_is_due_first_is_forwarded_first() {
     let mut fixture = Fixture::new(Config::default());
     let size = Config::default().hold_above;
     for number in 1..=50 {
-        fixture.gossip(ALICE, &sized(AUTHOR, number, size));
+        fixture.gossip(AUTHOR, &sized(AUTHOR, number, size));
     }
     let mut forwarded = 0;
     while let Some(due) = fixture.inbox.delayed.due() {
