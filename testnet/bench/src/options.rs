@@ -331,7 +331,7 @@ fn sample(workload: Workload, trial: &str) -> anyhow::Result<String> {
         }
         Name::Kv => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
-            serde_json::to_string(&runtime.block_on(kv::trial::run(&trial))?)
+            serde_json::to_string(&runtime.block_on(kv::trial::measure(&trial))?)
         }
         Name::Queue => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;

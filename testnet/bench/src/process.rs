@@ -101,6 +101,11 @@ impl JsonProcess {
         Ok(Self { child, input, responses: BufReader::new(output).lines() })
     }
 
+    /// Returns the process id, until the process has ended.
+    pub(crate) fn id(&self) -> Option<u32> {
+        self.child.id()
+    }
+
     /// Sends a message to the process.
     pub async fn tell(&mut self, what: &impl Serialize) -> anyhow::Result<()> {
         let line = serde_json::to_string(what)? + "\n";

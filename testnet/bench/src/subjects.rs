@@ -17,9 +17,6 @@ pub use tracker::{Payloads, Tracker};
 /// The time limit for the nodes to discover each other and form their gossip mesh.
 const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Gossipsub's `mesh_n_low`: a node grafts more neighbours only while it has fewer than this.
-const MESH_LOW: usize = 5;
-
 /// The system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -95,11 +92,6 @@ pub(crate) trait Cluster: Sized {
 
     /// Stops all nodes.
     async fn stop(self);
-}
-
-/// Returns the number of gossip mesh neighbours that each node needs before measuring starts.
-fn enough_neighbours(nodes: usize) -> usize {
-    MESH_LOW.min(nodes.saturating_sub(1))
 }
 
 /// Waits until a condition holds.

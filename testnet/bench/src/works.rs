@@ -15,6 +15,7 @@ pub mod kv;
 pub mod ledger;
 pub mod pipelines;
 pub mod queue;
+mod replication;
 mod runs;
 pub mod service;
 pub mod shards;

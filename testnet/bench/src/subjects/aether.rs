@@ -6,7 +6,7 @@ use aether_mesh::{Event, Node, Preset, Subscription, Topic};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use tokio::task::JoinSet;
 
-use super::{Cluster, State, Tracker, Transport, enough_neighbours, outbound_bytes, until};
+use super::{Cluster, State, Tracker, Transport, outbound_bytes, until};
 
 /// The number of topics per node: the benchmark's, plus Aether's own for services and blobs.
 const TOPICS: usize = 3;
@@ -111,7 +111,8 @@ impl Aether {
         let others = self.nodes.len() - 1;
         for (node, topic) in self.nodes.iter().zip(&self.topics) {
             let connected = node.status().await?.connections.iter().filter(|c| c.member).count();
-            let enough = neighbours(node).await? >= TOPICS * enough_neighbours(self.nodes.len());
+            // Three nodes are all in each other's mesh. Of more, one may find all meshes full.
+            let enough = others > 2 || neighbours(node).await? >= TOPICS * others;
             if connected < others || topic.neighbours() < others || !enough {
                 return Ok(false);
             }

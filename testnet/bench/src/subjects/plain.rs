@@ -20,13 +20,16 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::{Cluster, State, Tracker, Transport, enough_neighbours, outbound_bytes, until};
+use super::{Cluster, State, Tracker, Transport, outbound_bytes, until};
 
 const TOPIC: &str = "bench";
 
 /// The capacity of a node's command queue. Payloads wait here, because gossipsub has no
 /// back-pressure.
 const QUEUE: usize = 64;
+
+/// Gossipsub's `mesh_n_low`: a node grafts more neighbours only while it has fewer than this.
+const MESH_LOW: usize = 5;
 
 enum Command {
     Publish(Vec<u8>),
@@ -96,9 +99,7 @@ impl Plain {
         let others = self.nodes.len() - 1;
         for node in &self.nodes {
             let counts = count_peers(node).await?;
-            if counts.subscribers < others
-                || counts.neighbours < enough_neighbours(self.nodes.len())
-            {
+            if counts.subscribers < others || counts.neighbours < MESH_LOW.min(others) {
                 return Ok(false);
             }
         }

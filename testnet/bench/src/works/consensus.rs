@@ -30,7 +30,7 @@
 
 mod controller;
 pub mod kills;
-mod load;
+pub(super) mod load;
 pub mod member;
 pub mod trial;
 pub mod writers;

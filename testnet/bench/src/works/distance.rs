@@ -6,13 +6,15 @@
 //!
 //! - **Store**: the members, clients and etcd of [`kv`]. A lone put is measured at each member; the
 //!   leader is the one with the lowest median.
-//! - **Group**: the lone command of [`consensus`].
+//! - **Group**: the lone command of [`consensus`], and its highest rate beside Malachite.
 //! - **Blob**: a download from one provider, beside the bare loop of [`blob`], which at this rate
 //!   is as fast as plain TCP.
+//! - **Topic**: a message's way to 1,000 nodes, which are simulated and need no namespace.
 //! - **Idle**: what one of five nodes at rest sends. One run of ten minutes, which is the longest
 //!   of a node's periods.
 
 mod idle;
+mod topic;
 
 use std::{fs, path::Path, time::Duration};
 
@@ -29,7 +31,7 @@ use crate::{
     subjects::Transport,
 };
 
-const WORK: &str = "distance";
+pub(super) const WORK: &str = "distance";
 const AETHER: &str = "aether";
 
 const ROUND_TRIP_MS: f64 = 50.0;
@@ -47,7 +49,9 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     );
     stores(effort, &conditions, report).await;
     group(effort, &conditions, report).await;
+    consensus::load::measure_far(effort, &conditions, report).await;
     blobs(effort, &conditions, report).await;
+    topics(effort, report).await;
     at_rest(effort, report).await;
 }
 
@@ -98,10 +102,39 @@ async fn blobs(effort: Effort, conditions: &str, report: &mut Report) {
     }
 }
 
+async fn topics(effort: Effort, report: &mut Report) {
+    const NODES: usize = 1000;
+    const P99: Figure<topic::Sample> = ("p99", "ms, 99 %", |sample| sample.p99_ms);
+    const COPIES: Figure<topic::Sample> = ("copies", "copies", |sample| sample.copies);
+    let latency = Duration::from_secs_f64(ROUND_TRIP_MS / 2e3);
+    let trial = |(message_bytes, silent)| topic::Trial {
+        nodes: NODES,
+        message_bytes,
+        silent,
+        latency,
+        seed: 0,
+    };
+    let mut all =
+        [(64, 0), (16 << 10, 0), (64, NODES / 10)].map(|kind| Runs::new(WORK, trial(kind)));
+    interleave(effort.runs, &mut all).await;
+    let conditions = format!(
+        "{NODES} simulated nodes, round trips of {ROUND_TRIP_MS} ms, {}",
+        effort.describe()
+    );
+    for (kind, runs) in ["64", "16k", "64-a-tenth-silent"].into_iter().zip(&all) {
+        for (figure, allowed) in [(P99, 1000.0), (COPIES, 2.0)] {
+            let metric = format!("topic-{}-{kind}", figure.0);
+            let base = Row::new(WORK, "allowed", &metric, figure.1, Some(allowed));
+            let row = runs.row(AETHER, &metric, &conditions, figure);
+            compare(report, Some(base.under(&conditions)), [row]);
+        }
+    }
+}
+
 async fn at_rest(effort: Effort, report: &mut Report) {
     const UNIT: &str = "B/s";
     let length = Duration::from_secs(if effort.quick { 60 } else { 600 });
-    let conditions = format!("5 nodes, QUIC, with IP headers, one run of {length:?}");
+    let conditions = format!("5 nodes, with IP headers, one run of {length:?}");
     let deadline = DEADLINE + idle::WARM_UP + length;
     let sent = far_within(deadline, WORK, &Trial::Idle(length), 0).await;
     let sent = sent.inspect_err(|error| eprintln!("{WORK}: idle: {error:#}")).ok();
@@ -114,6 +147,8 @@ async fn at_rest(effort: Effort, report: &mut Report) {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Trial {
     Store(kv::trial::Trial),
+    Group(consensus::load::Trial, u64),
+    Topic(topic::Trial),
     Idle(Duration),
 }
 
@@ -122,6 +157,10 @@ impl Trial {
     pub(crate) async fn sample(&self) -> anyhow::Result<String> {
         Ok(match self {
             Self::Store(trial) => serde_json::to_string(&StoreSample::of(trial).await?)?,
+            Self::Group(trial, seed) => {
+                serde_json::to_string(&runs::Trial::run(trial, *seed).await?)?
+            }
+            Self::Topic(trial) => serde_json::to_string(&trial.sample().await?)?,
             Self::Idle(length) => serde_json::to_string(&idle::bytes_per_second(*length).await?)?,
         })
     }
@@ -134,6 +173,14 @@ async fn far<S: DeserializeOwned>(
     seed: u64,
 ) -> anyhow::Result<S> {
     far_within(DEADLINE, work, trial, seed).await
+}
+
+/// Searches for a group's highest rate behind the link.
+pub(super) async fn far_group(
+    trial: consensus::load::Trial,
+    seed: u64,
+) -> anyhow::Result<consensus::load::Sample> {
+    far_within(Duration::from_secs(900), WORK, &Trial::Group(trial, seed), seed).await
 }
 
 async fn far_within<S: DeserializeOwned>(

@@ -8,6 +8,7 @@
 //! - **One client**: the median time of a put, at each member in turn.
 //! - **Embedded**: 256 clients call the library inside the member processes. Compared with etcd's
 //!   put rate.
+//! - **Bare loop**: the same writes without a protocol, and with the engine's rows alone.
 //! - **Watches**: a follower has 10,000 single-key watches and receives 1,000 puts per second.
 //!   Measures the time from a put's scheduled start to its watch event.
 //! - **Idle**: the CPU time of a member that leads 100 additional stores, each with three voters.
@@ -19,10 +20,12 @@ pub(super) mod client;
 pub mod member;
 pub mod trial;
 
-use trial::{Sample, Subject, Trial};
+use std::time::Duration;
+
+use trial::{Measured, Subject, Trial};
 
 use super::{
-    Effort,
+    Effort, replication,
     runs::{self, Figure, Runs, compare, interleave},
 };
 use crate::{
@@ -32,23 +35,34 @@ use crate::{
 
 const WORK: &str = "kv";
 
-const PUTS: Figure<Sample> = ("puts", "puts/s", |sample| sample.puts);
-const EMBEDDED: Figure<Sample> = ("embedded", "puts/s", |sample| sample.embedded);
-const GETS: Figure<Sample> = ("gets", "gets/s", |sample| sample.gets);
-const PEEKS: Figure<Sample> = ("peeks", "calls/s", |sample| sample.peeks);
-const MEDIAN: Figure<Sample> = ("median", "ms, median", |sample| sample.median_ms);
-const WATCH: Figure<Sample> = ("watch", "ms, 99 %", |sample| sample.watch_ms);
-const IDLE: Figure<Sample> = ("idle", "% of a core", |sample| sample.idle_percent);
+const PUTS: Figure<Measured> = ("puts", "puts/s", |run| run.sample.puts);
+const EMBEDDED: Figure<Measured> = ("embedded", "puts/s", |run| run.sample.embedded);
+const GETS: Figure<Measured> = ("gets", "gets/s", |run| run.sample.gets);
+const PEEKS: Figure<Measured> = ("peeks", "calls/s", |run| run.sample.peeks);
+const MEDIAN: Figure<Measured> = ("median", "ms, median", |run| run.sample.median_ms);
+const CPU: Figure<Measured> = ("cpu", "µs/put", |run| run.put_cpu_micros);
+const WATCH: Figure<Measured> = ("watch", "ms, 99 %", |run| run.sample.watch_ms);
+const IDLE: Figure<Measured> = ("idle", "% of a core", |run| run.sample.idle_percent);
 
 /// Runs all benchmarks of the store.
 pub async fn measure(effort: Effort, report: &mut Report) {
     let runs = |subject| Runs::new(WORK, Trial { subject, seconds: effort.seconds(), seed: 0 });
     let mut both = [Subject::Aether, Subject::Etcd].map(runs);
-    interleave(effort.runs, &mut both).await;
+    let loops = [(1, None), (trial::CLIENTS, None), (trial::CLIENTS, Some(client::KEYS))];
+    let mut loops = loops.map(|(in_flight, keys)| {
+        let length = Duration::from_secs(effort.seconds());
+        let (members, size) = (trial::MEMBERS, client::VALUE);
+        Runs::new(WORK, replication::Trial { members, size, in_flight, keys, length })
+    });
+    for _ in 0..effort.runs {
+        interleave(1, &mut both).await;
+        interleave(1, &mut loops).await;
+    }
     let [aether, etcd] = &both;
     let conditions = format!("3 members, durable, 256 B values, {}", effort.describe());
     for (metric, ours, theirs) in [
         ("puts-by-256", PUTS, PUTS),
+        ("cpu-per-put", CPU, CPU),
         ("embedded-puts-by-256", EMBEDDED, PUTS),
         ("gets-by-256", GETS, GETS),
         ("empty-calls-by-256", PEEKS, PEEKS),
@@ -57,6 +71,17 @@ pub async fn measure(effort: Effort, report: &mut Report) {
         let base = etcd.row("etcd", metric, &conditions, theirs);
         compare(report, base, [aether.row("aether", metric, &conditions, ours)]);
     }
+    let [lone, logged, with_rows] = &loops;
+    let cpu: Figure<replication::Sample> = ("cpu", CPU.1, |sample| sample.cpu_micros);
+    for (metric, bare, ours, theirs) in [
+        ("bare-put-by-1", lone, replication::MEDIAN, MEDIAN),
+        ("bare-puts-by-256", logged, replication::RATE, PUTS),
+        ("bare-puts-by-256-with-rows", with_rows, replication::RATE, PUTS),
+        ("bare-cpu-per-put-with-rows", with_rows, cpu, CPU),
+    ] {
+        let base = etcd.row("etcd", metric, &conditions, theirs);
+        compare(report, base, [bare.row(replication::SUBJECT, metric, &conditions, ours)]);
+    }
     for (metric, figure, allowed) in [("watch-p99", WATCH, 100.0), ("idle-100-groups", IDLE, 2.0)] {
         let base = Row::new(WORK, "allowed", metric, figure.1, Some(allowed));
         compare(report, Some(base), [aether.row("aether", metric, &conditions, figure)]);
@@ -64,9 +89,9 @@ pub async fn measure(effort: Effort, report: &mut Report) {
 }
 
 impl runs::Trial for Trial {
-    type Sample = Sample;
+    type Sample = Measured;
 
-    async fn run(&self, seed: u64) -> anyhow::Result<Sample> {
+    async fn run(&self, seed: u64) -> anyhow::Result<Measured> {
         fresh(WORK, &Self { seed, ..self.clone() }).await
     }
 }

@@ -21,10 +21,12 @@ mod nats;
 mod peers;
 pub mod trial;
 
+use std::time::Duration;
+
 use trial::{Sample, Subject, Trial};
 
 use super::{
-    Effort,
+    Effort, replication,
     runs::{self, Figure, Runs, compare, interleave},
 };
 use crate::{
@@ -49,7 +51,15 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     use Subject::{Aether, Beanstalkd, NatsServer, RabbitMq};
     let runs = |subject| Runs::new(WORK, Trial { subject, seconds: effort.seconds(), seed: 0 });
     let mut all = [Aether, NatsServer, Beanstalkd, RabbitMq].map(runs);
-    interleave(effort.runs, &mut all).await;
+    let mut loops = [64, 1].map(|in_flight| {
+        let length = Duration::from_secs(effort.seconds());
+        let members = trial::MEMBERS;
+        Runs::new(WORK, replication::Trial { members, size: SIZE, in_flight, keys: None, length })
+    });
+    for _ in 0..effort.runs {
+        interleave(1, &mut all).await;
+        interleave(1, &mut loops).await;
+    }
     let [aether, nats, beanstalkd, rabbitmq] = &all;
     let durable = format!("3 members, durable, {SIZE} B, {}", effort.describe());
     let volatile = format!("1 server, no log, {SIZE} B, {}", effort.describe());
@@ -62,6 +72,11 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     ] {
         let base = peer.row(name, metric, conditions, figure);
         compare(report, base, [aether.row("aether", metric, &durable, figure)]);
+    }
+    let bare = [("bare-publishes-by-64", BY_64), ("bare-publishes-by-1", BY_1)];
+    for ((metric, figure), bare) in bare.into_iter().zip(&loops) {
+        let row = bare.row(replication::SUBJECT, metric, &durable, replication::RATE);
+        compare(report, nats.row("nats-server", metric, &durable, figure), [row]);
     }
     let wanted = Row::new(WORK, "wanted", "tasks", TASKS.1, Some(10_000.0));
     compare(report, Some(wanted), [aether.row("aether", "tasks", &durable, TASKS)]);

@@ -22,7 +22,7 @@ use crate::{
     works::{runs, transfer::Sample},
 };
 
-const TAG: usize = 16;
+pub(in crate::works) const TAG: usize = 16;
 /// The blocks written between syncs: 16 MiB, as in a blob store.
 const SYNC_EVERY: u64 = 64;
 
@@ -119,11 +119,11 @@ impl runs::Trial for Trial {
 }
 
 /// Returns a fixed key: the loop measures encryption, and protects nothing.
-fn key() -> anyhow::Result<LessSafeKey> {
+pub(in crate::works) fn key() -> anyhow::Result<LessSafeKey> {
     Ok(LessSafeKey::new(UnboundKey::new(&AES_128_GCM, &[7; 16]).context("invalid key")?))
 }
 
-fn nonce(number: u64) -> Nonce {
+pub(in crate::works) fn nonce(number: u64) -> Nonce {
     let mut bytes = [0; 12];
     bytes[4..].copy_from_slice(&number.to_be_bytes());
     Nonce::assume_unique_for_key(bytes)

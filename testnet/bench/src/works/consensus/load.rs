@@ -1,8 +1,10 @@
 //! Groups under load: the subjects, their configurations, and the resulting rows.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use anyhow::Context as _;
+use peer_sample::group::COMMAND;
+use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
 use super::{AETHER, VALIDATORS, WORK, controller::Processes, member::Host};
@@ -10,7 +12,7 @@ use crate::{
     process::{output, peer},
     report::{Report, Row},
     works::{
-        Effort,
+        Effort, distance, replication,
         runs::{self, Figure, Runs, compare, interleave},
     },
 };
@@ -20,7 +22,7 @@ const ETCD: &str = "peer-etcd";
 const NOT_BUILT: &str = "it isn't built; testnet/peers/build.sh builds it";
 
 /// The system under test.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Subject {
     Aether,
     /// Malachite, sending its messages by gossipsub or directly to each validator.
@@ -44,9 +46,12 @@ const DURABLE_LATENCY: f64 = 10.0;
 /// The target CPU seconds per 1,000 commands, for a durable, encrypted group in four processes.
 const CPU_BUDGET: f64 = 0.013;
 
+/// The warm-up and measurement times of a short run, in seconds.
+const QUICK_SECONDS: (f64, f64) = (1.0, 3.0);
+
 /// The parameters of one run.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Trial {
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Trial {
     subject: Subject,
     /// Whether finalized commands are persisted to disk.
     is_durable: bool,
@@ -54,6 +59,8 @@ pub(super) struct Trial {
     is_encrypted: bool,
     /// Whether each validator runs in its own process.
     is_multiprocess: bool,
+    /// Whether the validators are behind the link of [`distance`].
+    is_far: bool,
     /// Commands per second; `None` searches for the highest sustained rate.
     rate: Option<u64>,
     /// The warm-up and measurement times at the reported rate, in seconds.
@@ -61,8 +68,8 @@ pub(super) struct Trial {
 }
 
 /// The measurements of one run.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Sample {
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Sample {
     /// Finalized commands per second.
     pub(super) rate: f64,
     /// The median time from submission to finality on the submitting member, in milliseconds.
@@ -84,13 +91,12 @@ const FIGURES: [Figure<Sample>; 4] = [
 
 /// Measures Aether in every configuration, and each baseline in the configurations it supports.
 pub(super) async fn measure(effort: Effort, report: &mut Report) {
-    let malachite = best_malachite(effort).await;
+    let malachite = best_malachite(Trial::usual(effort)).await;
     let etcd = find_etcd().await;
     let mut all = Vec::new();
     for terms in 0..8 {
         let [is_durable, is_encrypted, is_multiprocess] = [4, 2, 1].map(|bit| terms & bit == 0);
-        let (subject, rate, seconds) = (Subject::Aether, None, seconds(effort));
-        let aether = Trial { subject, is_durable, is_encrypted, is_multiprocess, rate, seconds };
+        let aether = Trial { is_durable, is_encrypted, is_multiprocess, ..Trial::usual(effort) };
         all.push(aether);
         let etcd = etcd.as_ref().ok().filter(|_| is_durable && is_multiprocess);
         let baseline = if is_encrypted { malachite.as_ref().ok() } else { etcd };
@@ -102,7 +108,11 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
     let timed = all.iter().filter(is_timed).map(|trial| Trial { rate: Some(TARGETS.1), ..*trial });
     all.extend(timed.collect::<Vec<_>>());
     let mut all: Vec<Runs<Trial>> = all.into_iter().map(|it| Runs::new(WORK, it)).collect();
-    interleave(effort.runs, &mut all).await;
+    let mut bare = [Runs::new(WORK, bare_loop(effort))];
+    for _ in 0..effort.runs {
+        interleave(1, &mut all).await;
+        interleave(1, &mut bare).await;
+    }
 
     for aether in all.iter().filter(|runs| runs.trial().subject == Subject::Aether) {
         let baseline = all.iter().find(|runs| {
@@ -116,6 +126,9 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
     let budget = Row::new(WORK, "asked for", "cpu-budget", cpu.1, Some(CPU_BUDGET));
     let used = usual.row(AETHER, "cpu-budget", &conditions, cpu);
     compare(report, Some(budget.under(&conditions)), [used]);
+    let base =
+        bare[0].row(replication::SUBJECT, "knee-beside-bare-loop", &conditions, replication::RATE);
+    compare(report, base, [usual.row(AETHER, "knee-beside-bare-loop", &conditions, FIGURES[0])]);
     for (name, why) in [(MALACHITE, malachite.err()), (ETCD, etcd.err())] {
         if let Some(why) = why {
             eprintln!("{WORK}: {name} is left out: {why}");
@@ -123,6 +136,27 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
             report.push(row.under(&format!("left out: {why}")));
         }
     }
+}
+
+/// Returns the bare loop, with a full block in each round.
+fn bare_loop(effort: Effort) -> replication::Trial {
+    let length = Duration::from_secs(effort.seconds());
+    replication::Trial { members: VALIDATORS, size: COMMAND, in_flight: 1000, keys: None, length }
+}
+
+/// Measures the highest sustained rate behind the link of [`distance`], beside Malachite.
+pub(in crate::works) async fn measure_far(effort: Effort, conditions: &str, report: &mut Report) {
+    const METRIC: &str = "commands";
+    let aether = Trial { is_far: true, ..Trial::usual(effort) };
+    let malachite = best_malachite(aether).await;
+    let malachite = malachite.inspect_err(|why| eprintln!("{MALACHITE} is left out: {why}"));
+    let subjects = [Subject::Aether].into_iter().chain(malachite.ok());
+    let runs = |subject| Runs::new(distance::WORK, Trial { subject, ..aether });
+    let mut all: Vec<_> = subjects.map(runs).collect();
+    interleave(effort.runs, &mut all).await;
+    let row =
+        |runs: &Runs<Trial>| runs.row(runs.trial().subject.name(), METRIC, conditions, FIGURES[0]);
+    compare(report, all.get(1).and_then(row), [row(&all[0])]);
 }
 
 /// Adds a trial's figures to the report, compared with a baseline in the same configuration, or
@@ -157,22 +191,15 @@ fn target(metric: &str) -> Option<f64> {
     }
 }
 
-/// Returns the warm-up and measurement times, in seconds.
-fn seconds(effort: Effort) -> (f64, f64) {
-    if effort.quick { (1.0, 3.0) } else { (10.0, 30.0) }
-}
-
 /// Returns Malachite with its fastest settings, or the reason why it is unavailable.
-async fn best_malachite(effort: Effort) -> Result<Subject, String> {
+async fn best_malachite(like: Trial) -> Result<Subject, String> {
     if peer(MALACHITE).is_none() {
         return Err(NOT_BUILT.to_owned());
     }
     let (mut best, mut fastest) = (None, 0.0);
     for (value_bytes, is_gossiped) in MALACHITE_SETTINGS {
         let subject = Subject::Malachite { value_bytes, is_gossiped };
-        let seconds = seconds(Effort { quick: true, ..effort });
-        let (is_durable, is_encrypted, is_multiprocess, rate) = (true, true, true, None);
-        let trial = Trial { subject, is_durable, is_encrypted, is_multiprocess, rate, seconds };
+        let trial = Trial { subject, seconds: QUICK_SECONDS, ..like };
         let mut runs = Runs::new(WORK, trial);
         runs.run_once().await;
         let speed = runs.clean().map(FIGURES[0].2).next().unwrap_or(0.0);
@@ -204,6 +231,19 @@ impl Subject {
 }
 
 impl Trial {
+    /// Returns the search for Aether's highest rate: durable, encrypted, in four processes.
+    const fn usual(effort: Effort) -> Self {
+        Self {
+            subject: Subject::Aether,
+            is_durable: true,
+            is_encrypted: true,
+            is_multiprocess: true,
+            is_far: false,
+            rate: None,
+            seconds: if effort.quick { QUICK_SECONDS } else { (10.0, 30.0) },
+        }
+    }
+
     fn metric(&self, figure: &str) -> String {
         let durable = if self.is_durable { "durable" } else { "volatile" };
         let encrypted = if self.is_encrypted { "encrypted" } else { "plain" };
@@ -275,6 +315,9 @@ impl runs::Trial for Trial {
     type Sample = Sample;
 
     async fn run(&self, seed: u64) -> anyhow::Result<Sample> {
+        if self.is_far {
+            return distance::far_group(Self { is_far: false, ..*self }, seed).await;
+        }
         let folder = tempfile::tempdir_in(if self.is_durable { "." } else { "/dev/shm" })?;
         let mut group = Processes::start(self.commands(&folder.path().canonicalize()?)?).await?;
         let mut sample = match self.rate {

@@ -23,9 +23,11 @@ use tokio::{net::TcpStream, task::JoinSet};
 /// `distance` delays.
 pub(super) const CLIENT_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 /// The number of distinct keys.
-const KEYS: u32 = 100_000;
+pub(super) const KEYS: u32 = 100_000;
+/// The time before a rate is counted.
+pub(super) const WARM_UP: Duration = Duration::from_secs(1);
 /// The size of a value, in bytes.
-const VALUE: usize = 256;
+pub(super) const VALUE: usize = 256;
 
 pub(super) fn random_key(draw: &mut ChaCha8Rng) -> Bytes {
     format!("bench/{:08}", draw.next_u32() % KEYS).into()
@@ -93,7 +95,7 @@ pub(super) async fn rate<C: Clone + Send + 'static, F>(
 where
     F: Future<Output = anyhow::Result<()>> + Send + 'static,
 {
-    let counted = now() + Duration::from_secs(1);
+    let counted = now() + WARM_UP;
     let (end, mut tasks) = (counted + Duration::from_secs(seconds), JoinSet::new());
     for (number, client) in (0..).zip(clients) {
         let (mut draw, mut count) = (ChaCha8Rng::seed_from_u64(seed), 0_u32);

@@ -17,13 +17,16 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use super::{
-    client::{CLIENT_HOST, Client, random_key, random_put, rate},
+    client::{CLIENT_HOST, Client, WARM_UP, random_key, random_put, rate},
     member::Ask,
 };
-use crate::{process::JsonProcess, works::runs};
+use crate::{
+    process::{JsonProcess, cpu_time_of},
+    works::runs,
+};
 
-const MEMBERS: usize = 3;
-const CLIENTS: usize = 256;
+pub(super) const MEMBERS: usize = 3;
+pub(super) const CLIENTS: usize = 256;
 /// The connections per member. etcd is faster with several.
 const CONNECTIONS: usize = 4;
 const IDLE_STORES: usize = 100;
@@ -69,15 +72,24 @@ pub struct Sample {
     pub idle_percent: f64,
 }
 
-impl runs::Sample for Sample {
+/// A [`Sample`] with further measurements.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Measured {
+    #[serde(flatten)]
+    pub(super) sample: Sample,
+    /// The members' CPU time for a put by gRPC, in microseconds.
+    pub(super) put_cpu_micros: f64,
+}
+
+impl runs::Sample for Measured {
     const TROUBLE: &'static str = "did nothing";
 
     fn is_clean(&self) -> bool {
-        self.puts > 0.0 && self.gets > 0.0
+        self.sample.puts > 0.0 && self.sample.gets > 0.0
     }
 
     fn summary(&self) -> String {
-        let Self { puts, gets, median_ms, embedded, .. } = self;
+        let Sample { puts, gets, median_ms, embedded, .. } = self.sample;
         format!(
             "{puts:.0} puts/s, {gets:.0} gets/s, one in {median_ms:.2} ms, embedded {embedded:.0}"
         )
@@ -86,17 +98,24 @@ impl runs::Sample for Sample {
 
 /// Runs one trial.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
+    Ok(measure(trial).await?.sample)
+}
+
+pub(crate) async fn measure(trial: &Trial) -> anyhow::Result<Measured> {
     let mut store = Members::start(trial).await?;
+    let median_ms = lone_put_ms(trial, &store.connections).await?;
+    let (puts, cores) = tokio::try_join!(store.puts(trial), store.busy_cores(trial))?;
+    let put_cpu_micros = cores * 1e6 / puts;
     let mut sample = Sample {
-        median_ms: lone_put_ms(trial, &store.connections).await?,
-        puts: store.puts(trial).await?,
+        median_ms,
+        puts,
         gets: store.gets(trial).await?,
         peeks: rate(store.clients(), (trial.seconds, trial.seed), |client, _| client.peek())
             .await?,
         ..Sample::default()
     };
     if trial.subject == Subject::Etcd {
-        return Ok(sample);
+        return Ok(Measured { sample, put_cpu_micros });
     }
     store.connections.clear();
     let mut members = std::mem::take(&mut store.aether);
@@ -112,7 +131,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     }
     sample.idle_percent = ask(&mut members[0], Ask::Idle(seconds)).await?;
     try_join_all(members.into_iter().map(JsonProcess::end)).await?;
-    Ok(sample)
+    Ok(Measured { sample, put_cpu_micros })
 }
 
 async fn ask<T: DeserializeOwned>(member: &mut JsonProcess, ask: Ask) -> anyhow::Result<T> {
@@ -158,7 +177,7 @@ fn start_etcd(folder: &Path) -> anyhow::Result<(Vec<Child>, Vec<u16>)> {
 pub(in crate::works) struct Members {
     connections: Vec<Client>,
     aether: Vec<JsonProcess>,
-    _etcd: Vec<Child>,
+    etcd: Vec<Child>,
     _folder: TempDir,
 }
 
@@ -171,7 +190,7 @@ impl Members {
             Subject::Aether => (Vec::new(), start_aether(folder.path(), &mut aether).await?),
         };
         let connections = connect(&ports, trial.seed).await?;
-        Ok(Self { connections, aether, _etcd: etcd, _folder: folder })
+        Ok(Self { connections, aether, etcd, _folder: folder })
     }
 
     pub(in crate::works) fn one_client_each(&self) -> impl Iterator<Item = Client> {
@@ -180,6 +199,19 @@ impl Members {
 
     fn clients(&self) -> impl Iterator<Item = Client> {
         self.connections.iter().cycle().take(CLIENTS).cloned()
+    }
+
+    /// Returns how many cores the members keep busy while a rate is counted.
+    async fn busy_cores(&self, trial: &Trial) -> anyhow::Result<f64> {
+        let used = || {
+            let ids = self.aether.iter().filter_map(JsonProcess::id);
+            let ids = ids.chain(self.etcd.iter().filter_map(Child::id));
+            ids.map(cpu_time_of).sum::<anyhow::Result<Duration>>()
+        };
+        tokio::time::sleep(WARM_UP).await;
+        let before = used()?;
+        tokio::time::sleep(Duration::from_secs(trial.seconds)).await;
+        Ok(used()?.saturating_sub(before).as_secs_f64() / trial.seconds as f64)
     }
 
     pub(in crate::works) async fn puts(&self, trial: &Trial) -> anyhow::Result<f64> {
