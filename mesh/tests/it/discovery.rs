@@ -143,7 +143,10 @@ async fn gossip_passes_a_hub_that_has_more_leaves_than_it_forwards_to() {
         let none: [Multiaddr; 0] = [];
         nodes.push(builder("hub").listen(none).seeds(seeds.clone()).spawn().await.unwrap());
     }
-    all_know_all(&nodes).await;
+    until("every leaf to reach the hub", || async {
+        nodes[0].status().await.unwrap().connections.len() == 8
+    })
+    .await;
     gossip_reaches_all(&nodes).await;
     shutdown(nodes).await;
 }
