@@ -8,10 +8,10 @@
 //!   records a fault for an oversized envelope. After a frame above even this limit, its sender
 //!   can't gossip on that connection any more: gossipsub closes the stream, and a sender using the
 //!   same implementation never reopens it.
-//! - A node forwards to two or three peers, where gossipsub's default is five to twelve. It gets a
-//!   copy from each of them but one, so that is under two copies instead of six, at a few more hops.
-//!   An author sends to all its neighbours. A node that this misses asks for the message when a
-//!   neighbour announces it (IHAVE), within a heartbeat, or else the inbox repairs the gap.
+//! - A node's mesh has two or three peers, where gossipsub's default is five to twelve. That makes
+//!   under two copies of a message for each node instead of six, and a few more hops. An author
+//!   sends to all its neighbours. A node that is missed asks for the message when a neighbour
+//!   announces it (IHAVE), at the next heartbeat, or else the inbox repairs the gap.
 //! - IHAVE is limited to 700 ids: gossipsub rejects control messages above 16 KiB, which its
 //!   default of 5000 ids exceeds.
 //! - The per-peer queue is bounded in messages: 256, or at most 16 MiB.

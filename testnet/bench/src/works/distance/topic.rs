@@ -91,12 +91,13 @@ impl Node {
     ) -> anyhow::Result<()> {
         self.handle(Input::Subscribe { topic, wall: WALL });
         loop {
+            let due = self.inbox.poll_timeout();
             tokio::select! {
                 Some(envelope) = own.recv() => {
                     let name = IdentTopic::new(topic.gossip_name());
                     self.swarm.behaviour_mut().publish(name, envelope.bytes().to_vec())?;
                 }
-                () = self.clock.sleep_until(self.inbox.poll_timeout()) => self.handle(Input::Timeout),
+                () = self.clock.sleep_until(due) => self.handle(Input::Timeout),
                 event = self.swarm.select_next_some() => self.on_event(topic, event)?,
             }
         }
