@@ -142,7 +142,8 @@ async fn route_from_a_reader_cannot_write() {
     assert!(matches!(mesh.broker.tasks().get(1).await, Err(Error::NotFound(..))));
     let mut greeted = server.raw().await;
     greeted.flush("CONNECT {\"verbose\":false,\"protocol\":1}\n").await;
-    let mut writer = Route::open(&mesh.member(Role::Writer).await, &mesh.node).await;
+    let writing_node = mesh.member(Role::Writer).await;
+    let mut writer = Route::open(&writing_node, &mesh.node).await;
     writer.send("CONNECT {\"advertise\":\"writer:1\"}\n").await;
     assert!(greeted.line().await.contains(r#""connect_urls":["first:1","writer:1"]"#));
 }
