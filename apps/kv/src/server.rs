@@ -26,6 +26,7 @@ use tokio::{
 };
 use tokio_rustls::rustls::ServerConfig;
 
+use self::batching::Batching;
 use crate::store::Store;
 
 /// The maximum number of concurrent calls on one connection. Each waiting lock counts as a call.
@@ -124,13 +125,14 @@ impl Door {
         });
         let (reader, writer) = io::split(stream);
         let reader = await_preface(reader, accepted).await.ok()?;
+        let is_http2 = reader.get_ref().0.get_ref().len() == PREFACE_LEN;
         // gRPC clients fail over only if they can't connect, so HTTP/2 is disabled while there is
         // no running store. HTTP/1 clients get an error message.
         let store = (self.store)().ok().filter(|store| store.0.group.status().is_ok());
         if store.is_none() {
             builder = builder.http1_only();
         }
-        let writer = batching::Batching::new(writer);
+        let writer = if is_http2 { Batching::on(writer) } else { Batching::off(writer) };
         let stream = TokioIo::new(io::join(authority::FixAuthority::new(reader), writer));
         let stop = async {
             tokio::select! {
