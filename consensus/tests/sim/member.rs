@@ -234,7 +234,9 @@ impl Membership {
         let at = (epoch, self.election.number(voter));
         let ballot = Ballot::new(&self.group, at, motion, secret);
         let validators = self.elections.wanted().clone();
-        self.election.cast(&self.group, (epoch, &validators), ballot).ok()?
+        let passed = self.election.cast(&self.group, (epoch, &validators), ballot).ok()?;
+        // Replacing a validator with another leaves one fewer, and three can't bear a liar.
+        passed.filter(|next| next.len() >= 4)
     }
 }
 

@@ -200,9 +200,10 @@ impl<S: Scheme> Simplex<S> {
     }
 
     pub(super) fn on_want(&mut self, from: Peer, hash: &Hash) {
-        if let Some(candidate) = self.blocks.get(hash) {
-            let block = Arc::clone(&candidate.block);
-            self.send_to(from, Message::Block(block));
+        match self.blocks.get(hash).map(|candidate| Arc::clone(&candidate.block)) {
+            Some(block) => self.send_to(from, Message::Block(block)),
+            // The block may be final, which an idle group would never tell the peer otherwise.
+            None => self.send_catch_up(from),
         }
     }
 

@@ -18,6 +18,19 @@ fn a_block_that_others_notarized_is_asked_for() {
 }
 
 #[test]
+fn a_request_for_a_final_block_is_answered_with_the_finalization() {
+    let block = block(1, b"item");
+    let finalization = certificate(1, Choice::Finalize(*block.hash()), &[1, 2, 3]);
+    let want = Message::Want { block: *block.hash() };
+    let mut script = Script::new();
+    let chunk = Chunk { blocks: vec![block], finalization: finalization.clone() };
+    script.hear(1, Message::Chunk(chunk));
+    let to = To::Peer(Peer::validator(2));
+    let answer = Output::Send { to, message: Message::Certificate(finalization) };
+    assert_eq!(script.hear(2, want), [answer]);
+}
+
+#[test]
 fn one_to_whom_a_liar_said_nothing_finds_out_what_the_others_agreed_on() {
     let block = block(1, b"item");
     let mut script = Script::new();
