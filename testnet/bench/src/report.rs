@@ -143,6 +143,7 @@ pub const GOALS: &[Goal] = &[
     at_most("distance/topic-p99-16k", 1.0),
     at_most("distance/topic-copies-16k", 1.0),
     at_most("distance/idle", 1.0),
+    at_most("distance/idle/tcp", 1.0),
     at_least("cdn/hits-1k", 1.0),
     at_least("cdn/hits-64k", 1.0),
     at_least("cdn/hits-10m", 0.9),

@@ -10,8 +10,8 @@
 //! - **Blob**: a download from one provider, beside the bare loop of [`blob`], which at this rate
 //!   is as fast as plain TCP.
 //! - **Topic**: a message's way to 1,000 nodes, which are simulated and need no namespace.
-//! - **Idle**: what one of five nodes at rest sends. One run of ten minutes, which is the longest
-//!   of a node's periods.
+//! - **Idle**: what one of five nodes at rest sends. One run of ten minutes on each transport,
+//!   which is the longest of a node's periods.
 
 mod idle;
 mod topic;
@@ -52,7 +52,8 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     consensus::load::measure_far(effort, &conditions, report).await;
     blobs(effort, &conditions, report).await;
     topics(effort, report).await;
-    at_rest(effort, report).await;
+    at_rest(effort, Transport::Quic, "idle", report).await;
+    at_rest(effort, Transport::Tcp, "idle/tcp", report).await;
 }
 
 fn round_trip(metric: &str, conditions: &str) -> Option<Row> {
@@ -131,15 +132,16 @@ async fn topics(effort: Effort, report: &mut Report) {
     }
 }
 
-async fn at_rest(effort: Effort, report: &mut Report) {
+async fn at_rest(effort: Effort, transport: Transport, metric: &str, report: &mut Report) {
     const UNIT: &str = "B/s";
     let length = Duration::from_secs(if effort.quick { 60 } else { 600 });
-    let conditions = format!("5 nodes, with IP headers, one run of {length:?}");
+    let conditions =
+        format!("5 nodes, {}, with IP headers, one run of {length:?}", transport.name());
     let deadline = DEADLINE + idle::WARM_UP + length;
-    let sent = far_within(deadline, WORK, &Trial::Idle(length), 0).await;
+    let sent = far_within(deadline, WORK, &Trial::Idle(transport, length), 0).await;
     let sent = sent.inspect_err(|error| eprintln!("{WORK}: idle: {error:#}")).ok();
     let row =
-        |subject, value| Row::new(WORK, subject, "idle", UNIT, Some(value)).under(&conditions);
+        |subject, value| Row::new(WORK, subject, metric, UNIT, Some(value)).under(&conditions);
     compare(report, Some(row("allowed", 500.0)), [sent.map(|sent| row(AETHER, sent))]);
 }
 
@@ -149,7 +151,7 @@ pub(crate) enum Trial {
     Store(kv::trial::Trial),
     Group(consensus::load::Trial, u64),
     Topic(topic::Trial),
-    Idle(Duration),
+    Idle(Transport, Duration),
 }
 
 impl Trial {
@@ -161,7 +163,9 @@ impl Trial {
                 serde_json::to_string(&runs::Trial::run(trial, *seed).await?)?
             }
             Self::Topic(trial) => serde_json::to_string(&trial.sample().await?)?,
-            Self::Idle(length) => serde_json::to_string(&idle::bytes_per_second(*length).await?)?,
+            Self::Idle(transport, length) => {
+                serde_json::to_string(&idle::bytes_per_second(*transport, *length).await?)?
+            }
         })
     }
 }

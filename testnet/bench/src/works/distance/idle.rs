@@ -6,19 +6,25 @@ use aether_mesh::{Node, Preset};
 use anyhow::{Context as _, ensure};
 use tokio::time::sleep;
 
+use crate::subjects::Transport;
+
 const NODES: u32 = 5;
 /// The time for the nodes to meet, and for the news of that to die down.
 pub(super) const WARM_UP: Duration = Duration::from_secs(60);
 
 /// Returns the bytes a second that each node sends, on average, with IP headers.
-pub(super) async fn bytes_per_second(length: Duration) -> anyhow::Result<f64> {
+pub(super) async fn bytes_per_second(
+    transport: Transport,
+    length: Duration,
+) -> anyhow::Result<f64> {
     let mut nodes: Vec<Node> = Vec::new();
     for _ in 0..NODES {
         let seeds = match nodes.first() {
             Some(first) => first.addresses().await?,
             None => Vec::new(),
         };
-        nodes.push(Node::builder(Preset::Local).mesh("bench").seeds(seeds).spawn().await?);
+        let builder = Node::builder(Preset::Local).mesh("bench").listen([transport.listen()]);
+        nodes.push(builder.seeds(seeds).spawn().await?);
     }
     sleep(WARM_UP).await;
     let before = sent_bytes()?;
