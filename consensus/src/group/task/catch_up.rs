@@ -13,8 +13,8 @@ use crate::{
     error::OpenError,
     execution::{machine::StateMachine, replies::Completion, subscriber::Subscriber},
     group::links,
-    simplex::proto::absences::Absences,
     simplex::proto::{
+        absences::Absences,
         message::Message,
         replica::{Config, Epoch, Input, Peer, To},
     },
