@@ -51,7 +51,8 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     let loops = [(1, None), (trial::CLIENTS, None), (trial::CLIENTS, Some(client::KEYS))];
     let mut loops = loops.map(|(in_flight, keys)| {
         let length = Duration::from_secs(effort.seconds());
-        let (members, size) = (trial::MEMBERS, client::VALUE);
+        let members = trial::MEMBERS;
+        let size = client::VALUE;
         Runs::new(WORK, replication::Trial { members, size, in_flight, keys, length })
     });
     for _ in 0..effort.runs {
