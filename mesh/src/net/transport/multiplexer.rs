@@ -9,6 +9,7 @@
 
 #[cfg(test)]
 mod tests;
+mod yielding;
 
 use std::{
     collections::VecDeque,
@@ -35,6 +36,7 @@ use libp2p::core::{
 use tokio::task::{JoinSet, coop::has_budget_remaining};
 use yamux::{Config, Connection, ConnectionError, Mode};
 
+use self::yielding::Yielding;
 use super::{MAX_STREAMS, security::Socket};
 
 /// The largest frame that is sent, with its header: four full records of TLS.
@@ -100,7 +102,7 @@ impl Wake for Alarm {
 /// What the swarm, the connection's task and the writers share.
 struct State {
     /// The socket is boxed, so that the program has one copy of Yamux for all transports.
-    connection: Connection<Box<dyn Socket>>,
+    connection: Connection<Yielding<Box<dyn Socket>>>,
     alarm: Arc<Alarm>,
     /// Streams that the peer has opened.
     unaccepted: VecDeque<yamux::Stream>,
@@ -157,7 +159,7 @@ impl Multiplexer {
         config.set_max_num_streams(MAX_STREAMS).set_split_send_size(MAX_FRAME - HEADER);
         let alarm = Arc::new(Alarm::default());
         let state = Arc::new(Mutex::new(State {
-            connection: Connection::new(socket, config, mode),
+            connection: Connection::new(Yielding::new(socket), config, mode),
             alarm: Arc::clone(&alarm),
             unaccepted: VecDeque::new(),
             has_ended: false,

@@ -79,3 +79,25 @@ async fn a_stream_does_not_keep_a_dropped_connection_open() {
     assert!(stream.write_all(b"late").await.is_err());
     assert!(poll_fn(|cx| server.poll_unpin(cx)).await.is_err());
 }
+
+#[tokio::test]
+async fn a_flood_of_pings_does_not_hold_a_writer_and_is_answered_later() {
+    const PING: [u8; HEADER] = [0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 7];
+    const PONG: [u8; HEADER] = [0, 2, 0, 2, 0, 0, 0, 0, 0, 0, 0, 7];
+    const FLOOD: usize = 10 * yielding::MAX_READS;
+    let pongs = |sent: &[u8]| sent.windows(HEADER).filter(|frame| *frame == PONG).count();
+    let (dialed, mut accepted) = duplex(2 * FLOOD * HEADER);
+    let mut client = Multiplexer::new(Box::new(dialed.compat()), Mode::Client);
+    let mut stream = open(&mut client).await;
+    tokio::io::AsyncWriteExt::write_all(&mut accepted, &PING.repeat(FLOOD)).await.unwrap();
+
+    let write = || futures::executor::block_on(stream.write_all(b"hello")).unwrap();
+    std::thread::scope(|scope| scope.spawn(write).join().unwrap());
+    let mut sent = Vec::with_capacity(2 * FLOOD * HEADER);
+    accepted.read_buf(&mut sent).now_or_never().unwrap().unwrap();
+    assert!(pongs(&sent) <= yielding::MAX_READS, "the writer answered {}", pongs(&sent));
+
+    while pongs(&sent) < FLOOD {
+        accepted.read_buf(&mut sent).await.unwrap();
+    }
+}
