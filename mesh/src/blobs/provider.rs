@@ -4,8 +4,12 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 
 use aether_core::{BlobId, PublicKey};
 use bytes::Bytes;
+use futures::{StreamExt as _, stream::FuturesOrdered};
 use libp2p::StreamProtocol;
-use tokio::sync::mpsc;
+use tokio::{
+    sync::mpsc,
+    task::{JoinHandle, spawn_blocking},
+};
 
 use super::{
     proto::{
@@ -28,6 +32,10 @@ use crate::{
 
 /// Maximum number of pieces read ahead of verification.
 const MAX_UNVERIFIED: usize = 4;
+
+/// Maximum number of pieces verified at once. With only one, no thread would verify while its
+/// result is handed over.
+const MAX_VERIFYING: usize = 2;
 
 /// Capacity of a stream task's queue of requests and cancellations.
 pub(super) const QUEUE: usize = 64;
@@ -131,7 +139,12 @@ async fn run_on(
     provider.run(queue).await;
 }
 
-type Verified = (Option<Download>, Result<(), PieceError>);
+/// The outcome of a piece's verification.
+struct Verified {
+    piece: Piece,
+    download: Option<Download>,
+    result: Result<(), PieceError>,
+}
 
 /// The reason a piece wasn't stored: the provider's fault or a local failure.
 enum PieceError {
@@ -141,12 +154,14 @@ enum PieceError {
 
 impl ProviderStream {
     async fn run(mut self, mut queue: mpsc::Receiver<ToProvider>) {
-        let mut verifying: Option<(Piece, tokio::task::JoinHandle<Verified>)> = None;
+        let mut verifying = FuturesOrdered::new();
         loop {
-            if verifying.is_none()
+            // The first piece opens the download, which the others need.
+            let max_verifying = if self.download.is_some() { MAX_VERIFYING } else { 1 };
+            while verifying.len() < max_verifying
                 && let Some(piece) = self.pieces.pop_front()
             {
-                verifying = Some(self.verify(piece));
+                verifying.push_back(self.verify(piece));
             }
             let may_read = !self.is_closed && self.pieces.len() < MAX_UNVERIFIED;
             tokio::select! {
@@ -157,9 +172,10 @@ impl ProviderStream {
                     None => return,
                     Some(message) => self.on_message(message),
                 },
-                verified = wait(&mut verifying) => {
-                    let Some((piece, verified)) = verified else { return };
-                    if !self.on_verified(&piece, verified).await {
+                Some(verified) = verifying.next() => {
+                    // A panic in the store ends the stream.
+                    let Ok(verified) = verified else { return };
+                    if !self.on_verified(verified).await {
                         return;
                     }
                 }
@@ -287,24 +303,23 @@ impl ProviderStream {
         }
     }
 
-    fn verify(&mut self, piece: Piece) -> (Piece, tokio::task::JoinHandle<Verified>) {
-        let (store, id, download) = (self.parts.store.clone(), self.parts.id, self.download.take());
-        let (size, groups, encoding) = (piece.size, piece.groups.clone(), piece.encoding.clone());
-        let verifying = tokio::task::spawn_blocking(move || {
-            let mut download = download;
-            let result = write(&store, id, size, groups, &encoding, &mut download);
-            (download, result)
-        });
-        (piece, verifying)
+    fn verify(&self, piece: Piece) -> JoinHandle<Verified> {
+        let Parts { store, id, .. } = self.parts.clone();
+        let mut download = self.download.clone();
+        spawn_blocking(move || {
+            let groups = piece.groups.clone();
+            let result = write(&store, id, piece.size, groups, &piece.encoding, &mut download);
+            Verified { piece, download, result }
+        })
     }
 
     /// Reports a piece's result. Returns false if the receiver is gone or the piece failed.
-    async fn on_verified(&mut self, piece: &Piece, (download, result): Verified) -> bool {
+    async fn on_verified(&mut self, Verified { piece, download, result }: Verified) -> bool {
         self.download = download;
         self.verified += 1;
         let peer = self.peer;
         let event = match result {
-            Ok(()) => Input::Verified { peer, ask: piece.ask, groups: piece.groups.clone() },
+            Ok(()) => Input::Verified { peer, ask: piece.ask, groups: piece.groups },
             Err(PieceError::Blame(fault)) => Input::Wrong { peer, fault },
             Err(PieceError::Store(error)) => {
                 tracing::error!(blob = %self.parts.id, error, "failed to write blob");
@@ -314,16 +329,6 @@ impl ProviderStream {
         let is_verified = matches!(event, Input::Verified { .. });
         self.parts.inputs.send((self.number, event)).await.is_ok() && is_verified
     }
-}
-
-/// Waits for the verification in progress, if any. A panic in the store ends the stream.
-async fn wait(
-    verifying: &mut Option<(Piece, tokio::task::JoinHandle<Verified>)>,
-) -> Option<(Piece, Verified)> {
-    let Some((_, task)) = verifying else { return std::future::pending().await };
-    let verified = task.await;
-    let (piece, _) = verifying.take()?;
-    verified.ok().map(|verified| (piece, verified))
 }
 
 /// Verifies a piece against the blob size that the provider claims, and stores it.
