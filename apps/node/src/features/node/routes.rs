@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use aether_consensus::raft;
 use aether_mesh::{
-    Connection, Member, MemberEvent, NetworkStatus, PeerId,
+    Connection, Member, MemberEvent, Multiaddr, NetworkStatus, PeerId,
     access::{self, AccessStatus},
 };
 use axum::{
@@ -143,6 +143,7 @@ fn join(members: Vec<Member>, network: NetworkStatus) -> Vec<Peer> {
         });
         let peer = peers.entry(connection.peer).or_insert_with(|| from_connection(&connection));
         peer.connected = true;
+        peer.addresses.sort_by_key(|address| distance(address, &connection.address));
         peer.direction = Some(connection.direction);
         peer.relayed = Some(connection.relayed);
         peer.meshes = Some(connection.meshes);
@@ -158,6 +159,15 @@ fn join(members: Vec<Member>, network: NetworkStatus) -> Vec<Peer> {
         peer.why_relayed = relayed.as_ref().map(doctor::why_relayed);
     }
     peers.into_values().collect()
+}
+
+/// Ranks an advertised address by how it differs from a connection's: in its transport, then in its
+/// host. The port of an inbound connection needn't be an advertised one.
+fn distance(advertised: &Multiaddr, used: &Multiaddr) -> [bool; 2] {
+    fn transport(address: &Multiaddr) -> Vec<&str> {
+        address.protocol_stack().skip(1).filter(|name| *name != "p2p").collect()
+    }
+    [transport(advertised) != transport(used), advertised.iter().next() != used.iter().next()]
 }
 
 fn from_member(member: Member) -> Peer {
@@ -264,4 +274,27 @@ fn own_access(status: AccessStatus) -> Access {
 
 fn peer_access(access: access::PeerAccess) -> PeerAccess {
     PeerAccess { role: access.role.to_string(), expires: access.expires.as_secs() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_in_use_is_the_nearest_also_from_another_port() {
+        let advertised = [
+            "/ip4/192.0.2.1/udp/4001/quic-v1",
+            "/ip4/192.0.2.1/tcp/4002/ws",
+            "/ip6/2001:db8::1/tcp/4001",
+            "/ip4/192.0.2.1/tcp/4001",
+        ];
+        let nearest = |used: &str| {
+            let used = used.parse().unwrap();
+            advertised.into_iter().min_by_key(|text| distance(&text.parse().unwrap(), &used))
+        };
+        let dialed = format!("/ip6/2001:db8::1/tcp/4001/p2p/{}", PeerId::random());
+        assert_eq!(nearest(&dialed), Some(advertised[2]));
+        assert_eq!(nearest("/ip4/192.0.2.1/tcp/50123"), Some(advertised[3]));
+        assert_eq!(nearest("/ip4/198.51.100.7/udp/9/quic-v1"), Some(advertised[0]));
+    }
 }

@@ -58,7 +58,8 @@ pub struct Peer {
     pub state: PeerState,
     /// Whether this node is connected to the peer.
     pub connected: bool,
-    /// The advertised addresses; for a non-member, the remote address of the connection.
+    /// The advertised addresses, first those with the connection's transport; for a non-member, the
+    /// remote address of the connection.
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<Multiaddr>,
     /// The advertised program name and version.
