@@ -12,7 +12,8 @@ const MAX_LINE: usize = 6 * MAX_INLINE + 2;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LineError {
     #[error(
-        "line {number} exceeds {MAX_LINE} bytes: send large messages one at a time, as text/plain"
+        "line {number} exceeds {MAX_LINE} bytes: POST a larger message alone to \
+         /v1/topics/NAME/messages, as text/plain"
     )]
     TooLong { number: u64 },
     #[error("failed to read the request body: {0}")]
