@@ -69,6 +69,16 @@ impl Verdict {
     pub(crate) fn advise(self, advice: impl Into<String>) -> Self {
         Self { advice: Some(advice.into()), ..self }
     }
+
+    /// Returns the verdict of a node that can't reach a leader which others still follow.
+    pub(crate) fn cut_off(leader: &PublicKey) -> Self {
+        let leader = peer_id(leader);
+        let summary = format!("this node can't reach the leader {leader}, but other members can");
+        Self::new(ReplicationState::Unavailable, summary).advise(format!(
+            "check the network between this node and {leader}, in both directions; meanwhile, use \
+             another member"
+        ))
+    }
 }
 
 impl<'a> Subject<'a> {

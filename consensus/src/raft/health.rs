@@ -23,6 +23,9 @@ pub struct Health {
     /// The last log entry of each node that reported a copy of the group, whether or not the node
     /// is a member.
     pub copies: BTreeMap<PublicKey, LogId>,
+    /// A leader that didn't answer this node, although some members still follow it. The group
+    /// probably works for them.
+    pub unreachable_leader: Option<PublicKey>,
 }
 
 /// A member in a [`Health`].
@@ -60,7 +63,8 @@ pub enum MemberState {
     NoCopy,
     /// The node doesn't respond.
     Down,
-    /// The member or its leader runs an older release that sends no status reports.
+    /// The member or its leader runs an older release that sends no status reports, or its leader
+    /// is [unreachable](Health::unreachable_leader).
     Unknown,
 }
 
@@ -87,6 +91,8 @@ enum Leader<'a> {
     /// A leader that is known only from its followers' reports, because it runs an older release
     /// that sends no report.
     Silent(ReplicaId),
+    /// A leader that has followers, but didn't answer.
+    Unreachable(ReplicaId),
     Reporting(&'a Report),
 }
 
@@ -98,13 +104,21 @@ impl<'a> Leader<'a> {
         if let Some(report) = latest.clone().find(|report| report.leads()) {
             return Self::Reporting(report);
         }
-        let is_silent = |id: &ReplicaId| findings.get(&id.node) == Some(&Finding::OlderRelease);
-        latest.find_map(|report| report.leader).filter(is_silent).map_or(Self::None, Self::Silent)
+        let Some(followed) = latest.find_map(|report| report.leader) else { return Self::None };
+        match findings.get(&followed.node) {
+            Some(Finding::OlderRelease) => Self::Silent(followed),
+            Some(Finding::Down) => Self::Unreachable(followed),
+            _ => Self::None,
+        }
+    }
+
+    const fn unreachable(self) -> Option<ReplicaId> {
+        if let Self::Unreachable(id) = self { Some(id) } else { None }
     }
 
     const fn id(self) -> Option<ReplicaId> {
         match self {
-            Self::None => None,
+            Self::None | Self::Unreachable(_) => None,
             Self::Silent(id) => Some(id),
             Self::Reporting(report) => Some(report.replica),
         }
@@ -113,7 +127,7 @@ impl<'a> Leader<'a> {
     /// Returns the state of a member that is or may be running, according to the leader.
     fn state_of(self, id: &ReplicaId) -> MemberState {
         let report = match self {
-            Self::None => return MemberState::NoLeader,
+            Self::None | Self::Unreachable(_) => return MemberState::NoLeader,
             Self::Silent(_) => return MemberState::Unknown,
             Self::Reporting(report) if report.replica == *id => return MemberState::Current,
             Self::Reporting(report) => report,
@@ -145,6 +159,9 @@ fn state(id: &ReplicaId, finding: Option<&Finding>, leader: Leader<'_>) -> Membe
             _ if report.replica != *id => MemberState::NoCopy,
             Report { is_running: false, .. } => MemberState::Stopped,
             Report { is_writable: false, .. } => MemberState::DiskFull,
+            Report { leader: Some(followed), .. } if leader.unreachable() == Some(*followed) => {
+                MemberState::Unknown
+            }
             _ => leader.state_of(id),
         },
     }
@@ -157,7 +174,7 @@ impl Health {
         let reports = reports.filter(|report| !report.membership.voters.is_empty());
         let best = match leader {
             Leader::Reporting(report) => Some(report),
-            Leader::None | Leader::Silent(_) => reports.clone().max_by_key(|report| report.last),
+            _ => reports.clone().max_by_key(|report| report.last),
         };
         let membership = best.map(|report| report.membership.clone()).unwrap_or_default();
         let member = |id: &ReplicaId| Member {
@@ -173,6 +190,7 @@ impl Health {
             target: membership.target,
             successor: successor.map(|(node, _)| *node),
             copies: reports.map(|report| (report.replica.node, report.last)).collect(),
+            unreachable_leader: leader.unreachable().map(|id| id.node),
         }
     }
 
@@ -228,6 +246,7 @@ impl Health {
         let mut selves = self.members.iter().filter(|member| member.id.node == *node);
         let (Some(member), None) = (selves.next(), selves.next()) else { return false };
         matches!(member.state, MemberState::Current | MemberState::Unknown)
+            && self.unreachable_leader.is_none()
             && (member.is_voter || self.voters().count() >= self.target.into())
     }
 

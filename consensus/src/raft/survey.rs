@@ -1,7 +1,10 @@
 //! Asking several nodes about some groups: to check their health, or to find other groups of the
 //! same name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use aether_core::PublicKey;
 use aether_mesh::{Node, identity::public_key};
@@ -21,6 +24,8 @@ const MAX_ASKED: usize = 128;
 /// The maximum rounds of a survey. It asks the given nodes, then the leaders that they report, then
 /// the members that those leaders report.
 const MAX_ROUNDS: usize = 3;
+/// The time after which followers have given up on a dead leader, with the default timeouts.
+const LEADER_GIVEN_UP: Duration = Duration::from_millis(2200);
 
 /// Asks nodes about groups, and returns each node's findings.
 async fn ask_all(
@@ -48,6 +53,7 @@ pub(super) async fn health_of(
     let mut asked = BTreeSet::from_iter(skipped);
     peers.retain(|peer| !asked.contains(peer));
     peers.insert(node.secret_key().public());
+    let given_up = tokio::time::sleep(LEADER_GIVEN_UP);
     for _ in 0..MAX_ROUNDS {
         asked.extend(&peers);
         for (peer, found) in ask_all(node, std::mem::take(&mut peers), groups).await? {
@@ -56,6 +62,18 @@ pub(super) async fn health_of(
                     let named = report.membership.members().chain(&report.leader);
                     peers.extend(named.map(|id| id.node).filter(|node| !asked.contains(node)));
                 }
+                all.insert(peer, finding);
+            }
+        }
+    }
+    // A leader that has just died also has followers, so ask them again.
+    if findings.iter().any(|all| Health::judge(all).unreachable_leader.is_some()) {
+        given_up.await;
+        asked.retain(|peer| {
+            findings.iter().any(|all| all.get(peer).and_then(Finding::report).is_some())
+        });
+        for (peer, found) in ask_all(node, asked, groups).await? {
+            for (all, finding) in findings.iter_mut().zip(found) {
                 all.insert(peer, finding);
             }
         }

@@ -7,6 +7,7 @@ use aether_consensus::{
     raft::{self, OpenError, Options, RaftGroup, Status, proto::Config},
 };
 use aether_core::PublicKey;
+use aether_mesh::identity::peer_id;
 use futures::future::try_join_all;
 
 use crate::groups::{Counter, Mesh, TIMEOUT, soon, total};
@@ -117,6 +118,27 @@ async fn commands_count_once_while_leaders_come_and_go() {
         sent += 8;
     }
     assert_eq!(client.query(total).await.unwrap(), sent);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_cannot_hear_the_leader_learns_of_it_from_the_others() {
+    let mesh = Mesh::new("raft-deaf", 4).await;
+    let groups = form(&mesh, 4, options()).await;
+    // On a busy machine the leader may change meanwhile.
+    let look = async {
+        loop {
+            let status = until(&groups[0], "a leader", |status| status.leader.is_some()).await;
+            let leader = status.leader.unwrap().node;
+            mesh.node(3).simulate_one_way_cut(&[peer_id(&leader)]).await.unwrap();
+            let health = groups[3].health().await.unwrap();
+            if health.unreachable_leader == Some(leader) {
+                return health;
+            }
+        }
+    };
+    let health = soon("the leader is unreachable", look).await;
+    assert!(!health.is_available());
+    assert!(health.voters().any(|voter| voter.state == raft::MemberState::Unknown));
 }
 
 #[tokio::test(flavor = "multi_thread")]

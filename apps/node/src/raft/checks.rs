@@ -90,6 +90,17 @@ pub(crate) fn check_copy(
     }
 }
 
+/// Refuses to recover a group that still has a leader, which this node can't reach: both groups
+/// would then accept writes.
+pub(crate) fn check_cut_off(health: &Health, force: bool) -> Result<(), Problem> {
+    let Some(leader) = health.unreachable_leader.filter(|_| !force) else { return Ok(()) };
+    Err(Problem::conflict(format!(
+        "other members still follow the leader {}, which this node can't reach: repair the \
+         network, or recover anyway with --force",
+        peer_id(&leader)
+    )))
+}
+
 /// Refuses to recover a group that doesn't need it, or from the wrong node.
 pub(super) fn check_recovery(
     subject: Subject<'_>,
@@ -106,6 +117,7 @@ pub(super) fn check_recovery(
             "the {kind} is available and needs no recovery: replace lost members with {replace}"
         )));
     }
+    check_cut_off(health, force)?;
     if !is_alone && health.has_majority() && !force {
         return Err(Problem::conflict(format!(
             "a majority of the {kind}'s voters is up, and should soon elect a leader: see {}, or \

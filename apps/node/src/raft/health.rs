@@ -26,7 +26,11 @@ pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -
     let verdict = match own {
         Ok(own) if !health.has_majority() && has_lost_vote(&own.group) => restored(subject),
         Ok(own) => {
-            with_usage(subject, judge(subject, &Voters::reported(health, &subject.me)), &own)
+            let verdict = match &health.unreachable_leader {
+                Some(leader) => Verdict::cut_off(leader),
+                None => judge(subject, &Voters::reported(health, &subject.me)),
+            };
+            with_usage(subject, verdict, &own)
         }
         Err(Stopped { why, successor }) => subject.stopped_verdict(&why, successor),
     };

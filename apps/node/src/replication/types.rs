@@ -111,7 +111,8 @@ pub enum ReplicaState {
     NoCopy,
     /// The node doesn't respond.
     Down,
-    /// The member or its leader runs an older release that doesn't report health.
+    /// The member or its leader runs an older release that doesn't report health, or this node
+    /// can't reach the member's leader.
     Unknown,
 }
 

@@ -100,6 +100,17 @@ fn a_leader_without_a_majority_or_of_an_earlier_term_serves_nobody() {
 }
 
 #[test]
+fn a_leader_that_only_others_hear_is_unreachable_until_they_give_up_on_it() {
+    let group = three().found(0, Finding::Down).reporting(1, |report| report.leader = None);
+    let health = group.health();
+    let states: Vec<_> = health.members.iter().map(|member| member.state).collect();
+    assert_eq!((health.unreachable_leader, states), (Some(key(0)), vec![Down, NoLeader, Unknown]));
+    assert!(!health.is_available() && !health.has_joined(&key(2)));
+    let health = group.reporting(2, |report| report.leader = None).health();
+    assert_eq!((health.unreachable_leader, health.members[2].state), (None, NoLeader));
+}
+
+#[test]
 fn a_learner_may_not_stop_if_its_promotion_would_halt_the_group() {
     assert_eq!(stoppable(&Group::new(&[0], &[1]).health()), [0_u8; 0]);
     assert_eq!(stoppable(&Group::new(&[0, 1], &[2]).health()), [2]);

@@ -56,6 +56,9 @@ fn node(subject: Subject<'_>, health: &Health, peer: &PeerId) -> Replica {
 }
 
 fn outage(subject: Subject<'_>, health: &Health) -> Verdict {
+    if let Some(leader) = health.groups().find_map(|group| group.unreachable_leader) {
+        return Verdict::cut_off(&leader);
+    }
     let unavailable = |summary| Verdict::new(ReplicationState::Unavailable, summary);
     let shards = || health.table.shards.iter().zip(&health.shards);
     let all = health.shards.len();

@@ -112,6 +112,7 @@ pub(super) async fn recover(
                  lost nodes with {drain}"
             )));
         }
+        health.groups().try_for_each(|group| checks::check_cut_off(group, force))?;
         if recovery.needs_new_ticket {
             checks::check_copy(subject, &health.directory, force)?;
         }
