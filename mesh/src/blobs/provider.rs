@@ -4,12 +4,8 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 
 use aether_core::{BlobId, PublicKey};
 use bytes::Bytes;
-use futures::{StreamExt as _, stream::FuturesOrdered};
 use libp2p::StreamProtocol;
-use tokio::{
-    sync::mpsc,
-    task::{JoinHandle, spawn_blocking},
-};
+use tokio::sync::mpsc;
 
 use super::{
     proto::{
@@ -32,10 +28,6 @@ use crate::{
 
 /// Maximum number of pieces read ahead of verification.
 const MAX_UNVERIFIED: usize = 4;
-
-/// Maximum number of pieces verified at once. With only one, no thread would verify while its
-/// result is handed over.
-const MAX_VERIFYING: usize = 2;
 
 /// Capacity of a stream task's queue of requests and cancellations.
 pub(super) const QUEUE: usize = 64;
@@ -139,12 +131,7 @@ async fn run_on(
     provider.run(queue).await;
 }
 
-/// The outcome of a piece's verification.
-struct Verified {
-    piece: Piece,
-    download: Option<Download>,
-    result: Result<(), PieceError>,
-}
+type Verified = (Option<Download>, Result<(), PieceError>);
 
 /// The reason a piece wasn't stored: the provider's fault or a local failure.
 enum PieceError {
@@ -154,14 +141,12 @@ enum PieceError {
 
 impl ProviderStream {
     async fn run(mut self, mut queue: mpsc::Receiver<ToProvider>) {
-        let mut verifying = FuturesOrdered::new();
+        let mut verifying: Option<(Piece, tokio::task::JoinHandle<Verified>)> = None;
         loop {
-            // The first piece opens the download, which the others need.
-            let max_verifying = if self.download.is_some() { MAX_VERIFYING } else { 1 };
-            while verifying.len() < max_verifying
+            if verifying.is_none()
                 && let Some(piece) = self.pieces.pop_front()
             {
-                verifying.push_back(self.verify(piece));
+                verifying = Some(self.verify(piece));
             }
             let may_read = !self.is_closed && self.pieces.len() < MAX_UNVERIFIED;
             tokio::select! {
@@ -172,10 +157,9 @@ impl ProviderStream {
                     None => return,
                     Some(message) => self.on_message(message),
                 },
-                Some(verified) = verifying.next() => {
-                    // A panic in the store ends the stream.
-                    let Ok(verified) = verified else { return };
-                    if !self.on_verified(verified).await {
+                verified = wait(&mut verifying) => {
+                    let Some((piece, verified)) = verified else { return };
+                    if !self.on_verified(&piece, verified).await {
                         return;
                     }
                 }
@@ -303,23 +287,24 @@ impl ProviderStream {
         }
     }
 
-    fn verify(&self, piece: Piece) -> JoinHandle<Verified> {
-        let Parts { store, id, .. } = self.parts.clone();
-        let mut download = self.download.clone();
-        spawn_blocking(move || {
-            let groups = piece.groups.clone();
-            let result = write(&store, id, piece.size, groups, &piece.encoding, &mut download);
-            Verified { piece, download, result }
-        })
+    fn verify(&mut self, piece: Piece) -> (Piece, tokio::task::JoinHandle<Verified>) {
+        let (store, id, download) = (self.parts.store.clone(), self.parts.id, self.download.take());
+        let (size, groups, encoding) = (piece.size, piece.groups.clone(), piece.encoding.clone());
+        let verifying = tokio::task::spawn_blocking(move || {
+            let mut download = download;
+            let result = write(&store, id, size, groups, &encoding, &mut download);
+            (download, result)
+        });
+        (piece, verifying)
     }
 
     /// Reports a piece's result. Returns false if the receiver is gone or the piece failed.
-    async fn on_verified(&mut self, Verified { piece, download, result }: Verified) -> bool {
+    async fn on_verified(&mut self, piece: &Piece, (download, result): Verified) -> bool {
         self.download = download;
         self.verified += 1;
         let peer = self.peer;
         let event = match result {
-            Ok(()) => Input::Verified { peer, ask: piece.ask, groups: piece.groups },
+            Ok(()) => Input::Verified { peer, ask: piece.ask, groups: piece.groups.clone() },
             Err(PieceError::Blame(fault)) => Input::Wrong { peer, fault },
             Err(PieceError::Store(error)) => {
                 tracing::error!(blob = %self.parts.id, error, "failed to write blob");
@@ -329,6 +314,16 @@ impl ProviderStream {
         let is_verified = matches!(event, Input::Verified { .. });
         self.parts.inputs.send((self.number, event)).await.is_ok() && is_verified
     }
+}
+
+/// Waits for the verification in progress, if any. A panic in the store ends the stream.
+async fn wait(
+    verifying: &mut Option<(Piece, tokio::task::JoinHandle<Verified>)>,
+) -> Option<(Piece, Verified)> {
+    let Some((_, task)) = verifying else { return std::future::pending().await };
+    let verified = task.await;
+    let (piece, _) = verifying.take()?;
+    verified.ok().map(|verified| (piece, verified))
 }
 
 /// Verifies a piece against the blob size that the provider claims, and stores it.
