@@ -2,8 +2,8 @@
 //!
 //! 1. Services stop accepting calls and finish those in progress.
 //! 2. Subsystems, such as the thread that runs CRDT spaces, are notified and stop.
-//! 3. Outboxes are flushed and readers fetch announced large messages. Then the node announces that
-//!    it is leaving and closes its connections.
+//! 3. Outboxes are flushed, and readers acknowledge the messages and fetch the large ones. Then the
+//!    node announces that it is leaving and closes its connections.
 //!
 //! Each step has a timeout, so shutdown always completes. It runs in its own task and continues
 //! even if the caller stops waiting.
@@ -30,7 +30,7 @@ use crate::{
     services,
 };
 
-/// Timeout for sending queued messages and for readers to fetch large ones.
+/// Timeout for sending queued messages and for readers to acknowledge or fetch them.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for subsystems to stop, applied once before the network stops and once after.
 const SUBSYSTEM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -154,11 +154,11 @@ impl Drop for SubsystemGuard {
 
 impl Node {
     /// Shuts the node down gracefully. Services stop accepting calls and finish those in progress
-    /// (at most 5 seconds). Outboxes are flushed and readers fetch large messages (at most 2
-    /// seconds in total; [`unsent`](Self::unsent) reports the remainder). Then members are notified
-    /// and connections are closed. Afterwards every call that needs the network fails with
-    /// [`Closed`](super::Closed), on any clone. A second call waits for the same shutdown, and
-    /// cancelling doesn't abort it.
+    /// (at most 5 seconds). Outboxes are flushed, and neighbours acknowledge the last messages and
+    /// fetch the large ones (at most 2 seconds in total; [`unsent`](Self::unsent) reports what was
+    /// not sent or not fetched). Then members are notified and connections are closed. Afterwards
+    /// every call that needs the network fails with [`Closed`](super::Closed), on any clone. A
+    /// second call waits for the same shutdown, and cancelling doesn't abort it.
     ///
     /// **The data folder.** CRDT spaces and consensus groups have also stopped when this returns.
     /// Once the program drops its handles (to the node, its [store](Self::store), topics, spaces

@@ -81,7 +81,8 @@ pub(crate) enum Request {
         name: String,
         reply: oneshot::Sender<Arrivals>,
     },
-    /// Sends queued messages until the deadline, and replies with those that remain undelivered.
+    /// Sends queued messages until neighbours have acknowledged them or the deadline passes, and
+    /// replies with those that remain undelivered.
     Flush {
         until: Time,
         reply: oneshot::Sender<Undelivered>,
@@ -226,7 +227,8 @@ impl TopicsDriver {
     ) {
         let (mut request_batch, mut event_batch) = (Vec::new(), Vec::new());
         loop {
-            let wake = [self.inbox.poll_timeout(), self.outbox.poll_timeout()];
+            let flush = self.flush.as_ref().map(|(until, _)| *until);
+            let wake = [self.inbox.poll_timeout(), self.outbox.poll_timeout(), flush];
             let wake = wake.into_iter().flatten().chain([self.next_tick]).min();
             tokio::select! {
                 received = events.recv_many(&mut event_batch, 64) => {
@@ -524,11 +526,8 @@ impl TopicsDriver {
 
     fn check_flush(&mut self) {
         let Some((until, _)) = &self.flush else { return };
-        // Don't wait to flush an internal topic that has no subscribers.
-        let is_of_use = |open: &OpenTopic| open.readers > 0 || !open.name.starts_with(OWN_TOPICS);
-        let has_some = |open: &OpenTopic| !open.waiting.is_empty() || !open.handing.is_empty();
-        let busy = |open: &OpenTopic| has_some(open) && is_of_use(open);
-        if self.clock.now() < *until && self.open.values().any(busy) {
+        let now = self.clock.now();
+        if now < *until && self.open.iter().any(|(topic, open)| self.is_sending(topic, open, now)) {
             return;
         }
         if let Some((_, reply)) = self.flush.take() {

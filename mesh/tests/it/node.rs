@@ -79,6 +79,21 @@ fn a_program_that_ends_loses_no_message_and_leaves_no_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn shutdown_waits_for_a_slow_reader_to_acknowledge_but_not_for_ever() {
+    let [author, reader] = <[Node; 2]>::try_from(nodes("slow reader", 2).await).unwrap();
+    let _inbox = reader.topic::<u8>("t").await.unwrap().subscribe().await.unwrap();
+    let topic = author.topic::<u8>("t").await.unwrap();
+    within("a reader", topic.wait_for_neighbours(1)).await;
+    reader.simulate_latency(Duration::from_secs(60));
+    topic.publish(&1).await.unwrap();
+    // The farewell alone would keep the node for one second.
+    let early = tokio::time::timeout(Duration::from_millis(1500), author.shutdown()).await;
+    assert!(early.is_err(), "stopped while the message was on its way");
+    within("the shutdown", author.shutdown()).await;
+    reader.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_last_handle_stops_the_node() {
     let nodes = nodes("last", 2).await;
     all_know_all(&nodes).await;

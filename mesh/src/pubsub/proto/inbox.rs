@@ -23,9 +23,9 @@
 //!    envelope or a partition therefore only delays delivery, as long as some cache has the
 //!    envelopes. Tips are unverified, so they trigger requests but never state changes.
 //! 5. **Progress.** If an author is a neighbour, this node reports its position in the author's
-//!    stream to the author, which uses it for flow control. A report is sent once `report_bytes`
-//!    more bytes have been processed, at most every `report_interval`. Smaller amounts are reported
-//!    after `report_after`.
+//!    stream to the author, which uses it for flow control and waits for it before stopping. A
+//!    report is sent once `report_bytes` more bytes have been processed, at most every
+//!    `report_interval`. Smaller amounts are reported after `report_after`.
 //! 6. **Incarnations.** A later incarnation replaces an earlier one, whose envelopes become stale.
 //!    An envelope dated more than `max_age` before or after our clock is also stale, as it may be a
 //!    replay of an evicted stream. The age limit doesn't apply if we know our position in the

@@ -242,6 +242,14 @@ impl Outbox {
         self.topics.get(topic).map_or(0, |topic| topic.in_flight_bytes)
     }
 
+    /// Whether every subscribed neighbour has acknowledged all envelopes sent on a topic.
+    pub fn is_acknowledged(&self, topic: &TopicId) -> bool {
+        self.topics.get(topic).is_none_or(|topic| {
+            let current = topic.progress.values().filter(|reader| reader.next == topic.next_number);
+            topic.next_number == 1 || current.count() >= topic.readers
+        })
+    }
+
     /// Returns the number of the last message published on a topic.
     pub fn published(&self, topic: &TopicId) -> u64 {
         let last = |topic: &Topic| topic.next_message - 1 + topic.waiting.len() as u64;

@@ -7,6 +7,7 @@ use aether_core::{BlobId, Time};
 use super::OpenTopic;
 use crate::{
     blobs::PULL_TIMEOUT,
+    common::proto::gossip::TopicId,
     pubsub::{OWN_TOPICS, TopicsDriver},
 };
 
@@ -79,6 +80,17 @@ pub(crate) struct TopicBacklog {
 pub(crate) type Undelivered = Vec<TopicBacklog>;
 
 impl TopicsDriver {
+    /// Whether stopping now could lose a message of this topic.
+    pub(super) fn is_sending(&self, topic: &TopicId, open: &OpenTopic, now: Time) -> bool {
+        let is_queued = !open.waiting.is_empty() || !open.handing.is_empty();
+        // The node's own announcements are void once it has left.
+        if open.name.starts_with(OWN_TOPICS) {
+            return is_queued && open.readers > 0;
+        }
+        // What gossipsub has accepted may still be in its queue, or in the transport's.
+        is_queued || (now < open.repair_until && !self.outbox.is_acknowledged(topic))
+    }
+
     /// Returns the messages on application topics that haven't reached all their readers.
     pub(super) fn undelivered(&self) -> Undelivered {
         let now = self.clock.now();

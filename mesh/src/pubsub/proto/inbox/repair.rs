@@ -156,6 +156,10 @@ impl Inbox {
     pub(super) fn on_neighbour(&mut self, topic_id: TopicId, peer: PublicKey) {
         let Some(topic) = self.topics.get_mut(&topic_id) else { return };
         if topic.neighbours.insert(peer) {
+            // Its gossip may have arrived before it was known to accept reports.
+            if topic.streams.contains_key(&peer) {
+                topic.reports.record(peer, 0, self.now, &self.config);
+            }
             let known =
                 topic.streams.iter().filter(|(author, stream)| stream.next > 1 && **author != peer);
             let tips = known.map(|(author, stream)| stream.tip(*author, stream.next)).collect();

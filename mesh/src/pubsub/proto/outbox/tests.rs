@@ -63,6 +63,20 @@ impl Fixture {
 }
 
 #[test]
+fn a_topic_is_acknowledged_once_every_reader_has_the_last_envelope() {
+    let mut fixture = Fixture::open(Config::default(), true);
+    fixture.handle(Input::Readers { topic: topic(1), count: 2 });
+    assert!(fixture.outbox.is_acknowledged(&topic(1)), "nothing was sent");
+    fixture.publish(1, 10);
+    fixture.publish(1, 10);
+    for (reader, next) in [(1, 3), (2, 2), (2, 3)] {
+        assert!(!fixture.outbox.is_acknowledged(&topic(1)));
+        fixture.handle(Input::Progress { topic: topic(1), peer: peer(reader), next });
+    }
+    assert!(fixture.outbox.is_acknowledged(&topic(1)));
+}
+
+#[test]
 fn messages_share_an_envelope_until_the_linger_ends() {
     let mut fixture = Fixture::open(Config::default(), false);
     fixture.publish(1, 10);

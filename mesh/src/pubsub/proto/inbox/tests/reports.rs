@@ -60,6 +60,15 @@ fn who_is_no_neighbour_gets_no_report() {
 }
 
 #[test]
+fn what_came_before_its_author_was_a_neighbour_is_reported_too() {
+    let mut fixture = Fixture::with_neighbours(Config::default());
+    fixture.gossip(AUTHOR, &envelope(AUTHOR, 1));
+    fixture.neighbour(AUTHOR);
+    fixture.pass_ms(200);
+    assert_eq!(fixture.sent_tips(), [(peer(AUTHOR), vec![tip(AUTHOR, INCARNATION, 2)])]);
+}
+
+#[test]
 fn a_tip_about_our_own_stream_is_progress() {
     let mut fixture = Fixture::with_neighbours(Config::default());
     fixture.tips(BOB, vec![tip(ME, INCARNATION - 1, 4), tip(ME, INCARNATION, 3)]);
