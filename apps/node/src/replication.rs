@@ -9,6 +9,8 @@ mod client;
 mod kind;
 mod types;
 
+use std::time::Duration;
+
 use aether_consensus::{
     SubmitError,
     raft::{self, MemberState},
@@ -23,6 +25,9 @@ pub use self::{
     types::{Replica, ReplicaState, Replication, ReplicationKind, ReplicationState},
 };
 use crate::errors::error_chain;
+
+/// Peers ping each other every ten seconds, so a silence this long is a loss.
+pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(15);
 
 /// A resource on this node that consensus replicates.
 pub(crate) trait Replicated: Send + Sync {

@@ -111,6 +111,12 @@ async fn faults_by_http_show_in_the_overview() {
             && worst.any(|one| one.about == "disk" && one.nodes == [view.nodes[2].peer])
     })
     .await;
+    let deaf = Client::new(nodes[1]["api"].as_str().unwrap()).unwrap();
+    until("the deaf validator to miss the other", async || {
+        let clusters = deaf.replication().await.unwrap();
+        clusters.iter().any(|cluster| cluster.summary.contains("connected to 2 of 3 validators"))
+    })
+    .await;
     assert_eq!(inflict(&nodes[0], json!({ "fault": "heal" })).await.0, 200);
     until_shown("no problem", &|view| {
         view.problems.iter().all(|one| one.about != "link" && one.about != "disk")

@@ -11,7 +11,7 @@ use aether_light::Genesis;
 use aether_mesh::{Node, identity};
 
 use super::{Application, GROUP, Member, error::GroupsError, registry::Registry};
-use crate::replication::Kind;
+use crate::replication::{Kind, MAX_SILENCE};
 
 /// A group that this node belongs to: its stored record and its runtime state.
 #[derive(Clone)]
@@ -128,9 +128,18 @@ impl GroupEntry {
         }
     }
 
-    /// Returns the group's status, or `None` if it is not open.
+    /// Returns the group's status, or `None` if it is not open. A validator from which nothing
+    /// arrives doesn't count as linked, although its connection may be open.
     pub(super) async fn status(&self) -> Option<Status> {
-        self.member().ok()?.status().await.ok()
+        let mut status = self.member().ok()?.status().await.ok()?;
+        let silences = self.node()?.silences();
+        for (index, validator) in (0..).zip(status.validators.iter()) {
+            let silence = silences.get(&identity::peer_id(&validator.key));
+            if silence.is_some_and(|silence| *silence >= MAX_SILENCE) {
+                status.linked.retain(|linked| *linked != index);
+            }
+        }
+        Some(status)
     }
 
     /// Returns whether the group makes progress; the default if it is not open.

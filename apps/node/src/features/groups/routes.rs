@@ -169,7 +169,8 @@ async fn status(
     let joined = api.groups.get(&group).await.map_err(group_problem)?;
     let mut agreed = match joined.registry() {
         Ok(group) => {
-            let status = group.status().await.map_err(submit_problem)?;
+            let status =
+                joined.status().await.ok_or(SubmitError::Closed).map_err(submit_problem)?;
             let known = group.query_local(|machine, view| {
                 (machine.version(view), machine.next_part(view).is_some(), query::offenders(view))
             });

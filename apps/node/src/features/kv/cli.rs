@@ -163,7 +163,8 @@ pub(crate) enum Kv {
     ///
     /// Writes that had not reached this node are lost. The other members stop, and must rejoin.
     Recover {
-        /// Recover even if another member has newer data, or a majority is up but has no leader
+        /// Recover even if another member has newer data, a majority is up but has no leader, or
+        /// other members follow a leader that this node can't reach
         #[arg(long)]
         force: bool,
         #[command(flatten)]

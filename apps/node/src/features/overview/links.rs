@@ -8,9 +8,8 @@ use super::{
     report::{Neighbour, Report},
     types::{OverviewLink, OverviewPath, OverviewState as State},
 };
+use crate::replication::MAX_SILENCE;
 
-/// Peers ping each other every ten seconds, so a silence of this many is a loss.
-const SILENT_SECONDS: f64 = 15.0;
 /// A node whose pings fail still sends one every twenty seconds.
 const MUTE_SECONDS: f64 = 30.0;
 /// How much later one end must have heard the other, since their reports take time to arrive.
@@ -48,14 +47,14 @@ impl End<'_> {
         let Some((silence, heard)) = self.silence(other).zip(self.heard(other)) else {
             // A node that can't hear the viewer can't be asked for its report either.
             return other.is_self
-                && self.ignores.is_some_and(|time| time.as_secs_f64() >= SILENT_SECONDS)
+                && self.ignores.is_some_and(|time| time >= MAX_SILENCE)
                 && other.silence(self).is_some_and(|silence| silence < MUTE_SECONDS);
         };
         let is_heard = match other.heard(self) {
             Some(back) => back + MARGIN_SECONDS < heard && back < MUTE_SECONDS,
             None => other.report.is_none(),
         };
-        silence >= SILENT_SECONDS && other.state == State::Live && is_heard
+        silence >= MAX_SILENCE.as_secs_f64() && other.state == State::Live && is_heard
     }
 }
 

@@ -165,7 +165,8 @@ pub(crate) enum KvMap {
     Recover {
         #[command(flatten)]
         place: KvMapArgs,
-        /// Recreate shards that have no surviving copy as empty, and accept an outdated shard table
+        /// Recreate shards that have no surviving copy as empty, accept an outdated shard table,
+        /// and ignore a leader that this node can't reach
         #[arg(long)]
         force: bool,
         #[command(flatten)]
