@@ -1,6 +1,6 @@
 //! The task serving one inbound session.
 
-use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc};
+use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use aether_core::{Protocol as _, Time};
 use bytes::Bytes;
@@ -39,6 +39,10 @@ const QUEUE: usize = 64;
 
 /// Maximum number of finished handlers processed in one batch, after the first.
 const MAX_HANDLER_BATCH: usize = 256;
+
+/// How long a reply is assumed to be on its way. A stopping node waits this long for a caller that
+/// has just had one to close the session, because closing the connection discards unsent data.
+const REPLY_TRANSIT: Duration = Duration::from_secs(2);
 
 /// An item sent by a handler.
 #[derive(Debug)]
@@ -79,6 +83,8 @@ pub(super) struct ServerSession {
     inline: InlinePolicy,
     items: (mpsc::Sender<HandlerItem>, mpsc::Receiver<HandlerItem>),
     is_closed: bool,
+    /// Until this time the last reply may not have arrived.
+    in_transit_until: Time,
     /// The time of the last event or inline poll.
     now: Time,
 }
@@ -106,6 +112,7 @@ impl ServerSession {
             inline: InlinePolicy::default(),
             items: mpsc::channel(QUEUE),
             is_closed: false,
+            in_transit_until: Time::ZERO,
             now: Time::ZERO,
         }
     }
@@ -152,6 +159,9 @@ impl ServerSession {
         }
         if !is_faulty {
             self.frames.finish().await;
+            if is_draining && self.now < self.in_transit_until {
+                let _ = tokio::time::timeout(REPLY_TRANSIT, self.frames.read_to_end()).await;
+            }
         }
         is_faulty
     }
@@ -333,6 +343,7 @@ impl ServerSession {
     }
 
     fn on_ended(&mut self, call: u64, ending: Ending) {
+        self.in_transit_until = self.now + REPLY_TRANSIT;
         // A call that was never admitted has already been counted as refused.
         let Some(mut active) = self.calls.remove(&call) else { return };
         if let Some(handler) = active.handler {

@@ -326,7 +326,9 @@ impl ServicesDriver {
                 let _ = reply.send(());
             }
         }
-        let is_idle = self.registry.instances().iter().all(|each| done(each));
+        // A session outlives its calls until their replies are delivered.
+        let is_idle =
+            self.sessions.is_empty() && self.registry.instances().iter().all(|each| done(each));
         let now = self.common.clock.now();
         if let Some((_, reply)) = self.stopping.take_if(|(until, _)| is_idle || *until <= now) {
             self.drive(Event::Stop);

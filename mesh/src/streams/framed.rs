@@ -133,6 +133,11 @@ impl Framed {
         }
     }
 
+    /// Discards what arrives until the peer closes its write half.
+    pub(crate) async fn read_to_end(&mut self) {
+        let _ = tokio::io::copy(&mut self.pipe, &mut tokio::io::sink()).await;
+    }
+
     async fn write_all(&mut self) {
         while !self.is_flushed {
             if poll_fn(|cx| self.poll_finish(cx)).await == IoEvent::Closed {

@@ -501,6 +501,26 @@ async fn a_drained_service_finishes_what_it_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_large_reply_arrives_though_its_node_stops() {
+    for listen in ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"] {
+        let start = || builder("service stopping").listen([listen]);
+        let server = start().spawn().await.unwrap();
+        let caller = start().seeds(server.addresses().await.unwrap()).spawn().await.unwrap();
+        let stopping = server.clone();
+        let handler = move |_: Call<()>| {
+            let node = stopping.clone();
+            tokio::spawn(async move { node.shutdown().await });
+            async { Ok("x".repeat(1_000_000)) }
+        };
+        let _serving = server.serve("last", Service::new().endpoint("ask", handler)).await.unwrap();
+        let client = caller.client("last");
+        let reply = client.call::<String>("ask", &()).deadline(Duration::from_secs(60)).await;
+        assert_eq!(reply.map(|reply| reply.len()), Ok(1_000_000), "{listen}");
+        shutdown(vec![server, caller]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_service_that_is_dropped_finishes_what_it_has_too() {
     let nodes = nodes("service dropped", 2).await;
     let (service, asked, go) = waiting();
