@@ -55,7 +55,7 @@ impl<B: Base> Replica<B> {
         let is_other = known.is_some_and(|known| known != authority);
         match self.store.judge(&header).map_err(IngestError::Rows)? {
             _ if is_other => {}
-            None if header.number() > 1 || self.is_full() => return Ok(Intake::Rejected),
+            None if self.is_full() => return Ok(Intake::Rejected),
             Some(Placed::Gap) => return Ok(Intake::Rejected),
             Some(Placed::Lost { .. } | Placed::Below | Placed::Pinned) => {
                 return self.witness(header);
