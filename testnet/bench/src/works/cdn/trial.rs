@@ -275,6 +275,8 @@ fn start(
 async fn run_wrk(url: &str, script: Option<&Path>, seconds: u64) -> anyhow::Result<String> {
     let mut wrk = tokio::process::Command::new("wrk");
     wrk.args(["-t1", "-c32", &format!("-d{seconds}s"), "--latency"]).kill_on_drop(true);
+    // By default a response of over two seconds is an error, and is left out of the latencies.
+    wrk.args(["--timeout", "30s"]);
     if let Some(script) = script {
         wrk.arg("-s").arg(script);
     }
