@@ -80,7 +80,10 @@ fn a_program_that_ends_loses_no_message_and_leaves_no_folder() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shutdown_waits_for_a_slow_reader_to_acknowledge_but_not_for_ever() {
-    let [author, reader] = <[Node; 2]>::try_from(nodes("slow reader", 2).await).unwrap();
+    // Only TCP connections can be delayed.
+    let tcp = || builder("slow reader").listen(["/ip4/127.0.0.1/tcp/0"]);
+    let author = tcp().spawn().await.unwrap();
+    let reader = tcp().seeds(author.addresses().await.unwrap()).spawn().await.unwrap();
     let _inbox = reader.topic::<u8>("t").await.unwrap().subscribe().await.unwrap();
     let topic = author.topic::<u8>("t").await.unwrap();
     within("a reader", topic.wait_for_neighbours(1)).await;
