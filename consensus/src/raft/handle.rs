@@ -346,7 +346,7 @@ impl<S> RaftGroup<S> {
     /// Returns a snapshot of this member's current state.
     ///
     /// **Consistency.** Serializable: a prefix of the agreed order that includes this member's
-    /// acknowledged commands. It trails the leader by a message delay, or without bound if the
+    /// acknowledged commands. It trails other members by a round trip, or without bound if this
     /// member is partitioned from the leader. After a crash it may briefly be older than a snapshot
     /// taken before the crash.
     ///

@@ -7,8 +7,9 @@
 //! is empty, any *stimulus* (an external event) left in the budget may occur at any replica. At
 //! most one replica may then be partitioned from the others until the queue is empty again.
 //!
-//! - **Stimuli**: an election timeout at any replica. At a leader, also a heartbeat, a proposal, a
-//!   read, or the removal of another member. A heartbeat promotes a learner, if there is one.
+//! - **Stimuli**: an election timeout or a proposal at a follower. At a leader, a heartbeat, a
+//!   proposal, a read, or the removal of another member. A heartbeat promotes a learner, if there
+//!   is one.
 //! - **Deviations**, possible at any point: the next message or sync is deferred until some time
 //!   when the queue is empty, or forever; a message is delivered and a duplicate is deferred; a
 //!   replica crashes, keeps any prefix of its unsynced writes, and restarts; or a stimulus or a
@@ -27,12 +28,15 @@
 //! | voters | elections | heartbeats | proposals | reads | removals | deviations | states |
 //! |---|---|---|---|---|---|---|---|
 //! | 3 | 2 | 0 | 0 | 0 | 1 | 1 | 19,163 |
-//! | 3 | 1 | 0 | 0 | 0 | 1 | 2 | 61,496 |
-//! | 2, and a learner | 2 | 1 | 1 | 0 | 0 | 1 | 60,575 |
+//! | 3 | 1 | 0 | 0 | 0 | 1 | 2 | 61,532 |
+//! | 2, and a learner | 2 | 1 | 1 | 0 | 0 | 1 | 60,697 |
 //! | 3 | 1 | 0 | 1 | 1 | 0 | 1 | 24,663 |
 //! | 3 | 3 | 0 | 1 | 1 | 1 | 0 | 73,080 |
+//! | 3 | 1 | 0 | 1, at a follower | 1 | 0 | 1 | 32,335 |
+//! | 3 | 1 | 0 | 1, at a follower | 0 | 1 | 1 | 32,228 |
+//! | 2, and a learner | 1 | 1 | 1, at a follower | 0 | 0 | 1 | 21,041 |
 //!
-//! These tests take about 15 seconds on one core. Once the budget of deviations is used up, only
+//! These tests take about 30 seconds on one core. Once the budget of deviations is used up, only
 //! states with an empty queue are counted, though the invariants are checked at every step.
 
 mod world;
@@ -155,8 +159,15 @@ fn exhaust(voters: usize, budget: Budget) {
     checker.assert_properties();
 }
 
-const NOTHING: Budget =
-    Budget { elections: 0, heartbeats: 0, proposals: 0, reads: 0, removals: 0, deviations: 0 };
+const NOTHING: Budget = Budget {
+    elections: 0,
+    heartbeats: 0,
+    proposals: 0,
+    forwarded: 0,
+    reads: 0,
+    removals: 0,
+    deviations: 0,
+};
 
 #[test]
 fn a_voter_is_removed() {
@@ -173,4 +184,12 @@ fn a_learner_is_promoted() {
 fn clients_write_and_read() {
     exhaust(3, Budget { elections: 1, proposals: 1, reads: 1, deviations: 1, ..NOTHING });
     exhaust(3, Budget { elections: 3, proposals: 1, reads: 1, removals: 1, ..NOTHING });
+}
+
+#[test]
+fn a_follower_commits_its_own_proposal() {
+    let forwarded = Budget { elections: 1, forwarded: 1, deviations: 1, ..NOTHING };
+    exhaust(3, Budget { reads: 1, ..forwarded });
+    exhaust(3, Budget { removals: 1, ..forwarded });
+    exhaust(2, Budget { heartbeats: 1, ..forwarded });
 }

@@ -20,7 +20,8 @@ use self::{
 const ELECTION: Duration = Duration::from_millis(300);
 
 /// The counters that every test must hit.
-const SOMETIMES: [&str; 9] = [
+const SOMETIMES: [&str; 10] = [
+    "a follower committed an entry before its leader",
     "an entry was sent before its leader had synced it",
     "an entry was committed before its leader had synced it",
     "entries were overwritten",

@@ -39,7 +39,7 @@ pub enum Body {
     /// match.
     Append { prev: LogId, entries: Vec<Entry>, commit: u64 },
     /// Acknowledges that the sender's log matches the leader's up to `index`, and is synced that
-    /// far.
+    /// far. The leader sends it too, to a follower that may then commit without waiting for it.
     Appended { index: u64 },
     /// Rejects an append: the sender lacks the entry at index `prev`, and its log matches the
     /// leader's at most up to `hint`.

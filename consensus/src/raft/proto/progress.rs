@@ -33,6 +33,10 @@ pub(super) struct Progress {
     inflight: VecDeque<Inflight>,
     /// The highest commit index sent.
     pub(super) commit_sent: u64,
+    /// The highest index that the follower has proposed, or needs for a read.
+    pub(super) awaited: u64,
+    /// The highest index reported to the follower as synced by the leader.
+    pub(super) reported: u64,
     /// The latest heartbeat round acknowledged.
     pub(super) round: u64,
     /// The latest round that had started when the leader learned of this follower.
@@ -50,6 +54,8 @@ impl Progress {
             is_probing: true,
             inflight: VecDeque::new(),
             commit_sent: 0,
+            awaited: 0,
+            reported: 0,
             round: 0,
             known_since,
             heard: None,

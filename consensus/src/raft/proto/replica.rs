@@ -1,5 +1,6 @@
 //! A replica: its state, and the dispatch of inputs.
 
+mod early_commit;
 mod election;
 mod persistence;
 mod reads;
@@ -18,7 +19,7 @@ pub use self::types::{HardState, Input, Output, Replication, Role, Stored, Store
 use self::{persistence::Disk, reads::PendingRead};
 use super::{
     config::Config,
-    log::{Log, Payload},
+    log::{Log, LogId, Payload},
     membership::ReplicaId,
     message::{Body, Message},
     progress::Progress,
@@ -37,6 +38,10 @@ pub struct Raft {
     commit: u64,
     state: State,
     disk: Disk,
+    /// The last entry that a leader has reported as synced on its own disk.
+    leader_synced: LogId,
+    /// The id and index of each answered read whose index isn't committed here yet.
+    answered_reads: VecDeque<(u64, u64)>,
     now: Time,
     wall: u64,
     /// The time of the next heartbeat if this replica is the leader, and of the next election
@@ -74,6 +79,8 @@ struct Leader {
     round: u64,
     /// The commit index at the last heartbeat. A learner that has reached it has caught up.
     commit_before: u64,
+    /// The highest index that a follower may have committed before this leader.
+    reported: u64,
     reads: VecDeque<PendingRead>,
     /// The target of a leadership transfer, and the deadline for the transfer.
     transfer: Option<(ReplicaId, Time)>,
@@ -91,6 +98,8 @@ impl Raft {
             hard,
             commit: applied.max(log.base().last.index),
             disk: Disk::new(log.last().index),
+            leader_synced: LogId::default(),
+            answered_reads: VecDeque::new(),
             log,
             state: State::Follower { leader: None },
             now,
@@ -110,6 +119,7 @@ impl Raft {
     /// writes.
     pub fn reincarnate(&mut self, incarnation: u64) {
         self.me.incarnation = incarnation;
+        self.leader_synced = LogId::default();
         self.step_down();
     }
 
@@ -166,9 +176,9 @@ impl Raft {
     fn on_message(&mut self, from: ReplicaId, Message { term, body }: Message) {
         match body {
             // Forwarded requests and their replies are handled regardless of their term.
-            Body::Propose { data } => self.append_proposal(data),
+            Body::Propose { data } => self.append_proposal(from, data),
             Body::ReadIndex { id } => self.on_read_index(from, term, id),
-            Body::ReadReply { id, index } => self.outputs.push_back(Output::Read { id, index }),
+            Body::ReadReply { id, index } => self.on_read_reply(id, index),
             Body::Change(change) => self.on_change(change),
             Body::Join { replica, member_at } => self.on_join(from, replica, member_at),
             Body::Removed => self.outputs.push_back(Output::Removed),
@@ -190,6 +200,7 @@ impl Raft {
             Body::PreVoteGranted => self.on_pre_vote_granted(from),
             Body::Vote { last, .. } => self.on_vote(from, last),
             Body::VoteGranted => self.on_vote_granted(from),
+            Body::Appended { index } if self.leader() == Some(from) => self.on_leader_synced(index),
             Body::Appended { index } => self.on_appended(from, index),
             Body::Rejected { prev, hint } => self.on_rejected(from, prev, hint),
             Body::HeartbeatAck { round } => self.on_heartbeat_ack(from, round),
@@ -219,11 +230,12 @@ impl Raft {
 
     /// Appends a proposal, unless a leadership transfer is in progress or too many bytes are
     /// uncommitted or unsynced.
-    fn append_proposal(&mut self, data: Arc<[u8]>) {
+    fn append_proposal(&mut self, from: ReplicaId, data: Arc<[u8]>) {
         let State::Leader(leader) = &self.state else { return };
         let outstanding = self.log.bytes_after(self.commit.min(self.disk.durable));
         if leader.transfer.is_none() && outstanding < self.config.max_uncommitted {
             self.append_own(Payload::Data(data));
+            self.expect_commit(&from, self.log.last().index);
         }
     }
 
@@ -235,8 +247,11 @@ impl Raft {
     /// Does the work that can be batched across several inputs.
     fn flush(&mut self) {
         self.advance_commit();
+        self.commit_early();
         self.serve_reads();
+        self.release_reads();
         self.replicate();
+        self.report_sync();
         self.request_sync();
     }
 }

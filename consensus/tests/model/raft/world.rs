@@ -19,6 +19,8 @@ pub(super) struct Budget {
     pub(super) elections: u8,
     pub(super) heartbeats: u8,
     pub(super) proposals: u8,
+    /// Proposals at followers.
+    pub(super) forwarded: u8,
     pub(super) reads: u8,
     pub(super) removals: u8,
     pub(super) deviations: u8,
@@ -29,6 +31,7 @@ pub(super) enum Stimulus {
     Election,
     Heartbeat,
     Proposal,
+    Forward,
     Read,
     Removal(usize),
 }
@@ -163,8 +166,7 @@ impl World {
         })
     }
 
-    /// Returns the stimuli still possible at a replica. Followers get no requests, since they would
-    /// only forward them.
+    /// Returns the stimuli still possible at a replica.
     pub(super) fn stimuli(&self, n: usize) -> impl Iterator<Item = Stimulus> {
         let (budget, leads) = (self.budget, self.nodes[n].raft.role() == Role::Leader);
         let removals = (0..3).filter(move |other| *other != n).map(Stimulus::Removal);
@@ -172,11 +174,14 @@ impl World {
             (Stimulus::Election, budget.elections),
             (Stimulus::Heartbeat, budget.heartbeats),
             (Stimulus::Proposal, budget.proposals),
+            (Stimulus::Forward, budget.forwarded),
             (Stimulus::Read, budget.reads),
         ]
         .into_iter()
         .chain(removals.map(move |removal| (removal, budget.removals)))
-        .filter(move |(stimulus, left)| *left > 0 && leads != (*stimulus == Stimulus::Election))
+        .filter(move |(stimulus, left)| {
+            *left > 0 && leads != matches!(stimulus, Stimulus::Election | Stimulus::Forward)
+        })
         .map(|(stimulus, _)| stimulus)
     }
 
@@ -186,6 +191,7 @@ impl World {
             Stimulus::Election => (&mut budget.elections, Input::Timeout),
             Stimulus::Heartbeat => (&mut budget.heartbeats, Input::Timeout),
             Stimulus::Proposal => (&mut budget.proposals, Input::Propose([n as u8].into())),
+            Stimulus::Forward => (&mut budget.forwarded, Input::Propose([n as u8].into())),
             Stimulus::Read => {
                 self.reads.push(self.committed.len() as u64);
                 (&mut budget.reads, Input::Read(self.reads.len() as u64 - 1))

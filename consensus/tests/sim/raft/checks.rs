@@ -98,7 +98,7 @@ impl History {
         }
     }
 
-    /// Checks and records an entry when it is first applied, which happens at the leader.
+    /// Checks and records an entry when it is first applied, at any member.
     fn on_commit(
         &mut self,
         world: &World<Cluster>,
@@ -168,7 +168,12 @@ pub(super) fn watch(world: &mut World<Cluster>, cluster: &Cluster) {
     world.invariant("Raft is safe", move |world| {
         let mut history = cluster.history.borrow_mut();
         for (node, event) in world.observed() {
+            let known = history.committed.len();
             history.on_commit(world, &cluster, event)?;
+            let follows = world.node(*node).is_some_and(|it| it.raft.role() == Role::Follower);
+            if follows && history.committed.len() > known {
+                world.sometimes("a follower committed an entry before its leader");
+            }
             history.on_event(world, *node, event)?;
         }
         world.touched().map_or(Ok(()), |node| history.check_leader(world, node))

@@ -5,7 +5,7 @@
 //! and access to `/dev/net/tun`. TCP uses the machine's congestion control, which the report names.
 //!
 //! - **Store**: the members, clients and etcd of [`kv`]. A lone put is measured at each member; the
-//!   leader is the one with the lowest median.
+//!   leader is the one with the lowest median, and the highest is a follower's.
 //! - **Group**: the lone command of [`consensus`], and its highest rate beside Malachite.
 //! - **Blob**: a download from one provider, beside the bare loop of [`blob`], which at this rate
 //!   is as fast as plain TCP.
@@ -62,6 +62,7 @@ fn round_trip(metric: &str, conditions: &str) -> Option<Row> {
 
 async fn stores(effort: Effort, conditions: &str, report: &mut Report) {
     const LEADER: Figure<StoreSample> = ("leader", "ms", |sample| sample.leader_ms);
+    const FOLLOWER: Figure<StoreSample> = ("follower", "ms", |sample| sample.follower_ms);
     const PUTS: Figure<StoreSample> = ("puts", "puts/s", |sample| sample.puts);
     const GETS: Figure<StoreSample> = ("gets", "gets/s", |sample| sample.gets);
     let trial = |subject| kv::trial::Trial { subject, seconds: effort.seconds(), seed: 0 };
@@ -76,7 +77,9 @@ async fn stores(effort: Effort, conditions: &str, report: &mut Report) {
         [aether.row(AETHER, metric, conditions, LEADER)],
     );
     compare(report, None, [etcd.row("etcd", metric, conditions, LEADER)]);
-    for (metric, figure) in [("puts-by-256", PUTS), ("gets-by-256", GETS)] {
+    for (metric, figure) in
+        [("put-at-follower", FOLLOWER), ("puts-by-256", PUTS), ("gets-by-256", GETS)]
+    {
         let base = etcd.row("etcd", metric, conditions, figure);
         compare(report, base, [aether.row(AETHER, metric, conditions, figure)]);
     }
@@ -218,6 +221,8 @@ impl runs::Trial for StoreTrial {
 struct StoreSample {
     /// The median time of a lone put at the leader.
     leader_ms: f64,
+    /// The same at the slower follower.
+    follower_ms: f64,
     puts: f64,
     gets: f64,
 }
@@ -225,11 +230,13 @@ struct StoreSample {
 impl StoreSample {
     async fn of(trial: &kv::trial::Trial) -> anyhow::Result<Self> {
         let store = kv::trial::Members::start(trial).await?;
-        let mut leader_ms = f64::INFINITY;
+        let (mut leader_ms, mut follower_ms) = (f64::INFINITY, 0.0_f64);
         for client in store.one_client_each() {
-            leader_ms = leader_ms.min(kv::trial::lone_put_ms(trial, &[client]).await?);
+            let median = kv::trial::lone_put_ms(trial, &[client]).await?;
+            (leader_ms, follower_ms) = (leader_ms.min(median), follower_ms.max(median));
         }
-        Ok(Self { leader_ms, puts: store.puts(trial).await?, gets: store.gets(trial).await? })
+        let (puts, gets) = (store.puts(trial).await?, store.gets(trial).await?);
+        Ok(Self { leader_ms, follower_ms, puts, gets })
     }
 }
 
@@ -241,7 +248,7 @@ impl runs::Sample for StoreSample {
     }
 
     fn summary(&self) -> String {
-        let Self { leader_ms, puts, gets } = self;
+        let Self { leader_ms, puts, gets, .. } = self;
         format!("{puts:.0} puts/s, {gets:.0} gets/s, one at the leader in {leader_ms:.1} ms")
     }
 }

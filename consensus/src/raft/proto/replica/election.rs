@@ -140,6 +140,7 @@ impl Raft {
             followers: BTreeMap::new(),
             round: 0,
             commit_before: self.log.last().index,
+            reported: 0,
             reads: VecDeque::new(),
             transfer: None,
             departing: None,

@@ -12,6 +12,8 @@ pub(super) struct PendingRead {
     id: u64,
     /// The first heartbeat round that starts after the read arrived.
     round: u64,
+    /// The highest index that a follower may have committed when the read arrived.
+    reported: u64,
 }
 
 impl Raft {
@@ -21,10 +23,11 @@ impl Raft {
         // sender, which was still in this term when the read began. With three voters, this saves
         // the heartbeat round.
         let confirms = |id: &ReplicaId| *id == self.me || (*id == from && term == self.hard.term);
+        let read = PendingRead { from, id, round: leader.round + 1, reported: leader.reported };
         if self.log.membership().has_quorum(confirms) && self.commit >= leader.first {
-            self.answer_read(from, id);
+            self.answer_read(&read);
         } else if leader.reads.len() < MAX_READS {
-            leader.reads.push_back(PendingRead { from, id, round: leader.round + 1 });
+            leader.reads.push_back(read);
         }
     }
 
@@ -45,15 +48,33 @@ impl Raft {
         let confirmed = self.log.membership().quorum_value(round);
         let count = leader.reads.partition_point(|read| read.round <= confirmed);
         let reads: Vec<PendingRead> = leader.reads.drain(..count).collect();
-        reads.into_iter().for_each(|read| self.answer_read(read.from, read.id));
+        reads.iter().for_each(|read| self.answer_read(read));
     }
 
-    fn answer_read(&mut self, to: ReplicaId, id: u64) {
-        let index = self.commit;
-        if to == self.me {
-            self.outputs.push_back(Output::Read { id, index });
+    fn answer_read(&mut self, read: &PendingRead) {
+        let (id, index) = (read.id, self.commit.max(read.reported));
+        if read.from == self.me {
+            self.on_read_reply(id, index);
         } else {
-            self.send(to, Body::ReadReply { id, index });
+            self.expect_commit(&read.from, index);
+            self.send(read.from, Body::ReadReply { id, index });
         }
+    }
+
+    pub(super) fn on_read_reply(&mut self, id: u64, index: u64) {
+        if self.answered_reads.len() == MAX_READS {
+            self.answered_reads.pop_front();
+        }
+        self.answered_reads.push_back((id, index));
+    }
+
+    /// Outputs the reads whose index is committed. If the leader fails, the log may never reach an
+    /// index that it has only reported, and the read must still look unanswered.
+    pub(super) fn release_reads(&mut self) {
+        self.answered_reads.retain(|&(id, index)| {
+            let is_committed = index <= self.commit;
+            self.outputs.extend(is_committed.then_some(Output::Read { id, index }));
+            !is_committed
+        });
     }
 }

@@ -113,8 +113,12 @@ impl Raft {
     /// 10 July 2015).
     fn may_change(&self) -> bool {
         let State::Leader(leader) = &self.state else { return false };
-        let is_settled = self.log.membership_at(u64::MAX).0 <= self.commit;
-        is_settled && self.commit >= leader.first && leader.transfer.is_none()
+        !self.is_changing() && self.commit >= leader.first && leader.transfer.is_none()
+    }
+
+    /// Whether the latest membership in the log is not known to be committed.
+    pub(super) fn is_changing(&self) -> bool {
+        self.log.membership_at(u64::MAX).0 > self.commit
     }
 
     /// Appends a membership change, unless no change may start yet or this one would halt the

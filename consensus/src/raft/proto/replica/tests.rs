@@ -6,6 +6,7 @@
 //! |---|---|
 //! | terms, votes, timeouts, pre-vote, stickiness, check-quorum | `election` |
 //! | appends, repair (figure 7), rejection hints, commit rules (figure 8) | `replication` |
+//! | commitment by a follower | `early_commit` |
 //! | probing, windows, batching, the limit on uncommitted entries | `flow` |
 //! | compaction, snapshots | `snapshots` |
 //! | ReadIndex | `reads` |
@@ -25,6 +26,7 @@
 //! | reports of unreachable peers | a follower that makes no progress is probed |
 
 mod disk;
+mod early_commit;
 mod election;
 mod flow;
 mod membership;
