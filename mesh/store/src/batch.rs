@@ -128,6 +128,13 @@ impl Batch {
         self.log(log, LogWrite::Roll(records, segment))
     }
 
+    /// Like [`rewrite`](Self::rewrite), and until the next rewrite keeps up to 512 KiB of zeros
+    /// after the last record. Small appends then sync faster. In return, a sector that the disk
+    /// turns into zeros looks like the torn end of the log, and not like corruption.
+    pub fn preallocate(&mut self, log: &Log, records: Vec<Vec<u8>>) -> &mut Self {
+        self.log(log, LogWrite::Preallocate(records))
+    }
+
     /// Makes the commit wait for free space if the disk is full, instead of failing with
     /// [`CommitError::DiskFull`]. Use this for data that has already been announced. Later commits
     /// wait behind it or are rejected, so commits are never reordered. The commit fails if the
@@ -165,9 +172,9 @@ impl Batch {
         self.bind_store(log.store_id());
         let lengths: Vec<usize> = match &write {
             LogWrite::Append(parts) => vec![parts.iter().map(|part| part.len()).sum()],
-            LogWrite::Rewrite(records) | LogWrite::Roll(records, _) => {
-                records.iter().map(Vec::len).collect()
-            }
+            LogWrite::Rewrite(records)
+            | LogWrite::Roll(records, _)
+            | LogWrite::Preallocate(records) => records.iter().map(Vec::len).collect(),
         };
         let longest = lengths.iter().copied().max().unwrap_or_default();
         let total: usize = lengths.iter().sum();

@@ -14,6 +14,7 @@ use crate::{
     CopyError, Keyspace, Snapshot, Store,
     dedicated_log::DedicatedLog,
     folder::{LOGS, is_name},
+    log::LogFile,
     segments,
 };
 
@@ -106,10 +107,11 @@ impl Store {
         let (snapshot, files) = {
             // With every writer held, no log can rely on rows that the snapshot lacks, and no row
             // on records that the files lack.
-            let _disk = self.inner.shared.disk();
+            let disk = self.inner.shared.disk();
             let dedicated = self.inner.dedicated();
-            let _held: Vec<_> = dedicated.iter().map(DedicatedLog::file).collect();
-            (self.snapshot(), open_logs(&path))
+            let held: Vec<_> = dedicated.iter().map(DedicatedLog::file).collect();
+            let open: Vec<_> = disk.logs.iter().chain(held.iter().map(|log| &**log)).collect();
+            (self.snapshot(), open_logs(&path, &open))
         };
         let files = files.map_err(|source| CopyError::Io { path, source })?;
         let names = self.keyspaces();
@@ -139,7 +141,7 @@ fn stems(folder: &Path, extension: &str) -> io::Result<Vec<String>> {
     Ok(stems)
 }
 
-fn open_logs(folder: &Path) -> io::Result<Vec<(String, Take<File>)>> {
+fn open_logs(folder: &Path, open: &[&LogFile]) -> io::Result<Vec<(String, Take<File>)>> {
     let mut names: Vec<_> = stems(folder, "log")?.iter().map(|log| format!("{log}.log")).collect();
     for log in stems(folder, segments::EXTENSION)? {
         let name = format!("{log}.{}", segments::EXTENSION);
@@ -148,12 +150,15 @@ fn open_logs(folder: &Path) -> io::Result<Vec<(String, Take<File>)>> {
     }
     let mut files = Vec::new();
     for name in names {
-        let file = match File::open(folder.join(&name)) {
+        let path = folder.join(&name);
+        let file = match File::open(&path) {
             // A segment that was pruned just now.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             file => file?,
         };
-        let len = file.metadata()?.len();
+        // The zeros after a preallocated log's last record are about to be overwritten.
+        let end = open.iter().find(|log| log.path() == path).map(|log| log.end());
+        let len = file.metadata()?.len().min(end.unwrap_or(u64::MAX));
         files.push((format!("{LOGS}/{name}"), file.take(len)));
     }
     Ok(files)

@@ -9,7 +9,7 @@
 //! | bytes | field |
 //! |---|---|
 //! | 7 | `aethlog` |
-//! | 1 | version, 1 |
+//! | 1 | version: 1, or 2 for a [preallocated](preallocation) log |
 //! | 16 | the first half of link 0 |
 //!
 //! Records follow, each with a 24-byte header and a payload:
@@ -42,10 +42,11 @@
 //! acknowledged is missing. The program never guesses, and leaves that decision to the operator. No
 //! rule can detect that the disk later lost whole acknowledged records from the end of the file.
 
+mod preallocation;
+
 use std::{
     fs::File,
-    io::{self, Write},
-    mem,
+    io, mem,
     num::NonZeroU64,
     path::{Path, PathBuf},
     sync::Arc,
@@ -53,12 +54,21 @@ use std::{
 
 use aether_core::{Domain, Hash, wire::Reader};
 
-use crate::{Faults, files, folder, segments, store::Inner, writer::WriteError};
+use crate::{
+    Faults,
+    files::{self, FileExt as _},
+    folder, segments,
+    store::Inner,
+    writer::WriteError,
+};
 
 const NAME: Domain = Domain::new("aether 2026-11 store log name v1");
 const RECORD: Domain = Domain::new("aether 2026-11 store log record v1");
 const MAGIC: &[u8; 7] = b"aethlog";
-const VERSION: u8 = 1;
+const PLAIN: u8 = 1;
+const PREALLOCATED: u8 = 2;
+/// The highest version that this release reads.
+const VERSION: u8 = PREALLOCATED;
 /// Length of the file header, and of a record header.
 pub(crate) const HEADER_LEN: usize = 24;
 
@@ -160,6 +170,8 @@ pub(crate) enum LogWrite {
     Rewrite(Vec<Vec<u8>>),
     /// Rewrites the log, and keeps the new file as a segment with the given number.
     Roll(Vec<Vec<u8>>, u64),
+    /// Rewrites the log as a preallocated file.
+    Preallocate(Vec<Vec<u8>>),
 }
 
 /// The last hash in the log's hash chain, from which the next record's hash is derived.
@@ -181,9 +193,9 @@ impl Chain {
     }
 }
 
-fn put_header(chain: Chain, out: &mut Vec<u8>) {
+fn put_header(chain: Chain, version: u8, out: &mut Vec<u8>) {
     out.extend_from_slice(MAGIC);
-    out.push(VERSION);
+    out.push(version);
     out.extend_from_slice(&chain.checksum());
 }
 
@@ -208,6 +220,7 @@ struct Decoded<'a> {
     records: Vec<&'a [u8]>,
     end: usize,
     chain: Chain,
+    version: u8,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -218,15 +231,20 @@ enum DecodeError {
 
 /// Decodes a whole file, following the rules in the module documentation.
 fn decode<'a>(name: &str, bytes: &'a [u8]) -> Result<Decoded<'a>, DecodeError> {
-    let mut chain = Chain::new(name);
     let (head, mut rest) = bytes.split_at_checked(HEADER_LEN).ok_or(DecodeError::Corrupt(0))?;
-    match head.split_at(MAGIC.len()) {
-        (magic, [VERSION, checksum @ ..]) if magic == MAGIC && checksum == chain.checksum() => {}
-        (magic, [version, ..]) if magic == MAGIC && *version > VERSION => {
-            return Err(DecodeError::Newer(*version));
-        }
-        _ => return Err(DecodeError::Corrupt(0)),
+    let Some(&[version, ref checksum @ ..]) = head.strip_prefix(MAGIC) else {
+        return Err(DecodeError::Corrupt(0));
+    };
+    let mut chain = Chain::new(name);
+    if version > VERSION {
+        return Err(DecodeError::Newer(version));
+    } else if version < PLAIN || checksum != chain.checksum() {
+        return Err(DecodeError::Corrupt(0));
     }
+    let is_torn = |start| match version {
+        PREALLOCATED => preallocation::has_missing_sector(bytes, start..record_end(bytes, start)),
+        _ => has_missing_pages(bytes, start),
+    };
     let mut records = Vec::new();
     loop {
         let end = bytes.len() - rest.len();
@@ -235,28 +253,33 @@ fn decode<'a>(name: &str, bytes: &'a [u8]) -> Result<Decoded<'a>, DecodeError> {
                 records.push(payload);
                 (rest, chain) = (after, link);
             }
-            Next::Torn => return Ok(Decoded { records, end, chain }),
-            Next::Corrupt if has_missing_pages(bytes, end) => {
-                return Ok(Decoded { records, end, chain });
-            }
-            Next::Corrupt => return Err(DecodeError::Corrupt(end)),
+            Next::Corrupt if !is_torn(end) => return Err(DecodeError::Corrupt(end)),
+            Next::Corrupt | Next::Torn => return Ok(Decoded { records, end, chain, version }),
         }
     }
 }
 
 /// Whether only the first pages of the record at `start` were written, followed by zeros.
 fn has_missing_pages(bytes: &[u8], start: usize) -> bool {
-    let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    let boundary = written.max(start + 1).next_multiple_of(PAGE);
+    let boundary = without_zeros(bytes).max(start + 1).next_multiple_of(PAGE);
+    boundary < record_end(bytes, start).min(bytes.len())
+}
+
+/// Returns the length of `bytes` without the zeros at their end.
+fn without_zeros(bytes: &[u8]) -> usize {
+    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+}
+
+/// Returns the end of the invalid record at `start`, as far as it is known.
+fn record_end(bytes: &[u8], start: usize) -> usize {
     let mut reader = Reader::new(&bytes[start..]);
-    let end = match (reader.array::<4>(), reader.array::<4>()) {
+    match (reader.array::<4>(), reader.array::<4>()) {
         (Ok(len), Ok(complement)) if len == complement.map(|byte| !byte) => {
             start + HEADER_LEN + u32::from_be_bytes(len) as usize
         }
         // The length field may be invalid because the page boundary falls inside it.
         _ => start + 8,
-    };
-    boundary < end.min(bytes.len())
+    }
 }
 
 /// Returns a log's valid records, and whether the log is free of corruption.
@@ -312,6 +335,8 @@ pub(crate) struct LogFile {
     chain: Chain,
     /// Number of bytes written to the file.
     len: u64,
+    /// The length of a preallocated file, with its zeros.
+    allocated: Option<u64>,
     /// Number of bytes dropped from the system's cache.
     uncached: u64,
     /// Records that aren't written yet.
@@ -347,6 +372,11 @@ impl LogFile {
         &self.path
     }
 
+    /// Returns the end of the last record in the file.
+    pub(crate) const fn end(&self) -> u64 {
+        self.len
+    }
+
     /// Opens or creates a log file. With `resync`, rewrites its content to ensure that it is on
     /// disk. Also returns the records and the length of the truncated torn tail.
     pub(crate) fn open(
@@ -359,7 +389,7 @@ impl LogFile {
         let io = |source| LogError::Io { path: path.clone(), source };
         if !path.try_exists().map_err(io)? {
             let mut head = Vec::new();
-            put_header(Chain::new(name), &mut head);
+            put_header(Chain::new(name), PLAIN, &mut head);
             folder::replace(&path, &head, None).map_err(io)?;
         }
         if let Err(error) = File::create(path.with_extension(MARKER)) {
@@ -370,25 +400,27 @@ impl LogFile {
             );
         }
         let bytes = std::fs::read(&path).map_err(io)?;
-        let Decoded { records, end, chain } = decode(name, &bytes).map_err(|bad| match bad {
+        let decoded = decode(name, &bytes).map_err(|bad| match bad {
             DecodeError::Newer(version) => LogError::Newer { path: path.clone(), version },
             DecodeError::Corrupt(offset) => {
                 LogError::Corrupt { path: path.clone(), offset: offset as u64 }
             }
         })?;
-        let len = end as u64;
-        let truncated = (bytes.len() - end) as u64;
+        let Decoded { records, end, chain, version } = decoded;
+        let (len, tail) = (end as u64, &bytes[end..]);
+        let allocated = (version == PREALLOCATED).then_some(len);
+        let truncated = if allocated.is_some() { without_zeros(tail) } else { tail.len() } as u64;
         if truncated > 0 {
             tracing::warn!(
                 log = name,
                 truncated,
                 "truncated an incomplete write at the end of the log"
             );
-            // Windows can't truncate a file that is open for appending.
-            let file = File::options().write(true).open(&path).map_err(io)?;
+        }
+        let file = File::options().write(true).open(&path).map_err(io)?;
+        if !tail.is_empty() {
             file.set_len(len).and_then(|()| file.sync_all()).map_err(io)?;
         }
-        let file = File::options().append(true).open(&path).map_err(io)?;
         if anew {
             folder::resync(&path, len, faults).map_err(io)?;
         }
@@ -396,9 +428,8 @@ impl LogFile {
         if let Some(faults) = faults {
             faults.synced_log(&path, len);
         }
-        let (pending, dirty) = (Vec::new(), false);
-        let log =
-            Self { name: name.to_owned(), path, file, chain, len, uncached: 0, pending, dirty };
+        let (name, pending, dirty) = (name.to_owned(), Vec::new(), false);
+        let log = Self { name, path, file, chain, len, allocated, uncached: 0, pending, dirty };
         Ok((log, records, truncated))
     }
 
@@ -417,9 +448,10 @@ impl LogFile {
                 }
                 Ok(())
             }
-            LogWrite::Rewrite(records) => self.rewrite(records, faults),
+            LogWrite::Rewrite(records) => self.rewrite(PLAIN, records, faults),
+            LogWrite::Preallocate(records) => self.rewrite(PREALLOCATED, records, faults),
             LogWrite::Roll(records, segment) => {
-                self.rewrite(records, faults)?;
+                self.rewrite(PLAIN, records, faults)?;
                 segments::link(&self.path, *segment).map_err(|error| self.write_error(error))
             }
         }
@@ -435,9 +467,7 @@ impl LogFile {
     ) -> Result<bool, WriteError> {
         if !self.pending.is_empty() {
             self.dirty = true;
-            self.file.write_all(&self.pending).map_err(|error| self.write_error(error))?;
-            self.len += self.pending.len() as u64;
-            self.pending.clear();
+            self.write_pending(sync).map_err(|error| self.write_error(error))?;
         }
         if !(sync && self.dirty) {
             return Ok(false);
@@ -460,15 +490,34 @@ impl LogFile {
         Ok(true)
     }
 
-    fn rewrite(&mut self, records: &[Vec<u8>], faults: Option<&Faults>) -> Result<(), WriteError> {
+    /// Writes the pending records. Zeros only speed up syncs, so only a synced write adds them.
+    fn write_pending(&mut self, sync: bool) -> io::Result<()> {
+        let (len, end) = (self.pending.len(), self.len + self.pending.len() as u64);
+        if sync && self.allocated.is_some_and(|allocated| allocated < end) {
+            self.pending.resize(len + preallocation::zeros_after(len, end), 0);
+            self.allocated = Some(self.len + self.pending.len() as u64);
+        }
+        self.file.write_all_at(&self.pending, self.len)?;
+        self.len = end;
+        self.pending.clear();
+        Ok(())
+    }
+
+    fn rewrite(
+        &mut self,
+        version: u8,
+        records: &[Vec<u8>],
+        faults: Option<&Faults>,
+    ) -> Result<(), WriteError> {
         let mut chain = Chain::new(&self.name);
         let mut bytes = Vec::new();
-        put_header(chain, &mut bytes);
+        put_header(chain, version, &mut bytes);
         for record in records {
             put_record(&mut chain, &[record], &mut bytes);
         }
         self.file = folder::replace(&self.path, &bytes, faults).map_err(|e| self.write_error(e))?;
         (self.chain, self.len) = (chain, bytes.len() as u64);
+        self.allocated = (version == PREALLOCATED).then_some(self.len);
         self.pending.clear();
         self.dirty = false;
         if let Some(faults) = faults {
@@ -492,9 +541,13 @@ mod tests {
 
     /// Encodes a log. Returns its bytes and record offsets; the last offset is the end.
     fn encode(records: &[&[u8]]) -> (Vec<u8>, Vec<usize>) {
+        encode_as(PLAIN, records)
+    }
+
+    fn encode_as(version: u8, records: &[&[u8]]) -> (Vec<u8>, Vec<usize>) {
         let mut chain = Chain::new(NAME);
         let mut bytes = Vec::new();
-        put_header(chain, &mut bytes);
+        put_header(chain, version, &mut bytes);
         let mut offsets = vec![bytes.len()];
         for record in records {
             put_record(&mut chain, &[record], &mut bytes);
@@ -576,6 +629,35 @@ mod tests {
                 torn[offsets[2] + HEADER_LEN] ^= 1;
                 assert_eq!(decode(NAME, &torn), Err(DecodeError::Corrupt(offsets[2])));
             }
+        }
+    }
+
+    #[test]
+    fn any_sectors_of_a_preallocated_logs_last_write_may_be_missing() {
+        for first in 400..480 {
+            let records = [&vec![7; first][..], &[8; 70], &[9; 1100], &[10; 300]];
+            let (mut bytes, offsets) = encode_as(PREALLOCATED, &records);
+            bytes.resize(5 * 512, 0);
+            for missing in 0..1 << 5 {
+                let mut torn = bytes.clone();
+                for sector in (0..5).filter(|sector| missing >> sector & 1 == 1) {
+                    let start = offsets[1].max(sector * 512);
+                    torn[start..start.max(sector * 512 + 512)].fill(0);
+                }
+                let whole = offsets.iter().filter(|end| torn[..**end] == bytes[..**end]).count();
+                assert_eq!(decode(NAME, &torn).unwrap().records, records[..whole - 1], "{first}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_in_a_preallocated_log_is_an_error() {
+        let (mut bytes, offsets) = encode_as(PREALLOCATED, &RECORDS);
+        bytes.resize(PAGE, 0);
+        for bit in 0..offsets[RECORDS.len()] * 8 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert!(decode(NAME, &flipped).is_err(), "bit {bit}");
         }
     }
 

@@ -65,6 +65,28 @@ fn a_rewrite_replaces_all_records_and_goes_on() {
 }
 
 #[test]
+fn appends_to_a_preallocated_log_overwrite_its_zeros() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, faults) = open(folder.path());
+    let log = store.log_apart("votes").unwrap().log;
+    let mut batch = Batch::new();
+    batch.preallocate(&log, vec![b"one".to_vec()]).append(&log, b"two");
+    store.commit(batch, Durability::Synced).wait().unwrap();
+    let len = || folder.path().join("logs/votes.log").metadata().unwrap().len();
+    let allocated = len();
+    append(&store, &log, b"three");
+    assert_eq!(len(), allocated);
+    assert_eq!(store.cut().unwrap().files[0].1.limit(), 4 * 24 + 11, "a cut has no zeros");
+
+    faults.leave_zeros();
+    faults.crash(0);
+    drop((store, log));
+    let opened = open(folder.path()).0.log_apart("votes").unwrap();
+    assert_eq!(opened.records, [&b"one"[..], b"two", b"three"]);
+    assert_eq!(opened.truncated, 0);
+}
+
+#[test]
 fn a_file_cut_short_and_a_file_with_zeros_are_torn() {
     let folder = tempfile::tempdir().unwrap();
     let (store, _) = open(folder.path());
@@ -96,11 +118,11 @@ fn a_log_of_a_newer_format_or_another_name_is_refused() {
     fs::copy(&path, folder.path().join("logs/tips.log")).unwrap();
     assert!(matches!(store.log("tips"), Err(LogError::Corrupt { offset: 0, .. })));
     let mut bytes = fs::read(&path).unwrap();
-    bytes[7] = 2;
+    bytes[7] = 3;
     fs::write(&path, bytes).unwrap();
     drop(store);
     let (store, _) = open(folder.path());
-    assert!(matches!(store.log("votes"), Err(LogError::Newer { version: 2, .. })));
+    assert!(matches!(store.log("votes"), Err(LogError::Newer { version: 3, .. })));
 }
 
 #[test]
