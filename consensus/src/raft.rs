@@ -40,10 +40,10 @@
 //! ```
 //!
 //! All Raft groups of a node share one thread (`host`), one link to each peer (`links`), and one
-//! log with one sync (`storage`). A `replica` connects one group's [protocol](proto) to these
-//! shared resources, to the group's `executor`, and to the `proposals` and `reads` of local
-//! callers, each paced by a `pipeline`. Queries run on the caller's thread, on a [`Snapshot`] that
-//! the replica has `published`.
+//! `journal` with one sync, in front of their `storage`. A `replica` connects one group's
+//! [protocol](proto) to these shared resources, to the group's `executor`, and to the `proposals`
+//! and `reads` of local callers, each paced by a `pipeline`. Queries run on the caller's thread, on
+//! a [`Snapshot`] that the replica has `published`.
 //!
 //! Outside the Raft protocol, a node can ask another for a status `report` on its replicas
 //! (`inquiry`). A `survey` collects the reports of all members to determine a group's [`Health`].
@@ -64,6 +64,8 @@ mod health;
 mod host;
 #[cfg(feature = "net")]
 mod inquiry;
+#[cfg(feature = "net")]
+mod journal;
 #[cfg(feature = "net")]
 mod links;
 #[cfg(feature = "net")]

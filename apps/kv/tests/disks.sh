@@ -5,7 +5,7 @@
 #
 #   slow      each sync of a follower takes three seconds, and then each of the leader
 #   full      a follower's disk is full for a while, and then the leader's
-#   journal   a bit flips in the journal of a member that was stopped, and of one that was killed
+#   journal   a bit flips in the journals of a member that was stopped, and of one that was killed
 #   table     the same in its tables
 #
 # A client writes continuously. Writes must keep succeeding, and after each fault every member must
@@ -150,7 +150,7 @@ damage() {
     end "$signal" "$intact"
     end "$signal" "$victim"
     case $2 in
-    journal) flip "$row" "$victim"/store/engine/*.jnl ;;
+    journal) flip "$row" "$victim"/store/engine/*.jnl "$victim/store/logs/raft.log" ;;
     table) flip "$(head -n 1 acknowledged)" "$victim"/store/engine/keyspaces/*/tables/* ;;
     esac
     restart "$behind"

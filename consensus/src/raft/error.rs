@@ -1,7 +1,7 @@
 //! Errors of opening a Raft group.
 
 use aether_core::wire::WireError;
-use aether_store::{CommitError, KeyspaceError, ReadError};
+use aether_store::{CommitError, KeyspaceError, LogError, ReadError};
 
 use super::proto::ConfigError;
 use crate::founding::ticket::TicketError;
@@ -87,6 +87,9 @@ pub enum OpenError {
     /// The groups' thread can't be spawned.
     #[error("failed to start the Raft thread")]
     Thread(#[source] std::io::Error),
+    /// The groups' journal can't be read.
+    #[error("failed to open the journal of the Raft groups")]
+    Journal(#[from] LogError),
 }
 
 impl From<WireError> for OpenError {

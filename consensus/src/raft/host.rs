@@ -29,11 +29,16 @@ use tokio::{
 
 pub(super) use self::opening::{Admin, Opened, Target};
 use self::{
-    commit::Commit, inquiries::Schedule, opening::Deferred, tables::Done, witness::Witness,
+    commit::{Commit, Writing},
+    inquiries::Schedule,
+    opening::Deferred,
+    tables::Done,
+    witness::Witness,
 };
 use super::{
     error::OpenError,
     inquiry,
+    journal::Journal,
     links::{self, Envelope, Event, Greeting, Links},
     metrics::Families,
     proposals::Reply,
@@ -101,12 +106,18 @@ struct Host {
     /// The replicas that hold local requests back, and until when.
     held: BTreeMap<Slot, Time>,
     commit: Option<Commit>,
-    /// The work that waits for the next commit.
+    /// The state machines' rows that are being written.
+    rows: Option<Writing>,
+    /// The work that waits for the next checkpoint.
     deferred: Vec<Deferred>,
+    /// The groups that were closed since the last checkpoint began.
+    closed: BTreeSet<Slot>,
     /// Whether the next commit is due even if it needs no sync.
     is_write_due: bool,
     /// The error for new commands, while the disk is full or has failed.
     refusal: Option<CommitError>,
+    /// The error of the first write that failed.
+    failure: Option<CommitError>,
     tasks: JoinSet<Done>,
     fetching: BTreeSet<ReplicaRun>,
     next_mark: Time,
@@ -164,6 +175,7 @@ impl Host {
         link_events: mpsc::Sender<Event>,
     ) -> Result<Self, OpenError> {
         let storage = Storage::open(node.store())?;
+        let mut journal = Journal::recover(&storage)?;
         let mut inventory = storage.inventory()?;
         let (groups, garbage) = (mem::take(&mut inventory.groups), inventory.garbage.clone());
         let (deleted, mut batch) = (inventory.deleted.clone(), Batch::new());
@@ -171,6 +183,7 @@ impl Host {
         let witness = Witness::start(inventory, &storage, &mut batch);
         batch.use_reserve();
         storage.store.commit(batch, Durability::Synced).wait()?;
+        storage.store.commit(journal.restart(&witness.mark()), Durability::Synced).wait()?;
         let (links, batch) = (Links::new(node.clone(), link_events), Batch::new());
         let deferred = deleted.into_iter().map(|slot| Deferred::Delete(slot, oneshot::channel().0));
         let (metrics, syncs, fetches) = (Families::of(&node), Vec::new(), Vec::new());
@@ -178,7 +191,7 @@ impl Host {
             node,
             requests,
             clock: Clock::start(),
-            io: Io { storage, links, metrics, batch, syncs, garbage, fetches },
+            io: Io { storage, links, metrics, journal, batch, syncs, garbage, fetches },
             witness,
             groups,
             successions,
@@ -188,9 +201,12 @@ impl Host {
             dirty: BTreeSet::new(),
             held: BTreeMap::new(),
             commit: None,
+            rows: None,
             deferred: deferred.collect(),
+            closed: BTreeSet::new(),
             is_write_due: false,
             refusal: None,
+            failure: None,
             tasks: JoinSet::new(),
             fetching: BTreeSet::new(),
             next_mark: Time::ZERO,
@@ -212,10 +228,12 @@ impl Host {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         while stop_at.is_none_or(|at| self.clock.now() < at && self.leads_others()) {
             let mut is_tick = false;
-            let committed = OptionFuture::from(self.commit.as_mut().map(|it| &mut it.ticket));
+            let committed = self.commit.as_mut().map(|commit| &mut commit.writing.ticket);
+            let written = self.rows.as_mut().map(|rows| &mut rows.ticket);
             tokio::select! {
                 biased;
-                Some(result) = committed => self.on_committed(result),
+                Some(result) = OptionFuture::from(committed) => self.on_committed(result),
+                Some(result) = OptionFuture::from(written) => self.on_rows_written(result),
                 _ = ticks.tick() => is_tick = true,
                 () = self.clock.sleep_until(self.held.values().min().copied()) => {
                     self.dirty.extend(mem::take(&mut self.held).into_keys());
@@ -379,9 +397,7 @@ impl Host {
         self.io.links.prune(now);
         self.inquire(now);
         self.is_write_due = true;
-        if self.commit.as_ref().is_some_and(|commit| now > commit.started + 4 * TICK) {
-            self.refusal = self.io.storage.store.check_room(1).err();
-        }
+        self.update_refusal();
     }
 
     fn finish_round(&mut self) {

@@ -8,6 +8,7 @@
 //! | pre-vote, leader stickiness, check-quorum | 9.6, 4.2.3, 6.2 | `replica/election` |
 //! | leadership transfer | 3.10 | `replica/election` |
 //! | pipelining, writing in parallel with replication | 10.2 | `replica/replication` |
+//! | commitment by a follower | | `replica/early_commit` |
 //! | learners, one membership change at a time | 4.1, 4.2.1 | `replica/reconfiguration` |
 //! | ReadIndex | 6.4 | `replica/reads` |
 //! | snapshots, which followers pull | 5 | `replica/persistence` |
@@ -36,7 +37,7 @@ mod progress;
 mod replica;
 
 #[cfg(feature = "net")]
-pub(crate) use self::log::{read_bytes, write_bytes};
+pub(crate) use self::log::{read_bytes, unknown_tag, write_bytes};
 pub use self::{
     config::{Config, ConfigError},
     lineage::{Lineage, Mark},

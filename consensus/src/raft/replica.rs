@@ -14,6 +14,7 @@ use super::{
     error::OpenError,
     executor::{Executor, Machine},
     handle::Options,
+    journal::Journal,
     links::{Envelope, Links},
     metrics::{Families, Metrics, State},
     proposals::{Proposals, Reply},
@@ -34,7 +35,8 @@ pub(super) struct Io {
     pub(super) storage: Storage,
     pub(super) links: Links,
     pub(super) metrics: Arc<Families>,
-    /// The next commit.
+    pub(super) journal: Journal,
+    /// The writes that bypass the journal. Any of them makes the next commit a checkpoint.
     pub(super) batch: Batch,
     /// The sync requests that the next commit will complete.
     pub(super) syncs: Vec<(Slot, ReplicaRun, u64)>,
@@ -255,7 +257,7 @@ impl Replica {
                 if matches!(write, Write::Install { .. }) {
                     self.install(io)?;
                 }
-                io.storage.write(&mut io.batch, self.slot, &write);
+                io.journal.write(self.slot, write);
             }
             Output::Sync(serial) => io.syncs.push((self.slot, self.run, serial)),
             Output::Apply { index, entry } => {

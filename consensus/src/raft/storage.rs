@@ -1,11 +1,12 @@
-//! The disk layout of all Raft groups on a node, version 1.
+//! The disk layout of all Raft groups on a node.
 //!
-//! Logs and state share the store's journal, so one sync serves every group, and a group's stored
-//! state is never ahead of its log. The keyspace `raft` holds, by the first byte of the key:
+//! While the node runs, and after a crash, the latest writes are in the [journal](super::journal).
+//! With those, a group's stored state is never ahead of its log. The keyspace `raft` holds, by the
+//! first byte of the key:
 //!
 //! | key | value |
 //! |---|---|
-//! | 0 | the version (1), the salt (8) and the disk's [`Mark`] |
+//! | 0 | the [`Format`] (1), the salt (8) and the disk's [`Mark`] |
 //! | 1 | the disk's [`Lineage`] |
 //! | 2, node | the latest mark seen of that peer |
 //! | 3, slot | a group's [`Invitation`], or nothing while it is being deleted |
@@ -22,7 +23,7 @@
 //! sessions the prefix 1. A snapshot is fetched into a new table, and installed by pointing the
 //! group's head record at that table. Fixed-size numbers are big endian.
 
-use std::{collections::BTreeMap, io, ops::Range};
+use std::{collections::BTreeMap, io};
 
 use aether_core::{
     PublicKey,
@@ -32,14 +33,23 @@ use aether_store::{Batch, Keyspace, Slice, Store};
 
 use super::{
     error::OpenError,
-    proto::{Base, Entry, HardState, Lineage, Log, Mark, ReplicaId, Stored, Write},
+    journal::Journal,
+    proto::{Base, Entry, HardState, Lineage, Log, Mark, ReplicaId, Stored},
     ticket::{Invitation, MAX_PREDECESSORS, Secret, Tombstone},
 };
 use crate::env::random_number;
 
 /// The keyspaces in which a node stores its Raft groups. They are usable only together.
 pub const KEYSPACES: [&str; 2] = ["raft", "raft-rows"];
-const VERSION: u8 = 1;
+
+/// The version of the layout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    /// The keyspaces hold everything.
+    Plain = 1,
+    /// The journal may hold more. Releases that would ignore it refuse this version.
+    Journaled = 2,
+}
 
 const DISK: u8 = 0;
 const LINEAGE: u8 = 1;
@@ -150,9 +160,11 @@ pub fn salvage_names(store: &Store) -> Vec<Option<String>> {
 /// as a running node does when a peer shows it that it has lost writes.
 pub(crate) fn reincarnate_all(store: &Store, batch: &mut Batch) -> Result<(), OpenError> {
     let storage = Storage::open(store)?;
+    Journal::recover(&storage)?;
     let Inventory { mark, mut lineage, .. } = storage.inventory()?;
     if let Some(last) = mark {
-        storage.put_mark(batch, random_number(), &lineage.forgive(&last, &last, random_number()));
+        let mark = lineage.forgive(&last, &last, random_number());
+        storage.put_mark(batch, Format::Plain, random_number(), &mark);
         storage.put_lineage(batch, &lineage);
     }
     Ok(())
@@ -162,6 +174,17 @@ pub(super) fn encode(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     let mut writer = Writer::default();
     write(&mut writer);
     writer.finish()
+}
+
+/// Encodes the term, and the vote if there is one.
+pub(super) fn write_hard_state(writer: &mut Writer, hard: &HardState) {
+    writer.u64(hard.term);
+    hard.vote.iter().for_each(|id| id.write(writer));
+}
+
+pub(super) fn read_hard_state(bytes: &[u8]) -> Result<HardState, WireError> {
+    let mut reader = Reader::new(bytes);
+    Ok(HardState { term: reader.u64()?, vote: ReplicaId::read(&mut reader).ok() })
 }
 
 fn numbered(kind: u8, number: u64, rest: &[u8]) -> Vec<u8> {
@@ -190,19 +213,24 @@ impl Storage {
         Ok(Self { store: store.clone(), meta, rows })
     }
 
+    /// Returns the salt and the disk's mark, unless the store is new.
+    pub(super) fn mark(&self) -> Result<Option<(u64, Mark)>, OpenError> {
+        let Some(bytes) = self.meta.get(&[DISK])? else { return Ok(None) };
+        let mut reader = Reader::new(&bytes);
+        let version = reader.u8()?;
+        if version != Format::Plain as u8 && version != Format::Journaled as u8 {
+            return Err(OpenError::Version { version });
+        }
+        Ok(Some((reader.u64()?, Mark::read(&mut reader)?)))
+    }
+
     pub(super) fn inventory(&self) -> Result<Inventory, OpenError> {
-        let mut inventory = Inventory::default();
-        for row in self.meta.range([DISK]..[REPLICAS]).chain(self.meta.prefix(&[GARBAGE])) {
+        let (salt, mark) = self.mark()?.unzip();
+        let mut inventory = Inventory { salt: salt.unwrap_or(0), mark, ..Inventory::default() };
+        for row in self.meta.range([LINEAGE]..[REPLICAS]).chain(self.meta.prefix(&[GARBAGE])) {
             let (key, bytes) = row?;
             let (mut key, mut value) = (Reader::new(&key), Reader::new(&bytes));
             match key.u8()? {
-                DISK => match value.u8()? {
-                    VERSION => {
-                        inventory.salt = value.u64()?;
-                        inventory.mark = Some(Mark::read(&mut value)?);
-                    }
-                    version => return Err(OpenError::Version { version }),
-                },
                 LINEAGE => inventory.lineage = Lineage::decode(&bytes)?,
                 SEEN => {
                     let peer = PublicKey::from_bytes(key.array()?);
@@ -221,8 +249,9 @@ impl Storage {
         Ok(inventory)
     }
 
-    pub(super) fn put_mark(&self, batch: &mut Batch, salt: u64, mark: &Mark) {
-        batch.put(&self.meta, [DISK], &encode(|writer| mark.write(writer.u8(VERSION).u64(salt))));
+    pub(super) fn put_mark(&self, batch: &mut Batch, format: Format, salt: u64, mark: &Mark) {
+        let bytes = encode(|writer| mark.write(writer.u8(format as u8).u64(salt)));
+        batch.put(&self.meta, [DISK], &bytes);
     }
 
     pub(super) fn put_lineage(&self, batch: &mut Batch, lineage: &Lineage) {
@@ -247,28 +276,22 @@ impl Storage {
         batch.put(&self.meta, numbered(REPLICAS, slot, &[HEAD]), &encode(|it| head.write(it)));
     }
 
-    pub(super) fn write(&self, batch: &mut Batch, slot: Slot, write: &Write) {
-        let key = |part| numbered(REPLICAS, slot, &[part]);
-        match write {
-            Write::HardState(HardState { term, vote }) => {
-                let mut writer = Writer::default();
-                writer.u64(*term);
-                vote.iter().for_each(|id| id.write(&mut writer));
-                batch.put(&self.meta, key(HARD_STATE), &writer.finish());
-            }
-            Write::Append { index, entry } => {
-                batch.put(&self.meta, entry_key(slot, *index), &encode(|it| entry.write(it)));
-            }
-            Write::Truncate(remove) => self.remove_entries(batch, slot, remove.clone()),
-            Write::Compact { base, remove } | Write::Install { base, remove } => {
-                batch.put(&self.meta, key(BASE), &encode(|writer| base.write(writer)));
-                self.remove_entries(batch, slot, remove.clone());
-            }
-        }
+    pub(super) fn put_hard_state(&self, batch: &mut Batch, slot: Slot, hard: &HardState) {
+        let bytes = encode(|writer| write_hard_state(writer, hard));
+        batch.put(&self.meta, numbered(REPLICAS, slot, &[HARD_STATE]), &bytes);
     }
 
-    fn remove_entries(&self, batch: &mut Batch, slot: Slot, indexes: Range<u64>) {
-        indexes.for_each(|index| _ = batch.remove(&self.meta, entry_key(slot, index)));
+    pub(super) fn put_base(&self, batch: &mut Batch, slot: Slot, base: &Base) {
+        let bytes = encode(|writer| base.write(writer));
+        batch.put(&self.meta, numbered(REPLICAS, slot, &[BASE]), &bytes);
+    }
+
+    pub(super) fn put_entry(&self, batch: &mut Batch, slot: Slot, index: u64, entry: &Entry) {
+        batch.put(&self.meta, entry_key(slot, index), &encode(|writer| entry.write(writer)));
+    }
+
+    pub(super) fn remove_entry(&self, batch: &mut Batch, slot: Slot, index: u64) {
+        batch.remove(&self.meta, entry_key(slot, index));
     }
 
     fn get(&self, slot: Slot, part: u8) -> Result<Option<Slice>, OpenError> {
@@ -279,13 +302,11 @@ impl Storage {
         Ok(Head::read(&mut Reader::new(&self.get(slot, HEAD)?.ok_or(OpenError::Corrupt)?))?)
     }
 
-    /// Loads a replica, and checks that its log has no gap and contains the last applied entry.
+    /// Loads a replica as of the last checkpoint, and checks that its log has no gap and contains
+    /// the last applied entry.
     pub(super) fn load(&self, slot: Slot) -> Result<(Stored, Head), OpenError> {
-        let mut hard = HardState::default();
-        if let Some(bytes) = self.get(slot, HARD_STATE)? {
-            let mut reader = Reader::new(&bytes);
-            hard = HardState { term: reader.u64()?, vote: ReplicaId::read(&mut reader).ok() };
-        }
+        let hard = self.get(slot, HARD_STATE)?.map(|bytes| read_hard_state(&bytes));
+        let hard = hard.transpose()?.unwrap_or_default();
         let base = self.get(slot, BASE)?.map(|bytes| Base::read(&mut Reader::new(&bytes)));
         let base = base.transpose()?.unwrap_or_default();
         let (first, mut entries) = (base.last.index + 1, Vec::new());

@@ -1,13 +1,14 @@
 //! Raft groups on real nodes, over loopback.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, io, path::Path, time::Duration};
 
 use aether_consensus::{
-    Context, State, StateMachine, SubmitError,
+    Context, Restored, State, StateMachine, SubmitError, mark_restored,
     raft::{self, OpenError, Options, RaftGroup, Status, proto::Config},
 };
 use aether_core::PublicKey;
 use aether_mesh::identity::peer_id;
+use aether_store::{Batch, Cut, Durability, Store};
 use futures::future::try_join_all;
 
 use crate::groups::{Counter, Mesh, TIMEOUT, soon, total};
@@ -52,6 +53,22 @@ fn copy(from: &Path, to: &Path) {
             false => drop(fs::copy(entry.path(), to.join(entry.file_name())).unwrap()),
         }
     }
+}
+
+fn write_cut(cut: Cut, folder: &Path) -> Store {
+    let store = Store::open(folder, aether_store::Options::default()).unwrap();
+    let mut batch = Batch::new();
+    for keyspace in &cut.keyspaces {
+        let new = store.keyspace(keyspace.name()).unwrap();
+        for (key, value) in cut.snapshot.prefix(keyspace, b"").map(Result::unwrap) {
+            batch.put(&new, &key[..], &value);
+        }
+    }
+    store.commit(batch, Durability::Synced).wait().unwrap();
+    for (name, mut file) in cut.files {
+        io::copy(&mut file, &mut fs::File::create(folder.join(name)).unwrap()).unwrap();
+    }
+    store
 }
 
 /// Stops a node, and waits until its data folder is closed.
@@ -285,8 +302,54 @@ async fn a_group_has_metrics_while_it_is_open() {
     assert!(!shows("group=\"counter\""));
 }
 
-/// Ticks also compact the log, and a group can't be opened if there is a gap between its stored
-/// state and the start of its log.
+/// A cut of the store is what a crash leaves. A restore also gives the replica a new incarnation,
+/// so that it must recover its group.
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_that_only_the_journal_has_survive_a_crash_and_a_restore() {
+    let mut mesh = Mesh::new("raft-journal", 1).await;
+    let options = Options { raft: Config { retain: 100, ..Config::default() }, ..options() };
+    let group = RaftGroup::found(mesh.node(0), "counter", 1, Counter, options).await.unwrap();
+    for _ in 0..300 {
+        group.submit(&1).await.unwrap();
+    }
+    let cuts = [false, true].map(|is_restored| (is_restored, mesh.node(0).store().cut().unwrap()));
+    let copies = cuts.map(|(is_restored, cut)| {
+        let folder = tempfile::tempdir().unwrap();
+        let store = write_cut(cut, folder.path());
+        if is_restored {
+            mark_restored(&store, Restored::Member).unwrap();
+        }
+        (is_restored, folder)
+    });
+    let path = mesh.node(0).store().path().to_owned();
+    drop(group);
+    for (is_restored, folder) in copies {
+        stop(&mut mesh, 0).await;
+        fs::remove_dir_all(&path).unwrap();
+        copy(folder.path(), &path);
+        mesh.start(0).await;
+        let group = match is_restored {
+            true => RaftGroup::recover(mesh.node(0), "counter", Counter, options).await.unwrap(),
+            false => reopen(&mesh, 0, options).await,
+        };
+        assert_eq!(group.query(total).await.unwrap(), 300);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn earlier_releases_can_read_the_store_only_after_a_clean_stop() {
+    let mut mesh = Mesh::new("raft-format", 1).await;
+    form(&mesh, 1, options()).await[0].submit(&1).await.unwrap();
+    let version = |store: &Store| store.keyspace("raft").unwrap().get(&[0]).unwrap().unwrap()[0];
+    assert_eq!(version(mesh.node(0).store()), 2);
+    let path = mesh.node(0).store().path().to_owned();
+    stop(&mut mesh, 0).await;
+    let store = Store::open(path, aether_store::Options::default()).unwrap();
+    assert_eq!(version(&store), 1);
+    assert!(store.log_apart("raft").unwrap().records.is_empty());
+}
+
+/// After a crash, a group applies again all entries whose rows aren't stored.
 #[tokio::test]
 async fn state_is_written_on_a_tick_however_little_it_is() {
     let mesh = Mesh::new("raft-tick", 1).await;

@@ -1,6 +1,6 @@
 //! The host's list of groups: founding, joining, opening, closing and deleting them.
 //!
-//! A group is loaded from the store only after all its pending writes are synced.
+//! A group is loaded from the store only after a checkpoint with all its writes.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ pub(crate) struct Opened {
     pub(crate) published: watch::Receiver<Published>,
 }
 
-/// Work that waits until all earlier writes are synced.
+/// Work that waits for a checkpoint with all earlier writes.
 #[derive(Debug)]
 pub(super) enum Deferred {
     Open(Slot, Opener),
@@ -190,10 +190,10 @@ impl Host {
         old.into_iter().for_each(|old| self.delete(old, oneshot::channel().0));
         let slot = random_number();
         let base = Base { last: LogId { term: 1, index: 1 }, ..Base::default() };
-        let Io { storage, batch, .. } = &mut self.io;
+        let Io { storage, journal, batch, .. } = &mut self.io;
         storage.set_garbage(batch, table, false);
         storage.put_head(batch, slot, &Head { table, time: 0, applied: base.clone() });
-        storage.write(batch, slot, &Write::Install { base: base.clone(), remove: 0..0 });
+        journal.write(slot, Write::Install { base: base.clone(), remove: 0..0 });
         let secret = Secret(random_nonce());
         self.put_group(slot, Invitation { secret, name: name.to_owned(), contacts: Vec::new() });
         self.put_succession(slot, succession.unwrap_or_default());
@@ -213,7 +213,7 @@ impl Host {
     pub(super) fn put_succession(&mut self, slot: Slot, succession: Succession) {
         self.io.storage.put_succession(&mut self.io.batch, slot, &succession);
         self.successions.insert(slot, succession);
-        // Deferred work forces the next commit to sync.
+        // Deferred work makes the next commit a checkpoint.
         self.deferred.push(Deferred::Notify(oneshot::channel().0));
     }
 
@@ -231,13 +231,16 @@ impl Host {
 
     fn found(&mut self, slot: Slot, mut stored: Stored, voters: u8) {
         for write in stored.found(self.replica_id(slot), voters) {
-            self.io.storage.write(&mut self.io.batch, slot, &write);
+            self.io.journal.write(slot, write);
         }
     }
 
     pub(super) fn resume(&mut self, deferred: Deferred) {
         match deferred {
             Deferred::Notify(done) => drop(done.send(Ok(()))),
+            Deferred::Open(slot, _) | Deferred::Recover(slot, _) if self.closed.contains(&slot) => {
+                self.deferred.push(deferred);
+            }
             Deferred::Open(slot, (machine, options, reply)) => {
                 let _ = reply.send(self.start(slot, machine, options));
             }
@@ -302,6 +305,7 @@ impl Host {
     pub(super) fn close(&mut self, slot: Slot, reason: SubmitError) {
         if let Some(replica) = self.replicas.remove(&slot) {
             self.slots.remove(&replica.group.secret);
+            self.closed.insert(slot);
             replica.stop(reason, &mut self.io);
         }
     }

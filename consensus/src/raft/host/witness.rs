@@ -9,9 +9,10 @@ use aether_store::Batch;
 use crate::{
     env::random_number,
     raft::{
+        journal::Journal,
         links::Greeting,
         proto::{Lineage, Mark},
-        storage::{Inventory, Slot, Storage},
+        storage::{Format, Inventory, Slot, Storage},
     },
 };
 
@@ -34,13 +35,17 @@ impl Witness {
         let Inventory { salt, mark: previous, mut lineage, seen, .. } = inventory;
         let mark = lineage.start(previous, random_number());
         storage.put_lineage(batch, &lineage);
-        storage.put_mark(batch, salt, &mark);
+        storage.put_mark(batch, Format::Journaled, salt, &mark);
         Self { salt, lineage, mark, is_unshown: true, seen, unwritten: BTreeSet::new() }
     }
 
     /// Returns the incarnation of the replica in a slot. It is never 0, and fits a signed integer.
     pub(super) const fn incarnation(&self, slot: Slot) -> u64 {
         (slot ^ self.salt) >> 1 | 1
+    }
+
+    pub(super) const fn salt(&self) -> u64 {
+        self.salt
     }
 
     pub(super) const fn mark(&self) -> Mark {
@@ -74,17 +79,17 @@ impl Witness {
         storage.put_lineage(batch, &self.lineage);
     }
 
-    /// Adds the changed marks to a commit's batch, and returns the local disk's mark after that
-    /// commit.
-    pub(super) fn write(&mut self, is_synced: bool, storage: &Storage, batch: &mut Batch) -> Mark {
+    pub(super) fn has_unwritten(&self) -> bool {
+        !self.unwritten.is_empty()
+    }
+
+    /// Adds the peers' changed marks to the next commit, and returns the local disk's mark after
+    /// that commit.
+    pub(super) fn write(&mut self, is_synced: bool, journal: &mut Journal) -> Mark {
         for peer in std::mem::take(&mut self.unwritten) {
-            storage.put_seen(batch, &peer, &self.seen[&peer]);
+            journal.put_seen(peer, self.seen[&peer]);
         }
-        let mark = Mark { synced: self.mark.synced + u64::from(is_synced), ..self.mark };
-        if is_synced {
-            storage.put_mark(batch, self.salt, &mark);
-        }
-        mark
+        Mark { synced: self.mark.synced + u64::from(is_synced), ..self.mark }
     }
 
     pub(super) fn on_committed(&mut self, mark: Mark) {

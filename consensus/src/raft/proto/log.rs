@@ -72,7 +72,7 @@ pub enum Payload {
 }
 
 impl Entry {
-    pub(super) fn weight(&self) -> u64 {
+    pub(crate) fn weight(&self) -> u64 {
         match &self.payload {
             Payload::Data(data) => OVERHEAD + data.len() as u64,
             Payload::Blank | Payload::Membership(_) => OVERHEAD,

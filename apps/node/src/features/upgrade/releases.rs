@@ -61,6 +61,9 @@ pub(super) const RELEASES: &[Release] = &[
             "EVM chains and apps: that release doesn't run them",
             "jobs and pipelines: that release doesn't run them, and lets clients change their \
              journals",
+            // `Format::Journaled` of `aether_consensus::raft`.
+            "going back right after a crash: that release can't read the journal of stores and \
+             brokers, so start this one and stop it cleanly first",
         ],
     },
 ];
