@@ -47,10 +47,14 @@ export async function eventually(check) {
   }
 }
 
+const drawnPorts = new Set();
+
 /** Returns a free port below those that the system hands out, so that it stays free. */
 export const freePort = () =>
   eventually(async () => {
     const port = 11_000 + Math.floor(Math.random() * 21_000);
+    if (drawnPorts.has(port)) return false;
+    drawnPorts.add(port);
     const server = createServer().listen(port, "127.0.0.1");
     await once(server, "listening");
     await once(server.close(), "close");
