@@ -102,6 +102,7 @@ pub use self::{
     error::OpenError,
     handle::{MAX_COMMAND, Options, RaftGroup, check_successor, forget, list},
     health::{Health, Member, MemberState},
+    journal::{JOURNAL, needs_journal},
     namespace::Namespace,
     published::{Snapshot, Status},
     storage::{KEYSPACES, salvage_names},

@@ -150,7 +150,7 @@ damage() {
     end "$signal" "$intact"
     end "$signal" "$victim"
     case $2 in
-    journal) flip "$row" "$victim"/store/engine/*.jnl "$victim/store/logs/raft.log" ;;
+    journal) flip "$row" "$victim"/store/engine/*.jnl "$victim/store/logs/raft-journal.log" ;;
     table) flip "$(head -n 1 acknowledged)" "$victim"/store/engine/keyspaces/*/tables/* ;;
     esac
     restart "$behind"

@@ -4,8 +4,8 @@
 //! gets the writes at the next *checkpoint*, which starts the journal anew. By then a busy group
 //! has compacted most of its entries, so they never reach the engine.
 //!
-//! The journal is the store's log `raft`. Its first record is the disk's [`Mark`] at the
-//! checkpoint. With any other mark in the engine, a later checkpoint has succeeded, and the journal
+//! The journal is one of the store's logs. Its first record is the disk's [`Mark`] at the
+//! checkpoint. With a later mark in the engine, another checkpoint has succeeded, and the journal
 //! is obsolete. Each further record has a byte that says whether it ends a commit, and a part of
 //! that commit. A commit is the disk's new mark and a series of items:
 //!
@@ -23,16 +23,16 @@ use aether_core::{
     PublicKey,
     wire::{Reader, WireError, Writer},
 };
-use aether_store::{Batch, Durability, Log, MAX_RECORD};
+use aether_store::{Batch, Durability, Log, MAX_RECORD, Store};
 
 use super::{
     error::OpenError,
     proto::{Base, Entry, HardState, Mark, Write, read_bytes, unknown_tag, write_bytes},
-    storage::{Format, KEYSPACES, Slot, Storage, encode, read_hard_state, write_hard_state},
+    storage::{DiskRecord, Format, Slot, Storage, encode, read_hard_state, write_hard_state},
 };
 
-/// The name of the log. It is that of a keyspace, so that a repair keeps or drops them together.
-const NAME: &str = KEYSPACES[0];
+/// The name of the log that has the latest writes of a node's Raft groups: see [`needs_journal`].
+pub const JOURNAL: &str = "raft-journal";
 /// The size of the file at which a checkpoint is due. It is read whole after a crash.
 const MAX_FILE: usize = 32 << 20;
 /// The size of the entries that only the journal has, at which a checkpoint is due. All groups wait
@@ -177,17 +177,18 @@ impl Journal {
     /// Opens the journal, and moves what it holds into the engine. It must be
     /// [restarted](Self::restart) before anything is appended. This call blocks.
     pub(super) fn recover(storage: &Storage) -> Result<Self, OpenError> {
-        let opened = storage.store.log_apart(NAME)?;
-        if let Some((salt, mark)) = storage.mark()?
-            && let Some((first, records)) = opened.records.split_first()
-            && Mark::read(&mut Reader::new(first))? == mark
-        {
-            let (changes, last) = replay(storage, records)?;
-            let mut batch = Batch::new();
-            changes.write(storage, &mut batch);
-            storage.put_mark(&mut batch, Format::Plain, salt, &last.unwrap_or(mark));
-            batch.use_reserve();
-            storage.store.commit(batch, Durability::Synced).wait()?;
+        let opened = storage.store.log_apart(JOURNAL)?;
+        if let Some(disk) = storage.disk()? {
+            let start = opened.records.first().map(|first| Mark::read(&mut Reader::new(first)));
+            let start = start.transpose()?;
+            if start == Some(disk.mark) {
+                let (changes, last) = replay(storage, &opened.records[1..])?;
+                let mut batch = Batch::new();
+                changes.write(storage, &mut batch);
+                storage.put_mark(&mut batch, disk.format, disk.salt, &last.unwrap_or(disk.mark));
+                commit_at_start(storage, batch)?;
+            }
+            check_for_lost_writes(storage, &disk, start)?;
         }
         Ok(Self { log: opened.log, len: 0, next: Writer::default(), changes: Changes::default() })
     }
@@ -242,6 +243,45 @@ impl Journal {
         batch.rewrite(&self.log, Vec::new());
         batch
     }
+}
+
+/// Whether the Raft groups in a store that no node has open are incomplete without the
+/// [`JOURNAL`]. They are after a crash, but not after a clean stop.
+pub fn needs_journal(store: &Store) -> bool {
+    let disk = Storage::open(store).and_then(|storage| storage.disk());
+    !disk.is_ok_and(|disk| disk.is_none_or(|disk| disk.format == Format::Plain))
+}
+
+fn commit_at_start(storage: &Storage, mut batch: Batch) -> Result<(), OpenError> {
+    batch.use_reserve();
+    Ok(storage.store.commit(batch, Durability::Synced).wait()?)
+}
+
+/// Compares the journal, which starts at the mark `start`, with the engine. If one of them shows
+/// that the other has lost synced writes, the replicas keep their state, but lose their votes.
+fn check_for_lost_writes(
+    storage: &Storage,
+    disk: &DiskRecord,
+    start: Option<Mark>,
+) -> Result<(), OpenError> {
+    let mut batch = Batch::new();
+    if disk.format == Format::Journaled {
+        for slot in storage.inventory()?.groups.into_keys() {
+            // An unreadable group fails by itself when it is opened.
+            let _ = storage.replace_short_log(&mut batch, slot);
+        }
+    }
+    let position = |mark: Mark| (mark.run, mark.synced);
+    if batch.is_empty() && start.map(position) <= Some(position(disk.mark)) {
+        return Ok(());
+    }
+    tracing::warn!(
+        folder = %storage.store.path().display(),
+        "the disk has lost writes that it had synced, so check it: this node rejoins its Raft \
+         groups as a learner, and a group without a majority of other voters must be recovered"
+    );
+    storage.reincarnate(&mut batch, start)?;
+    commit_at_start(storage, batch)
 }
 
 /// Returns the effect of the complete commits in `records`, and the mark of the last one.

@@ -128,6 +128,14 @@ impl Succession {
     }
 }
 
+/// The record with the key 0.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskRecord {
+    pub(super) format: Format,
+    pub(super) salt: u64,
+    pub(super) mark: Mark,
+}
+
 /// What a node stores about itself and its peers.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
@@ -161,13 +169,7 @@ pub fn salvage_names(store: &Store) -> Vec<Option<String>> {
 pub(crate) fn reincarnate_all(store: &Store, batch: &mut Batch) -> Result<(), OpenError> {
     let storage = Storage::open(store)?;
     Journal::recover(&storage)?;
-    let Inventory { mark, mut lineage, .. } = storage.inventory()?;
-    if let Some(last) = mark {
-        let mark = lineage.forgive(&last, &last, random_number());
-        storage.put_mark(batch, Format::Plain, random_number(), &mark);
-        storage.put_lineage(batch, &lineage);
-    }
-    Ok(())
+    storage.reincarnate(batch, None)
 }
 
 pub(super) fn encode(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
@@ -213,19 +215,35 @@ impl Storage {
         Ok(Self { store: store.clone(), meta, rows })
     }
 
-    /// Returns the salt and the disk's mark, unless the store is new.
-    pub(super) fn mark(&self) -> Result<Option<(u64, Mark)>, OpenError> {
+    /// Returns the disk's record, unless the store is new.
+    pub(super) fn disk(&self) -> Result<Option<DiskRecord>, OpenError> {
         let Some(bytes) = self.meta.get(&[DISK])? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        let version = reader.u8()?;
-        if version != Format::Plain as u8 && version != Format::Journaled as u8 {
-            return Err(OpenError::Version { version });
+        let format = match reader.u8()? {
+            1 => Format::Plain,
+            2 => Format::Journaled,
+            version => return Err(OpenError::Version { version }),
+        };
+        Ok(Some(DiskRecord { format, salt: reader.u64()?, mark: Mark::read(&mut reader)? }))
+    }
+
+    /// Gives all replicas new incarnations, and starts a lineage after any mark up to `seen`.
+    pub(super) fn reincarnate(
+        &self,
+        batch: &mut Batch,
+        seen: Option<Mark>,
+    ) -> Result<(), OpenError> {
+        let Inventory { mark, mut lineage, .. } = self.inventory()?;
+        if let Some(last) = mark {
+            let mark = lineage.forgive(&last, &seen.unwrap_or(last), random_number());
+            self.put_mark(batch, Format::Plain, random_number(), &mark);
+            self.put_lineage(batch, &lineage);
         }
-        Ok(Some((reader.u64()?, Mark::read(&mut reader)?)))
+        Ok(())
     }
 
     pub(super) fn inventory(&self) -> Result<Inventory, OpenError> {
-        let (salt, mark) = self.mark()?.unzip();
+        let (salt, mark) = self.disk()?.map(|disk| (disk.salt, disk.mark)).unzip();
         let mut inventory = Inventory { salt: salt.unwrap_or(0), mark, ..Inventory::default() };
         for row in self.meta.range([LINEAGE]..[REPLICAS]).chain(self.meta.prefix(&[GARBAGE])) {
             let (key, bytes) = row?;
@@ -302,13 +320,41 @@ impl Storage {
         Ok(Head::read(&mut Reader::new(&self.get(slot, HEAD)?.ok_or(OpenError::Corrupt)?))?)
     }
 
+    fn hard_state(&self, slot: Slot) -> Result<HardState, OpenError> {
+        let hard = self.get(slot, HARD_STATE)?.map(|bytes| read_hard_state(&bytes));
+        Ok(hard.transpose()?.unwrap_or_default())
+    }
+
+    fn base(&self, slot: Slot) -> Result<Base, OpenError> {
+        let base = self.get(slot, BASE)?.map(|bytes| Base::read(&mut Reader::new(&bytes)));
+        Ok(base.transpose()?.unwrap_or_default())
+    }
+
+    /// If a replica's log lacks the last applied entry, replaces the log with an empty one that
+    /// starts after that entry, as for a snapshot.
+    pub(super) fn replace_short_log(&self, batch: &mut Batch, slot: Slot) -> Result<(), OpenError> {
+        let applied = self.head(slot)?.applied;
+        let entry = self.meta.get(&entry_key(slot, applied.last.index))?;
+        let entry = entry.map(|bytes| Entry::read(&mut Reader::new(&bytes))).transpose()?;
+        if applied.last.index <= self.base(slot)?.last.index
+            || entry.is_some_and(|entry| entry.term == applied.last.term)
+        {
+            return Ok(());
+        }
+        if self.hard_state(slot)?.term < applied.last.term {
+            self.put_hard_state(batch, slot, &HardState { term: applied.last.term, vote: None });
+        }
+        self.put_base(batch, slot, &applied);
+        for (key, _) in self.meta.prefix(&numbered(REPLICAS, slot, &[ENTRIES])).flatten() {
+            batch.remove(&self.meta, &*key);
+        }
+        Ok(())
+    }
+
     /// Loads a replica as of the last checkpoint, and checks that its log has no gap and contains
     /// the last applied entry.
     pub(super) fn load(&self, slot: Slot) -> Result<(Stored, Head), OpenError> {
-        let hard = self.get(slot, HARD_STATE)?.map(|bytes| read_hard_state(&bytes));
-        let hard = hard.transpose()?.unwrap_or_default();
-        let base = self.get(slot, BASE)?.map(|bytes| Base::read(&mut Reader::new(&bytes)));
-        let base = base.transpose()?.unwrap_or_default();
+        let (hard, base) = (self.hard_state(slot)?, self.base(slot)?);
         let (first, mut entries) = (base.last.index + 1, Vec::new());
         let rows = self.meta.range(entry_key(slot, first)..entry_key(slot, u64::MAX));
         for (index, row) in (first..).zip(rows) {

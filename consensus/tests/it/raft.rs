@@ -316,6 +316,7 @@ async fn commands_that_only_the_journal_has_survive_a_crash_and_a_restore() {
     let copies = cuts.map(|(is_restored, cut)| {
         let folder = tempfile::tempdir().unwrap();
         let store = write_cut(cut, folder.path());
+        assert!(raft::needs_journal(&store));
         if is_restored {
             mark_restored(&store, Restored::Member).unwrap();
         }
@@ -346,7 +347,8 @@ async fn earlier_releases_can_read_the_store_only_after_a_clean_stop() {
     stop(&mut mesh, 0).await;
     let store = Store::open(path, aether_store::Options::default()).unwrap();
     assert_eq!(version(&store), 1);
-    assert!(store.log_apart("raft").unwrap().records.is_empty());
+    assert!(!raft::needs_journal(&store));
+    assert!(store.log_apart(raft::JOURNAL).unwrap().records.is_empty());
 }
 
 /// After a crash, a group applies again all entries whose rows aren't stored.

@@ -141,8 +141,7 @@ pub enum LogError {
     },
     /// The file failed verification.
     #[error(
-        "{} is corrupt at byte {offset}: restore it from a backup, or move it away if losing its \
-         records is acceptable",
+        "{} is corrupt at byte {offset}: repair the data folder, or restore it from a backup",
         path.display()
     )]
     Corrupt {

@@ -195,6 +195,9 @@ async fn a_repair_names_the_replicas_whose_records_are_lost_too() {
     assert_eq!(named_after(remove_engine).await, raft_and_group);
     let [dropped, _] = named_after(|store| flip(&store.join("logs/group-list.log"))).await;
     assert_eq!(dropped, ["group club"]);
+    let empty_journal = |store: &Path| fs::write(store.join("logs/raft-journal.log"), "").unwrap();
+    let [dropped, _] = named_after(empty_journal).await;
+    assert!(dropped.is_empty(), "a clean stop leaves nothing in the Raft journal: {dropped:?}");
     let [dropped, _] = named_after(|store| spoil(&store.join("logs/space-list.log"))).await;
     assert_eq!(dropped, ["space notes", "space old"]);
 }

@@ -1,12 +1,13 @@
-use std::path::Path;
+use std::{fs, path::Path};
 
-use aether_store::{Faults, Options, Store};
+use aether_store::{Faults, Options};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::*;
 use crate::raft::{
     proto::{LogId, Payload, Stored},
-    storage::Head,
+    storage::{Head, KEYSPACES},
+    ticket::{Invitation, Secret},
 };
 
 const SLOT: Slot = 7;
@@ -16,6 +17,8 @@ struct Disk {
     storage: Storage,
     journal: Journal,
     faults: Faults,
+    /// 0 until the replica gets a new incarnation.
+    salt: u64,
     mark: Mark,
 }
 
@@ -25,9 +28,14 @@ impl Disk {
         let options = Options { faults: Some(faults.clone()), ..Options::default() };
         let storage = Storage::open(&Store::open(folder, options).unwrap()).unwrap();
         let journal = Journal::recover(&storage).unwrap();
-        let mark = storage.mark().unwrap().map(|(_, mark)| mark);
-        let mut disk = Self { storage, journal, faults, mark: mark.unwrap_or_default() };
-        if mark.is_none() {
+        let record = storage.disk().unwrap();
+        let (salt, mark) = record.map(|record| (record.salt, record.mark)).unwrap_or_default();
+        let mut disk = Self { storage, journal, faults, salt, mark };
+        if record.is_none() {
+            let group = Invitation { secret: Secret([1; 16]), name: "g".into(), contacts: vec![] };
+            let mut batch = Batch::new();
+            disk.storage.put_group(&mut batch, SLOT, &group);
+            disk.commit(batch);
             disk.apply_through(0);
         }
         disk.checkpoint();
@@ -50,7 +58,7 @@ impl Disk {
         let mut batch = Batch::new();
         self.mark.synced += 1;
         self.journal.checkpoint(&self.storage, &mut batch);
-        self.storage.put_mark(&mut batch, Format::Journaled, 0, &self.mark);
+        self.storage.put_mark(&mut batch, Format::Journaled, self.salt, &self.mark);
         assert!(self.commit(batch));
     }
 
@@ -129,6 +137,7 @@ fn synced_writes_survive_crashes_between_any_steps() {
                     assert_eq!(found.collect::<Vec<_>>(), entries, "seed {seed}");
                     assert_eq!((hard.term, log.indexes().start), (term, first), "seed {seed}");
                     assert_eq!(disk.stored_entries(), entries.len(), "seed {seed}");
+                    assert_eq!(disk.salt, 0, "seed {seed}");
                 }
                 _ => {
                     entries.push(entry(step, 100));
@@ -183,6 +192,31 @@ fn a_journal_from_before_the_last_checkpoint_is_ignored() {
     disk.journal.write(SLOT, Write::Truncate(2..4));
     disk.checkpoint();
     assert_eq!(disk.crash(folder.path()).load().log.indexes(), 1..2);
+}
+
+#[test]
+fn a_replica_whose_journal_is_cut_short_keeps_its_state_under_a_new_incarnation() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = Disk::open(folder.path());
+    disk.append(appends(1..4, 100));
+    disk.append(appends(4..9, 1000));
+    disk.apply_through(6);
+    drop(disk);
+    let file = folder.path().join(format!("logs/{JOURNAL}.log"));
+    fs::File::options().write(true).open(file).unwrap().set_len(2000).unwrap();
+    let disk = Disk::open(folder.path());
+    let stored = disk.load();
+    assert_eq!((stored.applied, stored.log.indexes(), disk.stored_entries()), (6, 7..7, 0));
+    assert_ne!(disk.salt, 0);
+}
+
+#[test]
+fn a_checkpoint_that_the_engine_has_lost_costs_the_incarnation() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = Disk::open(folder.path());
+    disk.mark.synced += 1;
+    disk.restart();
+    assert_ne!(disk.crash(folder.path()).salt, 0);
 }
 
 #[test]

@@ -164,8 +164,11 @@ fn copy(damaged_store: &DamagedStore, new: &Path) -> anyhow::Result<(Store, Vec<
     let store = Store::open(new, Options::default())?;
     let mut rows = damaged_store.copy(&store, &REPAIRED)?;
     let is_raft = |stats: &CopyStats| raft::KEYSPACES.contains(&stats.name.as_str());
-    if !rows.iter().any(|stats| is_raft(stats) && (stats.lost > 0 || damaged_store.journals() > 0))
-    {
+    let is_incomplete = |stats: &CopyStats| match stats.name.as_str() {
+        raft::JOURNAL => stats.lost > 0 && raft::needs_journal(&store),
+        _ => is_raft(stats) && (stats.lost > 0 || damaged_store.journals() > 0),
+    };
+    if !rows.iter().any(is_incomplete) {
         return Ok((store, rows));
     }
     drop(store);
