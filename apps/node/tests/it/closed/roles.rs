@@ -248,12 +248,12 @@ impl<'a> Member<'a> {
         let name = format!("{}-{is_durable}", self.role);
         let create = format!("$JS.API.CONSUMER.CREATE.s.{name}");
         let body = |config: Value| json!({"stream_name": "s", "config": config}).to_string();
-        let (mut client, inbox) = self.nats().await;
         if is_durable {
             self.host.request(&create, &body(json!({"durable_name": name}))).await;
             let pull = format!("$JS.API.CONSUMER.MSG.NEXT.s.{name}");
-            return is_granted(&client.request(&pull, &inbox, "").await, "kept");
+            return is_granted(&self.request(&pull, "").await, "kept");
         }
+        let (mut client, inbox) = self.nats().await;
         let config = json!({"deliver_subject": inbox, "mem_storage": true});
         self.request(&create, &body(config)).await.contains("created")
             && client.message().await == "kept\r\n"
