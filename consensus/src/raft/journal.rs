@@ -215,7 +215,8 @@ impl Journal {
         let items = mem::take(&mut self.next).finish();
         let commit = [encode(|writer| mark.write(writer)), items].concat();
         self.len += commit.len();
-        let (mut batch, mut parts) = (Batch::new(), commit.chunks(MAX_RECORD - 1).peekable());
+        let mut batch = Batch::new();
+        let mut parts = commit.chunks(MAX_RECORD - 1).peekable();
         while let Some(part) = parts.next() {
             let is_last = parts.peek().is_none();
             batch.append_parts(&self.log, vec![Arc::from([u8::from(is_last)]), part.into()]);
@@ -286,7 +287,9 @@ fn check_for_lost_writes(
 
 /// Returns the effect of the complete commits in `records`, and the mark of the last one.
 fn replay(storage: &Storage, records: &[Vec<u8>]) -> Result<(Changes, Option<Mark>), OpenError> {
-    let (mut changes, mut mark, mut commit) = (Changes::default(), None, Vec::new());
+    let mut changes = Changes::default();
+    let mut mark = None;
+    let mut commit = Vec::new();
     for record in records {
         let (is_last, part) = record.split_first().ok_or(OpenError::Corrupt)?;
         commit.extend_from_slice(part);

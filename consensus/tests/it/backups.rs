@@ -11,7 +11,8 @@ use aether_store::{Batch, Durability, Options, Store};
 
 use crate::groups::{Counter, Mesh, soon, total};
 
-fn copy(store: &Store, folder: &Path, how: Restored) {
+/// Copies an open store as a crash could have left it.
+pub(crate) fn copy_cut(store: &Store, folder: &Path) -> Store {
     let cut = store.cut().unwrap();
     let copy = Store::open(folder, Options::default()).unwrap();
     let mut batch = Batch::new();
@@ -27,7 +28,7 @@ fn copy(store: &Store, folder: &Path, how: Restored) {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         io::copy(&mut file, &mut File::create(path).unwrap()).unwrap();
     }
-    mark_restored(&copy, how).unwrap();
+    copy
 }
 
 async fn back_up(mesh: &Mesh, index: usize, how: Restored) {
@@ -36,7 +37,8 @@ async fn back_up(mesh: &Mesh, index: usize, how: Restored) {
     if folder.exists() {
         fs::remove_dir_all(&folder).unwrap();
     }
-    tokio::task::spawn_blocking(move || copy(&store, &folder, how)).await.unwrap();
+    let copy = move || mark_restored(&copy_cut(&store, &folder), how).unwrap();
+    tokio::task::spawn_blocking(copy).await.unwrap();
 }
 
 /// Returns each member's height and view.

@@ -1,6 +1,6 @@
 //! Raft groups on real nodes, over loopback.
 
-use std::{fs, io, path::Path, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use aether_consensus::{
     Context, Restored, State, StateMachine, SubmitError, mark_restored,
@@ -8,10 +8,13 @@ use aether_consensus::{
 };
 use aether_core::PublicKey;
 use aether_mesh::identity::peer_id;
-use aether_store::{Batch, Cut, Durability, Store};
+use aether_store::Store;
 use futures::future::try_join_all;
 
-use crate::groups::{Counter, Mesh, TIMEOUT, soon, total};
+use crate::{
+    backups::copy_cut,
+    groups::{Counter, Mesh, TIMEOUT, soon, total},
+};
 
 fn options() -> Options {
     Options { timeout: TIMEOUT, ..Options::default() }
@@ -53,22 +56,6 @@ fn copy(from: &Path, to: &Path) {
             false => drop(fs::copy(entry.path(), to.join(entry.file_name())).unwrap()),
         }
     }
-}
-
-fn write_cut(cut: Cut, folder: &Path) -> Store {
-    let store = Store::open(folder, aether_store::Options::default()).unwrap();
-    let mut batch = Batch::new();
-    for keyspace in &cut.keyspaces {
-        let new = store.keyspace(keyspace.name()).unwrap();
-        for (key, value) in cut.snapshot.prefix(keyspace, b"").map(Result::unwrap) {
-            batch.put(&new, &key[..], &value);
-        }
-    }
-    store.commit(batch, Durability::Synced).wait().unwrap();
-    for (name, mut file) in cut.files {
-        io::copy(&mut file, &mut fs::File::create(folder.join(name)).unwrap()).unwrap();
-    }
-    store
 }
 
 /// Stops a node, and waits until its data folder is closed.
@@ -312,10 +299,9 @@ async fn commands_that_only_the_journal_has_survive_a_crash_and_a_restore() {
     for _ in 0..300 {
         group.submit(&1).await.unwrap();
     }
-    let cuts = [false, true].map(|is_restored| (is_restored, mesh.node(0).store().cut().unwrap()));
-    let copies = cuts.map(|(is_restored, cut)| {
+    let copies = [false, true].map(|is_restored| {
         let folder = tempfile::tempdir().unwrap();
-        let store = write_cut(cut, folder.path());
+        let store = copy_cut(mesh.node(0).store(), folder.path());
         assert!(raft::needs_journal(&store));
         if is_restored {
             mark_restored(&store, Restored::Member).unwrap();

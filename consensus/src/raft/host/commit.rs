@@ -66,7 +66,8 @@ impl Host {
         if has_piled_up && self.rows.is_some() {
             return;
         }
-        let (io, mut rows) = (&mut self.io, Batch::new());
+        let io = &mut self.io;
+        let mut rows = Batch::new();
         let is_due = mem::take(&mut self.is_write_due);
         if self.rows.is_none() && (is_due || has_piled_up) {
             for (slot, replica) in &mut self.replicas {
@@ -81,7 +82,8 @@ impl Host {
         }
         let mark = self.witness.write(needs_sync, &mut io.journal);
         let durability = if needs_sync { Durability::Synced } else { Durability::Buffered };
-        let (batch, syncs) = (io.journal.append(&mark), mem::take(&mut io.syncs));
+        let batch = io.journal.append(&mark);
+        let syncs = mem::take(&mut io.syncs);
         let writing = self.write(batch, durability, now);
         self.commit = Some(Commit { writing, mark, syncs, kind: Kind::Append { rows } });
     }
@@ -89,7 +91,8 @@ impl Host {
     fn start_checkpoint(&mut self, now: Time) {
         let (batch, mark) = self.checkpoint(Format::Journaled);
         let writing = self.write(batch, Durability::Synced, now);
-        let (syncs, garbage) = (mem::take(&mut self.io.syncs), mem::take(&mut self.io.garbage));
+        let syncs = mem::take(&mut self.io.syncs);
+        let garbage = mem::take(&mut self.io.garbage);
         let kind = Kind::Checkpoint { garbage, deferred: mem::take(&mut self.deferred) };
         self.commit = Some(Commit { writing, mark, syncs, kind });
     }

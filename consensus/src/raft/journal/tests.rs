@@ -105,9 +105,12 @@ fn appends(indexes: Range<u64>, len: usize) -> impl Iterator<Item = Write> {
 #[test]
 fn synced_writes_survive_crashes_between_any_steps() {
     for seed in 0..4 {
-        let (folder, mut rng) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(seed));
+        let folder = tempfile::tempdir().unwrap();
+        let mut rng = StdRng::seed_from_u64(seed);
         let mut disk = Disk::open(folder.path());
-        let (mut entries, mut first, mut term) = (Vec::new(), 1, 0);
+        let mut entries = Vec::new();
+        let mut first = 1;
+        let mut term = 0;
         for step in 0..100 {
             let end = first + entries.len() as u64;
             let index = rng.random_range(first..=end);
@@ -152,7 +155,8 @@ fn synced_writes_survive_crashes_between_any_steps() {
 fn marks_survive_a_crash() {
     let folder = tempfile::tempdir().unwrap();
     let mut disk = Disk::open(folder.path());
-    let (peer, seen) = (PublicKey::from_bytes([3; 32]), Mark { run: 4, nonce: 5, synced: 6 });
+    let peer = PublicKey::from_bytes([3; 32]);
+    let seen = Mark { run: 4, nonce: 5, synced: 6 };
     disk.journal.put_seen(peer, seen);
     disk.append([]);
     let before = disk.mark;
