@@ -3,6 +3,7 @@
 pub(crate) mod behaviour;
 mod channels;
 mod gossipsub;
+mod pings;
 mod task;
 pub(crate) mod transport;
 

@@ -290,8 +290,8 @@ impl Node {
         Ok(())
     }
 
-    /// Returns the time since anything arrived from each connected peer. Peers ping each other
-    /// every ten seconds, so a longer silence means that the peer hangs or that its packets are
+    /// Returns the time since anything arrived from each connected peer. A peer is pinged after
+    /// ten seconds of silence, so a longer one means that the peer hangs or that its packets are
     /// lost. [`members`](Self::members) doesn't show the latter while other nodes reach the peer.
     /// A time may be up to half a second too short.
     pub fn silences(&self) -> BTreeMap<PeerId, Duration> {

@@ -26,7 +26,7 @@ pub use self::{
 };
 use crate::errors::error_chain;
 
-/// Peers ping each other every ten seconds, so a silence this long is a loss.
+/// A peer is pinged after ten seconds of silence, so a silence this long is a loss.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(15);
 
 /// A resource on this node that consensus replicates.

@@ -13,13 +13,14 @@ use libp2p::{
         self,
         store::{MemoryStore, MemoryStoreConfig},
     },
-    memory_connection_limits, ping, relay, rendezvous,
+    memory_connection_limits, relay, rendezvous,
     request_response::{self, ProtocolSupport},
     swarm::{NetworkBehaviour, behaviour::toggle::Toggle},
     upnp,
 };
 use prometheus_client::registry::Registry;
 
+use super::pings;
 use crate::{
     config::Config,
     discovery::mdns::MeshMdns,
@@ -44,7 +45,7 @@ pub(crate) struct Behaviour {
     pub(crate) dcutr: Toggle<dcutr::Behaviour>,
     pub(crate) relay: Toggle<relay::Behaviour>,
     pub(crate) relay_client: relay::client::Behaviour,
-    pub(crate) ping: ping::Behaviour,
+    pub(crate) ping: pings::Behaviour,
     pub(crate) link_stream: link::stream::Behaviour,
     pub(crate) identify: identify::Behaviour,
     pub(crate) kad: kad::Behaviour<MemoryStore>,
@@ -104,7 +105,7 @@ impl Behaviour {
                     .with_agent_version(config.agent.clone())
                     .with_push_listen_addr_updates(true),
             ),
-            ping: ping::Behaviour::new(ping()),
+            ping: pings::Behaviour::default(),
             kad: kademlia(local, &mesh, internet),
             gossip: super::gossipsub::behaviour(
                 config.preset,
@@ -172,11 +173,6 @@ fn kademlia(local: PeerId, mesh: &MeshId, internet: bool) -> kad::Behaviour<Memo
         kad.set_mode(Some(kad::Mode::Server));
     }
     kad
-}
-
-/// Configures ping to detect a vanished peer after two failures, that is 40 seconds.
-fn ping() -> ping::Config {
-    ping::Config::new().with_interval(Duration::from_secs(10)).with_timeout(Duration::from_secs(10))
 }
 
 /// Burst of circuit and reservation requests allowed per peer, refilled at one per second. Each

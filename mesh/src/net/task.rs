@@ -175,6 +175,8 @@ struct Link {
     probed: Option<Time>,
     /// The round-trip time of the last ping.
     rtt: Option<Duration>,
+    /// The time of its answer, unless another ping is due.
+    answered: Option<Time>,
     /// This node's IP address as observed by the peer.
     observed_ip: Option<IpAddr>,
     /// This node's UDP port as observed by the peer.

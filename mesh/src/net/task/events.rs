@@ -119,6 +119,7 @@ impl Network {
         let state = self.peers.get_mut(&event.peer);
         if let Some(link) = state.and_then(|state| state.connections.get_mut(&event.connection)) {
             link.rtt = event.result.as_ref().ok().copied();
+            link.answered = link.rtt.map(|_| self.clock.now());
         }
         let is_gone =
             matches!(event.result, Err(ping::Failure::Timeout | ping::Failure::Other { .. }));

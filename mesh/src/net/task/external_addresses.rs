@@ -256,6 +256,7 @@ impl Network {
                 && !self.dialer.may_have_dialed(peer),
             probed: None,
             rtt: None,
+            answered: None,
             relay: discovery::relay(through),
             punched: is_inward && was_relayed && !self.is_public(),
             beat_quic: endpoint.is_dialer() && is_tcp && has_quic,

@@ -55,7 +55,7 @@ impl Network {
             return;
         }
         self.next_tick = now + TICK;
-        self.hearing.sample();
+        self.ping_quiet(now);
         self.close_unresponsive(now);
         self.close_duplicates(now);
         self.reset_unsubscribed(now);

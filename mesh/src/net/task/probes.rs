@@ -1,16 +1,39 @@
 //! Liveness probes for connections whose network path may be broken.
 //!
-//! Pings take 40 seconds to detect a dead connection. Two events trigger an immediate probe: this
-//! host loses an address, or a connected peer connects again. Neither event proves that a
-//! connection is dead (container bridges come and go), so a connection is closed only if the probe
-//! times out.
+//! A quiet connection is pinged, which takes 40 seconds to detect that it is dead. Two events
+//! trigger an immediate probe: this host loses an address, or a connected peer connects again.
+//! Neither event proves that a connection is dead (container bridges come and go), so a connection
+//! is closed only if the probe times out.
 
 use super::*;
 use crate::link::proto::PROBE;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The silence after which a peer is pinged: ten seconds, less a tick each to notice its start and
+/// its end.
+const QUIET: Duration = Duration::from_secs(9);
+/// The time between pings on a connection that is heard anyway. They measure its round trip.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Network {
+    /// Pings the connections that nothing else shows to be alive. Silence is known only for each
+    /// peer, so it says nothing about one of several connections. A relayed connection needs a
+    /// recent round trip for its [upgrade](super::upgrade).
+    pub(super) fn ping_quiet(&mut self, now: Time) {
+        let silences = self.hearing.silences();
+        for (peer, state) in &mut self.peers {
+            let is_heard = state.connections.len() == 1
+                && silences.get(peer).is_some_and(|silence| *silence < QUIET);
+            for (connection, link) in &mut state.connections {
+                let pause =
+                    if is_heard && !link.relayed { MEASURE_INTERVAL } else { Duration::ZERO };
+                if link.answered.take_if(|at| now >= *at + pause).is_some() {
+                    self.swarm.behaviour_mut().ping.ping(*peer, *connection);
+                }
+            }
+        }
+    }
+
     /// Probes the connections to `peer` that match the predicate.
     pub(super) fn probe(&mut self, peer: PeerId, is_doubtful: impl Fn(&Link) -> bool) {
         let Some(state) = self.peers.get_mut(&peer) else { return };

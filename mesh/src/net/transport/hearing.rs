@@ -1,7 +1,7 @@
 //! When each peer was last heard, and simulated one-way cuts.
 //!
-//! Peers ping each other every ten seconds, so a longer silence on a connection means that the
-//! peer's bytes don't arrive. Indirect probes hide that from the roster.
+//! A peer is pinged after ten seconds of silence, so a longer one means that the peer's bytes don't
+//! arrive. Indirect probes hide that from the roster.
 //!
 //! A read only sets a flag. The network driver's tick turns the flags into times.
 
@@ -53,7 +53,7 @@ impl Hearing {
     }
 
     /// Notes the time for the peers that were heard since the last call.
-    pub(crate) fn sample(&self) {
+    fn sample(&self) {
         for source in self.sources().connected.values().filter_map(Weak::upgrade) {
             if source.has_read.swap(false, Relaxed) {
                 source.heard.store(source.clock.now().as_micros(), Relaxed);

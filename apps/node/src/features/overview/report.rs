@@ -50,7 +50,7 @@ pub(super) struct Neighbour {
     pub(super) relayed: bool,
     /// The smoothed round trip time, once measured.
     pub(super) round_trip_ms: Option<f64>,
-    /// Seconds since anything arrived from the peer. Peers ping each other every ten seconds.
+    /// Seconds since anything arrived from the peer, which is pinged after ten.
     pub(super) silent_seconds: f64,
 }
 
