@@ -47,13 +47,15 @@ run() {
     (cd "$work" && timeout 600 cargo test --quiet --locked --package "$crate" "$@") >"$work/log" 2>&1
 }
 # All tests, or those with something in their names. Status: 0 all pass, 1 some fail, 2 they don't
-# compile.
+# compile or start.
 suite() {
     local stage arguments
     for stage in "${stages[@]}"; do
         read -ra arguments <<<"$stage"
         run "${arguments[@]}" --no-run || return 2
-        run "${arguments[@]}" "$@" || return 1
+        run "${arguments[@]}" -- "$@" && continue
+        grep -q '^running [0-9]* test' "$work/log" && return 1
+        return 2
     done
 }
 # Tests that are named like a file's module, such as log::proto::feed: they catch most of its mutants, and
