@@ -420,3 +420,6 @@ impl Host {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
