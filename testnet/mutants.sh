@@ -39,12 +39,14 @@ git ls-files -z --cached --others --exclude-standard | while IFS= read -r -d '' 
     if [[ -f $file ]]; then printf '%s\0' "$file"; fi
 done | tar --create --null --files-from - | tar --extract --touch --directory "$work"
 export CARGO_TARGET_DIR=$root/target/mutants
-export CARGO_INCREMENTAL=1 CARGO_PROFILE_DEV_DEBUG=0
+export CARGO_INCREMENTAL=1 CARGO_PROFILE_DEV_DEBUG=0 PROPTEST_MAX_SHRINK_ITERS=0
 mapfile -t stages < <(sed -n 's/^! \?//p' "$list")
 [[ ${#stages[@]} -gt 0 ]] || stages=("")
-# A mutant may loop for ever. Ten minutes are more than a whole build takes.
+# A mutant may loop for ever. Ten minutes are more than a whole build takes. The first test that fails
+# closes the pipe, which ends the others.
 run() {
-    (cd "$work" && timeout 600 cargo test --quiet --locked --package "$crate" "$@") >"$work/log" 2>&1
+    (cd "$work" && timeout 600 cargo test --locked --package "$crate" "$@") 2>&1 |
+        sed '/^test .* FAILED$/q' >"$work/log"
 }
 # All tests, or those with something in their names. Status: 0 all pass, 1 some fail, 2 they don't
 # compile or start.
@@ -58,10 +60,12 @@ suite() {
         return 2
     done
 }
-# Tests that are named like a file's module, such as log::proto::feed: they catch most of its mutants, and
-# soon.
+# Tests that are named like a file's module, such as log::proto::feed, and then like its feature, such as
+# log or document: they catch most of its mutants, and soon.
 near() {
-    suite "$(cut -d/ -f2-4 --output-delimiter=:: <<<"${1%.rs}")"
+    local feature
+    feature=$(cut -d/ -f2 <<<"${1%.rs}")
+    suite "$(cut -d/ -f2-4 --output-delimiter=:: <<<"${1%.rs}")" && suite "${feature%s}"
 }
 
 echo "$crate: its tests, as it stands"
@@ -90,7 +94,7 @@ try() {
             ;;
         1)
             caught=$((caught + 1))
-            printf 'caught    %-60s %s\n' "$name" "$(sed -n 's/^---- \(.*\) stdout ----$/\1/p' "$work/log" | head -1)"
+            printf 'caught    %-60s %s\n' "$name" "$(sed -n 's/^test \(.*\) \.\.\. FAILED$/\1/p' "$work/log")"
             ;;
         *)
             tail -20 "$work/log" >&2
