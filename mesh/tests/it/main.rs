@@ -16,6 +16,7 @@ mod hostile;
 mod large;
 mod names;
 mod node;
+mod pings;
 mod released;
 mod services;
 mod streams;
