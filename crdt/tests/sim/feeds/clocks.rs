@@ -30,15 +30,17 @@ fn a_clock_that_was_ahead_shuts_nobody_out() {
         world.run_until(heals);
         // Reset the clock again, in case the node was down at the scheduled reset.
         world.command(node, Command::Clock(Duration::ZERO));
-        let before = sim.model.borrow().written.clone();
+        // An earlier write may still wait for its sync, so the new ones are known by their keys.
+        let before = sim.model.borrow().attempted.clone();
         for node in 0..sim.keys.len() {
             let command = workload::add(world.draw(), &sim);
             assert!(world.command(NodeId(node), command));
         }
         world.eventually("all hold what is written since", MAX_DELAY, |world| {
             let model = sim.model.borrow();
-            let new = model.written.keys().filter(|id| !before.contains_key(id));
-            let new: Vec<&EntryId> = new.collect();
+            let is_new = |keys: &[Vec<u8>]| keys.iter().any(|key| !before.contains(key));
+            let new = model.written.iter().filter(|(_, (_, keys))| is_new(keys));
+            let new: Vec<&EntryId> = new.map(|(id, _)| id).collect();
             let mut held = sim.honest(world).map(checks::entries);
             new.len() == sim.keys.len() && held.all(|held| new.iter().all(|id| held.contains(id)))
         });
