@@ -38,6 +38,9 @@ const MAX_FILE: usize = 32 << 20;
 /// The size of the entries that only the journal has, at which a checkpoint is due. All groups wait
 /// while it writes them.
 const MAX_ENTRIES: u64 = 8 << 20;
+/// The number of entries to add to the engine or remove from it, at which a checkpoint is due. With
+/// small entries, their number decides how long the groups wait.
+const MAX_ROWS: usize = 4096;
 
 const SEEN: u8 = 0;
 const HARD_STATE: u8 = 1;
@@ -137,6 +140,10 @@ impl Changes {
         }
     }
 
+    fn rows(&self) -> usize {
+        self.replicas.values().map(|replica| replica.added.len() + replica.removed.len()).sum()
+    }
+
     fn write(self, storage: &Storage, batch: &mut Batch) {
         self.seen.iter().for_each(|(peer, mark)| storage.put_seen(batch, peer, mark));
         for (slot, ReplicaChanges { hard, base, removed, added }) in self.replicas {
@@ -206,8 +213,8 @@ impl Journal {
         self.changes.apply(item);
     }
 
-    pub(super) const fn is_full(&self) -> bool {
-        self.len >= MAX_FILE || self.changes.bytes >= MAX_ENTRIES
+    pub(super) fn is_full(&self) -> bool {
+        self.len >= MAX_FILE || self.changes.bytes >= MAX_ENTRIES || self.changes.rows() >= MAX_ROWS
     }
 
     /// Returns a batch that appends the writes since the last commit, as one commit.

@@ -251,3 +251,20 @@ fn a_checkpoint_is_due_for_a_long_file_or_many_kept_entries() {
     appends(33..41, 1 << 20).for_each(|write| disk.journal.write(SLOT, write));
     assert!(disk.journal.is_full());
 }
+
+#[test]
+fn a_checkpoint_is_due_for_many_small_entries_to_add_or_remove() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = Disk::open(folder.path());
+    let last = MAX_ROWS as u64;
+    disk.append(appends(1..last, 1));
+    assert!(!disk.journal.is_full());
+    disk.append(appends(last..last + 1, 1));
+    assert!(disk.journal.is_full());
+
+    disk.checkpoint();
+    disk.restart();
+    assert!(!disk.journal.is_full());
+    disk.append([Write::Compact { base: base(last), remove: 1..last + 1 }]);
+    assert!(disk.journal.is_full());
+}
