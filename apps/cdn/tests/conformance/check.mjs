@@ -75,7 +75,7 @@ const proxies = {
     const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     writeFileSync(
       config,
-      `daemon off; user root; worker_processes 1; pid ${scratch}/nginx.pid; error_log ${scratch}/nginx.log;
+      `daemon off; master_process off; user root; pid ${scratch}/nginx.pid; error_log ${scratch}/nginx.log;
       events {} http { access_log off; proxy_cache_path ${scratch}/nginx keys_zone=all:10m;
       ${paths.map((path) => `${path}_temp_path ${scratch}/${path};`).join(" ")}
       server { listen 127.0.0.1:${port}; location / { proxy_pass http://127.0.0.1:${origin};
