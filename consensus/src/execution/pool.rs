@@ -7,7 +7,7 @@ use std::{
 };
 
 use aether_core::{
-    Hash, merkle,
+    Hash, copy, merkle,
     wire::{Reader, WireError, Writer},
 };
 use aether_light::GroupId;
@@ -232,7 +232,7 @@ impl<S: StateMachine> Pool<S> {
     }
 
     fn insert(&mut self, source: Source, id: CommandBatchId, expires: u64, bytes: &[u8]) {
-        let (since, bytes) = (now(), Arc::<[u8]>::from(bytes));
+        let (since, bytes) = (now(), copy::shared(bytes));
         self.quota.reserve(source, bytes.len());
         let leaf = merkle::leaf_hash(&bytes);
         self.order.insert(self.count, id);

@@ -11,7 +11,7 @@ use std::{
 };
 
 use aether_core::{
-    PublicKey, Time,
+    PublicKey, Time, copy,
     wire::{Reader, WireError, Writer},
 };
 use tokio::sync::oneshot;
@@ -60,7 +60,7 @@ impl<'a> CommandBatch<'a> {
         writer.u8(Self::VERSION).array(self.submitter.as_bytes());
         writer.array(&self.id.session).u64(self.id.number).u64(self.expires);
         self.commands.iter().for_each(|command| write_bytes(&mut writer, command));
-        writer.finish().into()
+        copy::shared(&writer.finish())
     }
 
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {

@@ -28,6 +28,8 @@
 //! ```
 
 mod blob_id;
+#[doc(hidden)]
+pub mod copy;
 mod hash;
 mod key;
 pub mod merkle;

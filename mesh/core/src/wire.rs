@@ -148,7 +148,8 @@ impl Writer {
 
     /// Writes bytes without a length prefix. The reader must already know the length.
     pub fn slice(&mut self, bytes: &[u8]) -> &mut Self {
-        self.bytes.extend_from_slice(bytes);
+        self.bytes.reserve(bytes.len());
+        crate::copy::pieces(bytes).for_each(|piece| self.bytes.extend_from_slice(piece));
         self
     }
 

@@ -2,24 +2,54 @@
 
 use std::io;
 
-use bytes::Bytes;
+use aether_core::copy;
+use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::{
     SinkExt as _, StreamExt as _,
     stream::{SplitSink, SplitStream},
 };
 use tokio::sync::mpsc;
-use tokio_util::codec::{Framed, LengthDelimitedCodec};
+use tokio_util::codec::{Decoder, Encoder, Framed, LengthDelimitedCodec};
 
 use super::Stream;
 
-type Frames = Framed<Stream, LengthDelimitedCodec>;
+type Frames = Framed<Stream, Codec>;
+
+/// Tokio's codec, except that it [copies](copy) a frame in pieces.
+#[derive(Debug)]
+struct Codec(LengthDelimitedCodec);
+
+impl Decoder for Codec {
+    type Item = BytesMut;
+    type Error = io::Error;
+
+    fn decode(&mut self, received: &mut BytesMut) -> io::Result<Option<BytesMut>> {
+        self.0.decode(received)
+    }
+}
+
+impl Encoder<Bytes> for Codec {
+    type Error = io::Error;
+
+    fn encode(&mut self, frame: Bytes, out: &mut BytesMut) -> io::Result<()> {
+        let (len, max) = (frame.len(), self.0.max_frame_length());
+        let Some(prefix) = u32::try_from(len).ok().filter(|_| len <= max) else {
+            let message = format!("frame too large: {len} bytes, the limit is {max}");
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
+        };
+        out.reserve(size_of_val(&prefix) + len);
+        out.put_u32(prefix);
+        copy::pieces(&frame).for_each(|piece| out.extend_from_slice(piece));
+        Ok(())
+    }
+}
 
 impl Stream {
     /// Splits the stream into halves that carry frames of up to `max_frame` bytes, each prefixed
     /// with its length in four bytes, big endian. The stream closes when both are dropped.
     pub fn into_frames(self, max_frame: usize) -> (FrameWriter, FrameReader) {
         let codec = LengthDelimitedCodec::builder().max_frame_length(max_frame).new_codec();
-        let (writer, reader) = Framed::new(self, codec).split();
+        let (writer, reader) = Framed::new(self, Codec(codec)).split();
         (FrameWriter(writer), FrameReader(reader))
     }
 }

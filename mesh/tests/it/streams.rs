@@ -272,7 +272,9 @@ async fn frames_are_length_prefixed_and_bounded() {
     raw.write_all(b"\0\0\0\x04four\0\0\0\x05large").await.unwrap();
     raw.flush().await.unwrap();
     let accepted = within("the other end", incoming.next()).await.unwrap();
-    let (writer, mut reader) = accepted.into_frames(4);
+    let (mut writer, mut reader) = accepted.into_frames(4);
+    let too_long = writer.send("large".into()).await.unwrap_err();
+    assert_eq!(too_long.to_string(), "frame too large: 5 bytes, the limit is 4");
     assert_eq!(reader.next().await.unwrap().unwrap(), "four");
     assert_eq!(reader.next().await.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
 

@@ -39,9 +39,12 @@ use yamux::{Config, Connection, ConnectionError, Mode};
 use self::yielding::Yielding;
 use super::{MAX_STREAMS, security::Socket};
 
-/// The largest frame that is sent, with its header: four full records of TLS.
+/// The bound on a frame that is sent, with its header: four full records of TLS.
 pub(super) const MAX_FRAME: usize = 64 * 1024;
 pub(super) const HEADER: usize = 12;
+/// The largest body. With 12 bytes less than a frame, the next body would start just before the end
+/// of a page, from where it is [slow to copy](aether_core::copy).
+const MAX_BODY: usize = MAX_FRAME - 64;
 
 /// The upgrade of a secured connection to a [`Multiplexer`].
 #[derive(Clone, Copy, Debug)]
@@ -156,7 +159,7 @@ pub(super) struct Multiplexer {
 impl Multiplexer {
     fn new(socket: Box<dyn Socket>, mode: Mode) -> Self {
         let mut config = Config::default();
-        config.set_max_num_streams(MAX_STREAMS).set_split_send_size(MAX_FRAME - HEADER);
+        config.set_max_num_streams(MAX_STREAMS).set_split_send_size(MAX_BODY);
         let alarm = Arc::new(Alarm::default());
         let state = Arc::new(Mutex::new(State {
             connection: Connection::new(Yielding::new(socket), config, mode),

@@ -1,5 +1,5 @@
 //! Yamux writes a frame's header and its body in two calls. This joins them without a copy, so that
-//! they leave in one system call.
+//! they leave in one system call. The body is passed on in [pieces](copy), which rustls copies.
 
 use std::{
     io::{self, IoSlice},
@@ -7,9 +7,10 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use aether_core::copy;
 use futures::{AsyncRead, AsyncWrite};
 
-use crate::net::transport::multiplexer::HEADER;
+use crate::net::transport::multiplexer::{HEADER, MAX_FRAME};
 
 /// A socket that holds a short write back until the next write or flush.
 pub(in crate::net::transport) struct WholeFrames<S> {
@@ -26,8 +27,14 @@ impl<S: AsyncWrite + Unpin> WholeFrames<S> {
     fn poll_release(&mut self, cx: &mut Context<'_>, body: &[u8]) -> Poll<io::Result<usize>> {
         let mut of_body = 0;
         while !self.held.is_empty() {
-            let parts = [IoSlice::new(&self.held), IoSlice::new(body)];
-            let written = ready!(Pin::new(&mut self.socket).poll_write_vectored(cx, &parts))?;
+            let mut parts = [IoSlice::new(&self.held); 1 + MAX_FRAME / copy::PIECE];
+            let mut count = 1;
+            for (part, piece) in parts[1..].iter_mut().zip(copy::pieces(body)) {
+                *part = IoSlice::new(piece);
+                count += 1;
+            }
+            let socket = Pin::new(&mut self.socket);
+            let written = ready!(socket.poll_write_vectored(cx, &parts[..count]))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -124,6 +131,19 @@ mod tests {
             block_on(socket.flush()).unwrap();
             assert_eq!(socket.socket.0.concat(), bytes, "{limit} bytes a call");
             assert_eq!(socket.socket.0[0].len(), limit.min(42));
+        }
+    }
+
+    #[test]
+    fn a_full_frame_leaves_in_one_call_and_a_longer_write_is_whole() {
+        for (len, calls) in [(MAX_FRAME, 1), (2 * MAX_FRAME, 2)] {
+            let bytes: Vec<u8> = (0..251).cycle().take(len).collect();
+            let mut socket = WholeFrames::new(Calls(Vec::new(), usize::MAX));
+            for part in [&bytes[..HEADER], &bytes[HEADER..]] {
+                block_on(socket.write_all(part)).unwrap();
+            }
+            assert_eq!(socket.socket.0.len(), calls);
+            assert_eq!(socket.socket.0.concat(), bytes);
         }
     }
 }
