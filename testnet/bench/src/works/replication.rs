@@ -19,10 +19,10 @@ use std::{
 
 use aether_store::{Batch, Durability, Keyspace, Options, Store};
 use anyhow::{Context as _, anyhow};
-use aws_lc_rs::aead::Aad;
 use peer_sample::{Latencies, cpu_time, now};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+use ring::aead::Aad;
 
 use super::{
     blob::bare::{TAG, key, nonce},

@@ -11,7 +11,7 @@ use futures_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use libp2p::{PeerId, identity::Keypair, tls::certificate};
 use rustls::{
     ClientConfig, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible, ServerConfig,
-    SignatureScheme,
+    SignatureScheme, SupportedCipherSuite,
     client::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -107,9 +107,19 @@ fn has_aes() -> bool {
     false
 }
 
+/// Returns the faster AES-128-GCM. aws-lc uses the vector instructions for AES only together with
+/// AVX-512, while ring also uses them with AVX2.
+fn aes_128() -> SupportedCipherSuite {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("vaes") && !is_x86_feature_detected!("avx512f") {
+        return rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
+    }
+    cipher_suite::TLS13_AES_128_GCM_SHA256
+}
+
 fn provider(has_aes: bool) -> CryptoProvider {
     let mut cipher_suites = vec![
-        cipher_suite::TLS13_AES_128_GCM_SHA256,
+        aes_128(),
         cipher_suite::TLS13_AES_256_GCM_SHA384,
         cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
     ];

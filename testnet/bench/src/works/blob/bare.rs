@@ -13,8 +13,8 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow};
-use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use peer_sample::{BLOCK, cpu_time, now, random_file, warm};
+use ring::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 
 use crate::{
