@@ -5,7 +5,7 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 use aether_core::{BlobId, PublicKey};
 use bytes::Bytes;
 use libp2p::StreamProtocol;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, task::JoinHandle};
 
 use super::{
     proto::{
@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// Maximum number of pieces read ahead of verification.
+/// Maximum number of pieces read ahead of those being verified.
 const MAX_UNVERIFIED: usize = 4;
 
 /// Capacity of a stream task's queue of requests and cancellations.
@@ -131,7 +131,8 @@ async fn run_on(
     provider.run(queue).await;
 }
 
-type Verified = (Option<Download>, Result<(), PieceError>);
+/// The download, and the event to report for each piece, up to the first that wasn't stored.
+type Verified = (Option<Download>, Vec<Input>);
 
 /// The reason a piece wasn't stored: the provider's fault or a local failure.
 enum PieceError {
@@ -139,14 +140,25 @@ enum PieceError {
     Store(String),
 }
 
+impl PieceError {
+    /// Logs a local failure, and returns the event for the download.
+    fn report(self, peer: PublicKey, id: BlobId) -> Input {
+        match self {
+            Self::Blame(fault) => Input::Wrong { peer, fault },
+            Self::Store(error) => {
+                tracing::error!(blob = %id, error, "failed to write blob");
+                Input::StoreFailed
+            }
+        }
+    }
+}
+
 impl ProviderStream {
     async fn run(mut self, mut queue: mpsc::Receiver<ToProvider>) {
-        let mut verifying: Option<(Piece, tokio::task::JoinHandle<Verified>)> = None;
+        let mut verifying = None;
         loop {
-            if verifying.is_none()
-                && let Some(piece) = self.pieces.pop_front()
-            {
-                verifying = Some(self.verify(piece));
+            if verifying.is_none() && !self.pieces.is_empty() {
+                verifying = Some(self.verify());
             }
             let may_read = !self.is_closed && self.pieces.len() < MAX_UNVERIFIED;
             tokio::select! {
@@ -158,8 +170,8 @@ impl ProviderStream {
                     Some(message) => self.on_message(message),
                 },
                 verified = wait(&mut verifying) => {
-                    let Some((piece, verified)) = verified else { return };
-                    if !self.on_verified(&piece, verified).await {
+                    let Some(verified) = verified else { return };
+                    if !self.on_verified(verified).await {
                         return;
                     }
                 }
@@ -287,43 +299,49 @@ impl ProviderStream {
         }
     }
 
-    fn verify(&mut self, piece: Piece) -> (Piece, tokio::task::JoinHandle<Verified>) {
-        let (store, id, download) = (self.parts.store.clone(), self.parts.id, self.download.take());
-        let (size, groups, encoding) = (piece.size, piece.groups.clone(), piece.encoding.clone());
-        let verifying = tokio::task::spawn_blocking(move || {
-            let mut download = download;
-            let result = write(&store, id, size, groups, &encoding, &mut download);
-            (download, result)
-        });
-        (piece, verifying)
+    /// Starts verifying and storing all pieces that have arrived, in order.
+    fn verify(&mut self) -> JoinHandle<Verified> {
+        let (store, id, peer) = (self.parts.store.clone(), self.parts.id, self.peer);
+        let (pieces, mut download) = (std::mem::take(&mut self.pieces), self.download.take());
+        tokio::task::spawn_blocking(move || {
+            let mut events = Vec::new();
+            for Piece { ask, size, groups, encoding } in pieces {
+                match write(&store, id, size, groups.clone(), &encoding, &mut download) {
+                    Ok(()) => events.push(Input::Verified { peer, ask, groups }),
+                    Err(error) => {
+                        events.push(error.report(peer, id));
+                        break;
+                    }
+                }
+            }
+            (download, events)
+        })
     }
 
-    /// Reports a piece's result. Returns false if the receiver is gone or the piece failed.
-    async fn on_verified(&mut self, piece: &Piece, (download, result): Verified) -> bool {
+    /// Reports the pieces' results. Returns false if the receiver is gone or a piece failed.
+    async fn on_verified(&mut self, (download, events): Verified) -> bool {
         self.download = download;
-        self.verified += 1;
-        let peer = self.peer;
-        let event = match result {
-            Ok(()) => Input::Verified { peer, ask: piece.ask, groups: piece.groups.clone() },
-            Err(PieceError::Blame(fault)) => Input::Wrong { peer, fault },
-            Err(PieceError::Store(error)) => {
-                tracing::error!(blob = %self.parts.id, error, "failed to write blob");
-                Input::StoreFailed
+        for event in events {
+            // Events that arrived before this piece are reported before it.
+            if !self.flush_events().await {
+                return false;
             }
-        };
-        let is_verified = matches!(event, Input::Verified { .. });
-        self.parts.inputs.send((self.number, event)).await.is_ok() && is_verified
+            self.verified += 1;
+            let is_verified = matches!(event, Input::Verified { .. });
+            if self.parts.inputs.send((self.number, event)).await.is_err() || !is_verified {
+                return false;
+            }
+        }
+        true
     }
 }
 
 /// Waits for the verification in progress, if any. A panic in the store ends the stream.
-async fn wait(
-    verifying: &mut Option<(Piece, tokio::task::JoinHandle<Verified>)>,
-) -> Option<(Piece, Verified)> {
-    let Some((_, task)) = verifying else { return std::future::pending().await };
+async fn wait(verifying: &mut Option<JoinHandle<Verified>>) -> Option<Verified> {
+    let Some(task) = verifying else { return std::future::pending().await };
     let verified = task.await;
-    let (piece, _) = verifying.take()?;
-    verified.ok().map(|verified| (piece, verified))
+    *verifying = None;
+    verified.ok()
 }
 
 /// Verifies a piece against the blob size that the provider claims, and stores it.

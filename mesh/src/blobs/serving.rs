@@ -19,11 +19,8 @@ pub(super) const QUEUE: usize = 256;
 #[derive(Debug)]
 pub(super) enum ToStream {
     Frame(Frame),
-    /// A piece, as its frame header and its encoding.
-    Piece {
-        head: [u8; 9],
-        encoding: Bytes,
-    },
+    /// The encoded frame of a piece.
+    Piece(Bytes),
 }
 
 /// An event from a stream task to the driver.
@@ -71,9 +68,7 @@ pub(super) async fn run(
                 match message {
                     None => break,
                     Some(ToStream::Frame(frame)) => framed.push(&frame),
-                    Some(ToStream::Piece { head, encoding }) => {
-                        framed.push_parts(&head, encoding, 1);
-                    }
+                    Some(ToStream::Piece(frame)) => framed.push_encoded(frame, 1),
                 }
                 unwritten += 1;
                 continue;

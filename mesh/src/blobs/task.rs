@@ -123,8 +123,7 @@ type Availability = Option<(u64, Ranges)>;
 /// A piece read from the store for serving. `encoding` is `None` if the read failed.
 struct Piece {
     stream: StreamId,
-    ask: u32,
-    encoding: Option<Bytes>,
+    frame: Option<Bytes>,
 }
 
 fn provider_key(id: &BlobId) -> ProviderKey {
@@ -376,13 +375,10 @@ impl BlobsDriver {
         }
     }
 
-    fn on_read(&mut self, Piece { stream, ask, encoding }: Piece) {
-        let head = encoding.as_ref().map(|bytes| serving::piece_head(ask, bytes.len()));
-        let bytes = encoding.as_ref().map(|bytes| bytes.len() as u64 + 9);
-        if let (Some(head), Some(encoding), Some(queue)) =
-            (head, encoding, self.streams.get(&stream))
-        {
-            let _ = queue.try_send(ToStream::Piece { head, encoding });
+    fn on_read(&mut self, Piece { stream, frame }: Piece) {
+        let bytes = frame.as_ref().map(|frame| frame.len() as u64);
+        if let (Some(frame), Some(queue)) = (frame, self.streams.get(&stream)) {
+            let _ = queue.try_send(ToStream::Piece(frame));
         }
         self.serve(serve::Input::Read { stream, bytes });
         if bytes.is_none() {
@@ -426,10 +422,9 @@ impl BlobsDriver {
 
     fn read(&mut self, stream: StreamId, ask: u32, id: BlobId, groups: Range<u64>) {
         let store = self.store.clone();
-        let reading = tokio::task::spawn_blocking(move || encode(&store, &id, groups));
-        self.reads.push(Box::pin(async move {
-            Piece { stream, ask, encoding: reading.await.ok().flatten() }
-        }));
+        let reading = tokio::task::spawn_blocking(move || encode(&store, ask, &id, groups));
+        self.reads
+            .push(Box::pin(async move { Piece { stream, frame: reading.await.ok().flatten() } }));
     }
 
     /// Returns a blob's size and stored chunk groups, if the size is verified.
@@ -540,17 +535,20 @@ impl BlobsDriver {
     }
 }
 
-/// Encodes one piece, or returns `None` if the store can't read it.
-fn encode(store: &BlobStore, id: &BlobId, groups: Range<u64>) -> Option<Bytes> {
-    let mut encoding = Vec::new();
+/// Encodes the frame of one piece, or returns `None` if the store can't read it.
+fn encode(store: &BlobStore, ask: u32, id: &BlobId, groups: Range<u64>) -> Option<Bytes> {
+    let mut frame = Vec::new();
     let encoder = store.encode(id, groups.clone()).map_err(std::io::Error::from);
     let written = encoder.and_then(|encoder| {
-        let len = encoded_len(encoder.size(), groups);
-        encoding.reserve_exact(usize::try_from(len).unwrap_or(0));
-        encoder.write_to(&mut encoding)
+        let len = usize::try_from(encoded_len(encoder.size(), groups));
+        let len = len.expect("a piece's length fits in usize");
+        let head = serving::piece_head(ask, len);
+        frame.reserve_exact(head.len() + len);
+        frame.extend_from_slice(&head);
+        encoder.write_to(&mut frame)
     });
     match written {
-        Ok(()) => Some(encoding.into()),
+        Ok(()) => Some(frame.into()),
         Err(error) => {
             tracing::warn!(blob = %id, %error, "failed to serve part of a blob");
             None

@@ -102,12 +102,11 @@ impl Framed {
         self.is_flushed = false;
     }
 
-    /// Queues a frame as a header and a body, without copying the body.
-    pub(crate) fn push_parts(&mut self, head: &[u8], body: Bytes, weight: usize) {
-        self.pending.push_back((head.len() + body.len(), weight));
-        self.gathered.extend_from_slice(head);
+    /// Queues an encoded frame without copying it.
+    pub(crate) fn push_encoded(&mut self, frame: Bytes, weight: usize) {
+        self.pending.push_back((frame.len(), weight));
         self.gather();
-        self.unsent.push_back(body);
+        self.unsent.push_back(frame);
         self.is_flushed = false;
     }
 
@@ -230,6 +229,8 @@ impl Framed {
         while received < READ_BUDGET {
             let read = match self.received.capacity() - self.received.len() >= LARGE_READ {
                 true => self.poll_read_in_place(cx),
+                // Growing a large buffer would copy it, so let the decoder empty it first.
+                false if received > 0 && self.received.len() >= READ_BUDGET => break,
                 false => self.poll_read_small(cx),
             };
             match read {

@@ -17,7 +17,7 @@ use tempfile::{TempDir, TempPath};
 
 pub use self::system::{
     FileExt, create_private, create_private_dir, free_space, hold_dir, is_file_name, is_held,
-    lock_dir, sync_dir,
+    lock_dir, sync_dir, write_parts_at,
 };
 pub(crate) use self::system::{first_hole, is_replaced, uncache};
 
@@ -85,6 +85,18 @@ mod tests {
         use std::os::unix::fs::MetadataExt as _;
         let store = crate::Store::temporary(crate::Options::default()).unwrap();
         assert_eq!(fs::metadata(store.path()).unwrap().mode() & 0o777, 0o700);
+    }
+
+    #[test]
+    fn parts_are_written_in_order_even_if_one_call_cannot_take_them_all() {
+        let file = tempfile::tempfile().unwrap();
+        let bytes: Vec<u8> = (0..251).cycle().take(9000).collect();
+        let mut parts: Vec<_> = bytes.chunks(3).map(io::IoSlice::new).collect();
+        write_parts_at(&file, &mut parts, 5).unwrap();
+        write_parts_at(&file, &mut [io::IoSlice::new(&[])], 0).unwrap();
+        let mut read = vec![1; 5 + bytes.len()];
+        file.read_exact_at(&mut read, 0).unwrap();
+        assert_eq!(read, [&[0; 5], &bytes[..]].concat());
     }
 
     #[test]

@@ -207,9 +207,9 @@ impl Frame {
             }
             if buffer.len() < LENGTH + len {
                 // Enough of the frame has arrived that the rest is likely to follow, so allocate it
-                // all now.
+                // all now, with room for enough of the next frame to do the same.
                 if buffer.len() > PREALLOC_THRESHOLD {
-                    buffer.reserve(LENGTH + len - buffer.len() + PREALLOC_THRESHOLD);
+                    buffer.reserve(LENGTH + len - buffer.len() + PREALLOC_THRESHOLD * 3 / 2);
                 }
                 return Ok(None);
             }

@@ -12,7 +12,7 @@
 //!
 //! **Sync rule.** A group's bit is written after its hashes and content. Each is a separate write,
 //! and none is synced. If the process is killed, the OS retains the writes in order, so at most the
-//! group being written is lost. If the machine crashes, writes may reach the disk out of order. A
+//! groups being written are lost. If the machine crashes, writes may reach the disk out of order. A
 //! changed boot id reveals the reboot, and every group marked as held is then verified before the
 //! download resumes. On machines without a boot id, the groups are verified on every resume.
 

@@ -2,9 +2,14 @@
 //!
 //! The blob's lock is held for each step, but not during large writes or syncs.
 
-use std::{fs, io, ops::Range, sync::Arc};
+use std::{
+    fs,
+    io::{self, IoSlice},
+    ops::Range,
+    sync::Arc,
+};
 
-use aether_store::files::FileExt as _;
+use aether_store::files::{FileExt as _, write_parts_at};
 
 use super::{
     bitmap,
@@ -105,13 +110,13 @@ impl BlobGuard {
         }
     }
 
-    /// Writes a verified group and the hash pairs on its path to the root, then marks the group as
-    /// held. See the sync rule in [`bitmap`].
-    pub(super) fn store_group(
+    /// Writes verified groups, from `first` on, and the hash pairs on their paths to the root. Then
+    /// marks the groups as held. See the sync rule in [`bitmap`].
+    pub(super) fn store_groups(
         &self,
         size: u64,
-        group: u64,
-        data: &[u8],
+        first: u64,
+        groups: &[impl AsRef<[u8]>],
         pairs: &[OutboardPair],
         reservation: &mut Reservation,
     ) -> Result<(), WriteError> {
@@ -119,10 +124,12 @@ impl BlobGuard {
         let (tree, _) = files.part.as_ref().expect("a partial blob has a hash tree file");
         let new = self.unwritten_pairs(pairs);
         let written = write_pairs(tree, new);
-        let written = written.and_then(|()| files.data.write_all_at(data, group * GROUP));
+        let mut parts: Vec<_> = groups.iter().map(|group| IoSlice::new(group.as_ref())).collect();
+        let written = written.and_then(|()| write_parts_at(&files.data, &mut parts, first * GROUP));
         written.map_err(files.error())?;
-        Writeback::on_write(&files, data.len() as u64);
-        self.mark(size, group..group + 1, reservation)
+        let groups = first..first + groups.len() as u64;
+        Writeback::on_write(&files, tree::run_len(size, &groups));
+        self.mark(size, groups, reservation)
     }
 
     /// Filters out the hash pairs that were already written with an earlier group. Keeps all pairs

@@ -1,6 +1,6 @@
 //! Downloads: writing verified content into a partial blob.
 
-use std::ops::Range;
+use std::{borrow::Cow, mem, ops::Range};
 
 use aether_core::BlobId;
 use blake3::Hash;
@@ -14,7 +14,7 @@ use super::{
     tree::{self, GROUP, MAX_SIZE, PAIR, Step, Steps, Tree},
 };
 
-/// Number of groups for which space is reserved at a time.
+/// Number of groups for which space is reserved, and which are written, at a time.
 const RESERVE_GROUPS: u64 = 16;
 
 /// Upper bound on file and bitmap overhead, added to each reservation.
@@ -22,8 +22,8 @@ const OVERHEAD: u64 = 3 * 4096;
 
 /// A callback for a verified group. It receives the group's index, its content and the new hash
 /// pairs on its path.
-type GroupSink<'a> =
-    &'a mut dyn FnMut(u64, &[u8], &mut Vec<OutboardPair>) -> Result<(), WriteError>;
+type GroupSink<'s, 'a> =
+    &'s mut dyn FnMut(u64, Cow<'a, [u8]>, &mut Vec<OutboardPair>) -> Result<(), WriteError>;
 
 /// An incremental verifier for an encoding, which may be split anywhere.
 #[derive(Debug)]
@@ -47,7 +47,11 @@ impl Decoder {
         Self { tree, next, steps, stack: vec![root], pairs: Vec::new(), carry: Vec::new() }
     }
 
-    fn push(&mut self, mut bytes: &[u8], store: GroupSink<'_>) -> Result<(), WriteError> {
+    fn push<'a>(
+        &mut self,
+        mut bytes: &'a [u8],
+        store: GroupSink<'_, 'a>,
+    ) -> Result<(), WriteError> {
         while let Some(step) = &self.next {
             let len = match step {
                 Step::Parent { .. } => PAIR as usize,
@@ -58,26 +62,28 @@ impl Decoder {
             bytes = rest;
             if self.carry.is_empty() && take == len {
                 // The whole item is available, so avoid the copy.
-                self.verify_item(head, store)?;
+                self.verify_item(head.into(), store)?;
                 continue;
             }
             self.carry.extend_from_slice(head);
             if self.carry.len() < len {
                 return Ok(());
             }
-            let mut item = std::mem::take(&mut self.carry);
-            self.verify_item(&item, store)?;
-            item.clear();
-            self.carry = item;
+            let item = mem::take(&mut self.carry);
+            self.verify_item(item.into(), store)?;
         }
         if bytes.is_empty() { Ok(()) } else { Err(WriteError::TooLong { excess: bytes.len() }) }
     }
 
-    fn verify_item(&mut self, bytes: &[u8], store: GroupSink<'_>) -> Result<(), WriteError> {
+    fn verify_item<'a>(
+        &mut self,
+        bytes: Cow<'a, [u8]>,
+        store: GroupSink<'_, 'a>,
+    ) -> Result<(), WriteError> {
         let expected = self.stack.pop().expect("the stack holds a hash for each step");
         match self.next.take().expect("a step is pending for each item") {
             Step::Parent { node, is_root, left, right } => {
-                let pair = bytes.try_into().expect("a hash pair has 64 bytes");
+                let pair = bytes[..].try_into().expect("a hash pair has 64 bytes");
                 let (l, r) = tree::split_pair(pair);
                 if tree::parent_hash(&l, &r, is_root) != expected {
                     return Err(WriteError::Wrong { groups: self.tree.groups_under(node) });
@@ -88,7 +94,7 @@ impl Decoder {
                 self.pairs.push(OutboardPair { at, pair: *pair, under });
             }
             Step::Leaf { group, is_root, .. } => {
-                if tree::leaf_hash(group, bytes, is_root) != expected {
+                if tree::leaf_hash(group, &bytes, is_root) != expected {
                     return Err(WriteError::Wrong { groups: group..group + 1 });
                 }
                 store(group, bytes, &mut self.pairs)?;
@@ -150,7 +156,7 @@ impl BlobStore {
         let mut decoder = Decoder::new(root, size, &(end - 1..end));
         let mut proof = None;
         let pushed = decoder.push(encoded, &mut |_, data, pairs| {
-            proof = Some((data.to_vec(), std::mem::take(pairs)));
+            proof = Some((data, mem::take(pairs)));
             Ok(())
         });
         let (Ok(()), Some((last, pairs))) = (pushed, proof) else { return Err(wrong) };
@@ -185,7 +191,7 @@ impl BlobStore {
             return Ok(in_use.finish(&mut reservation)?);
         }
         let end = tree::groups(size);
-        in_use.store_group(size, end - 1, last, pairs, &mut reservation)
+        in_use.store_groups(size, end - 1, &[last], pairs, &mut reservation)
     }
 }
 
@@ -258,22 +264,20 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Accepts the next bytes, split anywhere. Each complete, verified group is stored before the
-    /// next is processed, so killing the process doesn't lose it. After an error the writer is
-    /// unusable, but the groups verified earlier are stored.
+    /// Accepts the next bytes, split anywhere. Each complete, verified group is stored when this
+    /// returns, so killing the process doesn't lose it. After an error the writer is unusable, but
+    /// the groups before the one that failed verification are stored.
     ///
     /// **Cost.** The call that delivers the last missing group syncs the whole blob.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), WriteError> {
         if self.has_failed {
             return Err(WriteError::TooShort);
         }
-        let (in_use, size, end, reservation) =
-            (&self.in_use, self.size, self.end, &mut self.reservation);
-        let result =
-            self.decoder.push(bytes, &mut |group, data, pairs| match in_use.holds(group) {
-                true => Ok(()),
-                false => store(in_use, size, group..end, data, pairs, reservation),
-            });
+        let Self { in_use, size, end, decoder, reservation, .. } = self;
+        let (groups, pairs) = (Vec::new(), Vec::new());
+        let mut run = Run { in_use, size: *size, reservation, first: 0, groups, pairs };
+        let verified = decoder.push(bytes, &mut |at, data, pairs| run.push(at..*end, data, pairs));
+        let result = run.store().and(verified);
         self.has_failed = result.is_err();
         result
     }
@@ -290,26 +294,66 @@ impl Writer {
     }
 }
 
-/// Stores a verified group, the first of the remaining `groups`.
-fn store(
-    in_use: &BlobGuard,
+/// Consecutive verified groups that are stored together: a file system takes much longer over many
+/// small writes. The reservation always covers them, which also bounds their number.
+struct Run<'a> {
+    in_use: &'a BlobGuard,
     size: u64,
-    groups: Range<u64>,
-    data: &[u8],
-    pairs: &[OutboardPair],
-    reservation: &mut Reservation,
-) -> Result<(), WriteError> {
-    let needed = |groups: u64| groups * (GROUP + PAIR) + OVERHEAD;
-    if reservation.remaining() < needed(1) {
-        match reservation.grow(needed(RESERVE_GROUPS.min(groups.end - groups.start))) {
+    reservation: &'a mut Reservation,
+    first: u64,
+    groups: Vec<Cow<'a, [u8]>>,
+    pairs: Vec<OutboardPair>,
+}
+
+impl<'a> Run<'a> {
+    /// Adds a verified group, the first of the `remaining` ones.
+    fn push(
+        &mut self,
+        remaining: Range<u64>,
+        data: Cow<'a, [u8]>,
+        pairs: &mut Vec<OutboardPair>,
+    ) -> Result<(), WriteError> {
+        if self.in_use.holds(remaining.start) {
+            return self.store();
+        }
+        if self.reservation.remaining() < space_for(self.groups.len() as u64 + 1) {
+            self.store()?;
+            self.reserve(remaining.end - remaining.start)?;
+        }
+        if self.groups.is_empty() {
+            self.first = remaining.start;
+        }
+        self.groups.push(data);
+        self.pairs.append(pairs);
+        Ok(())
+    }
+
+    /// Reserves space for at least one of the `remaining` groups.
+    fn reserve(&mut self, remaining: u64) -> Result<(), ReserveError> {
+        if self.reservation.remaining() >= space_for(1) {
+            return Ok(());
+        }
+        match self.reservation.grow(space_for(RESERVE_GROUPS.min(remaining))) {
             // A single group may fit even if the batch doesn't.
-            Err(ReserveError::Quota(_)) => reservation.grow(needed(1))?,
-            grown => grown?,
+            Err(ReserveError::Quota(_)) => self.reservation.grow(space_for(1)),
+            grown => grown,
         }
     }
-    if tree::groups(size) == 1 {
-        let store = BlobStore { inner: in_use.store.clone() };
-        return Ok(store.install_bytes(in_use, data, reservation)?);
+
+    fn store(&mut self) -> Result<(), WriteError> {
+        let (groups, pairs) = (mem::take(&mut self.groups), mem::take(&mut self.pairs));
+        match &groups[..] {
+            [] => Ok(()),
+            [whole] if tree::groups(self.size) == 1 => {
+                let store = BlobStore { inner: self.in_use.store.clone() };
+                Ok(store.install_bytes(self.in_use, whole, self.reservation)?)
+            }
+            _ => self.in_use.store_groups(self.size, self.first, &groups, &pairs, self.reservation),
+        }
     }
-    in_use.store_group(size, groups.start, data, pairs, reservation)
+}
+
+/// Returns the bytes to reserve for a number of groups.
+const fn space_for(groups: u64) -> u64 {
+    groups * (GROUP + PAIR) + OVERHEAD
 }

@@ -64,14 +64,14 @@ async fn an_end_in_the_middle_of_a_frame_is_an_end() {
 }
 
 #[tokio::test]
-async fn a_body_stands_where_it_was_pushed() {
+async fn an_encoded_frame_stands_where_it_was_pushed() {
     let (ours, theirs) = tokio::io::duplex(100);
     let (mut sender, mut receiver) = (Framed::new(Box::new(ours)), Framed::new(Box::new(theirs)));
     let frames = [chunk(1, 10), chunk(2, 5000), chunk(3, 10)];
     sender.push(&frames[0]);
     let mut bytes = Vec::new();
     frames[1].encode(&mut bytes);
-    sender.push_parts(&bytes[..13], Bytes::copy_from_slice(&bytes[13..]), 1);
+    sender.push_encoded(bytes.into(), 1);
     sender.push(&frames[2]);
     let receive = async {
         let mut received = Vec::new();

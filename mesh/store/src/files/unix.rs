@@ -3,7 +3,7 @@
 pub use std::os::unix::fs::FileExt;
 use std::{
     fs::{DirBuilder, File},
-    io,
+    io::{self, IoSlice},
     num::NonZeroU64,
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::Path,
@@ -22,6 +22,25 @@ pub fn create_private(path: &Path) -> io::Result<File> {
 /// Creates a folder that other users can't read, and its parents. An existing one is unchanged.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Writes all parts, one after the other, with as few system calls as possible.
+pub fn write_parts_at(
+    file: &File,
+    mut parts: &mut [IoSlice<'_>],
+    mut offset: u64,
+) -> io::Result<()> {
+    // Skips empty parts.
+    IoSlice::advance_slices(&mut parts, 0);
+    while !parts.is_empty() {
+        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(file, parts, offset))?;
+        if written == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        IoSlice::advance_slices(&mut parts, written);
+        offset += written as u64;
+    }
+    Ok(())
 }
 
 /// Makes a folder's entries durable.

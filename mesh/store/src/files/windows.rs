@@ -60,6 +60,19 @@ impl FileExt for File {
     }
 }
 
+/// Writes all parts, one after the other.
+pub fn write_parts_at(
+    file: &File,
+    parts: &mut [io::IoSlice<'_>],
+    mut offset: u64,
+) -> io::Result<()> {
+    for part in parts {
+        file.write_all_at(part, offset)?;
+        offset += part.len() as u64;
+    }
+    Ok(())
+}
+
 /// Creates a file that other users can't read, and opens it for writing.
 pub fn create_private(path: &Path) -> io::Result<File> {
     // Disallow sharing, so that no one can open the file before its ACL is set.

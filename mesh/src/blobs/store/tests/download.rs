@@ -122,6 +122,21 @@ fn several_senders_at_once_make_one_blob() {
 }
 
 #[test]
+fn one_push_stores_the_groups_around_those_that_are_held() {
+    let size = 50 * GROUP + 9;
+    let (from, id, content) = provider(size, 5);
+    let (_folder, store) = fresh();
+    let download = store.begin(id, size).unwrap();
+    for run in [3..4, 15..18, 30..31] {
+        receive(&download, run.clone(), &encode(&from, &id, run)).unwrap();
+    }
+    let mut writer = download.writer(1..50).unwrap();
+    writer.push(&encode(&from, &id, 1..50)).unwrap();
+    assert_eq!(held(&store, &id), one(1..50));
+    check_held(&store, &id, &content);
+}
+
+#[test]
 fn a_thousand_tampered_encodings_store_nothing_wrong() {
     let size = 6 * GROUP + 100;
     let (from, id, content) = provider(size, 6);
