@@ -160,11 +160,14 @@ pub fn random_file(path: &Path, bytes: u64, seed: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes and removes a file of `bytes` bytes, so that the OS need not request memory for the
-/// measured files from a hypervisor. On some machines that costs more than the whole transfer.
+/// Writes and removes a file of twice `bytes` bytes, so that the OS need not request memory from a
+/// hypervisor, for the measured file or for buffers. That can cost more than the whole transfer.
 pub fn warm(folder: &Path, bytes: u64) -> anyhow::Result<()> {
     let path = folder.join("warm");
-    let copied = io::copy(&mut io::repeat(0).take(bytes), &mut File::create_new(&path)?);
+    let copied = io::copy(&mut io::repeat(0).take(2 * bytes), &mut File::create_new(&path)?);
+    // Linux hands free memory back in rounds, two seconds after some was freed. Waiting for the
+    // next round gives every subject the same two seconds before the one after it.
+    std::thread::sleep(Duration::from_millis(2500));
     fs::remove_file(&path)?;
     copied?;
     Ok(())

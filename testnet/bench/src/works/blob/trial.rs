@@ -1,7 +1,7 @@
 //! A single run: starts the nodes, transfers a file to one of them, and stops them.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Read as _, SeekFrom},
     ops::Range,
     path::{Path, PathBuf},
@@ -104,7 +104,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     let source = folder.path().join("source");
     write_random(&source, trial.bytes, trial.seed).await?;
     let nodes = start(trial, folder.path()).await?;
-    let warm = || warm(folder.path(), trial.bytes);
+    let warm = || peer_sample::warm(folder.path(), trial.bytes);
     let transfer = match trial.subject {
         Subject::Aether => blob(&nodes, &source, warm).await?,
         Subject::Stream => {
@@ -123,15 +123,6 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
         cpu_seconds: transfer.cpu.as_secs_f64(),
         peak: memory()?.peak,
     })
-}
-
-/// Writes and removes a file of `bytes` bytes, to pre-fault memory for the page cache. In some VMs,
-/// getting that memory from the hypervisor takes longer than the whole transfer.
-fn warm(folder: &Path, bytes: u64) -> io::Result<()> {
-    let path = folder.join("warm");
-    let copied = io::copy(&mut io::repeat(0).take(bytes), &mut File::create_new(&path)?);
-    fs::remove_file(&path)?;
-    copied.map(drop)
 }
 
 struct Transfer {
@@ -173,7 +164,7 @@ fn now() -> Instant {
 async fn blob(
     nodes: &[Node],
     source: &Path,
-    warm: impl FnOnce() -> io::Result<()>,
+    warm: impl FnOnce() -> anyhow::Result<()>,
 ) -> anyhow::Result<Transfer> {
     let mut id = None::<BlobId>;
     for provider in &nodes[1..] {
@@ -208,7 +199,7 @@ async fn stream(
     source: &Path,
     copy: &Path,
     trial: &Trial,
-    warm: impl FnOnce() -> io::Result<()>,
+    warm: impl FnOnce() -> anyhow::Result<()>,
 ) -> anyhow::Result<Transfer> {
     let mut tasks = JoinSet::new();
     for provider in &nodes[1..] {
