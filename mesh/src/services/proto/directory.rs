@@ -18,7 +18,7 @@
 //!    removed at once when the membership protocol reports that its node left, died or restarted.
 //!    Its (incarnation, revision) remains as a tombstone, so that neither gossip nor neighbours
 //!    revive it. A newer announcement proves the node alive and is accepted, unless that
-//!    incarnation left gracefully.
+//!    incarnation left gracefully. A late report about an earlier incarnation changes nothing.
 //! 4. **Leaving.** A node that starts draining announces the change first. A node that stops
 //!    announces an empty list of instances, and nothing after that.
 //! 5. **Sync.** A node requests the table of each new neighbour. The neighbour sends it in pages:
@@ -93,6 +93,8 @@ pub struct Directory {
     rng: ChaCha12Rng,
     local: LocalInstances,
     table: Table,
+    /// Each member's incarnation, as the membership protocol knows it. Announcements may be ahead.
+    members: BTreeMap<PublicKey, u64>,
     /// The rate limit state of each neighbour.
     neighbours: BTreeMap<PublicKey, RateWindow>,
     /// Outstanding sync requests.
@@ -124,6 +126,7 @@ impl Directory {
             rng: ChaCha12Rng::seed_from_u64(seed),
             local: LocalInstances::default(),
             table: Table::default(),
+            members: BTreeMap::new(),
             neighbours: BTreeMap::new(),
             syncs: BTreeMap::new(),
             searches: BTreeMap::new(),
@@ -232,6 +235,9 @@ impl Directory {
     }
 
     fn on_member(&mut self, peer: PublicKey, incarnation: u64) {
+        if self.members.len() < self.config.max_gone || self.members.contains_key(&peer) {
+            self.members.insert(peer, incarnation);
+        }
         let earlier = self.table.incarnation(&peer).is_none_or(|known| known < incarnation);
         if earlier && peer != self.me {
             self.table.remove(self.now, &peer, (incarnation, 0), self.config.max_gone);
@@ -239,7 +245,11 @@ impl Directory {
     }
 
     fn on_member_left(&mut self, peer: PublicKey, farewell: bool) {
-        let incarnation = self.table.incarnation(&peer).filter(|_| farewell);
+        let (left, known) = (self.members.remove(&peer), self.table.incarnation(&peer));
+        if left.is_some() && left < known {
+            return;
+        }
+        let incarnation = known.filter(|_| farewell);
         let floor = incarnation.map_or((0, 0), |incarnation| (incarnation, u64::MAX));
         self.table.remove(self.now, &peer, floor, self.config.max_gone);
     }

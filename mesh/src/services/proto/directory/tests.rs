@@ -281,6 +281,22 @@ fn after_a_farewell_nothing_of_that_incarnation_counts() {
 }
 
 #[test]
+fn a_late_report_that_an_earlier_incarnation_left_does_not_end_the_next() {
+    for farewell in [true, false] {
+        let mut f = Fixture::new(Config::default());
+        f.handle(Event::Member { peer: peer(2), life: 1 });
+        let restarted = f.sign(2, (2, 1), &[instance("store", 1)]);
+        f.hears(2, &restarted);
+        f.handle(Event::MemberLeft { peer: peer(2), farewell });
+        assert!(f.is_live(2));
+        f.handle(Event::Member { peer: peer(2), life: 2 });
+        assert!(f.is_live(2));
+        f.handle(Event::MemberLeft { peer: peer(2), farewell });
+        assert!(!f.is_live(2));
+    }
+}
+
+#[test]
 fn a_later_incarnation_ends_what_the_earlier_one_served() {
     let mut f = Fixture::new(Config::default());
     f.announces(2, 5, &[instance("store", 1)]);

@@ -28,7 +28,8 @@ pub struct Config {
     pub max_bytes: usize,
     /// Maximum number of remote instances stored per service.
     pub max_instances: usize,
-    /// Maximum number of tombstones, which stop removed announcements from coming back.
+    /// Maximum number of tombstones, which stop removed announcements from coming back, and of
+    /// members whose incarnation is remembered.
     pub max_gone: usize,
     /// Timeout for the reply to a sync request.
     pub ask_timeout: Duration,
