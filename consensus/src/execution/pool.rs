@@ -232,7 +232,8 @@ impl<S: StateMachine> Pool<S> {
     }
 
     fn insert(&mut self, source: Source, id: CommandBatchId, expires: u64, bytes: &[u8]) {
-        let (since, bytes) = (now(), copy::shared(bytes));
+        let since = now();
+        let bytes = copy::shared(bytes);
         self.quota.reserve(source, bytes.len());
         let leaf = merkle::leaf_hash(&bytes);
         self.order.insert(self.count, id);

@@ -301,8 +301,11 @@ impl ProviderStream {
 
     /// Starts verifying and storing all pieces that have arrived, in order.
     fn verify(&mut self) -> JoinHandle<Verified> {
-        let (store, id, peer) = (self.parts.store.clone(), self.parts.id, self.peer);
-        let (pieces, mut download) = (std::mem::take(&mut self.pieces), self.download.take());
+        let store = self.parts.store.clone();
+        let id = self.parts.id;
+        let peer = self.peer;
+        let pieces = std::mem::take(&mut self.pieces);
+        let mut download = self.download.take();
         tokio::task::spawn_blocking(move || {
             let mut events = Vec::new();
             for Piece { ask, size, groups, encoding } in pieces {

@@ -32,7 +32,8 @@ impl Encoder<Bytes> for Codec {
     type Error = io::Error;
 
     fn encode(&mut self, frame: Bytes, out: &mut BytesMut) -> io::Result<()> {
-        let (len, max) = (frame.len(), self.0.max_frame_length());
+        let len = frame.len();
+        let max = self.0.max_frame_length();
         let Some(prefix) = u32::try_from(len).ok().filter(|_| len <= max) else {
             let message = format!("frame too large: {len} bytes, the limit is {max}");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));

@@ -274,8 +274,14 @@ impl Writer {
             return Err(WriteError::TooShort);
         }
         let Self { in_use, size, end, decoder, reservation, .. } = self;
-        let (groups, pairs) = (Vec::new(), Vec::new());
-        let mut run = Run { in_use, size: *size, reservation, first: 0, groups, pairs };
+        let mut run = Run {
+            in_use,
+            size: *size,
+            reservation,
+            first: 0,
+            groups: Vec::new(),
+            pairs: Vec::new(),
+        };
         let verified = decoder.push(bytes, &mut |at, data, pairs| run.push(at..*end, data, pairs));
         let result = run.store().and(verified);
         self.has_failed = result.is_err();
@@ -341,7 +347,8 @@ impl<'a> Run<'a> {
     }
 
     fn store(&mut self) -> Result<(), WriteError> {
-        let (groups, pairs) = (mem::take(&mut self.groups), mem::take(&mut self.pairs));
+        let groups = mem::take(&mut self.groups);
+        let pairs = mem::take(&mut self.pairs);
         match &groups[..] {
             [] => Ok(()),
             [whole] if tree::groups(self.size) == 1 => {

@@ -245,7 +245,8 @@ impl Directory {
     }
 
     fn on_member_left(&mut self, peer: PublicKey, farewell: bool) {
-        let (left, known) = (self.members.remove(&peer), self.table.incarnation(&peer));
+        let left = self.members.remove(&peer);
+        let known = self.table.incarnation(&peer);
         if left.is_some() && left < known {
             return;
         }
