@@ -104,6 +104,8 @@ mod error;
 #[cfg(feature = "net")]
 mod group;
 #[cfg(feature = "net")]
+mod permits;
+#[cfg(feature = "net")]
 mod restored;
 #[cfg(feature = "net")]
 mod storage;

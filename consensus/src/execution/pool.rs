@@ -182,7 +182,8 @@ impl<S: StateMachine> Pool<S> {
     /// Adds a local command.
     pub(crate) fn submit(&mut self, bytes: &[u8], reply: Reply<S>) {
         if self.submitted.last().is_none_or(|open| open.commands.len() > MAX_LOT / 2) {
-            self.submitted.push(OpenBatch { commands: Vec::new(), replies: Vec::new() });
+            let commands = Vec::with_capacity(MAX_LOT);
+            self.submitted.push(OpenBatch { commands, replies: Vec::new() });
         }
         let OpenBatch { commands, replies } =
             self.submitted.last_mut().expect("a batch was pushed above");

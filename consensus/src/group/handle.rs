@@ -30,6 +30,7 @@ use crate::{
         reader::Reader,
         replies::Answer,
     },
+    permits,
     simplex::proto::item::MAX_COMMAND,
 };
 
@@ -178,12 +179,8 @@ impl<S: StateMachine> Group<S> {
             return Ok(Sent { exit: self.exit.clone(), answers });
         }
         let (reply, answer) = oneshot::channel();
-        // Prefer `try_send`: `send` consumes tokio's cooperative budget even when it needn't wait.
-        // A task with thousands of commands in flight would then yield, and poll them all again,
-        // after every hundred sends.
-        if let Err(full) = self.requests.try_send(Request::Submit { bytes, reply }) {
-            self.exit.explain(self.requests.send(full.into_inner()).await).await?;
-        }
+        let permit = self.exit.explain(permits::reserve(&self.requests).await).await?;
+        permit.send(Request::Submit { bytes, reply });
         // A loop that only sends must still let other tasks run.
         if self.sent.fetch_add(1, Relaxed) == u8::MAX {
             tokio::task::yield_now().await;

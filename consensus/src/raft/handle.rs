@@ -25,6 +25,7 @@ use crate::{
     error::SubmitError,
     execution::machine::{Applied, StateMachine, View},
     founding::ticket::seeds_of,
+    permits,
 };
 
 /// The maximum length of an encoded command.
@@ -419,8 +420,9 @@ impl<S> RaftGroup<S> {
     }
 
     async fn send(&self, request: GroupRequest) -> Result<(), SubmitError> {
-        let request = Request::Group(self.opened.slot, self.opened.run, request);
-        self.requests.send(request).await.map_err(|_| self.stop_reason())
+        let permit = permits::reserve(&self.requests).await.map_err(|_| self.stop_reason())?;
+        permit.send(Request::Group(self.opened.slot, self.opened.run, request));
+        Ok(())
     }
 
     /// Sends a request to the host, and waits for its reply.

@@ -128,20 +128,28 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    /// Checks that this member can take commands, and that the state machine accepts this one.
-    fn check(&self, bytes: &[u8]) -> Result<(), SubmitError> {
+    /// Checks that this member can take commands.
+    fn check_health(&self) -> Result<(), SubmitError> {
         match &self.failed {
-            Some(error) => return Err(error.clone().into()),
-            None if self.is_behind() => self.store.check_room(1)?,
-            None => {}
+            Some(error) => Err(error.clone().into()),
+            None if self.is_behind() => Ok(self.store.check_room(1)?),
+            None => Ok(()),
         }
+    }
+
+    /// Checks that a command may join the pool. The state machine is asked last, so that an
+    /// overloaded member doesn't decode what it has no room for.
+    fn check(&self, bytes: &[u8]) -> Result<(), SubmitError> {
+        self.check_health()?;
+        self.pool.check_quota(bytes.len(), self.config.validators.len())?;
         self.execution.check(bytes)
     }
 
     /// Adds all parts of a large command to the pool, or none.
     fn submit_large(&mut self, bytes: &[u8]) -> Parts<S::Reply> {
         self.execution.check_len(bytes.len())?;
-        self.check(bytes)?;
+        self.check_health()?;
+        self.execution.check(bytes)?;
         let parts = split(bytes, random_nonce());
         self.pool.check_parts(&parts, self.config.validators.len())?;
         let submit = |part: &Vec<u8>| {
@@ -153,10 +161,7 @@ impl<S: StateMachine> Driver<S> {
     }
 
     fn on_submit(&mut self, bytes: &[u8], reply: Reply<S>) {
-        let refused = self.check(bytes);
-        let validators = self.config.validators.len();
-        let taken = refused.and_then(|()| self.pool.check_quota(bytes.len(), validators));
-        match taken {
+        match self.check(bytes) {
             Ok(()) => self.pool.submit(bytes, reply),
             // The submitter may have dropped the receiver.
             Err(error) => drop(reply.send(Err(error))),
