@@ -22,6 +22,9 @@ use crate::{Latencies, now};
 pub const COMMAND: usize = 512;
 /// The interval between batches of commands, limited by timer resolution.
 const BATCH_INTERVAL: Duration = Duration::from_millis(2);
+/// The most commands that wait for one member. Further ones fail without being made: under
+/// overload, making and keeping them would take the cores from the group.
+const MAX_WAITING: usize = 1 << 16;
 /// The time to wait for outstanding commands after a load.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -192,6 +195,10 @@ async fn offer<M: Member>(
                 }
                 let wanted = ((due - times.begin).as_secs_f64() * rate) as u64;
                 for _ in sent..wanted {
+                    if waiting.len() == MAX_WAITING {
+                        note(due, None)?;
+                        continue;
+                    }
                     let mut command = vec![0; COMMAND];
                     draw.fill_bytes(&mut command);
                     let done = member.submit(command);
@@ -239,5 +246,16 @@ mod tests {
         assert!((996..=1004).contains(&(done + taken.failed)), "{taken:?}");
         assert!(taken.failed > 150 && done > 600 && taken.in_time <= done + 10, "{taken:?}");
         assert!(taken.latencies.iter().all(|(nanos, _)| *nanos >= 2_990_000), "{taken:?}");
+    }
+
+    #[tokio::test]
+    async fn commands_fail_while_too_many_wait() {
+        // The second batch is the last, and has twice as many commands as may wait.
+        let interval = BATCH_INTERVAL.as_secs_f64();
+        let rate = (2 * MAX_WAITING) as f64 / interval;
+        let load = Load { rate, warm_up: 0.0, seconds: 1.5 * interval, seed: 7 };
+        let taken = take(load, &[Slow], &|| Ok(crate::cpu_time())).await.unwrap();
+        let done: u64 = taken.latencies.iter().map(|(_, count)| count).sum();
+        assert!(done > 0 && done <= MAX_WAITING as u64 && taken.failed > done, "{done}");
     }
 }
