@@ -1,6 +1,6 @@
 //! Control of a group's processes, and the search for the highest rate that they sustain.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use peer_sample::{
     Latencies,
@@ -18,6 +18,8 @@ const RATES: [u64; 28] = [
     20_000, 25_000, 30_000, 35_000, 40_000, 50_000, 60_000, 70_000, 80_000, 90_000, 100_000,
     110_000, 125_000, 150_000, 200_000,
 ];
+/// How often the gap between the highest sustained rate and the next of [`RATES`] is halved.
+const BISECTIONS: usize = 2;
 /// The fraction of commands that must be finalized during the load for a rate to be sustained.
 const MIN_FINALIZED: f64 = 0.95;
 /// The time limit for a group to start, or to finish its outstanding work.
@@ -65,12 +67,35 @@ impl Processes {
                 break;
             }
         }
-        for rate in RATES.into_iter().take(sustained).rev() {
+        for (index, rate) in RATES.into_iter().enumerate().take(sustained).rev() {
             if let Some(sample) = self.try_rate(rate, seconds, seed).await? {
-                return Ok(sample);
+                let Some(next) = RATES.get(index + 1) else { return Ok(sample) };
+                return self.bisect(rate..*next, sample, seconds, seed).await;
             }
         }
         anyhow::bail!("the group cannot sustain the lowest rate")
+    }
+
+    /// Looks for a higher sustained rate within `gap`, whose start was measured as `best`.
+    async fn bisect(
+        &mut self,
+        mut gap: Range<u64>,
+        mut best: Sample,
+        seconds: (f64, f64),
+        seed: u64,
+    ) -> anyhow::Result<Sample> {
+        for _ in 0..BISECTIONS {
+            let rate = gap.start.midpoint(gap.end);
+            match self.try_rate(rate, seconds, seed).await? {
+                // A later run must not hide that an earlier one has lost commands.
+                Some(sample) if sample.is_intact && best.is_intact => {
+                    gap.start = rate;
+                    best = sample;
+                }
+                _ => gap.end = rate,
+            }
+        }
+        Ok(best)
     }
 
     /// Measures a rate, and returns the sample if the group sustains it.
