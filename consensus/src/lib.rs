@@ -72,6 +72,7 @@
 //! | module | job |
 //! |---|---|
 //! | `env` | the clock and entropy |
+//! | `permits` | waiting for room in the channel of a driver's requests |
 //! | `simplex` | agreement on the order of blocks |
 //! | `error` | errors of opening and using a group |
 //! | `storage` | finalized blocks and state rows on disk |
