@@ -1,7 +1,8 @@
 # shellcheck shell=bash disable=SC2154
 # The part `deb` of build.sh.
 
-maintainer="The Aether developers <aether-p2p@users.noreply.github.com>"
+# Debian requires an address, and the project has none: this domain is reserved, and takes no mail.
+maintainer="The Aether developers <developers@aether.invalid>"
 
 add_debian_documents() {
     local doc=$stage/usr/share/doc/aether

@@ -17,7 +17,6 @@ Metadata-Version: 2.4
 Name: aether-node
 Version: {version}
 Summary: The aether program: runs a node of a peer-to-peer mesh, and talks to it
-Project-URL: Repository, https://github.com/aether-p2p/aether
 License-Expression: MIT OR Apache-2.0
 """
 WHEEL = """\
