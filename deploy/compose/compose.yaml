@@ -17,7 +17,7 @@ x-settings: &settings
   AETHER_KV__TRUST_NETWORK: "true"
 
 x-node: &node
-  image: ${AETHER_IMAGE:-localhost/aether:0.1.0}
+  image: ${AETHER_IMAGE:-localhost/aether:0.1.1}
   restart: unless-stopped
   read_only: true
   tmpfs: [/tmp]

@@ -13,12 +13,13 @@ import { folder, freePort, launch, open, root, startNode, untilShown } from "./s
 
 const web = join(root, "apps/web");
 const npm = (cwd, ...words) => execFileSync("npm", ["--offline", ...words], { cwd, stdio: "pipe" });
+const { version } = JSON.parse(readFileSync(join(web, "package.json"), "utf8"));
 const packed = folder();
 npm(web, "pack", ".", "./create", "--pack-destination", packed);
 
 function project(files) {
   const made = folder({ "package.json": '{ "type": "module" }', ...files });
-  npm(made, "install", join(packed, "aether-mesh-0.1.0.tgz"));
+  npm(made, "install", join(packed, `aether-mesh-${version}.tgz`));
   for (const name of ["react", "react-dom", "viem"]) {
     symlinkSync(join(web, "node_modules", name), join(made, "node_modules", name));
   }
@@ -49,7 +50,7 @@ test("the template is created whole, and overwrites nothing", () => {
   const cwd = folder();
   const cache = ["--cache", folder()];
   const create = () =>
-    npm(cwd, "exec", ...cache, "--yes", `file:${packed}/create-aether-0.1.0.tgz`, "my app");
+    npm(cwd, "exec", ...cache, "--yes", `file:${packed}/create-aether-${version}.tgz`, "my app");
   assert.match(create().toString(), /aether app run 'my app'/);
   assert(existsSync(join(cwd, "my app/vendor/automerge.wasm")));
   assert.throws(create, /has files already/);
