@@ -1,10 +1,5 @@
-//! Integration tests of the lab, and checks of workspace-wide rules.
+//! Integration tests of the lab.
 
-mod house;
-mod layers;
-mod links;
-mod mutants;
 mod networks;
 mod released;
-mod source;
 mod tour;

@@ -11,8 +11,6 @@ use std::{
 
 use aether_lab::{Lab, Options, Stage, tour};
 
-use crate::house::root;
-
 const LEASH: &str = env!("CARGO_BIN_EXE_aether-lab");
 
 /// Returns the node executable next to the lab's, building it if no other test has.
@@ -30,7 +28,7 @@ pub(crate) fn aether() -> &'static Path {
             let status = Command::new(env!("CARGO"))
                 .args(["build", "--package", "aether-node", "--profile", profile, "--target-dir"])
                 .arg(target)
-                .current_dir(root())
+                .current_dir(env!("CARGO_MANIFEST_DIR"))
                 .status();
             assert!(status.expect("cargo runs").success(), "aether-node doesn't build");
         }

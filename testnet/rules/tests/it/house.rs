@@ -51,8 +51,7 @@ fn wrong_dependencies(metadata: &Metadata) -> Vec<String> {
     for package in &metadata.packages {
         let from = folder(metadata, package);
         let Some(height) = rank(&from) else {
-            wrong
-                .push(format!("{from} has no place; give it one in testnet/lab/tests/it/house.rs"));
+            wrong.push(format!("{from} has no place; give it one in {}", file!()));
             continue;
         };
         for (dependency, target) in inner(metadata, package) {
