@@ -9,5 +9,6 @@ if [ -n "${AETHER_BUILT:-}" ]; then
     exec pwd
 fi
 cd "$(dirname "$0")/.."
-cargo build --quiet "$@"
+# With aether-features, the build has the features of the tests, and shares what they compiled.
+cargo build --quiet -p aether-features "$@"
 cargo metadata --format-version 1 --no-deps | sed 's/.*"target_directory":"\([^"]*\)".*/\1\/debug/'

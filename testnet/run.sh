@@ -86,8 +86,8 @@ programs=(--bin aether)
 echo "building, profile $profile: the first build takes about a quarter of an hour on two cores" >&2
 target=$(
     cd "$root"
-    cargo build --locked --profile "$profile" -p aether-node -p aether-lab -p aether-examples \
-        "${programs[@]}"
+    # The whole workspace has the features of the tests, which then compile nothing again.
+    cargo build --locked --profile "$profile" --workspace "${programs[@]}"
     cd "${CARGO_TARGET_DIR:-target}"
     pwd
 )

@@ -1,0 +1,1 @@
+//! The features of third-party crates, for `aether-features`. Only the manifest matters.
