@@ -1,4 +1,4 @@
-import { copyFileSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 
 import { type Metafile, build } from "esbuild";
 import solc from "solc";
@@ -16,9 +16,14 @@ function licences({ inputs }: Metafile) {
   return texts.join("\n");
 }
 
+/** Writes a file unless it has this text already: a newer file makes cargo compile again. */
+function update(path: string, text: string) {
+  if (!existsSync(path) || readFileSync(path, "utf8") !== text) writeFileSync(path, text);
+}
+
 // What the `aether` program embeds is committed, so that building the program needs no Node.js.
 // Only the dashboard contains code of other packages.
-await build({
+const scripts = await build({
   entryPoints: {
     apps: "pages/apps/main.ts",
     client: "src/index.ts",
@@ -34,7 +39,9 @@ await build({
   target: "es2022",
   minify: true,
   banner: { js: `// ${GENERATED}` },
+  write: false,
 });
+for (const { path, text } of scripts.outputFiles) update(path, text);
 
 const dashboard = await build({
   entryPoints: { dashboard: "pages/dashboard/main.tsx" },
@@ -47,7 +54,7 @@ const dashboard = await build({
   write: false,
 });
 for (const { path, text } of dashboard.outputFiles) {
-  writeFileSync(path, `/* ${GENERATED}\n\n${licences(dashboard.metafile)}*/\n${text}`);
+  update(path, `/* ${GENERATED}\n\n${licences(dashboard.metafile)}*/\n${text}`);
 }
 
 const contract = "../../examples/tickets/Tickets";
@@ -62,7 +69,7 @@ const input = {
 const { errors, contracts } = JSON.parse(solc.compile(JSON.stringify(input)));
 if (errors) throw new Error(errors[0].formattedMessage);
 const { bytecode, methodIdentifiers: selectors } = contracts.main.Tickets.evm;
-writeFileSync(`${contract}.json`, `${JSON.stringify({ selectors, code: bytecode.object })}\n`);
+update(`${contract}.json`, `${JSON.stringify({ selectors, code: bytecode.object })}\n`);
 
 // The template has Automerge beside it, so that it needs no bundler. This is only packed.
 const vendor = "create/template/vendor";

@@ -1,27 +1,32 @@
 #!/usr/bin/env bash
-# Lints deploy/ and tests the packages: run.sh [all]
+# Lints deploy/ and tests the packages: run.sh [all | packages]
 #
 # Without `all` it runs what is quick, with a debug program. With `all` it compiles the portable
 # program, unless AETHER_PACKAGES has it, and runs every test. It installs the tools that come from
 # PyPI and conda-forge. It exits with 77 if a test lacked its tools or rights, and none failed.
+# With `packages` it only runs the quick tests, and neither installs nor lints.
 # shellcheck source=deploy/tests/common.sh
 source "$(dirname "$0")/common.sh"
-[[ $* == @(|all) ]] || fail "usage: run.sh [all]"
+[[ $* == @(|all|packages) ]] || fail "usage: run.sh [all | packages]"
 need python3
 
 # The user who runs podman needs these tools too.
 chmod 755 "$scratch"
-python3 -m venv venv
-venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r "$tests/requirements.txt"
-PATH=$scratch/venv/bin:$scratch/conda/bin:$PATH:/usr/sbin
-from_conda=(actionlint=1.7.12 kubernetes-helm=4.2)
-(($# == 0)) || from_conda+=(docker-compose=5.5 kubernetes-{client,server}"=1.34")
-if command -v micromamba >/dev/null; then
-    micromamba create -q -y -p "$scratch/conda" -c conda-forge "${from_conda[@]}"
+linters=()
+if [[ $* != packages ]]; then
+    linters=(lint lint-containers)
+    python3 -m venv venv
+    venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r "$tests/requirements.txt"
+    PATH=$scratch/venv/bin:$scratch/conda/bin:$PATH:/usr/sbin
+    from_conda=(actionlint=1.7.12 kubernetes-helm=4.2)
+    (($# == 0)) || from_conda+=(docker-compose=5.5 kubernetes-{client,server}"=1.34")
+    if command -v micromamba >/dev/null; then
+        micromamba create -q -y -p "$scratch/conda" -c conda-forge "${from_conda[@]}"
+    fi
 fi
 
 parts=(tarball deb wheel npm chart)
-if (($# == 0)); then
+if [[ $* != all ]]; then
     package "${parts[@]}"
     chosen=(program python npm)
 else
@@ -37,7 +42,7 @@ fi
 
 failed=()
 skipped=()
-for test in lint lint-containers "${chosen[@]}"; do
+for test in "${linters[@]}" "${chosen[@]}"; do
     read -r script argument <<<"$test"
     "$tests/$script.sh" ${argument:+"$argument"} || case $? in
         77) skipped+=("$script") ;;

@@ -17,9 +17,13 @@ work=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf "$work"' EXIT
 cd "$work"
 
+# These ports stay unbound for a while, so they are below those that the system hands out.
 read -r acme admin dns control plain secure origin other < <(python3 -c '
-import socket
-held = [socket.create_server(("127.0.0.1", 0)) for _ in range(8)]
+import contextlib, random, socket
+held = []
+while len(held) < 8:
+    with contextlib.suppress(OSError):
+        held.append(socket.create_server(("127.0.0.1", random.randrange(11000, 32000))))
 print(*(one.getsockname()[1] for one in held))')
 
 until_ok() {

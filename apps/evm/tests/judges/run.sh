@@ -30,9 +30,11 @@ if [[ $(node -p 'parseInt(process.versions.node)') -lt 22 ]] && command -v micro
     [[ -d node ]] || micromamba create --yes --quiet --prefix "$cache/node" -c conda-forge nodejs=22 >/dev/null
     PATH=$cache/node/bin:$PATH
 fi
-npm ci --ignore-scripts --legacy-peer-deps --prefer-offline --no-audit --no-fund --loglevel=error >/dev/null
+npm ci --ignore-scripts --legacy-peer-deps --prefer-offline --no-audit --no-fund --loglevel=error >/dev/null &
+npm=$!
 python3 -m venv venv
-venv/bin/pip install --quiet --disable-pip-version-check -r requirements.txt
+venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r requirements.txt
+wait "$npm"
 venv/bin/ruff check --quiet --no-cache transfer.py
 node_modules/.bin/eslint ./*.mjs project/ignition
 

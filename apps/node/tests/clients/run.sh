@@ -30,7 +30,8 @@ cp package.json package-lock.json tsconfig.json use.ts "$scratch"
 npm ci --prefix "$scratch" --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error >/dev/null &
 npm=$!
 python3 -m venv "$scratch/venv"
-"$scratch/venv/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: -r requirements.txt
+"$scratch/venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --only-binary :all: \
+    -r requirements.txt
 wait "$npm"
 PATH=$scratch/venv/bin:$scratch/node_modules/.bin:$PATH
 
