@@ -40,12 +40,16 @@ git ls-files -z --cached --others --exclude-standard | while IFS= read -r -d '' 
 done | tar --create --null --files-from - | tar --extract --touch --directory "$work"
 export CARGO_TARGET_DIR=$root/target/mutants
 export CARGO_INCREMENTAL=1 CARGO_PROFILE_DEV_DEBUG=0 PROPTEST_MAX_SHRINK_ITERS=0
+# CI denies warnings, which many mutants cause.
+unset RUSTC_WORKSPACE_WRAPPER
 mapfile -t stages < <(sed -n 's/^! \?//p' "$list")
 [[ ${#stages[@]} -gt 0 ]] || stages=("")
-# A mutant may loop for ever. Ten minutes are more than a whole build takes. The first test that fails
+# A mutant may loop for ever, so tests get ten minutes, and a build an hour. The first test that fails
 # closes the pipe, which ends the others.
 run() {
-    (cd "$work" && timeout 600 cargo test --locked --package "$crate" "$@") 2>&1 |
+    local limit=10m
+    [[ $* != *--no-run ]] || limit=1h
+    (cd "$work" && timeout "$limit" cargo test --locked --package "$crate" "$@") 2>&1 |
         sed '/^test .* FAILED$/q' >"$work/log"
 }
 # All tests, or those with something in their names. Status: 0 all pass, 1 some fail, 2 they don't
@@ -71,11 +75,12 @@ near() {
 echo "$crate: its tests, as it stands"
 suite || { tail -40 "$work/log" >&2; fail "they fail without a mutant"; }
 
-name= file= old= new= caught=0
+name='' file='' old='' new='' caught=0
 survived=() broken=()
 
 try() {
     [[ -n $name ]] || return 0
+    # shellcheck disable=SC2053
     [[ $name == $pattern ]] || { name=; return 0; }
     local path=$work/$folder/$file text changed
     [[ -f $path ]] || fail "$name: $folder/$file isn't there"
@@ -108,7 +113,7 @@ try() {
 
 while IFS= read -r line || [[ -n $line ]]; do
     case $line in
-        '= '*) try; name=${line#= } file= old= new= ;;
+        '= '*) try; name=${line#= } file='' old='' new='' ;;
         '- '* | -) line=${line#-}; line=${line# }; old+=${old:+$'\n'}$line ;;
         '+ '* | +) line=${line#+}; line=${line# }; new+=${new:+$'\n'}$line ;;
         '#'* | '!'* | '') ;;

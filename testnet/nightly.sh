@@ -1,11 +1,16 @@
 #!/usr/bin/env bash
-# Runs what is too long for CI, part by part, and says in the end which parts found something:
+# Runs the long checks, and says in the end which of them found something:
 #
-#   testnet/nightly.sh [PART ...]     all of them unless named
+#   testnet/nightly.sh [PART | PART/CHECK ...]   all of them unless named
+#   testnet/nightly.sh --short [...]             shortened, on the build of `cargo test`
+#   testnet/nightly.sh --list [--short] [...]    only prints the checks' names
+#   testnet/nightly.sh --slice [N]               one short check, in rotation; N is the number of
+#                                                commits unless given
 #
 #   seeds     20,000 seeds of every simulation, and    AETHER_SEEDS says another number
 #             a twentieth of that of those that play years; then seeds that are new
-#   model     every execution of two views in a group with a Byzantine validator
+#   model     every execution of two views in a group with a Byzantine validator; and all other
+#             tests that `cargo test` leaves out as long
 #   values    100,000 values of each kind, written and read through each pair of APIs; and 5,000 payments
 #             while nodes are killed and answers lost; and 10,000 pages from an edge that lies;
 #             and 100,000 exchanges in which no visitor sees anything of another
@@ -38,173 +43,81 @@
 #   mutants   every mutant of every crate that has some
 #   bench     everything that is measured
 #
-# The log of each part stays in target/nightly. Status: 0 if no part found anything.
+# testnet/nightly/parts.sh has the commands. AETHER_PROFILE names the cargo profile of the lab and the
+# benchmarks. Each check's log stays in target/nightly. Status: 0 if no check found anything.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
-
+source testnet/nightly/commands.sh
+source testnet/nightly/parts.sh
 logs=target/nightly
-mkdir -p "$logs"
-# Nodes of the other parts would read it as a setting.
-old=${AETHER_OLD-}
-unset AETHER_OLD
 
-seeds() {
-    local status=0 seeds=${AETHER_SEEDS:-20000}
-    AETHER_SEEDS=$seeds cargo test --locked --profile soak --workspace --test sim \
-        --no-fail-fast -- --skip years || status=1
-    AETHER_SECONDS=60 cargo test --locked --profile soak --workspace --test sim \
-        --no-fail-fast -- feeds:: a_group a_validator all_restart || status=1
-    AETHER_SEEDS=$((seeds / 20 + 1)) cargo test --locked --profile soak --workspace --test sim \
-        --test years --no-fail-fast years || status=1
-    return "$status"
+refuse() {
+    echo "nightly: $1; see testnet/nightly.sh --help" >&2
+    exit 2
 }
 
-model() {
-    cargo test --locked -p aether-mesh-consensus --test model
-}
-
-values() {
-    AETHER_SEEDS=100000 cargo test --locked -p aether-node --lib -- \
-        by_every_door read_each_other any_text whatever_is_exported &&
-        AETHER_PAYMENTS=5000 cargo test --locked -p aether-node --test it each_payment &&
-        AETHER_PAGES=10000 cargo test --locked -p aether-cdn --all-features --test it tampering:: &&
-        AETHER_SEEDS=100 cargo test --locked -p aether-cdn --all-features --test it privacy::
-}
-
-kills() {
-    AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --nodes 2 --stages kills &&
-        ./apps/node/tests/kills.sh 40 &&
-        { ./apps/node/tests/disks.sh || [[ $? == 77 ]]; } &&
-        cargo run --release --locked -p aether-bench -- kills --minutes 10
-}
-
-store() {
-    local status=0 jumps=0
-    if command -v faketime >/dev/null; then jumps=1; else echo "no faketime: no clock jumps"; fi
-    AETHER_HISTORIES=${AETHER_HISTORIES:-300} AETHER_CLOCK_JUMPS=$jumps \
-        ./testnet/run.sh --stages store,shards || status=1
-    AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --stages outage || status=1
-    AETHER_DRILLS=${AETHER_DRILLS:-100} ./testnet/run.sh --nodes 2 --stages drill || status=1
-    AETHER_CLUSTER_SEEDS=${AETHER_CLUSTER_SEEDS:-0..100} \
-        cargo test --locked -p aether-node --test it cluster:: -- --ignored || status=1
-    ./apps/kv/tests/disks.sh || [[ $? == 77 ]] || status=1
-    ./apps/kv/tests/judges/run.sh all || status=1
-    cargo run --release --locked -p aether-bench -- shards || status=1
-    { ./testnet/peers/build.sh peer-openraft &&
-        testnet/peers/target/release/peer-openraft --seeds 1000; } || status=1
-    return "$status"
-}
-
-queue() {
-    local status=0
-    AETHER_HISTORIES=${AETHER_HISTORIES:-200} ./testnet/run.sh --stages queue || status=1
-    ./apps/queue/tests/judges/run.sh all || status=1
-    cargo run --release --locked -p aether-bench -- backlog || status=1
-    return "$status"
-}
-
-# `jobs` is a builtin, which this script doesn't use.
-jobs() {
-    ./apps/jobs/tests/judges/run.sh all &&
-        AETHER_SEEDS=5000 AETHER_JOBS=1000 cargo test --locked --profile soak -p aether-jobs &&
-        ./testnet/peers/build.sh && cargo build --release --locked -p aether-node &&
-        cargo run --release --locked -p aether-bench -- jobs --runs 1 &&
-        cargo run --release --locked -p aether-bench -- pipelines
-}
-
-evm() {
-    ./apps/evm/tests/judges/run.sh all &&
-        AETHER_SEEDS=1000 cargo test --locked -p aether-evm --test it no_proposal &&
-        cargo clippy --locked -p aether-node -p aether-lab -p aether-bench --no-default-features \
-            -- -D warnings &&
-        cargo run --release --locked -p aether-bench -- evm-growth
-}
-
-web() {
-    AETHER_HISTORIES=10000 cargo test --locked -p aether-cdn --all-features --test it histories:: &&
-        ./apps/cdn/tests/applications/run.sh all && ./apps/node/tests/rolling.sh
-}
-
-tour() {
-    cargo test --locked --workspace --test it twenty_five_nodes &&
-        DASHBOARD_NODES=25 ./apps/web/tests/run.sh tests/dashboard.test.mjs &&
-        ./testnet/run.sh --nodes 5 && ./testnet/run.sh --nodes 25 && ./testnet/run.sh --nodes 50
-}
-
-networks() {
-    AETHER_NETWORKS=1 cargo test --locked --profile soak -p aether-lab --test it -- networks:: \
-        --include-ignored --test-threads 1 --nocapture
-}
-
-systems() {
-    ./testnet/systems.sh
-}
-
-api() {
-    ./testnet/compat/api.sh
-}
-
-compat() {
-    local status=0
-    ./testnet/compat/packages.sh || status=1
-    ./testnet/compat/git.sh || status=1
-    AETHER_OLD=$old ./testnet/compat/mixed.sh || status=1
-    return "$status"
-}
-
-upgrade() {
-    ./testnet/compat/upgrade.sh
-}
-
-packages() {
-    ./deploy/tests/run.sh all
-}
-
-soak() {
-    cargo run --release --locked -p aether-bench -- soak --minutes "${AETHER_SOAK_MINUTES:-30}"
-}
-
-fuzz() {
-    ./testnet/fuzz.sh "${AETHER_FUZZ_SECONDS:-600}"
-}
-
-mutants() {
-    local list package status=0
-    for list in */mutants.txt apps/*/mutants.txt; do
-        package=$(awk -F'"' '/^name = / { print $2; exit }' "${list%/*}/Cargo.toml")
-        ./testnet/mutants.sh "$package" || status=1
-    done
-    return "$status"
-}
-
-bench() {
-    ./testnet/peers/build.sh && cargo run --release --locked -p aether-bench -- all \
-        --json "$logs/bench.json" && cargo build --release --locked -p aether-node &&
-        cargo run --release --locked -p aether-bench -- dashboard &&
-        cargo run --release --locked -p aether-bench -- distance
-}
-
-parts=("$@")
-[[ ${#parts[@]} -gt 0 ]] ||
-    parts=(seeds model values kills store queue jobs evm web tour networks systems compat api soak
-        upgrade packages fuzz mutants bench)
-for part in "${parts[@]}"; do
-    case $part in
-        seeds | values | kills | store | queue | web | tour | networks | systems | compat | api) ;;
-        jobs | evm | model | soak | upgrade | packages | fuzz | mutants | bench) ;;
-        *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
+# check NAME [VARIABLE=VALUE...] COMMAND...: declares a check of the current part, and runs it if it
+# is the wanted one. While none is wanted, prints its name.
+check() {
+    local name=$part/$1 log=$logs/$part-$1.log began=$SECONDS
+    shift
+    [[ $wanted ]] || echo "$name"
+    [[ $wanted == "$name" ]] || return 0
+    (
+        echo "$*"
+        while [[ $1 == *=* ]]; do export "${1?}" && shift; done
+        "$@"
+    ) >"$log" 2>&1 </dev/null
+    case $? in
+    0) echo "$name: ok in $((SECONDS - began)) s" ;;
+    77) echo "$name: SKIPPED: $(tail -n 1 "$log")" ;;
+    *)
+        tail -n 60 "$log"
+        echo "$name: FAILED after $((SECONDS - began)) s; see $log"
+        failed+=("$name")
+        ;;
     esac
-done
+}
 
-found=()
-for part in "${parts[@]}"; do
-    printf '%s: ' "$part"
-    begun=$SECONDS
-    if "$part" >"$logs/$part.log" 2>&1; then
-        printf 'ok, %d min\n' $(((SECONDS - begun) / 60))
-    else
-        printf 'FAILED; see %s\n' "$logs/$part.log"
-        found+=("$part")
-    fi
+short='' is_list='' wanted='' asked=() chosen=() failed=()
+while (($#)); do
+    case $1 in
+    -h | --help) exec sed -n '2,/^set /s/^# \?//p' testnet/nightly.sh ;;
+    --short) short=1 ;;
+    --list) is_list=1 ;;
+    --slice)
+        turn=${2-$(git rev-list --count HEAD || echo 0)}
+        [[ $turn =~ ^[0-9]{1,9}$ && $# -le 2 ]] || refuse "--slice takes one number, not '${*:2}'"
+        short=1
+        asked+=("${slices[10#$turn % ${#slices[@]}]}")
+        echo "slice $turn; to repeat it: testnet/nightly.sh --short ${asked[*]}"
+        break
+        ;;
+    *) asked+=("$1") ;;
+    esac
+    shift
 done
-[[ ${#found[@]} -eq 0 ]] || { echo "failed: ${found[*]}"; exit 1; }
+((${#asked[@]})) || asked=("${parts[@]}")
+
+mapfile -t names < <(for part in "${parts[@]}"; do "part_$part"; done)
+for request in "${asked[@]}"; do
+    before=${#chosen[@]}
+    for name in "${names[@]}"; do
+        if [[ $name == "$request" || $name == "$request"/* ]]; then chosen+=("$name"); fi
+    done
+    ((${#chosen[@]} > before)) || refuse "there is no part or ${short:+short }check '$request'"
+done
+if [[ $is_list ]]; then
+    printf '%s\n' "${chosen[@]}"
+    exit
+fi
+
+mkdir -p "$logs"
+for wanted in "${chosen[@]}"; do
+    part=${wanted%/*}
+    "part_$part"
+done
+if ((${#failed[@]})); then
+    echo "to repeat what failed: testnet/nightly.sh ${short:+--short }${failed[*]}"
+    exit 1
+fi

@@ -4,7 +4,8 @@
 #   testnet/systems.sh [TARGET ...]     macOS on Apple silicon and Windows, unless named
 #
 # Rust goes through Clippy, the C of dependencies through Zig; nothing is linked or run. It needs
-# micromamba and python3, by which it installs its toolchains in target/systems.
+# micromamba and python3, by which it installs its toolchains in target/systems. Its Rust is the
+# oldest that builds the EVM chain. AETHER_CRATES names other packages than the program.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -53,9 +54,14 @@ mkdir -p "$apple"
 echo 'enum { kCCSuccess };' >"$apple/CommonCryptoError.h"
 echo 'int CCRandomGenerateBytes(void *, unsigned long);' >"$apple/CommonRandom.h"
 
+read -ra crates <<<"${AETHER_CRATES:-aether-node aether-sim}"
+status=0
 for target; do
+    outcome=ok
     env "ZIG_TARGET=${zig_targets[$target]}" "CC_${target//-/_}=$tools/cc" \
         "CXX_${target//-/_}=$tools/cc" "AR_${target//-/_}=$tools/ar" \
-        cargo clippy --locked --keep-going --target "$target" -p aether-node -p aether-sim -- -D warnings
-    echo "$target: ok"
+        cargo clippy --locked --keep-going --target "$target" "${crates[@]/#/--package=}" \
+        -- -D warnings || { outcome=FAILED; status=1; }
+    echo "$target: $outcome"
 done
+exit "$status"

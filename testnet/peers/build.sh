@@ -6,7 +6,7 @@
 # It goes into testnet/peers/target, where the bench looks for it, and installs nothing. One that
 # doesn't build is left out, and told of at the end.
 set -uo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")"
+cd "$(dirname "${BASH_SOURCE[0]}")" || exit
 
 # A script, with a Python of its own that has the library: script LIBRARY VERSION FILE
 script() {

@@ -1,0 +1,68 @@
+# shellcheck shell=bash disable=SC2154
+# Sourced by nightly.sh: the commands that its parts are written with.
+
+# Nodes would read these variables as settings, so only the checks that they are meant for get them.
+declare -A given=()
+for variable in AETHER_{CLUSTER_SEEDS,DRILLS,FUZZ_SECONDS,HISTORIES,KILLS,OLD,PROFILE,SEEDS,SOAK_MINUTES}; do
+    given[$variable]=${!variable-}
+    unset "$variable"
+done
+
+# size FULL SHORT: prints the one that applies.
+size() { if [[ $short ]]; then echo "$2"; else echo "$1"; fi; }
+
+# setting VARIABLE FULL SHORT: the same, unless the caller has set the variable.
+setting() { echo "${given[$1]:-$(size "$2" "$3")}"; }
+
+# Like `check`, but only in a full run, or only in a short one.
+full() { [[ $short ]] || check "$@"; }
+brief() { [[ ! $short ]] || check "$@"; }
+
+# tests CARGO-ARGUMENT... -- [FILTER | --OPTION=VALUE]...: runs tests, with those that are marked as
+# long. A filter that matches none fails, or a test that was renamed would silently stop running.
+tests() {
+    local cargo=(cargo test --locked --no-fail-fast) listed filter
+    while [[ $1 != -- ]]; do cargo+=("$1") && shift; done
+    [[ " $* " == *" --ignored "* ]] || set -- "$@" --include-ignored
+    listed=$("${cargo[@]}" "$@" --list) || return
+    for filter in "$@" ''; do
+        [[ $filter == -* ]] || grep -q "$filter.*: test$" <<<"$listed" || {
+            echo "no test matches '$filter': correct testnet/nightly/parts.sh"
+            return 1
+        }
+    done
+    "${cargo[@]}" "$@"
+}
+
+# Runs tests with optimization and assertions.
+soak() { tests --profile soak "$@"; }
+
+lab() { AETHER_PROFILE=$(setting AETHER_PROFILE dev dev) testnet/run.sh ${short:+--seed 1} "$@"; }
+
+# Builds the program and the benchmarks, and prints their folder.
+measured_programs() {
+    local profile
+    profile=$(setting AETHER_PROFILE release dev)
+    if [[ $profile == dev ]]; then
+        testnet/built.sh -p aether-node -p aether-bench
+    else
+        cargo build --locked --profile "$profile" -p aether-node -p aether-bench &&
+            realpath "${CARGO_TARGET_DIR:-target}/$profile"
+    fi
+}
+
+bench() {
+    local folder
+    folder=$(measured_programs) || return
+    unset AETHER_BUILT
+    "$folder/aether-bench" "$@" ${short:+--quick --runs 1}
+}
+
+# optimized SCRIPT...: runs a script on the program that the benchmarks use.
+optimized() {
+    local folder
+    folder=$(measured_programs) && AETHER_BUILT=$folder "$@"
+}
+
+# peer PROGRAM ARGUMENT...: builds and runs a program of testnet/peers.
+peer() { testnet/peers/build.sh "$1" && "testnet/peers/target/release/$1" "${@:2}"; }
