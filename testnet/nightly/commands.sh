@@ -51,11 +51,13 @@ measured_programs() {
     fi
 }
 
+# bench WORKLOAD [OPTION...]: a short run ignores the options, and only checks that results are right.
 bench() {
     local folder
     folder=$(measured_programs) || return
     unset AETHER_BUILT
-    "$folder/aether-bench" "$@" ${short:+--quick --runs 1}
+    [[ ! $short ]] || set -- "$1" --smoke
+    "$folder/aether-bench" "$@"
 }
 
 # optimized SCRIPT...: runs a script on the program that the benchmarks use.

@@ -43,7 +43,7 @@ part_kills() {
     check load AETHER_KILLS="$(setting AETHER_KILLS 200 5)" lab --nodes 2 --stages kills
     check steps apps/node/tests/kills.sh "$(size 40 3)"
     check disks apps/node/tests/disks.sh
-    check group bench kills --minutes "$(size 10 0.3)"
+    check group bench kills --minutes 10
 }
 
 part_store() {
@@ -58,14 +58,14 @@ part_store() {
         tests --workspace --test it -- cluster:: --ignored
     check disks apps/kv/tests/disks.sh ${short:+journal}
     full judges apps/kv/tests/judges/run.sh all
-    full moves bench shards
+    check moves bench shards
     full openraft peer peer-openraft --seeds 1000
 }
 
 part_queue() {
     check histories AETHER_HISTORIES="$(setting AETHER_HISTORIES 200 2)" lab --stages queue
     full judges apps/queue/tests/judges/run.sh all
-    full backlog bench backlog
+    check backlog bench backlog
 }
 
 part_jobs() {
@@ -74,8 +74,8 @@ part_jobs() {
     brief seeds AETHER_SEEDS=300 tests --workspace --lib -- two_of_seven
     brief liars AETHER_JOBS=12 tests --workspace --test it -- two_of_seven
     full peers testnet/peers/build.sh peer-duckdb peer-pyspark
-    full batches bench jobs --runs 1
-    full pipelines bench pipelines
+    check batches bench jobs --runs 1
+    check pipelines bench pipelines
 }
 
 part_evm() {
@@ -85,7 +85,7 @@ part_evm() {
     brief calls lab --stages evm
     full without cargo clippy --locked -p aether-node -p aether-lab -p aether-bench \
         --no-default-features -- -D warnings
-    full growth bench evm-growth
+    check growth bench evm-growth
 }
 
 part_web() {
@@ -116,13 +116,15 @@ part_systems() {
 
 part_compat() {
     check packages testnet/compat/packages.sh
-    full git testnet/compat/git.sh
+    check git testnet/compat/git.sh ${short:+--quick}
+    check readme testnet/compat/readme.sh ${short:+--quick}
+    full first testnet/compat/mixed.sh 7561603
     check mixed AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/mixed.sh
 }
 
 part_api() { check released testnet/compat/api.sh; }
 
-part_soak() { check writes bench soak --minutes "$(setting AETHER_SOAK_MINUTES 30 0.2)"; }
+part_soak() { check writes bench soak --minutes "${given[AETHER_SOAK_MINUTES]:-30}"; }
 
 part_upgrade() { check rolling AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/upgrade.sh; }
 
@@ -132,8 +134,8 @@ part_packages() {
 }
 
 part_fuzz() {
-    check decoders RUSTC_WORKSPACE_WRAPPER= \
-        testnet/fuzz.sh "$(setting AETHER_FUZZ_SECONDS 600 10)" ${short:+mesh/envelope}
+    check decoders ${short:+AETHER_FUZZ_SEED=1} \
+        testnet/fuzz.sh ${short:+--quick} "$(setting AETHER_FUZZ_SECONDS 600 2)"
 }
 
 part_mutants() {
@@ -147,7 +149,8 @@ part_mutants() {
 
 part_bench() {
     full peers testnet/peers/build.sh
-    check rates bench "$(size all ledger)" --json "$logs/bench.json"
-    full dashboard bench dashboard
-    full distance bench distance
+    check rates bench all --json "$logs/bench.json"
+    check dashboard bench dashboard
+    check distance bench distance
+    check program bench program
 }
