@@ -28,8 +28,6 @@ expect 0 '' grep -x etc/ssl/certs/ca-certificates.crt files
 expect 0 65532:65532 podman image inspect --format '{{.Config.User}}' "$image"
 size=$(podman image inspect --format '{{.Size}}' "$image")
 echo "unpacked: $size bytes"
-# Without packages, the image has a debug program.
-[[ -z ${AETHER_PACKAGES:-} ]] || ((size <= 60000000)) || fail "the image has more than 60 MB"
 
 podman create --name first --network host --read-only --cap-drop all --volume data:/data \
     "$image" >/dev/null

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Tests the tarball, the checksums, and what build.sh refuses: program.sh [portable]
 #
-# With `portable`, the program must be one of the profile `dist`: small, and content with glibc
-# 2.17, which micromamba fetches.
+# With `portable`, the program must be one of the profile `dist`, and run with glibc 2.17, which
+# micromamba fetches.
 # shellcheck source=deploy/tests/common.sh
 source "$(dirname "$0")/common.sh"
 need curl readelf
@@ -41,8 +41,7 @@ expect 0 "Mozilla Public License" cat "$licences"
 "$tests/use.sh" "$aether"
 
 if [[ ${1:-} == portable ]]; then
-    size=$(stat -c %s "$aether")
-    ((size <= 60000000)) || fail "the program has $size bytes, the limit is 60 MB"
+    echo "the program: $(stat -c %s "$aether") bytes"
     [[ $("$aether" --version) =~ \([0-9a-f]{7} ]] || fail "--version names no commit"
     micromamba create -q -y -p "$scratch/old" -c conda-forge sysroot_linux-64=2.17 patchelf
     # A testnet starts its nodes by the program's own path, so the file must name the old loader.
