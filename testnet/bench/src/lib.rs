@@ -5,13 +5,18 @@
 //! cargo run --release -p aether-bench -- gossip --json rows.json
 //! cargo run --release -p aether-bench -- service --quick
 //! cargo run --release -p aether-bench -- all
+//! cargo run --release -p aether-bench -- program --aether PACKAGED --beside RELEASE
+//! cargo run -p aether-bench -- shards --smoke
 //! ```
 //!
 //! **Method.** Payloads are random, transports are real, subjects alternate (Aether, plain, Aether,
 //! plain ...), each run is a fresh process, and the median is reported. A run that loses or
-//! duplicates a message, or in which a call fails, is excluded, and its row notes this. The program
-//! exits with status 1 unless every [goal](report::GOALS) of a workload has a row. A goal that is
-//! measured but not met is shown as such, with status 0.
+//! duplicates a message, or in which a call fails, is excluded, and its row notes this.
+//!
+//! **Exit status.** A [goal](report::GOALS) that is measured but not met is shown as such, with
+//! status 0. The status is 1 if a run of Aether fails, gives a wrong result or loses a write, if
+//! memory exceeds its bound in `soak`, `backlog` or `evm-growth`, or if a goal has no row, as when
+//! its peer isn't installed. `--smoke` asks for no rows, and so needs no peers.
 //!
 //! In reading order:
 //!

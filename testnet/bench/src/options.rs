@@ -1,6 +1,11 @@
 //! The command line.
 
-use std::{path::PathBuf, process::ExitCode, sync::LazyLock, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::LazyLock,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use clap::{ValueEnum, builder::PossibleValue};
@@ -9,10 +14,11 @@ use self::Workload::Named;
 #[cfg(feature = "evm")]
 use crate::works::evm;
 use crate::{
+    process::configured,
     report::Report,
     works::{
-        Effort, blob, cdn, consensus, crdt, dashboard, distance, documents, gossip, jobs, kv,
-        ledger, pipelines, queue, service, shards, soak,
+        Effort, Size, blob, cdn, consensus, crdt, dashboard, distance, documents, gossip, jobs, kv,
+        ledger, pipelines, program, queue, service, shards, smoke, soak,
     },
 };
 
@@ -31,6 +37,16 @@ pub struct Options {
     /// Use short runs, for a quick check; the rows are marked accordingly
     #[arg(long)]
     quick: bool,
+    /// Only check that the workload runs and is right: once, with little data, and without peers
+    #[arg(long, conflicts_with_all = ["quick", "runs", "minutes", "trace"])]
+    smoke: bool,
+    /// The program that `program`, `jobs` and `dashboard` start. The default is the variable
+    /// AETHER, or else `aether` in this program's folder
+    #[arg(long, value_name = "PROGRAM")]
+    aether: Option<PathBuf>,
+    /// The baseline of `program`. The default is the same program, which shows the noise
+    #[arg(long, value_name = "PROGRAM")]
+    beside: Option<PathBuf>,
     /// The edit history for the `documents` workload: a sequential editing trace, plain or gzipped
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
@@ -69,20 +85,19 @@ pub enum Name {
     /// The HTTP cache, compared with nginx and Varnish.
     Cdn,
     /// Minutes of sustained writes to the store, a space, a group and a ledger. The exit status is
-    /// 1 if a write took more than two seconds, or memory or journals grew without bound.
+    /// 1 if a write failed, or memory or journals grew without bound.
     Soak,
     /// Puts to a sharded map of 10 million keys while a node joins, a node is drained and a shard
-    /// splits. The exit status is 1 if a put failed or took a second or longer.
+    /// splits. The exit status is 1 if a put failed or is lost.
     Shards,
     /// A broker with 10 million messages and 10 million tasks. The exit status is 1 if the broker
-    /// uses 1 GiB of memory, takes 10 seconds to start, or fetches 50 % slower than with a small
-    /// backlog.
+    /// uses 1 GiB of memory.
     Backlog,
     /// A group at full load whose validators are killed again and again. The exit status is 1 if an
     /// acknowledged command is lost, or any is applied twice.
     Kills,
     /// All workloads except `soak`, `shards`, `backlog`, `kills`, `jobs`, `pipelines`,
-    /// `dashboard` and `distance`.
+    /// `dashboard`, `distance`, `evm-growth` and `program`.
     All,
 }
 
@@ -100,7 +115,10 @@ impl Name {
             Self::Kv => &["kv"],
             Self::Queue => &["queue"],
             Self::Cdn => &["cdn"],
-            Self::Soak | Self::Shards | Self::Backlog | Self::Kills => &[],
+            Self::Soak => &["soak"],
+            Self::Shards => &["shards"],
+            Self::Backlog => &["backlog"],
+            Self::Kills => &["kills"],
             Self::All => &[
                 "gossip",
                 "service",
@@ -127,6 +145,7 @@ pub(crate) enum Workload {
     Pipelines,
     Dashboard,
     Distance,
+    Program,
     #[cfg(feature = "evm")]
     Evm,
     #[cfg(feature = "evm")]
@@ -141,10 +160,11 @@ impl Workload {
             Self::Pipelines => &["pipelines"],
             Self::Dashboard => &["dashboard"],
             Self::Distance => &["distance"],
+            Self::Program => &["program"],
             #[cfg(feature = "evm")]
             Self::Evm => &["evm"],
             #[cfg(feature = "evm")]
-            Self::EvmGrowth => &[],
+            Self::EvmGrowth => &["evm-growth"],
         }
     }
 }
@@ -155,8 +175,13 @@ impl ValueEnum for Workload {
             let named = Name::value_variants().iter().copied().map(Named);
             #[cfg(feature = "evm")]
             let named = named.chain([Workload::Evm, Workload::EvmGrowth]);
-            let later =
-                [Workload::Jobs, Workload::Pipelines, Workload::Dashboard, Workload::Distance];
+            let later = [
+                Workload::Jobs,
+                Workload::Pipelines,
+                Workload::Dashboard,
+                Workload::Distance,
+                Workload::Program,
+            ];
             named.chain(later).collect()
         });
         &ALL
@@ -176,14 +201,19 @@ impl ValueEnum for Workload {
                 PossibleValue::new("dashboard")
                     .help("Services and the store with an open dashboard and traces, and without"),
             ),
+            Self::Program => {
+                Some(PossibleValue::new("program").help(
+                    "The store, a ledger, the edge and a route of one `aether`, beside another",
+                ))
+            }
             Self::Distance => Some(
                 PossibleValue::new("distance")
                     .help("Stores, groups and blobs with 50 ms between the hosts, and packet loss"),
             ),
             #[cfg(feature = "evm")]
             Self::EvmGrowth => Some(PossibleValue::new("evm-growth").help(
-                "An EVM chain of 10 million transactions. The exit status is 1 if its memory or \
-                 the time of a call has grown by half since the first million",
+                "An EVM chain of 10 million transactions. The exit status is 1 if its memory has \
+                 grown by half since the first million",
             )),
             #[cfg(feature = "evm")]
             Self::Evm => Some(
@@ -196,7 +226,8 @@ impl ValueEnum for Workload {
 
 const UNKNOWN: &str = "invalid trial: it is not from this release";
 
-/// Runs the selected benchmarks. The exit status is 1 if a goal was not measured.
+/// Runs the selected benchmarks. The exit status is 1 if a run of Aether failed or was wrong, or if
+/// a goal was not measured. A missed goal is only reported.
 pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     if let Some(trial) = &options.trial {
         println!("{}", sample(options.name, trial)?);
@@ -223,64 +254,91 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    if options.name.workloads().is_empty() {
-        return Ok(if is_steady(&options)? { ExitCode::SUCCESS } else { ExitCode::FAILURE });
-    }
-    let effort = Effort { runs: options.runs, quick: options.quick };
+    let aether = match &options.aether {
+        Some(path) => std::path::absolute(path)?,
+        None => configured("AETHER", "aether")?,
+    };
     let works = options.name.workloads();
+    let runtime = match works {
+        // Its validator runs in this process, and needs all cores.
+        ["evm-growth"] => tokio::runtime::Runtime::new()?,
+        _ => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
+    };
     let mut report = Report::default();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     for work in works {
-        match *work {
-            "gossip" => runtime.block_on(gossip::measure(effort, &mut report)),
-            "service" => runtime.block_on(service::measure(effort, &mut report)),
-            "blob" => runtime.block_on(blob::measure(effort, &mut report)),
-            "crdt" => runtime.block_on(crdt::measure(effort, &mut report)),
-            "documents" => {
-                let trace = options.trace.as_ref().map(std::path::absolute).transpose()?;
-                runtime.block_on(documents::measure(effort, trace, &mut report));
-            }
-            "consensus" => runtime.block_on(consensus::measure(effort, &mut report)),
-            "ledger" => runtime.block_on(ledger::measure(effort, &mut report)),
-            #[cfg(feature = "evm")]
-            "evm" => runtime.block_on(evm::measure(effort, &mut report)),
-            "kv" => runtime.block_on(kv::measure(effort, &mut report)),
-            "queue" => runtime.block_on(queue::measure(effort, &mut report)),
-            "jobs" => runtime.block_on(jobs::measure(effort, &mut report))?,
-            "pipelines" => runtime.block_on(pipelines::measure(effort, &mut report)),
-            "dashboard" => runtime.block_on(dashboard::measure(effort, &mut report))?,
-            "distance" => runtime.block_on(distance::measure(effort, &mut report)),
-            "cdn" => runtime.block_on(cdn::measure(effort, &mut report)),
-            other => anyhow::bail!("unknown workload {other}"),
+        if let Err(error) = runtime.block_on(measure(work, &options, &aether, &mut report)) {
+            report.fail(format!("{work}: {error:#}"));
         }
     }
-    let missing = report.complete(works);
-    println!("{}", report.render());
+    if !options.smoke {
+        report.complete(works);
+    }
+    if !report.rows().is_empty() {
+        println!("{}", report.render());
+    }
+    for failure in report.failures() {
+        eprintln!("{failure}");
+    }
     if let Some(path) = &options.json {
         std::fs::write(path, report.json()?)
             .with_context(|| format!("can't write the rows to {}", path.display()))?;
     }
-    for goal in &missing {
-        eprintln!("the goal {goal} has no row: the lines above say which runs failed");
-    }
-    Ok(if missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(report.status())
 }
 
-/// Runs a workload that has limits instead of rows, and returns whether it stayed within them.
-fn is_steady(options: &Options) -> anyhow::Result<bool> {
-    let length = Duration::try_from_secs_f64(options.minutes * 60.0)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    match options.name {
-        Named(Name::Soak) => Ok(runtime.block_on(soak::measure(length))),
-        Named(Name::Backlog) => runtime.block_on(queue::backlog::measure(options.quick)),
-        Named(Name::Kills) => runtime.block_on(consensus::kills::measure(length)),
-        // Its validator runs in this process, and needs all cores.
-        #[cfg(feature = "evm")]
-        Workload::EvmGrowth => {
-            tokio::runtime::Runtime::new()?.block_on(evm::growth::measure(options.quick))
-        }
-        _ => runtime.block_on(shards::measure(options.quick)),
+/// Runs one workload.
+async fn measure(
+    work: &'static str,
+    options: &Options,
+    aether: &Path,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let mut effort = Effort { runs: options.runs, quick: options.quick };
+    let mut size = Size::new(options.quick);
+    let mut length = Duration::try_from_secs_f64(options.minutes * 60.0).context("--minutes")?;
+    if options.smoke {
+        effort = Effort { runs: 1, quick: true };
+        size = Size::Smoke;
+        length = smoke::LENGTH;
     }
+    match work {
+        "soak" => soak::run(length, report).await,
+        "shards" => shards::run(size, report).await?,
+        "backlog" => queue::backlog::run(size, report).await?,
+        "kills" => anyhow::ensure!(
+            consensus::kills::measure(length).await?,
+            "commands were lost, repeated or reordered, or none was acknowledged"
+        ),
+        #[cfg(feature = "evm")]
+        "evm-growth" => evm::growth::measure(size, report).await?,
+        "dashboard" => dashboard::measure(effort, aether, report).await?,
+        "program" => {
+            let beside = std::path::absolute(options.beside.as_deref().unwrap_or(aether))?;
+            program::measure(effort, [aether, &beside], report).await?;
+        }
+        // The others compare with peers, so their smoke runs are trials of their own.
+        _ if options.smoke => smoke::check(work, aether, report).await?,
+        "documents" => {
+            let trace = options.trace.as_ref().map(std::path::absolute).transpose()?;
+            documents::measure(effort, trace, report).await;
+        }
+        "jobs" => jobs::measure(effort, aether, report).await?,
+        #[cfg(feature = "evm")]
+        "evm" => evm::measure(effort, report).await,
+        "gossip" => gossip::measure(effort, report).await,
+        "service" => service::measure(effort, report).await,
+        "blob" => blob::measure(effort, report).await,
+        "crdt" => crdt::measure(effort, report).await,
+        "consensus" => consensus::measure(effort, report).await,
+        "ledger" => ledger::measure(effort, report).await,
+        "kv" => kv::measure(effort, report).await,
+        "queue" => queue::measure(effort, report).await,
+        "pipelines" => pipelines::measure(effort, report).await,
+        "distance" => distance::measure(effort, report).await,
+        "cdn" => cdn::measure(effort, report).await,
+        other => anyhow::bail!("unknown workload {other}"),
+    }
+    Ok(())
 }
 
 /// Runs one trial in this process and returns its sample as JSON.

@@ -1,6 +1,6 @@
 //! Result rows, the goals they are checked against, and their rendering.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, process::ExitCode};
 
 use comfy_table::{Cell, CellAlignment, Color, ContentArrangement, Table, presets};
 use serde::{Deserialize, Serialize};
@@ -153,13 +153,29 @@ pub const GOALS: &[Goal] = &[
     at_most("cdn/p99-1k", 2.0),
     at_most("cdn/p99-64k", 2.0),
     at_most("cdn/p99-10m", 2.0),
+    at_most("soak/slowest-write/store", 1.0),
+    at_most("soak/slowest-write/space", 1.0),
+    at_most("soak/slowest-write/group", 1.0),
+    at_most("soak/slowest-write/ledger", 1.0),
+    at_most("shards/slowest-put/join", 1.0),
+    at_most("shards/slowest-put/drain", 1.0),
+    at_most("shards/slowest-put/split", 1.0),
+    at_most("backlog/start", 1.0),
+    at_most("backlog/slowdown", 1.0),
+    at_most("evm-growth/call", 1.0),
+    at_most("evm-growth/old-call", 1.0),
+    at_most("evm-growth/receipt", 1.0),
+    at_least("program/puts", 0.95),
+    at_least("program/gets", 0.95),
+    at_least("program/payments", 0.95),
+    at_least("program/hits", 0.95),
+    at_least("program/route", 0.95),
 ];
 
 /// A result row: one metric of one system under test.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
-    /// The workload: `gossip`, `service`, `blob`, `crdt`, `documents`, `consensus`, `ledger`,
-    /// `evm`, `kv`, `queue` or `cdn`.
+    /// The workload, by its name on the command line.
     pub work: String,
     /// The system under test.
     pub subject: String,
@@ -230,16 +246,42 @@ pub fn median(mut values: Vec<f64>) -> Option<f64> {
     Some(f64::midpoint(*lower, upper))
 }
 
-/// All rows of a run.
+/// All rows of a run, and what went wrong in it.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     rows: Vec<Row>,
+    failures: Vec<String>,
 }
 
 impl Report {
     /// Appends a row.
     pub fn push(&mut self, row: Row) {
         self.rows.push(row);
+    }
+
+    /// Appends a row that is compared with a fixed limit, and a row for that limit.
+    pub(crate) fn push_limited(&mut self, row: Row, limit: f64) {
+        let allowed = Row { subject: "allowed".to_owned(), value: Some(limit), ..row.clone() };
+        self.rows.extend([row.against(&allowed), allowed]);
+    }
+
+    /// Records a fault that slowness doesn't excuse, such as a wrong result or a lost write.
+    pub(crate) fn fail(&mut self, why: String) {
+        self.failures.push(why);
+    }
+
+    pub(crate) fn failures(&self) -> &[String] {
+        &self.failures
+    }
+
+    /// Returns the exit status of every workload. A goal that is measured and missed has no say.
+    pub(crate) fn status(&self) -> ExitCode {
+        if self.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
+    /// Whether nothing has failed, and no goal is missed.
+    pub(crate) fn is_all_met(&self) -> bool {
+        self.failures.is_empty() && self.rows.iter().all(|row| row.met != Some(false))
     }
 
     /// Returns the rows so far.
@@ -260,7 +302,11 @@ impl Report {
                 row.goal = Some(goal.id.to_owned());
                 row.met = Some(false);
                 self.rows.push(row);
-                missing.push(goal.id);
+                let id = goal.id;
+                self.fail(format!(
+                    "the goal {id} has no row: the lines above say which runs failed"
+                ));
+                missing.push(id);
             }
         }
         missing
@@ -370,6 +416,22 @@ mod tests {
     }
 
     #[test]
+    fn a_missed_goal_is_reported_and_only_a_fault_fails() {
+        let mut report = Report::default();
+        report.push(judged("throughput-64/tcp", Some(1.0), Some(10.0)));
+        report.push_limited(Row::new("backlog", "aether", "start", "s", Some(11.0)), 10.0);
+        assert_eq!(report.render().matches("not met").count(), 2);
+        assert!(!report.is_all_met());
+        assert_eq!(report.status(), ExitCode::SUCCESS);
+
+        let mut unmeasured = report.clone();
+        unmeasured.complete(&["backlog"]);
+        assert_eq!(unmeasured.status(), ExitCode::FAILURE);
+        report.fail("a write is lost".to_owned());
+        assert_eq!(report.status(), ExitCode::FAILURE);
+    }
+
+    #[test]
     fn ahead_is_more_than_equal() {
         let judged = |value| {
             let row = |value| Row::new("service", "aether", "calls-64-by-1/tcp", "u", Some(value));
@@ -422,10 +484,8 @@ mod tests {
     fn goal_names_are_unique_and_belong_to_a_work() {
         let ids: BTreeSet<_> = GOALS.iter().map(|goal| goal.id).collect();
         assert_eq!(ids.len(), GOALS.len());
-        use crate::options::Workload::{Dashboard, Distance, Jobs, Named, Pipelines};
-        let works = [Named(crate::Name::All), Jobs, Pipelines, Dashboard, Distance]
-            .map(|work| work.workloads())
-            .concat();
+        let works = <crate::options::Workload as clap::ValueEnum>::value_variants();
+        let works: Vec<_> = works.iter().flat_map(|work| work.workloads()).copied().collect();
         assert!(
             ids.iter().all(|id| id.split_once('/').is_some_and(|(work, _)| works.contains(&work)))
         );

@@ -1,5 +1,6 @@
 //! The workloads, one per module.
 
+mod api;
 pub mod blob;
 pub mod cdn;
 pub mod consensus;
@@ -14,12 +15,15 @@ pub mod jobs;
 pub mod kv;
 pub mod ledger;
 pub mod pipelines;
+pub(crate) mod program;
 pub mod queue;
 mod replication;
 mod runs;
 pub mod service;
 pub mod shards;
+pub(crate) mod smoke;
 pub mod soak;
+mod testnet;
 pub mod transfer;
 
 /// The number and duration of the runs for each measurement.
@@ -42,5 +46,20 @@ impl Effort {
         let quick = if self.quick { ", quick" } else { "" };
         let build = if cfg!(debug_assertions) { ", debug build" } else { "" };
         format!("median of {} runs{quick}{build}", self.runs)
+    }
+}
+
+/// How much data a workload has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Size {
+    Full,
+    Quick,
+    /// Just enough to take every step, also in a debug build.
+    Smoke,
+}
+
+impl Size {
+    pub(crate) fn new(is_quick: bool) -> Self {
+        if is_quick { Self::Quick } else { Self::Full }
     }
 }

@@ -68,7 +68,7 @@ impl Bench {
         let has_bare = self.transport == Transport::Tcp && self.providers == 1;
         let mut bare = runs::Runs::new(WORK, bare::Trial::new(self.bytes(), 0));
         for _ in 0..self.effort.runs {
-            interleave(1, &mut all).await;
+            interleave(1, &mut all, report).await;
             if has_bare {
                 bare.run_once().await;
             }
@@ -135,5 +135,9 @@ impl runs::Trial for Trial {
         let name = self.subject.name();
         let program = peer(name).ok_or_else(|| anyhow::anyhow!("{name} isn't built"))?;
         output(&program, &trial.arguments()).await
+    }
+
+    fn is_peer(&self) -> bool {
+        self.subject != Subject::Aether
     }
 }

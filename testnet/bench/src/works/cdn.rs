@@ -47,7 +47,7 @@ pub async fn measure(effort: Effort, report: &mut Report) {
         let seconds = effort.seconds() * if pages == 1 { 1 } else { 4 };
         let trial = |subject| Trial { subject, pages, bytes, seconds, seed: 0 };
         let mut all: Vec<_> = subjects.map(|it| Runs::new(WORK, trial(it))).collect();
-        interleave(effort.runs, &mut all).await;
+        interleave(effort.runs, &mut all, report).await;
         let what = match pages {
             1 => format!("{bytes} bytes from memory"),
             _ => format!("{pages} pages of {bytes} bytes, Zipf 0.9, room for 256 MiB"),
@@ -73,5 +73,9 @@ impl runs::Trial for Trial {
 
     async fn run(&self, seed: u64) -> anyhow::Result<Sample> {
         fresh(WORK, &Self { seed, ..self.clone() }).await
+    }
+
+    fn is_peer(&self) -> bool {
+        self.subject != Subject::Aether
     }
 }

@@ -65,7 +65,7 @@ const LATE: Figure<Sample> = ("has all", "s", |sample| sample.p50);
 pub async fn measure(effort: Effort, report: &mut Report) {
     let trial = |subject| Trial { subject, seconds: effort.seconds(), blocks: 0, seed: 0 };
     let mut idle = [Runs::new(WORK, trial(Subject::Idle))];
-    interleave(effort.runs, &mut idle).await;
+    interleave(effort.runs, &mut idle, report).await;
     let [idle] = &idle;
     let conditions = format!(
         "4 validators, one process, durable, encrypted, votes verified, 512 B opaque commands, {}",
@@ -79,7 +79,7 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     load::measure(effort, report).await;
     let blocks = if effort.quick { 10_000 } else { 100_000 };
     let mut late = [Runs::new(WORK, Trial { blocks, ..trial(Subject::Late) })];
-    interleave(1, &mut late).await;
+    interleave(1, &mut late, report).await;
     let [late] = &late;
     let conditions = format!("{conditions}, {blocks} blocks");
     compare(report, None, [late.row(AETHER, "late-member", &conditions, LATE)]);

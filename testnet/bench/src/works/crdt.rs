@@ -62,7 +62,7 @@ async fn puts(effort: Effort, report: &mut Report) {
         runs(Subject::Engine, batched),
         runs(Subject::Single, single),
     ];
-    interleave(effort.runs, &mut all).await;
+    interleave(effort.runs, &mut all, report).await;
     let [batches, engine, single] = &all;
     let conditions = format!(
         "{batched} puts of 120 bytes in batches of 1,000 from 8 writers, one process, durable, \
@@ -89,7 +89,7 @@ async fn footprint(effort: Effort, report: &mut Report) {
     let keys = if effort.quick { 20_000 } else { 200_000 };
     let mut all = [runs(Subject::Kept, keys)];
     let effort = Effort { runs: effort.runs.min(3), ..effort };
-    interleave(effort.runs, &mut all).await;
+    interleave(effort.runs, &mut all, report).await;
     let [kept] = &all;
     let conditions = format!(
         "{keys} keys of 20 bytes with values of 100, each written eleven times, then compacted, \
@@ -105,7 +105,7 @@ async fn sync(effort: Effort, report: &mut Report) {
     let differences = [0, 100, 10_000];
     let mut all = differences.map(|differences| runs(Subject::Sync { differences }, keys));
     let effort = Effort { runs: effort.runs.min(3), ..effort };
-    interleave(effort.runs, &mut all).await;
+    interleave(effort.runs, &mut all, report).await;
     for (differences, runs) in differences.into_iter().zip(&all) {
         let conditions = format!(
             "two replicas of {keys} keys, {differences} entries differ, in memory, signatures \

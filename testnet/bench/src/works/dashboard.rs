@@ -10,21 +10,15 @@
 //!
 //! A machine's speed drifts by more than the few percent in question. So the testnets take turns of
 //! two seconds, in the order A B B A, and a rate is the mean of all turns of all runs.
-//!
-//! `AETHER` names the program; the default is `aether` beside the bench.
 
 mod load;
-mod testnet;
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use anyhow::ensure;
 
-use self::{
-    load::{Collector, Load},
-    testnet::Testnet,
-};
-use super::{Effort, runs::compare};
+use self::load::{Collector, Load};
+use super::{Effort, runs::compare, testnet::Testnet};
 use crate::report::{Report, Row};
 
 const WORK: &str = "dashboard";
@@ -40,12 +34,16 @@ struct Turns {
 }
 
 /// Runs both loads.
-pub(crate) async fn measure(effort: Effort, report: &mut Report) -> anyhow::Result<()> {
+pub(crate) async fn measure(
+    effort: Effort,
+    aether: &Path,
+    report: &mut Report,
+) -> anyhow::Result<()> {
     let mut loads = [Load::Calls, Load::Puts].map(|load| (load, Turns::default()));
     for run in 0..effort.runs {
         let collector = Collector::start().await?;
-        let plain = Testnet::up(None).await?;
-        let watched = Testnet::up(Some(&collector.url())).await?;
+        let plain = Testnet::up(aether, None).await?;
+        let watched = Testnet::up(aether, Some(&collector.url())).await?;
         for (load, turns) in &mut loads {
             let exports = collector.exports();
             take_turns(*load, &plain, &watched, effort, turns).await?;

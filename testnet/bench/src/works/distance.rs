@@ -56,6 +56,14 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     at_rest(effort, Transport::Tcp, "idle/tcp", report).await;
 }
 
+/// Runs a store, a group and a blob behind the link, each for a moment.
+pub(super) async fn smoke(report: &mut Report) {
+    let store = kv::trial::Trial { subject: kv::trial::Subject::Aether, seconds: 3, seed: 0 };
+    runs::check(WORK, StoreTrial(store), report).await;
+    runs::check(WORK, GroupTrial { seconds: 1 }, report).await;
+    runs::check(WORK, BlobTrial { transport: Some(Transport::Tcp), bytes: 1 << 20 }, report).await;
+}
+
 fn round_trip(metric: &str, conditions: &str) -> Option<Row> {
     Some(Row::new(WORK, "a round trip", metric, "ms", Some(ROUND_TRIP_MS)).under(conditions))
 }
@@ -68,7 +76,7 @@ async fn stores(effort: Effort, conditions: &str, report: &mut Report) {
     let trial = |subject| kv::trial::Trial { subject, seconds: effort.seconds(), seed: 0 };
     let subjects = [kv::trial::Subject::Aether, kv::trial::Subject::Etcd];
     let mut both = subjects.map(|subject| Runs::new(WORK, StoreTrial(trial(subject))));
-    interleave(effort.runs, &mut both).await;
+    interleave(effort.runs, &mut both, report).await;
     let [aether, etcd] = &both;
     let metric = "put-at-leader";
     compare(
@@ -88,7 +96,7 @@ async fn stores(effort: Effort, conditions: &str, report: &mut Report) {
 async fn group(effort: Effort, conditions: &str, report: &mut Report) {
     const FINALITY: Figure<consensus::trial::Sample> = ("final", "ms", |sample| sample.p50 * 1e3);
     let mut runs = [Runs::new(WORK, GroupTrial { seconds: effort.seconds() })];
-    interleave(effort.runs, &mut runs).await;
+    interleave(effort.runs, &mut runs, report).await;
     let row = runs[0].row(AETHER, "command", conditions, FINALITY);
     compare(report, round_trip("command", conditions), [row]);
 }
@@ -98,7 +106,7 @@ async fn blobs(effort: Effort, conditions: &str, report: &mut Report) {
     let bytes = if effort.quick { 8 << 20 } else { 64 << 20 };
     let transports = [None, Some(Transport::Tcp), Some(Transport::Quic)];
     let mut all = transports.map(|transport| Runs::new(WORK, BlobTrial { transport, bytes }));
-    interleave(effort.runs, &mut all).await;
+    interleave(effort.runs, &mut all, report).await;
     let [bare, tcp, quic] = &all;
     for (metric, aether) in [("blob/tcp", tcp), ("blob/quic", quic)] {
         let base = bare.row("bare loop", metric, conditions, SPEED);
@@ -120,7 +128,7 @@ async fn topics(effort: Effort, report: &mut Report) {
     };
     let mut all =
         [(64, 0), (16 << 10, 0), (64, NODES / 10)].map(|kind| Runs::new(WORK, trial(kind)));
-    interleave(effort.runs, &mut all).await;
+    interleave(effort.runs, &mut all, report).await;
     let conditions = format!(
         "{NODES} simulated nodes, round trips of {ROUND_TRIP_MS} ms, {}",
         effort.describe()
@@ -214,6 +222,10 @@ impl runs::Trial for StoreTrial {
 
     async fn run(&self, seed: u64) -> anyhow::Result<StoreSample> {
         far(WORK, &Trial::Store(kv::trial::Trial { seed, ..self.0 }), seed).await
+    }
+
+    fn is_peer(&self) -> bool {
+        self.0.subject != kv::trial::Subject::Aether
     }
 }
 

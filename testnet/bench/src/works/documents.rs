@@ -64,13 +64,13 @@ pub async fn measure(effort: Effort, trace: Option<PathBuf>, report: &mut Report
     let effort = Effort { runs: effort.runs.min(3), ..effort };
 
     let mut apply = pair(Subject::Apply, Subject::ApplyAutomerge);
-    interleave(effort.runs, &mut apply).await;
+    interleave(effort.runs, &mut apply, report).await;
     let under = conditions("in memory, one change an edit, 64 an entry, signatures verified");
     let base = apply[1].row(AUTOMERGE, "apply-cpu", &under, CPU);
     compare(report, base, [apply[0].row(AETHER, "apply-cpu", &under, CPU)]);
 
     let mut typed = pair(Subject::Type, Subject::TypeAutomerge);
-    interleave(effort.runs, &mut typed).await;
+    interleave(effort.runs, &mut typed, report).await;
     let under = conditions("in memory, typed as fast as it goes");
     let base = typed[1].row(AUTOMERGE, "typed-memory", &under, MEMORY);
     compare(report, base, [typed[0].row(AETHER, "typed-memory", &under, MEMORY)]);
@@ -81,7 +81,7 @@ pub async fn measure(effort: Effort, trace: Option<PathBuf>, report: &mut Report
         (Subject::Ready, [("ready-time", TIME), ("ready-peak", MEMORY)]),
     ] {
         let mut open = pair(subject, Subject::OpenAutomerge);
-        interleave(effort.runs, &mut open).await;
+        interleave(effort.runs, &mut open, report).await;
         for (metric, figure) in metrics {
             let base = open[1].row(AUTOMERGE, metric, &under, figure);
             compare(report, base, [open[0].row(AETHER, metric, &under, figure)]);
@@ -91,7 +91,7 @@ pub async fn measure(effort: Effort, trace: Option<PathBuf>, report: &mut Report
     let subject = Subject::Many;
     let trial = Trial { subject, count: many, trace: None, folder: None, seed: 0 };
     let mut runs = [Runs::new(WORK, trial)];
-    interleave(effort.runs, &mut runs).await;
+    interleave(effort.runs, &mut runs, report).await;
     let under = format!(
         "{many} documents of a line, two nodes in one process, durable, QUIC over loopback, {}",
         effort.describe()

@@ -56,7 +56,7 @@ const LOST: Figure<Sample> = ("views-lost", "views", |sample| sample.views_lost 
 pub async fn measure(effort: Effort, report: &mut Report) {
     let (transactions, seconds) = if effort.quick { (10_000, 5) } else { (50_000, 60) };
     let mut runs = [Runs::new(WORK, Trial { transactions, seconds, seed: 0 })];
-    interleave(effort.runs, &mut runs).await;
+    interleave(effort.runs, &mut runs, report).await;
     let [runs] = &runs;
     let conditions = format!(
         "4 validators, one process, durable, encrypted, JSON-RPC over HTTP, {transactions} \

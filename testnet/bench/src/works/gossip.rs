@@ -78,7 +78,7 @@ impl Bench {
         let mut runs = [(Subject::Aether, None), (Subject::Plain, Some(window))]
             .map(|(subject, window)| (subject, Load::Throughput { seconds, window }))
             .map(|(subject, load)| self.trial(subject, size, load));
-        interleave(self.effort.runs, &mut runs).await;
+        interleave(self.effort.runs, &mut runs, report).await;
         let [aether, plain] = runs;
         let conditions = format!("{}, plain's window {window}", self.conditions(&aether, &plain));
         for figure in THROUGHPUT {
@@ -93,7 +93,7 @@ impl Bench {
         let load = |express| Load::Latency { messages, rate: RATE, express };
         let mut runs = [(Subject::Aether, false), (Subject::Plain, false), (Subject::Aether, true)]
             .map(|(subject, express)| self.trial(subject, 64, load(express)));
-        interleave(self.effort.runs, &mut runs).await;
+        interleave(self.effort.runs, &mut runs, report).await;
         let [batched, plain, express] = runs;
         let rate = format!("{RATE} messages/s");
         for figure in LATENCY {
@@ -151,6 +151,10 @@ impl runs::Trial for Trial {
     async fn run(&self, seed: u64) -> anyhow::Result<Sample> {
         fresh(WORK, &Self { seed, ..self.clone() }).await
     }
+
+    fn is_peer(&self) -> bool {
+        self.subject != Subject::Aether
+    }
 }
 
 impl runs::Sample for Sample {
@@ -158,6 +162,11 @@ impl runs::Sample for Sample {
 
     fn is_clean(&self) -> bool {
         self.is_clean()
+    }
+
+    /// A topic may drop messages for a receiver that can't keep up.
+    fn is_wrong(&self) -> bool {
+        self.duplicates > 0 || self.deliveries == 0
     }
 
     fn summary(&self) -> String {

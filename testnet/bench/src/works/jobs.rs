@@ -21,13 +21,15 @@
 //! | `AETHER_JOBS_PARTS` | the parts to run, separated by commas | all |
 //! | `AETHER_JOBS_FILES` | the number of input files, of 16 MiB each | 66, or 10 with `--quick` |
 //! | `AETHER_TEXT` | a folder for `apps/jobs/tests/judges/text.sh` | `text`, beside the bench |
-//! | `AETHER` | the program | `aether`, beside the bench |
+//! | `AETHER` | the program, unless `--aether` names it | `aether`, beside the bench |
 //!
 //! `testnet/peers/build.sh peer-pyspark peer-duckdb` installs the peers. pyspark needs Java.
 
 mod cluster;
 mod data;
 mod trial;
+
+use std::path::Path;
 
 use clap::ValueEnum as _;
 
@@ -37,11 +39,12 @@ use self::{
 };
 use super::{
     Effort,
-    runs::{Figure, Runs, compare, interleave},
+    runs::{Figure, Runs, check, compare, interleave},
 };
 use crate::report::{Report, Row};
 
 const WORK: &str = "jobs";
+const FILE_BYTES: usize = 16 << 20;
 const ALLOWED_MIB: f64 = 256.0;
 
 const SPEED: Figure<Sample> =
@@ -61,7 +64,11 @@ const COMPARISONS: [(&str, Part, Part, &str, Figure<Sample>); 8] = [
 ];
 
 /// Runs the benchmarks of jobs.
-pub(crate) async fn measure(effort: Effort, report: &mut Report) -> anyhow::Result<()> {
+pub(crate) async fn measure(
+    effort: Effort,
+    aether: &Path,
+    report: &mut Report,
+) -> anyhow::Result<()> {
     let parts = match std::env::var("AETHER_JOBS_PARTS") {
         Ok(names) => names.split(',').map(|name| Part::from_str(name, true)).collect(),
         Err(_) => Ok(Part::value_variants().to_vec()),
@@ -72,10 +79,12 @@ pub(crate) async fn measure(effort: Effort, report: &mut Report) -> anyhow::Resu
         Err(_) if effort.quick => 10,
         Err(_) => 66,
     };
-    let data = Data::new(files)?;
-    let mut all: Vec<_> =
-        parts.into_iter().map(|part| Runs::new(WORK, Trial { part, data: &data })).collect();
-    interleave(effort.runs, &mut all).await;
+    let data = Data::new(files, FILE_BYTES)?;
+    let mut all: Vec<_> = parts
+        .into_iter()
+        .map(|part| Runs::new(WORK, Trial { part, data: &data, aether }))
+        .collect();
+    interleave(effort.runs, &mut all, report).await;
 
     let conditions = format!("{files} files of 16 MiB, 5 nodes, durable, {}", effort.describe());
     for (metric, ours, theirs, baseline, figure) in COMPARISONS {
@@ -93,5 +102,12 @@ pub(crate) async fn measure(effort: Effort, report: &mut Report) -> anyhow::Resu
             .under("the peak of all nodes and runs")
     };
     compare(report, Some(row("allowed", ALLOWED_MIB)), [peak.map(|mib| row("aether", mib as f64))]);
+    Ok(())
+}
+
+/// Sorts a little generated data, whose right result is known without a peer.
+pub(super) async fn smoke(aether: &Path, report: &mut Report) -> anyhow::Result<()> {
+    let data = Data::new(cluster::NODES, 256 << 10)?;
+    check(WORK, Trial { part: Part::Skew, data: &data, aether }, report).await;
     Ok(())
 }

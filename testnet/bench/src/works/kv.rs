@@ -56,8 +56,8 @@ pub async fn measure(effort: Effort, report: &mut Report) {
         Runs::new(WORK, replication::Trial { members, size, in_flight, keys, length })
     });
     for _ in 0..effort.runs {
-        interleave(1, &mut both).await;
-        interleave(1, &mut loops).await;
+        interleave(1, &mut both, report).await;
+        interleave(1, &mut loops, report).await;
     }
     let [aether, etcd] = &both;
     let conditions = format!("3 members, durable, 256 B values, {}", effort.describe());
@@ -94,5 +94,9 @@ impl runs::Trial for Trial {
 
     async fn run(&self, seed: u64) -> anyhow::Result<Measured> {
         fresh(WORK, &Self { seed, ..self.clone() }).await
+    }
+
+    fn is_peer(&self) -> bool {
+        self.subject != Subject::Aether
     }
 }

@@ -44,7 +44,7 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     let payments = if effort.quick { 10_000 } else { 50_000 };
     let trial = Trial { payments, seconds: effort.seconds(), seed: 0 };
     let mut runs = [Runs::new(WORK, trial)];
-    interleave(effort.runs, &mut runs).await;
+    interleave(effort.runs, &mut runs, report).await;
     let [runs] = &runs;
     let conditions = format!(
         "4 validators, one process, durable, encrypted, all signatures verified by each, \

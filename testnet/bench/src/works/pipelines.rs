@@ -52,6 +52,9 @@ const LATENCY: Figure<Sample> = ("latency", "ms", |sample| sample.longest_ms);
 #[derive(Debug)]
 struct Trial {
     is_bytewax: bool,
+    /// The number of windows that are replayed.
+    windows: u64,
+    /// How long live events come.
     seconds: u64,
 }
 
@@ -137,7 +140,7 @@ impl runs::Trial for Trial {
     async fn run(&self, seed: u64) -> anyhow::Result<Sample> {
         let folder = tempfile::tempdir_in(".")?;
         let events = folder.path().join("events.jsonl");
-        let expected = write_events(&events, 3 * self.seconds, seed)?;
+        let expected = write_events(&events, self.windows, seed)?;
         let sample = match self.is_bytewax {
             true => run_bytewax(events).await?,
             false => run_aether(events, self.seconds).await?,
@@ -148,9 +151,10 @@ impl runs::Trial for Trial {
 
 /// Runs the benchmarks of pipelines.
 pub async fn measure(effort: Effort, report: &mut Report) {
-    let runs = |is_bytewax| Runs::new(WORK, Trial { is_bytewax, seconds: effort.seconds() });
+    let seconds = effort.seconds();
+    let runs = |is_bytewax| Runs::new(WORK, Trial { is_bytewax, windows: 3 * seconds, seconds });
     let mut all = [false, true].map(runs);
-    interleave(effort.runs, &mut all).await;
+    interleave(effort.runs, &mut all, report).await;
     let [aether, bytewax] = &all;
     let durable = format!("3 members, durable, {}", effort.describe());
     let volatile = format!("1 worker, from a file, no recovery, {}", effort.describe());
@@ -164,4 +168,9 @@ pub async fn measure(effort: Effort, report: &mut Report) {
         let wanted = Row::new(WORK, "wanted", metric, figure.1, Some(goal)).under("the goal");
         compare(report, Some(wanted), [aether.row("aether", metric, &durable, figure)]);
     }
+}
+
+/// Replays one window, and publishes live events for a second.
+pub(super) async fn smoke(report: &mut Report) {
+    runs::check(WORK, Trial { is_bytewax: false, windows: 1, seconds: 1 }, report).await;
 }

@@ -57,8 +57,8 @@ pub async fn measure(effort: Effort, report: &mut Report) {
         Runs::new(WORK, replication::Trial { members, size: SIZE, in_flight, keys: None, length })
     });
     for _ in 0..effort.runs {
-        interleave(1, &mut all).await;
-        interleave(1, &mut loops).await;
+        interleave(1, &mut all, report).await;
+        interleave(1, &mut loops, report).await;
     }
     let [aether, nats, beanstalkd, rabbitmq] = &all;
     let durable = format!("3 members, durable, {SIZE} B, {}", effort.describe());
@@ -87,5 +87,9 @@ impl runs::Trial for Trial {
 
     async fn run(&self, seed: u64) -> anyhow::Result<Sample> {
         fresh(WORK, &Self { seed, ..self.clone() }).await
+    }
+
+    fn is_peer(&self) -> bool {
+        self.subject != Subject::Aether
     }
 }

@@ -9,6 +9,11 @@ pub(super) trait Trial: std::fmt::Debug {
 
     /// Executes one run in its own process, deriving all randomness from `seed`.
     async fn run(&self, seed: u64) -> anyhow::Result<Self::Sample>;
+
+    /// Whether this runs another system, whose faults only keep its runs from counting.
+    fn is_peer(&self) -> bool {
+        false
+    }
 }
 
 /// The measurements of one run.
@@ -18,6 +23,11 @@ pub(super) trait Sample {
 
     /// Whether the run is valid.
     fn is_clean(&self) -> bool;
+
+    /// Whether the run is invalid for a reason other than overload.
+    fn is_wrong(&self) -> bool {
+        !self.is_clean()
+    }
 
     /// Returns a short summary for progress output.
     fn summary(&self) -> String;
@@ -39,19 +49,23 @@ impl<T: Trial> Runs<T> {
         Self { work, trial, samples: Vec::new(), failed: 0 }
     }
 
-    /// Executes another run with a new seed, and logs the result to stderr.
-    pub(super) async fn run_once(&mut self) {
+    /// Executes another run with a new seed, and logs the result to stderr. Returns the fault, if
+    /// the run failed or was wrong.
+    pub(super) async fn run_once(&mut self) -> Option<String> {
         let seed = self.samples.len() as u64 + self.failed;
         eprint!("{}: {:?}: ", self.work, self.trial);
         match self.trial.run(seed).await {
             Ok(sample) => {
                 let troubles = if sample.is_clean() { "" } else { " DOESN'T COUNT" };
                 eprintln!("{}{troubles}", sample.summary());
+                let fault = sample.is_wrong().then(|| format!("a run {}", T::Sample::TROUBLE));
                 self.samples.push(sample);
+                fault
             }
             Err(error) => {
                 eprintln!("{error:#}");
                 self.failed += 1;
+                Some(format!("{error:#}"))
             }
         }
     }
@@ -98,13 +112,22 @@ impl<T: Trial> Runs<T> {
     }
 }
 
-/// Runs each trial `rounds` times, round-robin.
-pub(super) async fn interleave<T: Trial>(rounds: u32, all: &mut [Runs<T>]) {
+/// Runs each trial `rounds` times, round-robin. Any fault of Aether fails the report.
+pub(super) async fn interleave<T: Trial>(rounds: u32, all: &mut [Runs<T>], report: &mut Report) {
     for _ in 0..rounds {
         for runs in &mut *all {
-            runs.run_once().await;
+            if let Some(fault) = runs.run_once().await
+                && !runs.trial.is_peer()
+            {
+                report.fail(format!("{}: {:?}: {fault}", runs.work, runs.trial));
+            }
         }
     }
+}
+
+/// Runs a trial once, only to see that its result is right.
+pub(super) async fn check(work: &'static str, trial: impl Trial, report: &mut Report) {
+    interleave(1, &mut [Runs::new(work, trial)], report).await;
 }
 
 /// Adds the rows to the report, each compared with the baseline, followed by the baseline's row.
@@ -159,7 +182,7 @@ mod tests {
 
     async fn row(rounds: u32) -> Option<Row> {
         let mut all = [Runs::new("gossip", Doubled)];
-        interleave(rounds, &mut all).await;
+        interleave(rounds, &mut all, &mut Report::default()).await;
         all[0].row("aether", "number", "so", FIGURE)
     }
 
@@ -174,6 +197,31 @@ mod tests {
         let most = row(4).await.unwrap();
         assert_eq!(most.value, None, "two of four are no majority");
         assert_eq!(most.conditions, "so, 1 of 4 runs were odd, 1 failed");
+    }
+
+    #[derive(Debug)]
+    struct Peer;
+
+    impl Trial for Peer {
+        type Sample = Even;
+
+        async fn run(&self, seed: u64) -> anyhow::Result<Even> {
+            Doubled.run(seed).await
+        }
+
+        fn is_peer(&self) -> bool {
+            true
+        }
+    }
+
+    #[tokio::test]
+    async fn each_wrong_or_failed_run_fails_the_report_unless_it_is_a_peers() {
+        let mut report = Report::default();
+        interleave(4, &mut [Runs::new("gossip", Peer)], &mut report).await;
+        assert!(report.failures().is_empty());
+        interleave(4, &mut [Runs::new("gossip", Doubled)], &mut report).await;
+        let [failed, wrong] = report.failures() else { panic!("{report:?}") };
+        assert!(failed.ends_with("the first run fails") && wrong.ends_with("odd"), "{report:?}");
     }
 
     #[test]

@@ -102,7 +102,7 @@ impl Bench {
         let taken = if nats.is_some() { 3 } else { 2 };
         let mut all: Vec<_> =
             subjects.into_iter().take(taken).map(|subject| self.runs(subject)).collect();
-        interleave(self.effort.runs, &mut all).await;
+        interleave(self.effort.runs, &mut all, report).await;
         let (aether, plain) = (&all[0], &all[1]);
         let negotiation = if is_lazy { "lazily" } else { "eagerly" };
         let effort = self.effort.describe();
@@ -161,6 +161,10 @@ impl runs::Trial for Trial {
         }
         let program = peer(PEER_NATS).ok_or_else(|| anyhow::anyhow!("{PEER_NATS} isn't built"))?;
         output(&program, &trial.arguments()).await
+    }
+
+    fn is_peer(&self) -> bool {
+        self.subject != Subject::Aether
     }
 }
 

@@ -27,30 +27,53 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::process::{JsonProcess, memory};
+use super::Size;
+use crate::{
+    process::{JsonProcess, memory},
+    report::{Report, Row},
+};
 
 const NODES: usize = 5;
 const WRITERS: usize = 4;
-/// The time between two puts of one node.
-const INTERVAL: Duration = Duration::from_millis(4);
 /// The number of keys in one call while the map is filled.
 const BATCH: u64 = 8000;
 /// The latency limit for a put.
 const LONGEST: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
+/// The size of the map and of its load.
+#[derive(Clone, Copy)]
+struct Plan {
+    keys: u64,
+    shards: usize,
+    /// The time between two puts of one node.
+    interval: Duration,
+}
+
+impl Plan {
+    fn new(size: Size) -> Self {
+        let full = Self { keys: 10_000_000, shards: 16, interval: Duration::from_millis(4) };
+        match size {
+            Size::Full => full,
+            Size::Quick => Self { keys: 200_000, ..full },
+            Size::Smoke => Self { keys: 2000, shards: 4, interval: Duration::from_millis(100) },
+        }
+    }
+}
+
 /// A request to a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Ask {
-    /// Create the map. The response is its ticket.
-    Create,
+    /// Create the map with this many shards. The response is its ticket.
+    Create(u32),
     Join(String),
     /// Wait until the map is stable with the given numbers of nodes and shards.
     Settle(usize, usize),
     /// Put the keys whose indices are in this range.
     Fill(u64, u64),
-    /// Keep putting keys from this range until the next request arrives. The response is [`Puts`].
-    Write(u64, u64),
+    /// Keep putting keys from this range, at this interval, until the next request arrives. The
+    /// response is [`Puts`].
+    Write(u64, u64, Duration),
     Stop,
     /// Start to drain this node.
     Drain,
@@ -79,7 +102,11 @@ pub async fn host(data: PathBuf) -> anyhow::Result<()> {
     let (mut lines, options) = (BufReader::new(tokio::io::stdin()).lines(), Options::default());
     let map = match serde_json::from_str(&lines.next_line().await?.unwrap_or_default())? {
         Ask::Join(ticket) => ShardedMap::join(&node, &ticket.parse()?, options).await?,
-        _ => ShardedMap::create(&node, "bench", Layout::default(), options).await?,
+        Ask::Create(shards) => {
+            let layout = Layout { shards, ..Layout::default() };
+            ShardedMap::create(&node, "bench", layout, options).await?
+        }
+        ask => anyhow::bail!("unexpected first request {ask:?}"),
     };
     print(&map.ticket().await?.to_string())?;
     while let Some(line) = lines.next_line().await? {
@@ -95,7 +122,9 @@ pub async fn host(data: PathBuf) -> anyhow::Result<()> {
                 }
                 print(&())?;
             }
-            Ask::Write(start, end) => print(&write(&map, (start, end), &mut lines).await?)?,
+            Ask::Write(start, end, interval) => {
+                print(&write(&map, (start, end), interval, &mut lines).await?)?;
+            }
             Ask::Drain => print(&map.drain(node.id()).await?)?,
             Ask::Split => print(&map.split(0).await.map(drop)?)?,
             Ask::Count => {
@@ -111,11 +140,12 @@ pub async fn host(data: PathBuf) -> anyhow::Result<()> {
 async fn write(
     map: &ShardedMap,
     (start, end): (u64, u64),
+    interval: Duration,
     lines: &mut Lines<BufReader<Stdin>>,
 ) -> anyhow::Result<Puts> {
     let (begin, mut calls) = (now(), JoinSet::new());
     for turn in 0_u32.. {
-        let (due, map) = (begin + INTERVAL * turn, map.clone());
+        let (due, map) = (begin + interval * turn, map.clone());
         // A stride that is coprime with the range's length visits the keys in a scattered order.
         let key = key(start + u64::from(turn) * 7919 % (end - start));
         tokio::select! {
@@ -147,16 +177,17 @@ async fn ask<T: DeserializeOwned>(node: &mut JsonProcess, ask: Ask) -> anyhow::R
     node.hear(TIMEOUT).await
 }
 
-/// Runs client writes during a change to the map, and prints their statistics. Returns whether the
-/// writes stayed within the limits.
+/// Runs client writes during a change to the map, and prints their statistics. Returns the puts of
+/// each writer.
 async fn phase(
-    (name, keys): (&str, u64),
+    name: &str,
+    plan: Plan,
     writers: &mut [JsonProcess],
     change: impl Future<Output = anyhow::Result<()>>,
-) -> anyhow::Result<bool> {
-    let share = keys / WRITERS as u64;
+) -> anyhow::Result<Vec<Puts>> {
+    let share = plan.keys / WRITERS as u64;
     for (number, writer) in (0..).zip(writers.iter_mut()) {
-        writer.tell(&Ask::Write(number * share, (number + 1) * share)).await?;
+        writer.tell(&Ask::Write(number * share, (number + 1) * share, plan.interval)).await?;
     }
     let begin = now();
     change.await.with_context(|| format!("{name} failed"))?;
@@ -174,22 +205,39 @@ async fn phase(
         most(|it| (it.peak_memory >> 20) as f64),
     );
     errors.first().inspect(|error| println!("  the first error: {error}"));
-    Ok(errors.is_empty() && most(|it| it.longest_ms) < 1000.0 * LONGEST.as_secs_f64())
+    Ok(all)
+}
+
+fn judge(change: &str, all: &[Puts], report: &mut Report) {
+    let slowest = all.iter().map(|puts| puts.longest_ms / 1e3).reduce(f64::max);
+    let row = Row::new("shards", "aether", &format!("slowest-put/{change}"), "s", slowest);
+    report.push_limited(row.under("an open loop, durable, one run"), LONGEST.as_secs_f64());
+    if let Some(error) = all.iter().find_map(|puts| puts.errors.first()) {
+        report.fail(format!("shards: a put failed during the {change}: {error}"));
+    }
 }
 
 /// Runs the workload. Returns `true` if every put succeeded in under a second.
 pub async fn measure(quick: bool) -> anyhow::Result<bool> {
-    let (folder, keys) = (tempfile::tempdir_in(".")?, if quick { 200_000 } else { 10_000_000 });
+    let mut report = Report::default();
+    run(Size::new(quick), &mut report).await?;
+    Ok(report.is_all_met())
+}
+
+pub(crate) async fn run(size: Size, report: &mut Report) -> anyhow::Result<()> {
+    let folder = tempfile::tempdir_in(".")?;
+    let plan = Plan::new(size);
+    let Plan { keys, shards, .. } = plan;
     let mut nodes = Vec::new();
     for number in 0..=NODES {
         let data = serde_json::to_string(&folder.path().join(number.to_string()))?;
         let mut command = Command::new(std::env::current_exe()?);
         nodes.push(JsonProcess::start(command.args(["shards", "--host", &data]))?);
     }
-    let ticket: String = ask(&mut nodes[0], Ask::Create).await?;
+    let ticket: String = ask(&mut nodes[0], Ask::Create(shards.try_into()?)).await?;
     let join = || Ask::Join(ticket.clone());
     try_join_all(nodes[1..NODES].iter_mut().map(|node| ask::<String>(node, join()))).await?;
-    ask::<()>(&mut nodes[0], Ask::Settle(NODES, 16)).await?;
+    ask::<()>(&mut nodes[0], Ask::Settle(NODES, shards)).await?;
 
     let (begin, share) = (now(), keys / NODES as u64);
     let fill = |(number, node)| ask::<()>(node, Ask::Fill(number * share, (number + 1) * share));
@@ -198,28 +246,28 @@ pub async fn measure(quick: bool) -> anyhow::Result<bool> {
 
     let (writers, [old, new]) = nodes.split_at_mut(WRITERS) else { unreachable!("there are six") };
     let rest = async {
-        tokio::time::sleep(Duration::from_secs(if quick { 2 } else { 30 })).await;
+        tokio::time::sleep(Duration::from_secs(if size == Size::Full { 30 } else { 2 })).await;
         Ok(())
     };
     // The disks are still busy with the initial data, so this phase is reported but can't fail.
-    phase(("no change", keys), writers, rest).await?;
+    phase("no change", plan, writers, rest).await?;
     let add = async {
         ask::<String>(new, join()).await?;
-        ask(new, Ask::Settle(NODES + 1, 16)).await
+        ask(new, Ask::Settle(NODES + 1, shards)).await
     };
-    let mut is_smooth = phase(("adding a node", keys), writers, add).await?;
+    judge("join", &phase("adding a node", plan, writers, add).await?, report);
     let drain = async {
         ask::<()>(old, Ask::Drain).await?;
-        ask(new, Ask::Settle(NODES, 16)).await
+        ask(new, Ask::Settle(NODES, shards)).await
     };
-    is_smooth &= phase(("draining a node", keys), writers, drain).await?;
+    judge("drain", &phase("draining a node", plan, writers, drain).await?, report);
     let split = async {
         ask::<()>(new, Ask::Split).await?;
-        ask(new, Ask::Settle(NODES, 17)).await
+        ask(new, Ask::Settle(NODES, shards + 1)).await
     };
-    is_smooth &= phase(("splitting a shard", keys), writers, split).await?;
+    judge("split", &phase("splitting a shard", plan, writers, split).await?, report);
     let count: u64 = ask(new, Ask::Count).await?;
     ensure!(count == keys, "the map has {count} keys, not {keys}");
     try_join_all(nodes.into_iter().map(JsonProcess::end)).await?;
-    Ok(is_smooth)
+    Ok(())
 }

@@ -177,7 +177,7 @@ fn zipf_script(count: usize, seed: u64) -> String {
 }
 
 /// Runs an origin that returns the same publicly cacheable response for every URL.
-async fn run_origin(
+pub(in crate::works) async fn run_origin(
     origin: TcpListener,
     body: Arc<[u8]>,
     requests: Arc<AtomicUsize>,
@@ -272,7 +272,11 @@ fn start(
 }
 
 /// Runs `wrk` for `seconds` and returns its output.
-async fn run_wrk(url: &str, script: Option<&Path>, seconds: u64) -> anyhow::Result<String> {
+pub(in crate::works) async fn run_wrk(
+    url: &str,
+    script: Option<&Path>,
+    seconds: u64,
+) -> anyhow::Result<String> {
     let mut wrk = tokio::process::Command::new("wrk");
     wrk.args(["-t1", "-c32", &format!("-d{seconds}s"), "--latency"]).kill_on_drop(true);
     // By default a response of over two seconds is an error, and is left out of the latencies.
@@ -287,7 +291,7 @@ async fn run_wrk(url: &str, script: Option<&Path>, seconds: u64) -> anyhow::Resu
 }
 
 /// Parses the output of `wrk`, given the number of origin fetches and the cache's CPU time.
-fn parse_wrk(report: &str, fetched: usize, cpu: Duration) -> Option<Sample> {
+pub(in crate::works) fn parse_wrk(report: &str, fetched: usize, cpu: Duration) -> Option<Sample> {
     let after = |name: &str| {
         let line = report.lines().map(str::trim).find(|line| line.starts_with(name))?;
         Some(line[name.len()..].trim())

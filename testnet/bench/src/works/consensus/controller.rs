@@ -138,6 +138,7 @@ impl Processes {
             p99: latencies.millis(0.99),
             cpu: all.cpu_seconds * 1e3 / all.in_time as f64,
             is_intact: all.failed == 0,
+            has_diverged: false,
         })
     }
 

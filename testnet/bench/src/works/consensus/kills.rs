@@ -65,6 +65,16 @@ impl Members<'_> {
         Ok(answers)
     }
 
+    /// Waits until the first member has acknowledged a command.
+    async fn first_command(&mut self) -> anyhow::Result<()> {
+        let began = now();
+        while self.ask::<Acknowledged>(&[0], &Ask::Acknowledged).await?[0].is_empty() {
+            anyhow::ensure!(began.elapsed() < TIMEOUT, "no command was final within {TIMEOUT:?}");
+            sleep(Duration::from_millis(100)).await;
+        }
+        Ok(())
+    }
+
     /// Kills the given members, and returns the commands that they had acknowledged just before.
     async fn kill(&mut self, some: &[usize]) -> anyhow::Result<Acknowledged> {
         let told: Vec<Acknowledged> = self.ask(some, &Ask::Acknowledged).await?;
@@ -85,6 +95,10 @@ pub async fn measure(length: Duration) -> anyhow::Result<bool> {
     let began = now();
     for (round, count) in (0..).zip(VICTIMS.into_iter().cycle()) {
         members.ask::<()>(&victims, &Ask::Write { round }).await?;
+        if round == 0 {
+            // A short run on a slow machine would otherwise have nothing to check.
+            members.first_command().await?;
+        }
         sleep(Duration::from_millis(draw.random_range(2_000..10_000)).min(length)).await;
         let is_last = began.elapsed() >= length;
         victims = ALL.to_vec();

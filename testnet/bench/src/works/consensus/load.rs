@@ -78,8 +78,10 @@ pub(crate) struct Sample {
     pub(super) p99: f64,
     /// CPU seconds per 1,000 commands, over all processes.
     pub(super) cpu: f64,
-    /// Whether no command was refused, and all members ended with the same command sequence.
+    /// Whether no command was refused.
     pub(super) is_intact: bool,
+    /// Whether the members ended with different command sequences.
+    pub(super) has_diverged: bool,
 }
 
 const FIGURES: [Figure<Sample>; 4] = [
@@ -110,8 +112,8 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
     let mut all: Vec<Runs<Trial>> = all.into_iter().map(|it| Runs::new(WORK, it)).collect();
     let mut bare = [Runs::new(WORK, bare_loop(effort))];
     for _ in 0..effort.runs {
-        interleave(1, &mut all).await;
-        interleave(1, &mut bare).await;
+        interleave(1, &mut all, report).await;
+        interleave(1, &mut bare, report).await;
     }
 
     for aether in all.iter().filter(|runs| runs.trial().subject == Subject::Aether) {
@@ -153,7 +155,7 @@ pub(in crate::works) async fn measure_far(effort: Effort, conditions: &str, repo
     let subjects = [Subject::Aether].into_iter().chain(malachite.ok());
     let runs = |subject| Runs::new(distance::WORK, Trial { subject, ..aether });
     let mut all: Vec<_> = subjects.map(runs).collect();
-    interleave(effort.runs, &mut all).await;
+    interleave(effort.runs, &mut all, report).await;
     let row =
         |runs: &Runs<Trial>| runs.row(runs.trial().subject.name(), METRIC, conditions, FIGURES[0]);
     compare(report, all.get(1).and_then(row), [row(&all[0])]);
@@ -324,9 +326,13 @@ impl runs::Trial for Trial {
             Some(rate) => group.step(rate, self.seconds, seed).await?,
             None => group.knee(self.seconds, seed).await?,
         };
-        sample.is_intact &= group.agrees().await?;
+        sample.has_diverged = !group.agrees().await?;
         group.stop().await?;
         Ok(sample)
+    }
+
+    fn is_peer(&self) -> bool {
+        self.subject != Subject::Aether
     }
 }
 
@@ -334,7 +340,11 @@ impl runs::Sample for Sample {
     const TROUBLE: &'static str = "refused commands or disagreed";
 
     fn is_clean(&self) -> bool {
-        self.is_intact
+        self.is_intact && !self.has_diverged
+    }
+
+    fn is_wrong(&self) -> bool {
+        self.has_diverged
     }
 
     fn summary(&self) -> String {

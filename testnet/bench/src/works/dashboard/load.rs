@@ -9,23 +9,23 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use bytes::Bytes;
 use futures::future::try_join_all;
-use http::{Request, Response, request::Builder};
-use http_body_util::{BodyExt as _, Empty, Full};
-use hyper::{body::Incoming, client, server, service::service_fn};
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, Empty};
+use hyper::{body::Incoming, server, service::service_fn};
 use hyper_util::rt::TokioIo;
 use peer_sample::now;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use tokio::{
-    net::{TcpListener, TcpStream},
-    task::JoinSet,
-};
+use tokio::{net::TcpListener, task::JoinSet};
 
-use super::testnet::Testnet;
-use crate::works::kv::client::{Client, random_put};
+use crate::works::{
+    api::Api,
+    kv::client::{Client, random_put},
+    testnet::Testnet,
+};
 
 const CALLERS: usize = 64;
 const WRITERS: usize = 256;
@@ -51,7 +51,7 @@ impl Load {
             Self::Calls => {
                 let ports = testnet.api_ports.iter().cycle().take(CALLERS);
                 let callers = try_join_all(ports.map(|port| Api::connect(*port))).await?;
-                closed_loop(callers, length, async |api, random| api.add(random.next_u32()).await)
+                closed_loop(callers, length, async |api, random| add(api, random.next_u32()).await)
                     .await
             }
             Self::Puts => {
@@ -103,35 +103,9 @@ async fn closed_loop<C>(
     Ok(f64::from(counts.iter().sum::<u32>()) / start.elapsed().as_secs_f64())
 }
 
-/// A connection to a node's HTTP API.
-struct Api {
-    sender: client::conn::http1::SendRequest<Full<Bytes>>,
-    _connection: JoinSet<hyper::Result<()>>,
-}
-
-impl Api {
-    async fn connect(port: u16) -> Result<Self> {
-        let stream = TcpStream::connect(("127.0.0.1", port)).await?;
-        stream.set_nodelay(true)?;
-        let (sender, connection) = client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let mut tasks = JoinSet::new();
-        tasks.spawn(connection);
-        Ok(Self { sender, _connection: tasks })
-    }
-
-    async fn add(&mut self, key: u32) -> Result<()> {
-        let request = Request::post(format!("/v1/services/math/add?owner={key}"));
-        self.send(request.header("content-type", "application/json"), "[1, 2]").await
-    }
-
-    async fn send(&mut self, request: Builder, body: &'static str) -> Result<()> {
-        let request = request.header("host", "localhost").body(Full::new(body.into()))?;
-        self.sender.ready().await?;
-        let (head, body) = self.sender.send_request(request).await?.into_parts();
-        let body = body.collect().await?.to_bytes();
-        ensure!(head.status.is_success(), "{}: {}", head.status, String::from_utf8_lossy(&body));
-        Ok(())
-    }
+async fn add(api: &mut Api, key: u32) -> Result<()> {
+    let request = Request::post(format!("/v1/services/math/add?owner={key}"));
+    api.send(request.header("content-type", "application/json"), "[1, 2]").await.map(drop)
 }
 
 /// Takes spans by OTLP, and counts the requests.

@@ -17,7 +17,11 @@ use super::{
     load::{ACCOUNTS, Phase, Senders, input},
     trial::{now, play, start},
 };
-use crate::{process::memory, report::median};
+use crate::{
+    process::memory,
+    report::{Report, Row, median},
+    works::Size,
+};
 
 const STEPS: u64 = 10;
 /// The number of transactions that are signed at a time.
@@ -39,8 +43,8 @@ fn payee(serial: u64) -> Address {
 }
 
 /// Signs the transactions from a serial number on.
-fn round(senders: &mut Senders, token: Address, first: u64) -> (Phase, Vec<Landmark>) {
-    for (sender, serial) in (0..ACCOUNTS).cycle().zip(first..first + ROUND) {
+fn round(senders: &mut Senders, token: Address, first: u64, count: u64) -> (Phase, Vec<Landmark>) {
+    for (sender, serial) in (0..ACCOUNTS).cycle().zip(first..first + count) {
         senders.transfer(
             sender,
             serial.is_multiple_of(2).then_some((token, 60_000)),
@@ -82,9 +86,13 @@ async fn probe(
     Ok(times.map(|times| median(times).unwrap_or_default()))
 }
 
-/// Runs the benchmark, at 1 % of its size if `is_quick`. Returns whether the figures stayed flat.
-pub(crate) async fn measure(is_quick: bool) -> anyhow::Result<bool> {
-    let rounds = if is_quick { 1 } else { 100 };
+/// Runs the benchmark. Memory that grows is a failure, and a call that gets slower misses a goal.
+pub(crate) async fn measure(size: Size, report: &mut Report) -> anyhow::Result<()> {
+    let (step_count, rounds, per_round) = match size {
+        Size::Full => (STEPS, 100, ROUND),
+        Size::Quick => (STEPS, 1, ROUND),
+        Size::Smoke => (2, 1, ROUND / 20),
+    };
     let folder = tempfile::tempdir_in(".")?;
     let mut servers = JoinSet::new();
     let (_chains, addresses) = start(folder.path(), 1, &mut servers).await?;
@@ -96,19 +104,20 @@ pub(crate) async fn measure(is_quick: bool) -> anyhow::Result<bool> {
     println!("transactions  per second  memory, MiB  peak  call, ms  old call  receipt");
     let mut landmarks = Vec::new();
     let mut steps = Vec::new();
-    let (mut phase, mut new) = round(&mut senders, token, 0);
+    let (mut phase, mut new) = round(&mut senders, token, 0, per_round);
     let mut sent = 0;
-    for _ in 0..STEPS {
+    for _ in 0..step_count {
         let began = now();
         for _ in 0..rounds {
-            sent += ROUND;
-            let signing =
-                tokio::task::spawn_blocking(move || (round(&mut senders, token, sent), senders));
+            sent += per_round;
+            let signing = tokio::task::spawn_blocking(move || {
+                (round(&mut senders, token, sent, per_round), senders)
+            });
             play(&addresses, &phase).await?;
             landmarks.append(&mut new);
             ((phase, new), senders) = signing.await?;
         }
-        let rate = (rounds * ROUND) as f64 / began.elapsed().as_secs_f64();
+        let rate = (rounds * per_round) as f64 / began.elapsed().as_secs_f64();
         sleep(Duration::from_secs(3)).await;
         let [call, old_call, receipt] = probe(addresses[0], token, &landmarks).await?;
         let memory = memory()?;
@@ -121,5 +130,15 @@ pub(crate) async fn measure(is_quick: bool) -> anyhow::Result<bool> {
         steps.push([resident as f64, call, old_call, receipt]);
     }
     let (first, last) = steps.first().zip(steps.last()).context("nothing was measured")?;
-    Ok(first.iter().zip(last).all(|(first, last)| *last < MAX_GROWTH * first))
+    let [memory, calls @ ..] = [0, 1, 2, 3].map(|figure| last[figure] / first[figure]);
+    let conditions = format!("at {sent} transactions, against {}, one run", rounds * per_round);
+    for (metric, growth) in ["call", "old-call", "receipt"].into_iter().zip(calls) {
+        let row = Row::new("evm-growth", "aether", metric, "times", Some(growth));
+        report.push_limited(row.under(&conditions), MAX_GROWTH);
+    }
+    if memory >= MAX_GROWTH {
+        report
+            .fail(format!("evm-growth: memory grew {memory:.2} times, the limit is {MAX_GROWTH}"));
+    }
+    Ok(())
 }

@@ -15,7 +15,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::process::{configured, memory_of};
+use crate::process::memory_of;
 
 pub(super) const NODES: usize = 5;
 const TIMEOUT: Duration = Duration::from_secs(1800);
@@ -37,12 +37,8 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(folder: &Path) -> Result<Self> {
-        Ok(Self {
-            program: configured("AETHER", "aether")?,
-            folder: folder.into(),
-            nodes: Vec::new(),
-        })
+    pub(super) fn new(program: &Path, folder: &Path) -> Self {
+        Self { program: program.into(), folder: folder.into(), nodes: Vec::new() }
     }
 
     /// Returns a command for one node.

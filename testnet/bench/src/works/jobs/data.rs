@@ -17,7 +17,6 @@ use rand_chacha::ChaCha8Rng;
 use crate::process::configured;
 use tempfile::TempDir;
 
-const FILE_BYTES: usize = 16 << 20;
 const TEXT_SCRIPT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../apps/jobs/tests/judges/text.sh");
 
@@ -50,6 +49,8 @@ impl Digest {
 pub(super) struct Data {
     pub(super) folder: TempDir,
     files: usize,
+    /// The size of a generated file.
+    file_bytes: usize,
     expected: RefCell<BTreeMap<Set, Digest>>,
 }
 
@@ -62,8 +63,13 @@ pub(super) fn parts(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl Data {
-    pub(super) fn new(files: usize) -> Result<Self> {
-        Ok(Self { folder: tempfile::tempdir_in(".")?, files, expected: RefCell::default() })
+    pub(super) fn new(files: usize, file_bytes: usize) -> Result<Self> {
+        Ok(Self {
+            folder: tempfile::tempdir_in(".")?,
+            files,
+            file_bytes,
+            expected: RefCell::default(),
+        })
     }
 
     /// Returns a set's folder, which is filled on first use.
@@ -74,8 +80,8 @@ impl Data {
             match set {
                 Set::Text => self.copy_text(draft.path())?,
                 Set::Flights => self.write_flights(draft.path())?,
-                Set::Skewed => self.write_skewed(set, draft.path(), FILE_BYTES)?,
-                Set::SkewedTenth => self.write_skewed(set, draft.path(), FILE_BYTES / 10)?,
+                Set::Skewed => self.write_skewed(set, draft.path(), self.file_bytes)?,
+                Set::SkewedTenth => self.write_skewed(set, draft.path(), self.file_bytes / 10)?,
             }
             fs::rename(draft.keep(), &folder)?;
         }
@@ -106,7 +112,7 @@ impl Data {
         let mut random = ChaCha8Rng::seed_from_u64(0);
         for number in 0..self.files {
             let mut rows = b"date,flight,carrier,origin,distance,delay,remark\n".to_vec();
-            while rows.len() < FILE_BYTES - 100 {
+            while rows.len() < self.file_bytes - 100 {
                 let [day, flight, carrier, origin, distance, delay, cents] =
                     [19, 10_000, 1000, 300, 5000, 200, 100].map(|bound| random.next_u32() % bound);
                 let remark = if delay > 180 { "\"late, weather\"" } else { "as planned" };

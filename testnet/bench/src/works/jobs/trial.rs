@@ -39,6 +39,7 @@ pub(super) enum Part {
 pub(super) struct Trial<'a> {
     pub(super) part: Part,
     pub(super) data: &'a Data,
+    pub(super) aether: &'a Path,
 }
 
 impl fmt::Debug for Trial<'_> {
@@ -73,6 +74,7 @@ impl runs::Sample for Sample {
     }
 }
 
+// No part counts as a peer: if a peer's result differs from Aether's, either may be wrong.
 impl runs::Trial for Trial<'_> {
     type Sample = Sample;
 
@@ -91,7 +93,7 @@ impl runs::Trial for Trial<'_> {
         let result = folder.path().join("result");
         fs::create_dir(&result)?;
 
-        let mut cluster = Cluster::new(folder.path())?;
+        let mut cluster = Cluster::new(self.aether, folder.path());
         let mut job = cluster.command(NODES - 1, &["job", "run", "--out=result/part"]);
         job.args(program);
         let seconds = match self.part {

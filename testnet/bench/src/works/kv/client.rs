@@ -23,11 +23,11 @@ use tokio::{net::TcpStream, task::JoinSet};
 /// `distance` delays.
 pub(super) const CLIENT_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 /// The number of distinct keys.
-pub(super) const KEYS: u32 = 100_000;
+pub(crate) const KEYS: u32 = 100_000;
 /// The time before a rate is counted.
 pub(super) const WARM_UP: Duration = Duration::from_secs(1);
 /// The size of a value, in bytes.
-pub(super) const VALUE: usize = 256;
+pub(crate) const VALUE: usize = 256;
 
 pub(super) fn random_key(draw: &mut ChaCha8Rng) -> Bytes {
     format!("bench/{:08}", draw.next_u32() % KEYS).into()
@@ -37,6 +37,13 @@ pub(crate) fn random_put(draw: &mut ChaCha8Rng) -> PutRequest {
     let mut value = vec![0; VALUE];
     draw.fill_bytes(&mut value);
     PutRequest { key: random_key(draw), value: value.into(), ..PutRequest::default() }
+}
+
+/// Encodes a message behind gRPC's prefix: a flag for compression, and the length.
+pub(crate) fn grpc_body(message: &impl Message) -> anyhow::Result<Vec<u8>> {
+    let mut body = [&[0][..], &u32::try_from(message.encoded_len())?.to_be_bytes()].concat();
+    message.encode(&mut body)?;
+    Ok(body)
 }
 
 /// A connection to one member.
@@ -73,8 +80,7 @@ impl Client {
     }
 
     async fn call(mut self, method: &str, message: &impl Message) -> anyhow::Result<()> {
-        let mut body = [&[0][..], &u32::try_from(message.encoded_len())?.to_be_bytes()].concat();
-        message.encode(&mut body)?;
+        let body = grpc_body(message)?;
         let url = format!("http://{}/etcdserverpb.KV/{method}", self.address);
         let request = Request::post(url).header("content-type", "application/grpc");
         let request = request.header("te", "trailers").body(Full::new(body.into()))?;

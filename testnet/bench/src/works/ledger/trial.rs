@@ -96,7 +96,7 @@ impl Payers {
         Self { rng, keys, nonces: vec![0; ACCOUNTS] }
     }
 
-    fn address(&self, account: usize) -> Address {
+    pub(in crate::works) fn address(&self, account: usize) -> Address {
         Signers::one(self.keys[account].public()).address()
     }
 

@@ -17,15 +17,21 @@ use super::{
     member::Ask,
     trial::{Payloads, ask, start},
 };
-use crate::process::memory;
+use crate::{
+    process::memory,
+    report::{Report, Row},
+    works::Size,
+};
 
 const NAME: &str = "backlog";
 const SIZE: usize = 64;
 const DELAY: Duration = Duration::from_secs(24 * 3600);
 /// The number of messages, and of tasks, to dequeue when measuring the median latency.
 const PROBES: u32 = 500;
-/// The limits on startup time, on the slowdown factor of a dequeue, and on memory usage.
-const LIMITS: (Duration, f64, u64) = (Duration::from_secs(10), 1.5, 1 << 30);
+const MAX_START: Duration = Duration::from_secs(10);
+/// The factor by which the backlog may slow a dequeue down.
+const MAX_SLOWDOWN: f64 = 1.5;
+const MAX_MEMORY_MIB: u64 = 1024;
 
 /// The median latencies of dequeuing a message and a task, in milliseconds, and the peak memory
 /// usage.
@@ -71,19 +77,30 @@ pub(super) async fn probe(broker: &Broker, count: u32) -> anyhow::Result<Probe> 
 /// Runs the benchmark, with 1 % of the backlog if `is_quick`. Returns whether the broker stayed
 /// within the limits.
 pub async fn measure(is_quick: bool) -> anyhow::Result<bool> {
-    let (folder, count) = (tempfile::tempdir_in(".")?, if is_quick { 100_000 } else { 10_000_000 });
+    let mut report = Report::default();
+    run(Size::new(is_quick), &mut report).await?;
+    Ok(report.is_all_met())
+}
+
+pub(crate) async fn run(size: Size, report: &mut Report) -> anyhow::Result<()> {
+    let folder = tempfile::tempdir_in(".")?;
+    let (count, probes) = match size {
+        Size::Full => (10_000_000, PROBES),
+        Size::Quick => (100_000, PROBES),
+        Size::Smoke => (2000, PROBES / 10),
+    };
     let show = |when: &str, Probe(fetch, lease, peak): &Probe| {
         println!("{when:<24} fetch {fetch:.2} ms, lease {lease:.2} ms, at most {} MiB", peak >> 20);
     };
     let mut member = start(folder.path())?;
     ask::<String>(&mut member, Ask::Create(1)).await?;
     ask::<()>(&mut member, Ask::Fill(1000)).await?;
-    let few: Probe = ask(&mut member, Ask::Probe(PROBES)).await?;
+    let few: Probe = ask(&mut member, Ask::Probe(probes)).await?;
     show("1000 of each", &few);
     let began = now();
     ask::<()>(&mut member, Ask::Fill(count)).await?;
     println!("filled in {:.0?}", began.elapsed());
-    let many: Probe = ask(&mut member, Ask::Probe(PROBES)).await?;
+    let many: Probe = ask(&mut member, Ask::Probe(probes)).await?;
     show(&format!("{count} of each"), &many);
     member.kill().await?;
 
@@ -91,9 +108,19 @@ pub async fn measure(is_quick: bool) -> anyhow::Result<bool> {
     ask::<String>(&mut member, Ask::Create(1)).await?;
     ask::<Probe>(&mut member, Ask::Probe(1)).await?;
     let started = began.elapsed();
-    let after: Probe = ask(&mut member, Ask::Probe(PROBES)).await?;
+    let after: Probe = ask(&mut member, Ask::Probe(probes)).await?;
     show(&format!("started in {started:.2?}"), &after);
     ensure!(few.0 > 0.0 && few.1 > 0.0, "nothing was measured");
     let slowdown = (after.0 / few.0).max(after.1 / few.1);
-    Ok(started < LIMITS.0 && slowdown < LIMITS.1 && many.2 < LIMITS.2)
+    let conditions = format!("1 member, {count} messages and as many tasks, one run");
+    let row = |metric, unit, value| {
+        Row::new(NAME, "aether", metric, unit, Some(value)).under(&conditions)
+    };
+    report.push_limited(row("start", "s", started.as_secs_f64()), MAX_START.as_secs_f64());
+    report.push_limited(row("slowdown", "times", slowdown), MAX_SLOWDOWN);
+    let peak = many.2 >> 20;
+    if peak >= MAX_MEMORY_MIB {
+        report.fail(format!("{NAME}: {peak} MiB of memory, the limit is {MAX_MEMORY_MIB}"));
+    }
+    Ok(())
 }
