@@ -5,6 +5,8 @@ mod admission;
 mod compression;
 mod derived;
 mod explain;
+#[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
+pub(crate) mod fuzz;
 mod handover;
 mod layer;
 mod lookup;

@@ -3,6 +3,8 @@
 //! - `zone.rs`: builds the reply to a query, without I/O.
 //! - `steering.rs`: chooses the edges, without I/O.
 
+#[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
+pub(crate) mod fuzz;
 mod steering;
 mod zone;
 

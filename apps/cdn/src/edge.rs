@@ -9,6 +9,8 @@
 
 mod claims;
 mod error;
+#[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
+pub(crate) mod fuzz;
 mod origin;
 mod partners;
 mod path_rules;

@@ -53,6 +53,7 @@
 //! | `server` | the public HTTP server |
 //! | `edge` | a site served jointly by several nodes |
 //! | `dns` | a name server that sends each client to a nearby edge |
+//! | `fuzz` | the entry points of the fuzz targets |
 
 mod body;
 mod cache;
@@ -68,6 +69,8 @@ mod figures;
 #[cfg(feature = "mesh")]
 mod files;
 mod forwarding;
+#[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
+pub mod fuzz;
 mod interim;
 mod origin;
 mod purge;

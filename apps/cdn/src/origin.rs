@@ -1,5 +1,7 @@
 //! Origins: the backends from which a cache fetches responses.
 
+#[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
+pub(crate) mod fuzz;
 mod pools;
 mod translation;
 mod upstream;

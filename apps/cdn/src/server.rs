@@ -8,7 +8,7 @@
 
 mod access_log;
 mod connection;
-mod proxy_protocol;
+pub(crate) mod proxy_protocol;
 mod tunnel;
 mod write_timeout;
 

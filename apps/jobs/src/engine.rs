@@ -35,6 +35,8 @@ mod files;
 mod fold_table;
 mod folding;
 mod functions;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 pub(crate) mod json;
 mod lines;
 mod local;

@@ -18,6 +18,15 @@ pub(crate) fn decode<T: for<'a> Decode<'a, ()>>(what: &str, bytes: &[u8]) -> Res
     })
 }
 
+/// Decodes a value, and checks that it survives being encoded again.
+#[cfg(fuzzing)]
+pub(crate) fn round_trip<T: Encode<()> + for<'a> Decode<'a, ()>>(data: &[u8]) -> Option<T> {
+    let value = decode("value", data).ok()?;
+    let bytes = encode(&value);
+    assert_eq!(decode::<T>("value", &bytes).map(|again| encode(&again)), Ok(bytes));
+    Some(value)
+}
+
 /// A job's random id, written as 12 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(transparent)]

@@ -58,12 +58,15 @@
 //! | `member` | accepting jobs and reporting on them, on a member of the broker |
 //! | `handle` | the public handle |
 //! | `pipelines` | windows over streams |
+//! | `fuzz` | the entry points of the fuzz targets |
 
 mod config;
 mod coordinator;
 pub mod engine;
 mod error;
 mod fold;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod handle;
 mod history;
 mod ids;

@@ -57,6 +57,8 @@
 
 mod catalog;
 mod condition;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod handle;
 mod host;
 mod lifecycle;

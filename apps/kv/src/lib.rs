@@ -59,9 +59,12 @@
 //! | `backup` | backing up and restoring a store |
 //! | `sharded` | sharded maps |
 //! | `server` | the etcd-compatible API |
+//! | `fuzz` | the entry points of the fuzz targets |
 
 mod backup;
 mod error;
+#[cfg(all(fuzzing, feature = "door"))]
+pub mod fuzz;
 mod hub;
 mod lease;
 mod leased;

@@ -5,6 +5,8 @@ mod batching;
 mod cluster;
 mod election;
 mod exchange;
+#[cfg(all(fuzzing, feature = "door"))]
+pub(crate) mod fuzz;
 mod health;
 mod kv;
 mod observation;

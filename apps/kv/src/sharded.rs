@@ -32,6 +32,8 @@
 mod agent;
 mod backup;
 mod directory;
+#[cfg(all(fuzzing, feature = "door"))]
+pub(crate) mod fuzz;
 mod handle;
 mod health;
 mod keys;

@@ -4,6 +4,8 @@
 //! `command` parses commands, `session` serves a connection, and `stats` reports statistics.
 
 mod command;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod session;
 mod stats;
 

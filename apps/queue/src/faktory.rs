@@ -5,6 +5,8 @@
 //! administrative commands.
 
 mod admin;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod job;
 mod session;
 

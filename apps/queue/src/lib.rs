@@ -53,12 +53,15 @@
 //! | `nats` | the NATS listener, with JetStream |
 //! | `faktory` | the Faktory listener |
 //! | `beanstalkd` | the beanstalkd listener |
+//! | `fuzz` | the entry points of the fuzz targets |
 
 pub mod beanstalkd;
 mod broker;
 mod door;
 mod error;
 pub mod faktory;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod limits;
 mod machine;
 mod model;

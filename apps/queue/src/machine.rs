@@ -19,6 +19,8 @@
 pub(crate) mod consumers;
 pub(crate) mod cursor;
 pub(crate) mod deliveries;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 pub(crate) mod leases;
 pub(crate) mod lists;
 pub(crate) mod log;

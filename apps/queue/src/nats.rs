@@ -29,6 +29,8 @@
 
 mod brokers;
 mod connection;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod internal;
 mod jetstream;
 mod metrics;

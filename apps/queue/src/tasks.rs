@@ -28,6 +28,8 @@
 //! can fail because the request is invalid, or the broker doesn't answer.
 
 mod admin;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod gateway;
 mod leasing;
 mod worker;

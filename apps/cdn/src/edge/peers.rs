@@ -33,7 +33,7 @@ const MAX_CALLS: u32 = 1024;
 
 /// The status message that two edges exchange.
 #[derive(Debug, Serialize, Deserialize)]
-struct Report {
+pub(super) struct Report {
     incarnation: u64,
     presence: Presence,
     /// The digest of the sender's settings and purges.

@@ -40,7 +40,7 @@ use crate::{
 /// The header with the sender's settings digest and its [`Lookup`], as base64-encoded CBOR.
 const LOOKUP: HeaderName = HeaderName::from_static("aether-lookup");
 /// The header with the kind of [`Offer`]. The kind `head` is followed by the length of the body.
-const OFFER: HeaderName = HeaderName::from_static("aether-offer");
+pub(super) const OFFER: HeaderName = HeaderName::from_static("aether-offer");
 
 /// Maximum concurrent requests from one edge to another.
 const MAX_STREAMS: u32 = 4096;
@@ -68,7 +68,7 @@ impl Links {
     }
 }
 
-fn encode(offer: Offer) -> Response<Body> {
+pub(super) fn encode(offer: Offer) -> Response<Body> {
     let empty = || Response::new(Body::empty());
     let (mut response, kind) = match offer {
         Offer::Copy(response) => (response, "copy".to_owned()),
@@ -87,13 +87,13 @@ fn encode(offer: Offer) -> Response<Body> {
     response
 }
 
-fn decode(response: Response<Incoming>) -> Result<Offer, Failure> {
+pub(super) fn decode(response: Response<Body>) -> Result<Offer, Failure> {
     let (mut parts, body) = response.into_parts();
     let kind = parts
         .headers
         .remove(OFFER)
         .ok_or("malformed response from another edge: no offer header")?;
-    let mut response = Response::new(Body::new(body));
+    let mut response = Response::new(body);
     (*response.status_mut(), *response.headers_mut()) = (parts.status, parts.headers);
     Ok(match kind.to_str()? {
         "copy" => Offer::Copy(response),
@@ -180,7 +180,7 @@ impl Edge {
         span.set("aether.peer", peer);
         let reply = async {
             let mut link = timeout(PEER_TIMEOUT, self.link(peer)).await??;
-            decode(timeout(ORIGIN_TIMEOUT, link.send_request(question)).await??)
+            decode(timeout(ORIGIN_TIMEOUT, link.send_request(question)).await??.map(Body::new))
         };
         let silent = self.wait_for(|state| (!state.roster.answers(&peer)).then_some(()));
         let offer = tokio::select! {

@@ -12,7 +12,7 @@ const MIN_LEN: usize = 15;
 const MAX_TEXT: usize = 107;
 
 /// Reads exactly one header. Returns `None` for the load balancer's own connections.
-pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<IpAddr>, Failure> {
+pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<IpAddr>, Failure> {
     let mut header = vec![0; MIN_LEN];
     stream.read_exact(&mut header).await?;
     if header.starts_with(v2::PROTOCOL_PREFIX) {

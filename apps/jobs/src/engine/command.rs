@@ -221,7 +221,7 @@ impl Stderr<'_> {
 }
 
 /// Parses Hadoop streaming's `reporter:counter:GROUP,NAME,AMOUNT`.
-fn parse_counter(line: &str) -> Option<(String, u64)> {
+pub(super) fn parse_counter(line: &str) -> Option<(String, u64)> {
     let (name, amount) = line.strip_prefix("reporter:counter:")?.rsplit_once(',')?;
     let (group, name) = name.split_once(',')?;
     let name = format!("{group}: {name}");

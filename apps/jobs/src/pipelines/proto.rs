@@ -7,6 +7,8 @@
 
 mod balance;
 mod events;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod records;
 mod source;
 #[cfg(test)]

@@ -68,7 +68,7 @@ const GATEWAY: &[(&str, &str)] = &[
 ];
 
 /// Returns the name of the method that a path stands for. Names are unique across etcd's services.
-fn method_of(path: &str, is_grpc: bool) -> Option<&str> {
+pub(super) fn method_of(path: &str, is_grpc: bool) -> Option<&str> {
     let (first, rest) = path.strip_prefix('/')?.split_once('/')?;
     if is_grpc && first == "grpc.health.v1.Health" {
         let methods = [("Check", "HealthCheck"), ("Watch", "HealthWatch")];

@@ -45,7 +45,7 @@ const COMPACTED: u32 = 100;
 const UNAVAILABLE: u32 = 101;
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Envelope {
+pub(super) struct Envelope {
     #[prost(uint64, tag = "1")]
     shard: u64,
     #[prost(oneof = "Request", tags = "2, 3, 4, 5")]

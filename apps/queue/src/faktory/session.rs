@@ -57,7 +57,7 @@ impl From<Value> for Answer {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Hello {
+pub(super) struct Hello {
     wid: Option<String>,
     hostname: Option<String>,
     pid: Value,
@@ -66,7 +66,7 @@ struct Hello {
 }
 
 #[derive(Debug, Deserialize)]
-struct Outcome {
+pub(super) struct Outcome {
     jid: String,
     errtype: Option<String>,
     message: Option<String>,

@@ -14,6 +14,8 @@ mod catalog;
 mod consumers;
 mod error;
 mod feed;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod json;
 mod leader;
 mod pull;

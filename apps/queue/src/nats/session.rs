@@ -58,7 +58,7 @@ impl fmt::Debug for Credentials {
 /// The fields of `CONNECT` that this server uses. Some clients send `null` for unset fields.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Connect {
+pub(super) struct Connect {
     verbose: Option<bool>,
     pedantic: Option<bool>,
     echo: Option<bool>,
@@ -73,7 +73,7 @@ struct Connect {
 /// The fields of a route's `CONNECT`. A route may send several, each with different fields.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct RouteConnect {
+pub(super) struct RouteConnect {
     /// The address at which the other server accepts clients.
     advertise: Option<String>,
     broker: Option<Claim>,

@@ -120,7 +120,7 @@ fn read_start(fields: &mut Fields, notes: &mut Notes) -> Result<Start, ApiError>
     }
 }
 
-fn read_config(
+pub(super) fn read_config(
     mut fields: Fields,
     limits: ConsumerLimits,
 ) -> Result<(ConsumerConfig, Notes), ApiError> {
@@ -170,7 +170,7 @@ fn read_config(
     fields.finish().map(|()| (config, notes))
 }
 
-fn write_config(name: &str, config: &ConsumerConfig, notes: &Notes) -> Value {
+pub(super) fn write_config(name: &str, config: &ConsumerConfig, notes: &Notes) -> Value {
     let (start, sequence, time) = match config.start {
         Start::Sequence(sequence) => (Start::Sequence(0), sequence, None),
         Start::Time(time) => {

@@ -83,7 +83,11 @@ impl Notes {
     }
 }
 
-fn read_config(name: &str, mut fields: Fields, voters: u8) -> Result<StreamConfig, ApiError> {
+pub(super) fn read_config(
+    name: &str,
+    mut fields: Fields,
+    voters: u8,
+) -> Result<StreamConfig, ApiError> {
     let is_named = fields.take::<String>("name")? == name;
     check(is_named, 10056, "stream name in subject does not match request")?;
     let too_many = format!("num_replicas exceeds the broker's number of voters ({voters})");

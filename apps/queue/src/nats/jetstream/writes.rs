@@ -51,7 +51,11 @@ fn number<T: std::str::FromStr>(name: &str, text: &str) -> Result<T, ApiError> {
         .map_err(|_| ApiError::bad(format!("invalid {name}: not a number, or out of range")))
 }
 
-fn read_message(stream: &str, subject: &str, message: Message<'_>) -> Result<NewMessage, ApiError> {
+pub(super) fn read_message(
+    stream: &str,
+    subject: &str,
+    message: Message<'_>,
+) -> Result<NewMessage, ApiError> {
     let mut new = NewMessage::new(subject, message.payload);
     let mut expected = None;
     let mut scope = subject;
@@ -84,7 +88,7 @@ fn read_message(stream: &str, subject: &str, message: Message<'_>) -> Result<New
     Ok(new)
 }
 
-fn read_task(queue: &str, message: Message<'_>) -> Result<TaskSpec, ApiError> {
+pub(super) fn read_task(queue: &str, message: Message<'_>) -> Result<TaskSpec, ApiError> {
     let mut spec = TaskSpec::new(queue, message.payload);
     for (name, value) in headers(message.headers).filter(|(_, value)| !value.is_empty()) {
         match &*name.to_ascii_lowercase() {
@@ -101,7 +105,7 @@ fn read_task(queue: &str, message: Message<'_>) -> Result<TaskSpec, ApiError> {
 }
 
 /// Parses the subject of an acknowledgement: the stream, the consumer, and the delivery.
-fn read_receipt(subject: &str) -> Option<(&str, &str, Receipt)> {
+pub(super) fn read_receipt(subject: &str) -> Option<(&str, &str, Receipt)> {
     let tokens: Vec<&str> = subject.splitn(10, '.').collect();
     let [_, _, stream, consumer, deliveries, sequence, _, nanos, _] = tokens[..] else {
         return None;
@@ -112,7 +116,7 @@ fn read_receipt(subject: &str) -> Option<(&str, &str, Receipt)> {
     Some((stream, consumer, Receipt { sequence, deliveries, time }))
 }
 
-fn read_ack(verb: &[u8], rest: &[u8]) -> Option<Ack> {
+pub(super) fn read_ack(verb: &[u8], rest: &[u8]) -> Option<Ack> {
     let delay = || {
         let json = || Fields::parse(rest).ok()?.duration("delay").ok()?;
         json().or_else(|| parse_duration("", str::from_utf8(rest).ok()?.trim()).ok()?)

@@ -1,0 +1,5 @@
+//! See `src/fuzz.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| aether_queue::fuzz::backup(data));
