@@ -1,54 +1,50 @@
 #!/usr/bin/env bash
-# Checks with cargo-semver-checks that no library, `aether-node` included, breaks a program written
-# for the last release. Needs jq, and installs cargo-semver-checks into the target folder unless it
-# is on the PATH.
+# Checks that no library, `aether-node` and the npm package included, breaks a program written for a
+# release. Needs jq, Python 3 and npm. Dependencies that Clippy has checked aren't checked again.
+#
+#   testnet/compat/api.sh [COMMIT]     the last release unless named
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
-release=a1b1ee69cca3583e0ca4c6cbd721ec86a6cc4a4c
-checker_version=0.51.0
-
-work=$(target_folder)/compat/api
-export CARGO_TARGET_DIR=$work/target CARGO_PROFILE_DEV_DEBUG=0
+release=${1:-$last_release}
 unset RUSTC_WORKSPACE_WRAPPER CLIPPY_ARGS
-PATH=$PATH:$work/bin
-command -v cargo-semver-checks >/dev/null ||
-    cargo install --locked --debug --root "$work" "cargo-semver-checks@$checker_version"
-
-# The checker would compile all dependencies once for each library and version. Given rustdoc's JSON
-# it compiles nothing. That format is unstable, which only rustdoc may know: build scripts would
-# enable nightly features.
-cat >"$scratch/rustdoc" <<'WRAPPER'
-#!/bin/sh
-RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Z unstable-options --output-format json --cap-lints allow \
-    --document-private-items --document-hidden-items
-WRAPPER
-chmod +x "$scratch/rustdoc"
+source "$compat/api/compare.sh"
+target=$(target_folder)
+"$compat/api/test.sh"
 
 # describe TREE FOLDER: writes the JSON of a tree's libraries to a folder.
 describe() {
     local manifest=$1/Cargo.toml packages
     mapfile -t packages < <(
-        cargo metadata --manifest-path "$manifest" --format-version 1 --no-deps |
-            jq -r '.packages[] | select(.publish == null or .name == "aether-node") | "-p" + .name'
+        cargo metadata --manifest-path "$manifest" --format-version 1 --no-deps | jq -r '.packages[] |
+            select(.publish == null or (.name | test("^aether-(node|features)"))) | "-p" + .name'
     )
-    # Cargo would take one tree's artifacts for the other's.
-    [[ $(cat "$work/last" 2>/dev/null) == "$1" ]] ||
-        cargo clean --quiet --manifest-path "$manifest" "${packages[@]}"
-    echo "$1" >"$work/last"
-    rm -rf "$CARGO_TARGET_DIR/doc"
-    RUSTDOC=$scratch/rustdoc cargo doc --locked --manifest-path "$manifest" --lib --no-deps \
-        --all-features "${packages[@]}"
+    rm -f "$target"/doc/*.json
+    RUSTDOC=$compat/api/rustdoc cargo doc --locked --manifest-path "$manifest" --lib --no-deps \
+        --target-dir "$target" --all-features "${packages[@]}"
     mkdir "$2"
-    cp "$CARGO_TARGET_DIR"/doc/*.json "$2"
+    mv "$target"/doc/*.json "$2"
 }
 
-mkdir -p "$work"
-baseline=$work/$release-$(rustc --version | cut -d' ' -f2)
+# share_dependencies TREE: gives a tree today's versions, features and profiles of dependencies.
+# Fails if its manifests rule those out.
+share_dependencies() {
+    cp "$root/Cargo.lock" "$1"
+    mkdir -p "$1/testnet/features"
+    cp -r "$root/testnet/features/external" "$1/testnet/features"
+    sed -i 's|^members = \[|&"testnet/features/external",|; /^\[profile/,$d' "$1/Cargo.toml"
+    sed -n '/^\[profile/,$p' "$root/Cargo.toml" >>"$1/Cargo.toml"
+    cargo update --quiet --workspace --manifest-path "$1/Cargo.toml"
+}
+
+commit=$(commit_of "$release")
+baseline=$target/compat/api/$commit-$(rustc --version | cut -d' ' -f2)
 if [[ ! -d $baseline ]]; then
-    git -C "$root" cat-file -e "$release" || fail "commit $release not found: fetch it"
-    mkdir "$scratch/release"
-    git -C "$root" archive "$release" | tar -x -C "$scratch/release"
-    describe "$scratch/release" "$scratch/baseline"
+    unpack "$commit" "$scratch/release"
+    share_dependencies "$scratch/release" || unpack "$commit" "$scratch/release"
+    # Cargo keeps the members that a wrapper compiles apart from this tree's.
+    printf '#!/bin/sh\nexec "$@"\n' | install -D /dev/stdin "$baseline.rustc"
+    CARGO_INCREMENTAL=0 RUSTC_WORKSPACE_WRAPPER=$baseline.rustc \
+        describe "$scratch/release" "$scratch/baseline"
     mv "$scratch/baseline" "$baseline"
 fi
 describe "$root" "$scratch/current"
@@ -56,9 +52,11 @@ describe "$root" "$scratch/current"
 broken=()
 for old in "$baseline"/*.json; do
     library=$(basename "$old" .json)
+    # The program's parts are public only where `aether-node` re-exports them.
+    [[ $library != aether_node_* && $library != aether_features* ]] || continue
     echo "== $library"
-    cargo semver-checks --release-type minor --baseline-rustdoc "$old" \
-        --current-rustdoc "$scratch/current/$library.json" || broken+=("$library")
+    compare "$baseline" "$scratch/current" "$library" || broken+=("$library")
 done
+"$compat/npm.sh" "$release" || broken+=("the npm package")
 [[ ${#broken[@]} -eq 0 ]] || fail "programs written for ${release::7} break in: ${broken[*]}"
 echo "the public API has all of ${release::7}'s"

@@ -4,6 +4,8 @@ set -euo pipefail
 compat=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=${compat%/testnet/compat}
 scratch=$(mktemp -d)
+# shellcheck disable=SC2034
+last_release=585bb696d9afc3384d25c717030341fe566453a0
 
 # Kills the script's background processes.
 stop_all() {
@@ -49,16 +51,49 @@ target_folder() {
         sed 's/.*"target_directory":"\([^"]*\)".*/\1/'
 }
 
+# prepare_project [--quick]: lets Cargo build a user's project, in the current folder, with the
+# workspace's versions. With --quick it also gets the workspace's features and profiles. Then only our
+# libraries are compiled, but a feature that one forgot to ask for goes unnoticed.
+prepare_project() {
+    unset RUSTC_WORKSPACE_WRAPPER CLIPPY_ARGS
+    CARGO_TARGET_DIR=$(target_folder)/compat
+    export CARGO_TARGET_DIR CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
+    cp "$root/Cargo.lock" .
+    case ${1-} in
+        '') ;;
+        --quick)
+            # Only intermediate files go there: the workspace has an `auction` of its own.
+            export CARGO_BUILD_BUILD_DIR=${CARGO_TARGET_DIR%/compat}
+            sed -i '/^\[profile/,$d' Cargo.toml
+            printf '[dependencies.aether-features-external]\npath = "%s"\n' \
+                "$root/testnet/features/external" >>Cargo.toml
+            sed -n '/^\[profile/,$p' "$root/Cargo.toml" >>Cargo.toml
+            ;;
+        *) fail "unknown option $1: expected --quick" ;;
+    esac
+}
+
+# commit_of RELEASE: prints the full name of a commit or tag.
+commit_of() {
+    git -C "$root" rev-parse --quiet --verify "$1^{commit}" || fail "commit $1 not found: fetch it"
+}
+
+# unpack RELEASE FOLDER: writes a release's source to a folder.
+unpack() {
+    local commit
+    commit=$(commit_of "$1")
+    mkdir -p "$2"
+    git -C "$root" archive "$commit" | tar -x -C "$2"
+}
+
 # need_old COMMIT: builds that release's program from the git history, unless AETHER_OLD names it.
 need_old() {
-    local release=$1 target
+    local target
     if [[ -z ${AETHER_OLD-} ]]; then
-        git -C "$root" cat-file -e "$release" ||
-            fail "no commit $release: fetch it, or set AETHER_OLD"
-        target=$(target_folder)/compat/$release
-        mkdir "$scratch/release"
-        git -C "$root" archive "$release" | tar -x -C "$scratch/release"
-        RUSTC_WORKSPACE_WRAPPER='' CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked -p aether-node \
+        target=$(target_folder)/compat/$(commit_of "$1")
+        unpack "$1" "$scratch/release"
+        RUSTC_WORKSPACE_WRAPPER='' CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 \
+            cargo build --locked -p aether-node \
             --manifest-path "$scratch/release/Cargo.toml" --target-dir "$target"
         AETHER_OLD=$target/debug/aether
     fi

@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # Builds and runs the programs in embed/ with their original manifest, which depends on Aether by a
 # git URL and by former package names. Tests the last commit, not the working tree.
+#
+#   testnet/compat/git.sh [--quick]     see prepare_project in common.sh
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
-CARGO_TARGET_DIR=$(target_folder)/compat
-export CARGO_TARGET_DIR
-unset RUSTC_WORKSPACE_WRAPPER CLIPPY_ARGS
 
 cd "$scratch"
-cp -r "$compat/embed/src" "$root/Cargo.lock" .
+cp -r "$compat/embed/src" .
 sed "s|AETHER_GIT_URL|file://$root|" "$compat/embed/Cargo.toml.in" >Cargo.toml
+prepare_project "$@"
 cargo build
 "$compat/embed.sh" "$CARGO_TARGET_DIR/debug"
 

@@ -1,14 +1,17 @@
 #!/usr/bin/env bash
-# Checks that two nodes of release 7561603 and two of this tree form one mesh and one group. It all
-# runs twice, so that each version founds and serves once. Needs jq.
+# Checks that two nodes of a release and two of this tree work together. It all runs twice, so that
+# each version founds and serves once. Needs curl and jq.
+#
+#   testnet/compat/mixed.sh [COMMIT]     the last release unless named
 #
 # AETHER_OLD names the release's `aether`; without it that is built from the git history.
 # AETHER_BUILT names a folder with this tree's `aether`, built already.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
-need_old 75616030e60d41aac0d541900b4610eefe1641d3
+need_old "${1:-$last_release}"
 built=$("$root/testnet/built.sh" -p aether-node)
 declare -A programs=([old]=$(realpath "$AETHER_OLD") [new]=$built/aether)
+options=()
 isolate
 cd "$scratch"
 
@@ -20,7 +23,7 @@ must() { on "$@" >command.log 2>&1 || fail "failed: $*"; }
 
 start() {
     "${programs[${1%?}]}" --data "$1" run --preset local --mesh mixed --api 127.0.0.1:0 "${@:2}" \
-        >"$1.log" 2>&1 &
+        "${options[@]}" >"$1.log" 2>&1 &
     eventually test -s "$1/api.json"
     eventually on "$1" status
 }
@@ -94,6 +97,63 @@ check_group() {
     done
 }
 
+# join_all ARGUMENT...: runs a command on all nodes but the founder.
+join_all() { for node in "${others[@]}"; do must "$node" "$@"; done; }
+
+check_store() {
+    join_all kv join "$(on "$founder" kv create 2>create.log)"
+    join_all kv map join "$(on "$founder" kv map create a-map --shards 2 2>create.log)"
+    for node in "${nodes[@]}"; do
+        eventually on "$node" kv put last "$node"
+        all_print "$node" kv get last
+        eventually on "$node" kv map put a-map "$node" 36
+        all_print 36 kv map get a-map "$node"
+    done
+}
+
+check_queue() {
+    join_all queue join "$(on "$founder" queue create 2>create.log)"
+    "${programs[${founder%?}]}" --data "$founder" queue work shout -- tr a-z A-Z >worker.log 2>&1 &
+    all_print HELLO queue push shout hello --wait 30s
+}
+
+# Every node maps its own share, so the count is right only if all four took part.
+check_jobs() { all_print $'word\t4' job run --on shared --words --fold count; }
+
+# rpc NODE METHOD PARAMETERS: prints the result of a call to the chain.
+rpc() {
+    jq -n "{jsonrpc: \"2.0\", id: 1, method: \"eth_$2\", params: [$3]}" |
+        curl -s --max-time 60 -H 'content-type: application/json' -d @- \
+            "$(jq -r .api "$1/api.json")/v1/chains/a-chain/rpc" | jq -er .result
+}
+
+check_chain() {
+    local payer=0x1a642f0E3c3aF545E7AcBD38b07251B3990914F1
+    local payee=0x2222222222222222222222222222222222222222
+    # 7 wei on chain 77, signed by the key whose bytes are all 1.
+    local payment=0xf8658085174876e80082520894222222222222222222222222222222222222222207
+    payment+=8081bda04e6df56e2db78aadace56cf52974003fa3418dfcc611c568ae11bda5719cbb
+    payment+=83a032a85dcb82cd47bb0e000667510d20fa542dc02bee71ae34800171966588d8e3
+    join_all evm join "$(on "$founder" evm init a-chain --validators 4 --chain-id 77 \
+        --fund "$payer=1" 2>create.log)"
+    eventually rpc "${others[0]}" sendRawTransaction "\"$payment\""
+    for node in "${nodes[@]}"; do
+        eventually prints 0x7 rpc "$node" getBalance "\"$payee\", \"latest\""
+    done
+}
+
+has_command() { "${programs[old]}" "$1" --help >/dev/null 2>&1; }
+
+parts=(topic service blob space group)
+if has_command kv; then parts+=(store queue); fi
+if has_command evm; then parts+=(chain); fi
+if has_command job; then
+    parts+=(jobs)
+    mkdir shared
+    echo word >shared/words.txt
+    options=(--share "shared=$PWD/shared" --allow-jobs "$("${programs[old]}" job key 2>key.log)")
+fi
+
 for order in "old1 new1 new2 old2" "new3 old3 old4 new4"; do
     read -ra nodes <<<"$order"
     founder=${nodes[0]} others=("${nodes[@]:1}")
@@ -101,7 +161,7 @@ for order in "old1 new1 new2 old2" "new3 old3 old4 new4"; do
     seed=$(on "$founder" status -o json | jq -er '.addresses[0]')
     founder_id=${seed##*/}
     for node in "${others[@]}"; do start "$node" --seed "$seed"; done
-    for part in topic service blob space group; do
+    for part in "${parts[@]}"; do
         "check_$part"
         echo "founded by the ${founder%?} version: $part works"
     done

@@ -9,7 +9,7 @@
 source "$(dirname "$0")/common.sh"
 cd "$root"
 CARGO_TARGET_DIR=$(target_folder)
-export CARGO_TARGET_DIR
+export CARGO_TARGET_DIR CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
 # CI compiles members with Clippy and denies warnings; old programs may use deprecated names.
 unset RUSTC_WORKSPACE_WRAPPER CLIPPY_ARGS
 
@@ -40,6 +40,7 @@ while read -r name version folder; do
     for file in README.md LICENSE-APACHE LICENSE-MIT; do
         cmp "$root/$file" "$package/$file" || fail "$name lacks $file"
     done
+    if grep aether-features "$package/Cargo.toml"; then fail "$name needs an unpublished crate"; fi
     sed -i "s|\"$folder\"|\"$package\"|" Cargo.toml
     echo "$name = { path = \"$package\" }" >>Cargo.toml
     echo "$name = \"$version\"" >>embed/Cargo.toml

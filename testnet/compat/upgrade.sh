@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
-# Upgrades five nodes from release a1b1ee6 to this tree one by one, while clients write to a space,
+# Upgrades five nodes from a release to this tree one by one, while clients write to a space,
 # a ledger, a store and a queue. Then backs one node up, and takes one back to the release. Checks
 # that no acknowledged write is lost, and that the restored backup has all that came before it.
 # Prints each client's longest wait. Needs jq.
+#
+#   testnet/compat/upgrade.sh [COMMIT]     the last release unless named; a1b1ee6 or later
 #
 # AETHER_OLD names the release's `aether`; without it that is built from the git history.
 # AETHER_BUILT names a folder with this tree's `aether`, built already.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
-need_old a1b1ee69cca3583e0ca4c6cbd721ec86a6cc4a4c
+need_old "${1:-$last_release}"
 old=$(realpath "$AETHER_OLD")
 new=$("$root/testnet/built.sh" -p aether-node)/aether
 isolate
@@ -120,7 +122,7 @@ holds() {
     ! { cut -d' ' -f1 "$3" | sort | comm -23 - held && uniq -d held; } | grep .
 }
 
-# keys NODE LIST: prints the store's keys. The release can't scan, and is asked for those in the list.
+# keys NODE LIST: prints the store's keys. a1b1ee6 can't scan, so releases are asked for the listed ones.
 keys() {
     local key
     [[ ${programs[$1]} == "$old" ]] || { on "$1" kv scan --limit 10000 -o json; return; }
