@@ -122,7 +122,7 @@ check_jobs() { all_print $'word\t4' job run --on shared --words --fold count; }
 
 # rpc NODE METHOD PARAMETERS: prints the result of a call to the chain.
 rpc() {
-    jq -n "{jsonrpc: \"2.0\", id: 1, method: \"eth_$2\", params: [$3]}" |
+    jq -n "{method: \"eth_$2\", params: [$3]}" |
         curl -s --max-time 60 -H 'content-type: application/json' -d @- \
             "$(jq -r .api "$1/api.json")/v1/chains/a-chain/rpc" | jq -er .result
 }

@@ -8,3 +8,4 @@ mod layers;
 mod links;
 mod mutants;
 mod source;
+mod versions;
