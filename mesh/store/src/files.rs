@@ -1,20 +1,21 @@
-//! File operations that differ between operating systems, and atomic writes of small files.
+//! File operations that differ between operating systems, and atomic writes.
 //!
-//! A file is synced by [`File::sync_all`] everywhere: the standard library makes that `fsync` on
-//! Linux, `F_FULLFSYNC` on macOS and `FlushFileBuffers` on Windows, which all reach the medium.
+//! A file is synced by [`std::fs::File::sync_all`] everywhere: that is `fsync` on Linux,
+//! `F_FULLFSYNC` on macOS and `FlushFileBuffers` on Windows, which all reach the medium.
 
+mod atomic;
 #[cfg_attr(unix, path = "files/unix.rs")]
 #[cfg_attr(windows, path = "files/windows.rs")]
 mod system;
 
 use std::{
-    fs::{self, File},
     io::{self, Write as _},
     path::Path,
 };
 
-use tempfile::{TempDir, TempPath};
+use tempfile::TempDir;
 
+pub use self::atomic::AtomicFile;
 pub use self::system::{
     FileExt, create_private, create_private_dir, free_space, hold_dir, is_file_name, is_held,
     lock_dir, sync_dir, write_parts_at,
@@ -45,37 +46,21 @@ pub fn temporary_dir(prefix: &str) -> io::Result<TempDir> {
 
 /// Writes a file, atomically and durably: a crash leaves the old bytes or the new ones.
 pub fn replace(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<()> {
-    write_beside(path, bytes, readers)?.persist(path)?;
-    sync_dir(parent(path))
+    let mut new = AtomicFile::create(path, readers)?;
+    new.write_all(bytes)?;
+    new.commit()
 }
 
 /// Like [`replace`], but fails with [`io::ErrorKind::AlreadyExists`] if the name is taken.
 pub fn write_new(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<()> {
-    match write_beside(path, bytes, readers)?.persist_noclobber(path) {
-        // Some file systems have neither links nor an exclusive rename.
-        Err(failed) if fs::symlink_metadata(path).is_err() => failed.path.persist(path)?,
-        Err(_) => return Err(io::ErrorKind::AlreadyExists.into()),
-        Ok(()) => {}
-    }
-    sync_dir(parent(path))
-}
-
-fn write_beside(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<TempPath> {
-    let create = |path: &Path| match readers {
-        Readers::Owner => create_private(path),
-        Readers::Default => File::create_new(path),
-    };
-    let new = tempfile::Builder::new().prefix(".new-").make_in(parent(path), create)?;
-    let (mut file, path) = new.into_parts();
-    let written = file.write_all(bytes).and_then(|()| file.sync_all());
-    // Windows neither renames nor removes a private file while it is open.
-    drop(file);
-    written.map(|()| path)
+    let mut new = AtomicFile::create(path, readers)?;
+    new.write_all(bytes)?;
+    new.commit_new()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::thread;
+    use std::{fs, thread};
 
     use super::*;
 

@@ -407,6 +407,8 @@ fn state(folder: &Path) -> Result<State, OpenError> {
 
 /// Replaces a file atomically and durably: after a crash it holds either the old bytes or the new
 /// ones. Returns the new file, positioned at its end.
+///
+/// Unlike an `AtomicFile`, the unfinished file has a fixed name, which is recognized after a crash.
 pub(crate) fn replace(path: &Path, bytes: &[u8], faults: Option<&Faults>) -> io::Result<File> {
     let new = temp_path(path);
     let mut file = File::create(&new)?;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use aether_core::BlobId;
-use aether_store::files::{is_file_name, parent, sync_dir};
+use aether_store::files::{AtomicFile, Readers, is_file_name, parent, sync_dir};
 
 use super::{
     BlobStore, Progress,
@@ -17,7 +17,7 @@ use super::{
     read::Reader,
 };
 
-/// The file name prefix of unfinished exports.
+/// The name prefix of unfinished folders.
 const TEMP_PREFIX: &str = ".aether-export-";
 
 impl BlobStore {
@@ -32,16 +32,10 @@ impl BlobStore {
         progress: Progress<'_>,
     ) -> Result<(), ExportError> {
         let mut reader = self.reader(id)?;
-        let parent = parent(path);
-        let file = FileError::at(parent.to_owned());
-        let mut builder = tempfile::Builder::new();
-        let builder = builder.prefix(TEMP_PREFIX);
-        let mut new = builder.make_in(parent, |path| File::create_new(path)).map_err(file)?;
-        write_out(&mut reader, new.as_file_mut(), path, progress)?;
-        match new.persist(path) {
-            Ok(_) => Ok(sync_dir(parent).map_err(FileError::at(parent.to_owned()))?),
-            Err(error) => Err(FileError { path: path.to_owned(), source: error.error }.into()),
-        }
+        let new = AtomicFile::create(path, Readers::Default);
+        let new = new.map_err(FileError::at(parent(path).to_owned()))?;
+        write_out(&mut reader, new.as_file(), path, progress)?;
+        Ok(new.commit().map_err(FileError::at(path.to_owned()))?)
     }
 
     /// Reads a blob and decodes it as a collection.
@@ -78,14 +72,15 @@ impl BlobStore {
             }
             let target = new.path().join(name);
             create_parents(new.path(), name, &mut folders)?;
-            let mut file = File::create_new(&target).map_err(FileError::at(target.clone()))?;
-            let written = write_out(&mut reader, &mut file, &target, &mut |bytes| {
+            let file = File::create_new(&target).map_err(FileError::at(target.clone()))?;
+            let written = write_out(&mut reader, &file, &target, &mut |bytes| {
                 progress(done + bytes);
             });
             written.map_err(|error| match error {
                 ExportError::Read(error) => entry_error(error),
                 error => error,
             })?;
+            file.sync_all().map_err(FileError::at(target))?;
             done += reader.size();
         }
         for folder in folders.iter().rev() {
@@ -125,7 +120,7 @@ impl BlobGuard {
 
 fn write_out(
     reader: &mut Reader,
-    file: &mut File,
+    mut file: &File,
     path: &Path,
     progress: Progress<'_>,
 ) -> Result<(), ExportError> {
@@ -133,13 +128,12 @@ fn write_out(
     loop {
         let bytes = reader.next_bytes()?;
         if bytes.is_empty() {
-            break;
+            return Ok(());
         }
         file.write_all(bytes).map_err(FileError::at(path.to_owned()))?;
         done += bytes.len() as u64;
         progress(done);
     }
-    Ok(file.sync_all().map_err(FileError::at(path.to_owned()))?)
 }
 
 /// Creates the parent folders of `name`, and records each new one in `made`.

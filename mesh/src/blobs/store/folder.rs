@@ -342,6 +342,7 @@ fn write_format(folder: &Path) -> io::Result<()> {
     if fs::read(&path).is_ok_and(|found| found == text.as_bytes()) {
         return Ok(());
     }
+    // Not an `AtomicFile`: after a crash, a file of unknown name would make the folder foreign.
     let new = folder.join("FORMAT.new");
     let mut file = File::create(&new)?;
     file.write_all(text.as_bytes())?;

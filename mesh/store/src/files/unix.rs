@@ -14,9 +14,9 @@ use rustix::fs::{SeekFrom, seek, statvfs};
 /// Minimum number of free inodes, so that tables can be flushed and compacted.
 const SPARE_FILES: u64 = 64;
 
-/// Creates a file that other users can't read, and opens it for writing.
+/// Creates a file that other users can't read, and opens it for reading and writing.
 pub fn create_private(path: &Path) -> io::Result<File> {
-    File::options().write(true).create_new(true).mode(0o600).open(path)
+    File::options().read(true).write(true).create_new(true).mode(0o600).open(path)
 }
 
 /// Creates a folder that other users can't read, and its parents. An existing one is unchanged.

@@ -73,10 +73,10 @@ pub fn write_parts_at(
     Ok(())
 }
 
-/// Creates a file that other users can't read, and opens it for writing.
+/// Creates a file that other users can't read, and opens it for reading and writing.
 pub fn create_private(path: &Path) -> io::Result<File> {
     // Disallow sharing, so that no one can open the file before its ACL is set.
-    let file = File::options().write(true).create_new(true).share_mode(0).open(path)?;
+    let file = File::options().read(true).write(true).create_new(true).share_mode(0).open(path)?;
     restrict(path, "F");
     Ok(file)
 }
