@@ -3,6 +3,7 @@
 pub(crate) mod elections;
 mod exit;
 pub(crate) mod handle;
+pub(crate) mod health;
 pub(crate) mod joining;
 mod links;
 pub(crate) mod metrics;

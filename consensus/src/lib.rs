@@ -52,6 +52,7 @@
 //! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application. [`ReadRows`]
 //!   abstracts over `State` and `View`.
 //! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::commands`].
+//! - [`Group::health`], [`Health`], [`Condition`]: whether the group works, and why not.
 //! - [`Group::reader`], [`Reader`]: long reads, off the thread that votes.
 //! - [`Group::changes`], [`RowChanges`]: subscribing to changes of a key range, from a given
 //!   height.
@@ -135,6 +136,7 @@ pub use self::{
     group::{
         elections::Elective,
         handle::{Group, Sent},
+        health::{Condition, Health},
         joining::PendingGroup,
         options::Options,
         status::{Halt, Progress, Status},

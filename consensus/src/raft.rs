@@ -53,6 +53,8 @@ pub mod backup;
 pub mod proto;
 
 #[cfg(feature = "net")]
+mod condition;
+#[cfg(feature = "net")]
 mod error;
 #[cfg(feature = "net")]
 mod executor;
@@ -99,6 +101,7 @@ mod transfer;
 pub(crate) use self::storage::reincarnate_all;
 #[cfg(feature = "net")]
 pub use self::{
+    condition::Condition,
     error::OpenError,
     handle::{MAX_COMMAND, Options, RaftGroup, check_successor, forget, list},
     health::{Health, Member, MemberState},

@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     exit::Exit,
+    health::Health,
     options::Options,
     status::{Progress, Status},
     task::{self, requests::Request},
@@ -313,6 +314,17 @@ impl<S: StateMachine> Group<S> {
     /// The member stopped.
     pub async fn progress(&self) -> Result<Progress, SubmitError> {
         self.request(Request::Progress).await
+    }
+
+    /// Returns the group's health as this member, which runs on `node`, sees it. Involves no other
+    /// node.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn health(&self, node: &Node) -> Result<Health, SubmitError> {
+        let status = self.status().await?;
+        let progress = self.progress().await?;
+        Ok(Health::observe(node, status, progress).await)
     }
 
     /// Sends a request to the task, and waits for its reply.

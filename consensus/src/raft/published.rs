@@ -45,6 +45,12 @@ impl Status {
         (selves.next(), selves.next()) == (Some(&self.me), None)
             && (voters.contains(&self.me) || voters.len() >= usize::from(*target))
     }
+
+    /// Whether the group knows this node only as it was before its data was restored or lost.
+    pub fn has_lost_vote(&self) -> bool {
+        let mut selves = self.membership.members().filter(|id| id.node == self.me.node).peekable();
+        selves.peek().is_some() && selves.all(|id| *id != self.me)
+    }
 }
 
 /// The changes of one or more entries that may not have reached the store yet.

@@ -1,0 +1,160 @@
+//! The health of a group, from its progress and the validators that a member hears from.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use aether_core::PublicKey;
+use aether_mesh::{Node, PeerId, identity::peer_id};
+
+use super::status::{Halt, Progress, Status};
+
+/// A peer is pinged after ten seconds of silence, so a silence this long is a loss.
+const MAX_SILENCE: Duration = Duration::from_secs(15);
+
+/// The health of a [`Group`](crate::Group) at one moment, as one member sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Health {
+    /// What the member does, or why it can't.
+    pub condition: Condition,
+    /// The number of validators.
+    pub validators: usize,
+    /// The other validators that this member isn't linked to, or doesn't hear from.
+    pub absent: Vec<PublicKey>,
+    /// How many more validators may fail, if those with the largest stakes fail first.
+    pub spare: usize,
+    /// Whether this member keeps up with the group and, if it is a validator, votes.
+    pub has_joined: bool,
+    /// Whether this validator has [lost votes](Progress::is_abstaining).
+    pub is_abstaining: bool,
+}
+
+/// The state of a member in its [`Health`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Condition {
+    /// This validator votes, and is linked to a quorum.
+    Voting,
+    /// This validator is linked to a quorum, but doesn't vote yet.
+    NotVotingYet,
+    /// This follower is linked to a quorum.
+    Following,
+    /// This follower is linked to too few validators to tell whether they have a quorum. It needs
+    /// only one link, and the other validators may be behind NATs.
+    FollowingFew,
+    /// Only this many validators are linked to this follower or alive in the mesh's roster, and
+    /// they are no quorum.
+    TooFewUp(usize),
+    /// The linked validators are no quorum.
+    NoQuorum,
+    /// This validator has lost its votes, and the other linked validators are no quorum.
+    LostVotes,
+    /// A quorum is linked, but hasn't voted for this long.
+    Stalled(Duration),
+    /// This member has known of later blocks for this long, without getting the next one.
+    Behind(Duration),
+    /// This member has halted.
+    Halted(Halt),
+}
+
+impl Status {
+    /// Removes from [`linked`](Self::linked) the validators from which nothing has arrived at
+    /// `node` for 15 seconds, although their connections may be open.
+    pub fn unlink_silent(&mut self, node: &Node) {
+        let silences = node.silences();
+        for (index, validator) in (0..).zip(self.validators.iter()) {
+            let silence = silences.get(&peer_id(&validator.key));
+            if silence.is_some_and(|silence| *silence >= MAX_SILENCE) {
+                self.linked.retain(|linked| *linked != index);
+            }
+        }
+    }
+}
+
+impl Health {
+    /// Whether the group serves through this member, as far as the member can tell.
+    pub const fn is_available(&self) -> bool {
+        use Condition::{Following, FollowingFew, NotVotingYet, Voting};
+        matches!(self.condition, Voting | NotVotingYet | Following | FollowingFew)
+    }
+
+    /// Whether the group is available, but lacks the vote of this validator or of an absent one.
+    pub const fn is_degraded(&self) -> bool {
+        match self.condition {
+            Condition::NotVotingYet => true,
+            Condition::Voting => !self.absent.is_empty(),
+            _ => false,
+        }
+    }
+
+    /// Judges a member by its own reports, and by what its node knows of the validators.
+    pub(super) async fn observe(node: &Node, mut status: Status, progress: Progress) -> Self {
+        status.unlink_silent(node);
+        // A follower may be unable to reach validators that work, so it asks the mesh's roster.
+        let roster = if status.place.is_none() { node.members().await.ok() } else { None };
+        let alive = roster.map(|members| members.iter().map(|member| member.peer).collect());
+        Self::judge(&status, progress, alive.as_ref())
+    }
+
+    fn judge(status: &Status, progress: Progress, alive: Option<&BTreeSet<PeerId>>) -> Self {
+        let health = Self::by_links(status, progress);
+        let out_of_step = progress.halt.map(Condition::Halted);
+        let out_of_step = out_of_step.or(progress.behind_for.map(Condition::Behind));
+        match out_of_step.or_else(|| too_few_up(status, alive?)) {
+            Some(condition) => Self { condition, spare: 0, has_joined: false, ..health },
+            None => health,
+        }
+    }
+
+    fn by_links(status: &Status, progress: Progress) -> Self {
+        let Progress { is_abstaining, stalled_for, .. } = progress;
+        let is_follower = status.place.is_none();
+        let is_voting = status.is_voting && !is_abstaining;
+        let (linked, absent): (Vec<_>, Vec<_>) = (0..)
+            .zip(status.validators.iter())
+            .partition(|(index, _)| status.place == Some(*index) || status.linked.contains(index));
+        let voters =
+            linked.iter().filter(|(index, _)| !is_abstaining || status.place != Some(*index));
+        let stakes = voters.map(|(_, validator)| validator.stake).collect();
+        let spare = spare(stakes, status.validators.quorum());
+        let condition = match (spare, stalled_for) {
+            (None, _) if is_abstaining => Condition::LostVotes,
+            (None, None) if is_follower && !linked.is_empty() => Condition::FollowingFew,
+            (None, _) => Condition::NoQuorum,
+            (Some(_), Some(waited)) => Condition::Stalled(waited),
+            (Some(_), None) if is_follower => Condition::Following,
+            (Some(_), None) if is_voting => Condition::Voting,
+            (Some(_), None) => Condition::NotVotingYet,
+        };
+        Self {
+            condition,
+            validators: status.validators.len(),
+            absent: absent.iter().map(|(_, validator)| validator.key).collect(),
+            spare: spare.filter(|_| stalled_for.is_none()).unwrap_or(0),
+            has_joined: is_follower || is_voting,
+            is_abstaining,
+        }
+    }
+}
+
+fn too_few_up(status: &Status, alive: &BTreeSet<PeerId>) -> Option<Condition> {
+    let up = (0..).zip(status.validators.iter()).filter(|(index, validator)| {
+        status.linked.contains(index) || alive.contains(&peer_id(&validator.key))
+    });
+    let stakes: Vec<u64> = up.map(|(_, validator)| validator.stake).collect();
+    let condition = Condition::TooFewUp(stakes.len());
+    spare(stakes, status.validators.quorum()).is_none().then_some(condition)
+}
+
+/// Returns how many validators can fail in the worst case, or `None` if there is no quorum.
+fn spare(mut stakes: Vec<u64>, quorum: u64) -> Option<usize> {
+    stakes.sort_unstable();
+    let mut sum = 0;
+    let needed = stakes.iter().position(|stake| {
+        sum += stake;
+        sum >= quorum
+    });
+    needed.map(|last| stakes.len() - 1 - last)
+}
+
+#[cfg(test)]
+mod tests;
