@@ -14,13 +14,14 @@ const MAX_COLUMNS: usize = 100;
 const IMPURE: [&str; 6] = ["HashMap", "HashSet", "Instant", "SystemTime", "tokio", "libp2p"];
 
 /// The folders whose code must not be [packed](packing). Add each new crate and feature.
-const UNPACKED: [&str; 7] = [
+const UNPACKED: [&str; 8] = [
     "apps/evm/src",
     "apps/jobs/src",
     "apps/kv/src",
     "apps/node/src",
     "apps/process/src",
     "apps/queue/src",
+    "apps/registry/src",
     "apps/tables/src",
 ];
 
