@@ -75,6 +75,8 @@ mod metrics;
 #[cfg(feature = "net")]
 mod namespace;
 #[cfg(feature = "net")]
+mod opening;
+#[cfg(feature = "net")]
 mod pipeline;
 #[cfg(feature = "net")]
 mod proposals;
@@ -107,6 +109,7 @@ pub use self::{
     health::{Health, Member, MemberState},
     journal::{JOURNAL, needs_journal},
     namespace::Namespace,
+    opening::Opening,
     published::{Snapshot, Status},
     storage::{KEYSPACES, salvage_names},
     survey::{namesakes, survey},

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use aether_consensus::{Genesis, Group, OpenError, Options, SubmitError};
 use aether_mesh::Node;
 use alloy_primitives::Bytes;
+use futures::future::BoxFuture;
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -68,17 +69,28 @@ impl Chain {
     pub async fn open(
         node: &Node,
         genesis: &Genesis,
-        mut options: Options,
+        options: Options,
     ) -> Result<Self, ChainError> {
-        let machine = Machine::new(ChainConfig::decode(&genesis.application)?);
-        let vm = Arc::clone(&machine.vm);
-        options.pacing.least = options.pacing.least.max(MIN_VIEW_TIMEOUT);
-        let publisher = Publisher::new(Group::open(node, genesis, machine, options).await?);
-        publisher.publish(0).await?;
-        let mempool = Arc::new(Mempool::new(Arc::clone(&vm)));
-        let mut tasks = JoinSet::new();
-        tasks.spawn(run(publisher.clone(), Arc::clone(&mempool)));
-        Ok(Self { vm, publisher, mempool, _tasks: Arc::new(tasks) })
+        Self::open_boxed(node, genesis, options).await
+    }
+
+    /// Boxed, so that the group's driver and the mempool are compiled in this crate.
+    fn open_boxed<'a>(
+        node: &'a Node,
+        genesis: &'a Genesis,
+        mut options: Options,
+    ) -> BoxFuture<'a, Result<Self, ChainError>> {
+        Box::pin(async move {
+            let machine = Machine::new(ChainConfig::decode(&genesis.application)?);
+            let vm = Arc::clone(&machine.vm);
+            options.pacing.least = options.pacing.least.max(MIN_VIEW_TIMEOUT);
+            let publisher = Publisher::new(Group::open(node, genesis, machine, options).await?);
+            publisher.publish(0).await?;
+            let mempool = Arc::new(Mempool::new(Arc::clone(&vm)));
+            let mut tasks = JoinSet::new();
+            tasks.spawn(run(publisher.clone(), Arc::clone(&mempool)));
+            Ok(Self { vm, publisher, mempool, _tasks: Arc::new(tasks) })
+        })
     }
 
     /// Returns the chain's parameters.

@@ -20,6 +20,7 @@ use std::{sync::Arc, thread, time::Duration};
 
 use alloy_eips::BlockId;
 use alloy_primitives::{B256, U64};
+use futures::future::BoxFuture;
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 use tokio::sync::Semaphore;
@@ -196,7 +197,12 @@ impl Rpc {
 
     /// Answers a request or a batch. The answer is empty if there were only notifications.
     pub async fn handle(&self, message: &[u8]) -> String {
-        self.handle_with(message, None).await
+        self.handle_boxed(message).await
+    }
+
+    /// Boxed, so that the methods are compiled in this crate.
+    fn handle_boxed<'a>(&'a self, message: &'a [u8]) -> BoxFuture<'a, String> {
+        Box::pin(async move { self.handle_with(message, None).await })
     }
 
     pub(crate) async fn handle_with(

@@ -5,7 +5,7 @@ mod socket;
 
 use std::{convert::Infallible, fmt, sync::Arc, time::Duration};
 
-use aether_listener::{Accepted, Listener, Tls};
+use aether_listener::{Accepted, Listener, Stop, Tls};
 use axum::{
     body::{Body, to_bytes},
     extract::{FromRequestParts as _, Request, WebSocketUpgrade, ws::WebSocket},
@@ -87,24 +87,32 @@ impl Server {
 
     /// Serves until `stop` completes. Requests in flight then get five seconds to finish.
     pub async fn run_until(self, socket: TcpListener, stop: impl Future<Output = ()>) {
-        let mut listener = Listener::new("evm", socket);
-        if self.tls.is_none() {
-            let body = rpc::unavailable(b"", "too many connections");
-            listener = listener.refusal(aether_listener::http::refusal("application/json", &body));
-        }
-        let accept = |stream, accepted: Accepted| {
-            let server = self.clone();
-            async move {
-                match server.tls.as_ref().map(|tls| tls.borrow().clone()) {
-                    Some(tls) => {
-                        server.serve(accepted.handshake(stream, tls).await?, &accepted).await
-                    }
-                    None => server.serve(stream, &accepted).await,
-                }
-                Some(())
+        aether_listener::run_until(stop, |stop| self.run_boxed(socket, stop)).await;
+    }
+
+    /// Boxed, so that the server is compiled in this crate.
+    fn run_boxed(self, socket: TcpListener, stop: Stop) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut listener = Listener::new("evm", socket);
+            if self.tls.is_none() {
+                let body = rpc::unavailable(b"", "too many connections");
+                listener =
+                    listener.refusal(aether_listener::http::refusal("application/json", &body));
             }
-        };
-        listener.serve(stop, accept).await;
+            let accept = |stream, accepted: Accepted| {
+                let server = self.clone();
+                async move {
+                    match server.tls.as_ref().map(|tls| tls.borrow().clone()) {
+                        Some(tls) => {
+                            server.serve(accepted.handshake(stream, tls).await?, &accepted).await
+                        }
+                        None => server.serve(stream, &accepted).await,
+                    }
+                    Some(())
+                }
+            };
+            listener.serve(stop.requested(), accept).await;
+        })
     }
 
     async fn serve(

@@ -9,7 +9,7 @@ use std::io::{self, Read, Seek};
 use aether_consensus::{
     View,
     raft::{
-        OpenError, RaftGroup, Snapshot,
+        OpenError, Opening, Snapshot,
         backup::{Decoder, Encoder, FULL_PART, ReadError},
     },
 };
@@ -22,7 +22,7 @@ use tokio::{runtime::Handle, sync::mpsc};
 use crate::{
     error::Error,
     machine::{
-        Grant, Import, Machine, Op,
+        Grant, Import, Op,
         range::live,
         rows::{Meta, Rows as _},
     },
@@ -234,9 +234,8 @@ impl Store {
     ) -> Result<Self, RestoreError> {
         let group = Self::NAMESPACE.group(name)?;
         let rows = [Ok(Meta::restoring_row())].into_iter();
-        let group =
-            RaftGroup::restore(node, (&group, voters), rows, Machine, options.group).await?;
-        let store = Self::start(node, group, options);
+        let opening = Opening::Restore(&group, voters, Box::new(rows));
+        let store = Self::open_by(node, opening, options).await?;
         let mut parts = backup.parts.read(node.runtime());
         let fill = async {
             while let Some(part) = parts.recv().await {

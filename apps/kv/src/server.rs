@@ -18,7 +18,8 @@ mod watch;
 
 use std::{convert::Infallible, fmt, future::pending, io::Cursor, net::SocketAddr, sync::Arc};
 
-use aether_listener::{Accepted, Listener, Tls};
+use aether_listener::{Accepted, Listener, Stop, Tls};
+use futures::future::BoxFuture;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
@@ -88,13 +89,23 @@ impl Door {
     /// Serves until `stop` completes. Streams and pending lock requests then fail as unavailable,
     /// so that clients switch to another member. Other calls get five seconds to finish.
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
-        let mut listener = Listener::new("etcd", listener);
-        if self.tls.is_none() {
-            let text = "too many connections";
-            let body = json!({"error": text, "message": text, "code": 14}).to_string();
-            listener = listener.refusal(aether_listener::http::refusal("application/json", &body));
-        }
-        listener.serve(stop, |stream, accepted| self.clone().accept(stream, accepted)).await;
+        aether_listener::run_until(stop, |stop| self.run_boxed(listener, stop)).await;
+    }
+
+    /// Boxed, so that the server is compiled in this crate.
+    fn run_boxed(self, listener: TcpListener, stop: Stop) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut listener = Listener::new("etcd", listener);
+            if self.tls.is_none() {
+                let text = "too many connections";
+                let body = json!({"error": text, "message": text, "code": 14}).to_string();
+                listener =
+                    listener.refusal(aether_listener::http::refusal("application/json", &body));
+            }
+            listener
+                .serve(stop.requested(), |stream, accepted| self.clone().accept(stream, accepted))
+                .await;
+        })
     }
 
     async fn accept(self, stream: TcpStream, accepted: Accepted) -> Option<()> {

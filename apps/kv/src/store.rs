@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use aether_consensus::{
     SubmitError,
-    raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
+    raft::{self, OpenError, Opening, RaftGroup, Snapshot, Ticket},
 };
 use aether_core::PublicKey;
 use aether_mesh::{
@@ -13,7 +13,7 @@ use aether_mesh::{
     traces::{Span, SpanKind},
 };
 use bytes::Bytes;
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future::BoxFuture};
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 use tracing::Instrument as _;
 
@@ -112,10 +112,8 @@ impl Store {
         voters: u8,
         options: Options,
     ) -> Result<Self, OpenError> {
-        let group =
-            RaftGroup::found(node, &Self::NAMESPACE.group(name)?, voters, Machine, options.group)
-                .await;
-        Ok(Self::start(node, group?, options))
+        let name = Self::NAMESPACE.group(name)?;
+        Self::open_by(node, Opening::Found(&name, voters), options).await
     }
 
     /// Joins a store with a ticket, or reopens the store. Calls on the store wait until this member
@@ -127,7 +125,7 @@ impl Store {
     /// The ticket is not for a store of this mesh, the name is taken, or storage fails.
     pub async fn join(node: &Node, ticket: &Ticket, options: Options) -> Result<Self, OpenError> {
         Self::name_in(ticket)?;
-        Ok(Self::start(node, RaftGroup::join(node, ticket, Machine, options.group).await?, options))
+        Self::open_by(node, Opening::Join(ticket), options).await
     }
 
     /// Opens a store that this node created or joined earlier.
@@ -135,9 +133,8 @@ impl Store {
     /// # Errors
     /// The store is not found on this node, is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
-        let group =
-            RaftGroup::reopen(node, &Self::NAMESPACE.group(name)?, Machine, options.group).await?;
-        Ok(Self::start(node, group, options))
+        let name = Self::NAMESPACE.group(name)?;
+        Self::open_by(node, Opening::Reopen(&name), options).await
     }
 
     /// Creates a new store from this node's copy, after a majority of the voters is permanently
@@ -147,9 +144,8 @@ impl Store {
     /// # Errors
     /// The store is not found on this node, or storage fails.
     pub async fn recover(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
-        let group =
-            RaftGroup::recover(node, &Self::NAMESPACE.group(name)?, Machine, options.group).await?;
-        let store = Self::start(node, group, options);
+        let name = Self::NAMESPACE.group(name)?;
+        let store = Self::open_by(node, Opening::Recover(&name), options).await?;
         store.submit(Op::Advance(0)).await.map_err(|_| OpenError::Closed)?;
         Ok(store)
     }
@@ -188,7 +184,19 @@ impl Store {
         Self::NAMESPACE.name_in(ticket)
     }
 
-    pub(crate) fn start(node: &Node, group: RaftGroup<Machine>, options: Options) -> Self {
+    /// Boxed, so that the code that applies commands is compiled in this crate.
+    pub(crate) fn open_by<'a>(
+        node: &'a Node,
+        opening: Opening<'a>,
+        options: Options,
+    ) -> BoxFuture<'a, Result<Self, OpenError>> {
+        Box::pin(async move {
+            let group = opening.open(node, Machine, options.group).await?;
+            Ok(Self::start(node, group, options))
+        })
+    }
+
+    fn start(node: &Node, group: RaftGroup<Machine>, options: Options) -> Self {
         let hub = Arc::new(Hub::default());
         let timers = Arc::new(LeaseTimers::default());
         let mut tasks = JoinSet::new();

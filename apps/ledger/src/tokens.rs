@@ -7,6 +7,7 @@ mod escrow;
 pub mod lists;
 mod money;
 mod names;
+mod opening;
 mod refusal;
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,7 @@ pub use self::{
     escrow::Escrow,
     money::{MAX_PAYEES, NoSymbol, Symbol, Token, holding, holdings},
     names::{MAX_NAME, NameRecord},
+    opening::{OpenError, open},
     refusal::Refusal,
 };
 use crate::{

@@ -39,11 +39,13 @@ pub mod budget;
 #[cfg(feature = "http")]
 pub mod http;
 mod listener;
+mod stop;
 mod throttle;
 
 pub use self::{
     accepted::{Accepted, Tls},
     listener::Listener,
+    stop::{Stop, run_until},
 };
 
 /// Returns the current time.

@@ -16,7 +16,8 @@ use std::{
     time::Duration,
 };
 
-use aether_listener::Listener;
+use aether_listener::{Listener, Stop};
+use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 
 use self::stats::Counts;
@@ -48,13 +49,22 @@ impl Door {
     /// Serves until `stop` completes. Each connection is then closed once its current command is
     /// answered, or after five seconds. A connection that is waiting for a job is closed at once.
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
-        let server = Arc::new(self);
-        Listener::new("beanstalkd", listener)
-            .refusal("OUT_OF_MEMORY\r\n")
-            // The protocol has no handshake, and producers may connect long before they send their
-            // first job.
-            .greeting_timeout(Duration::MAX)
-            .serve(stop, |stream, accepted| session::serve(stream, accepted, Arc::clone(&server)))
-            .await;
+        aether_listener::run_until(stop, |stop| self.run_boxed(listener, stop)).await;
+    }
+
+    /// Boxed, so that the server is compiled in this crate.
+    fn run_boxed(self, listener: TcpListener, stop: Stop) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let server = Arc::new(self);
+            Listener::new("beanstalkd", listener)
+                .refusal("OUT_OF_MEMORY\r\n")
+                // The protocol has no handshake, and producers may connect long before they send
+                // their first job.
+                .greeting_timeout(Duration::MAX)
+                .serve(stop.requested(), |stream, accepted| {
+                    session::serve(stream, accepted, Arc::clone(&server))
+                })
+                .await;
+        })
     }
 }

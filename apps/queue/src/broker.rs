@@ -14,10 +14,11 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use aether_consensus::{
     SubmitError,
-    raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
+    raft::{self, OpenError, Opening, RaftGroup, Snapshot, Ticket},
 };
 use aether_core::PublicKey;
 use aether_mesh::{Closed, Node};
+use futures::future::BoxFuture;
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 use tracing::Instrument as _;
 
@@ -139,8 +140,7 @@ impl Broker {
         options: Options,
     ) -> Result<Self, OpenError> {
         let name = Self::NAMESPACE.group(name)?;
-        Self::start(node, |machine| RaftGroup::found(node, &name, voters, machine, options.group))
-            .await
+        Self::start(node, Opening::Found(&name, voters), options).await
     }
 
     /// Joins the broker that a ticket is for, or reopens it. Calls on the returned handle wait
@@ -152,7 +152,7 @@ impl Broker {
     /// The ticket is not for a broker of this mesh, the name is taken, or storage fails.
     pub async fn join(node: &Node, ticket: &Ticket, options: Options) -> Result<Self, OpenError> {
         Self::name_in(ticket)?;
-        Self::start(node, |machine| RaftGroup::join(node, ticket, machine, options.group)).await
+        Self::start(node, Opening::Join(ticket), options).await
     }
 
     /// Opens a broker that this node created or joined earlier.
@@ -161,7 +161,7 @@ impl Broker {
     /// The node is not a member of this broker, the broker is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let name = Self::NAMESPACE.group(name)?;
-        Self::start(node, |machine| RaftGroup::reopen(node, &name, machine, options.group)).await
+        Self::start(node, Opening::Reopen(&name), options).await
     }
 
     /// Creates a new broker from this node's copy after the majority is permanently lost; see
@@ -172,8 +172,7 @@ impl Broker {
     /// The node is not a member of this broker, or storage fails.
     pub async fn recover(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let name = Self::NAMESPACE.group(name)?;
-        let recover = |machine| RaftGroup::recover(node, &name, machine, options.group);
-        let broker = Self::start(node, recover).await?;
+        let broker = Self::start(node, Opening::Recover(&name), options).await?;
         broker.submit(&Op::Leap).await.map_err(|_| OpenError::Closed)?;
         Ok(broker)
     }
@@ -212,33 +211,40 @@ impl Broker {
         Self::NAMESPACE.name_in(ticket)
     }
 
-    async fn start<F>(node: &Node, open: impl FnOnce(Machine) -> F) -> Result<Self, OpenError>
-    where
-        F: Future<Output = Result<RaftGroup<Machine>, OpenError>>,
-    {
-        let signals = Arc::<Signals>::default();
-        let batcher = Arc::<Batcher>::default();
-        let group = open(Machine(Arc::clone(&signals))).await?;
-        let mut _tasks = JoinSet::new();
-        let runtime = node.runtime().clone();
-        let span = tracing::info_span!(parent: None, "broker", group = group.name());
-        _tasks.spawn_on(Arc::clone(&batcher).run(group.clone()).instrument(span.clone()), &runtime);
-        let maintenance =
-            maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
-        _tasks.spawn_on(maintenance.instrument(span), &runtime);
-        let inner = Inner {
-            group,
-            signals,
-            batcher,
-            demands: Demands::default(),
-            gateways: watch::Sender::new(0),
-            usage: Usage::default(),
-            runtime,
-            _tasks,
-        };
-        let broker = Self(Arc::new(inner), Reads::Linearizable, Names::Ordinary);
-        metrics::register(node, &broker);
-        Ok(broker)
+    /// Boxed, so that the code that batches and applies commands is compiled in this crate.
+    fn start<'a>(
+        node: &'a Node,
+        opening: Opening<'a>,
+        options: Options,
+    ) -> BoxFuture<'a, Result<Self, OpenError>> {
+        Box::pin(async move {
+            let signals = Arc::<Signals>::default();
+            let batcher = Arc::<Batcher>::default();
+            let group = opening.open(node, Machine(Arc::clone(&signals)), options.group).await?;
+            let mut _tasks = JoinSet::new();
+            let runtime = node.runtime().clone();
+            let span = tracing::info_span!(parent: None, "broker", group = group.name());
+            _tasks.spawn_on(
+                Arc::clone(&batcher).run(group.clone()).instrument(span.clone()),
+                &runtime,
+            );
+            let maintenance =
+                maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
+            _tasks.spawn_on(maintenance.instrument(span), &runtime);
+            let inner = Inner {
+                group,
+                signals,
+                batcher,
+                demands: Demands::default(),
+                gateways: watch::Sender::new(0),
+                usage: Usage::default(),
+                runtime,
+                _tasks,
+            };
+            let broker = Self(Arc::new(inner), Reads::Linearizable, Names::Ordinary);
+            metrics::register(node, &broker);
+            Ok(broker)
+        })
     }
 
     /// Returns the broker's name.

@@ -17,8 +17,9 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-use aether_listener::Listener;
+use aether_listener::{Listener, Stop};
 use aether_mesh::Clock;
+use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 
 use crate::{broker::BrokerSlot, door::GREETING_TIMEOUT};
@@ -66,11 +67,20 @@ impl Door {
     /// Serves until `stop` completes. Each connection is then closed once its current command is
     /// answered, or after five seconds.
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
-        let server = Arc::new(self);
-        Listener::new("faktory", listener)
-            .refusal("-ERR too many connections\r\n")
-            .greeting_timeout(GREETING_TIMEOUT)
-            .serve(stop, |stream, accepted| session::serve(stream, accepted, Arc::clone(&server)))
-            .await;
+        aether_listener::run_until(stop, |stop| self.run_boxed(listener, stop)).await;
+    }
+
+    /// Boxed, so that the server is compiled in this crate.
+    fn run_boxed(self, listener: TcpListener, stop: Stop) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let server = Arc::new(self);
+            Listener::new("faktory", listener)
+                .refusal("-ERR too many connections\r\n")
+                .greeting_timeout(GREETING_TIMEOUT)
+                .serve(stop.requested(), |stream, accepted| {
+                    session::serve(stream, accepted, Arc::clone(&server))
+                })
+                .await;
+        })
     }
 }

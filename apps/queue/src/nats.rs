@@ -43,8 +43,9 @@ mod session;
 
 use std::{convert::Infallible, fmt, future::pending, sync::Arc};
 
-use aether_listener::{Accepted, Listener, Tls};
+use aether_listener::{Accepted, Listener, Stop, Tls};
 use aether_mesh::{AcceptError, Node, ServeError};
+use futures::future::BoxFuture;
 use serde_json::json;
 use tokio::{
     io::AsyncWriteExt as _,
@@ -144,24 +145,35 @@ impl Door {
     /// Serves until `stop` completes. Each client is then served until it goes idle, for at most
     /// two seconds, and its pending output is flushed.
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
-        let Self { router, routes, options, tls, node } = self;
-        let mut parts = JoinSet::new();
-        parts.spawn(routes.run(Arc::clone(&router), options.broker.clone()));
-        parts.spawn(jetstream::run(Arc::clone(&router), options.broker.clone(), Kind::Internal));
-        let server = Arc::new((node.id().to_string(), options));
-        parts.spawn(services::run(Arc::clone(&router), node));
-        let mut listener = Listener::new("nats", listener).greeting_timeout(GREETING_TIMEOUT);
-        // A client that expects TLS couldn't read a plaintext error.
-        if tls.is_none() {
-            let info = json!({"version": VERSION, "proto": 1, "max_payload": MAX_PAYLOAD});
-            let refusal = format!("INFO {info}\r\n-ERR 'maximum connections exceeded'\r\n");
-            listener = listener.refusal(refusal);
-        }
-        let serve = |stream, accepted| {
-            let tls = tls.as_ref().map(|tls| Arc::clone(&tls.borrow()));
-            greet(stream, accepted, tls, Arc::clone(&router), Arc::clone(&server))
-        };
-        listener.serve(stop, serve).await;
+        aether_listener::run_until(stop, |stop| self.run_boxed(listener, stop)).await;
+    }
+
+    /// Boxed, so that the server is compiled in this crate.
+    fn run_boxed(self, listener: TcpListener, stop: Stop) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Self { router, routes, options, tls, node } = self;
+            let mut parts = JoinSet::new();
+            parts.spawn(routes.run(Arc::clone(&router), options.broker.clone()));
+            parts.spawn(jetstream::run(
+                Arc::clone(&router),
+                options.broker.clone(),
+                Kind::Internal,
+            ));
+            let server = Arc::new((node.id().to_string(), options));
+            parts.spawn(services::run(Arc::clone(&router), node));
+            let mut listener = Listener::new("nats", listener).greeting_timeout(GREETING_TIMEOUT);
+            // A client that expects TLS couldn't read a plaintext error.
+            if tls.is_none() {
+                let info = json!({"version": VERSION, "proto": 1, "max_payload": MAX_PAYLOAD});
+                let refusal = format!("INFO {info}\r\n-ERR 'maximum connections exceeded'\r\n");
+                listener = listener.refusal(refusal);
+            }
+            let serve = |stream, accepted| {
+                let tls = tls.as_ref().map(|tls| Arc::clone(&tls.borrow()));
+                greet(stream, accepted, tls, Arc::clone(&router), Arc::clone(&server))
+            };
+            listener.serve(stop.requested(), serve).await;
+        })
     }
 }
 

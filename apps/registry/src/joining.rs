@@ -67,7 +67,6 @@ impl Registry {
 }
 
 /// Boxed, so that the group's driver is compiled in this crate.
-#[inline(never)]
 fn open_boxed<'a>(
     node: &'a Node,
     genesis: &'a Genesis,

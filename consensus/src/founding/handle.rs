@@ -6,6 +6,7 @@ use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
 use aether_mesh::{Closed, Node, Running};
 use aether_store::Store;
+use futures::future::BoxFuture;
 use tokio::sync::{Mutex, watch};
 
 use super::{
@@ -40,22 +41,33 @@ impl Memberships {
     /// # Errors
     /// The list can't be read, or the node has stopped.
     pub async fn open(node: &Node) -> Result<Self, FoundingError> {
-        // Share one table per node, since two would overwrite each other's list. The metrics
-        // registry serves as per-node storage, with one value per type.
-        let slot = node.metrics().shared(|_| Mutex::new(Weak::<Table>::new()));
-        let mut slot = slot.lock().await;
-        let table = match slot.upgrade() {
-            Some(table) => table,
-            None => {
-                let table = Arc::new(Table::open(node)?);
-                *slot = Arc::downgrade(&table);
-                // The node's shutdown waits for this task.
-                node.runtime().spawn(table.clone().run());
-                table
-            }
-        };
-        table.serve().await?;
-        Ok(Self { _node: node.running(), table: slot.clone(), records: table.records.subscribe() })
+        Self::open_boxed(node).await
+    }
+
+    /// Boxed, so that the task that founds groups is compiled in this crate.
+    fn open_boxed(node: &Node) -> BoxFuture<'_, Result<Self, FoundingError>> {
+        Box::pin(async move {
+            // Share one table per node, since two would overwrite each other's list. The metrics
+            // registry serves as per-node storage, with one value per type.
+            let slot = node.metrics().shared(|_| Mutex::new(Weak::<Table>::new()));
+            let mut slot = slot.lock().await;
+            let table = match slot.upgrade() {
+                Some(table) => table,
+                None => {
+                    let table = Arc::new(Table::open(node)?);
+                    *slot = Arc::downgrade(&table);
+                    // The node's shutdown waits for this task.
+                    node.runtime().spawn(table.clone().run());
+                    table
+                }
+            };
+            table.serve().await?;
+            Ok(Self {
+                _node: node.running(),
+                table: slot.clone(),
+                records: table.records.subscribe(),
+            })
+        })
     }
 
     /// Reads the list from the store of a node that isn't running. `me` is the node's key.

@@ -7,7 +7,7 @@ use aether_mesh::{
     Call, Closed, Failure, Node, PeerId, ServeError, Service, ServiceHandle, identity,
 };
 use ciborium::Value;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 
 use super::{
     error::FoundingError,
@@ -36,18 +36,24 @@ impl Table {
     }
 
     /// Starts the service once this node takes part in a founding.
-    pub(super) async fn serve(self: &Arc<Self>) -> Result<(), ServeError> {
-        if self.records.borrow().values().all(|record| record.founding.is_none()) {
-            return Ok(());
-        }
-        let table = Arc::downgrade(self);
-        let handler = move |call: Call<Value>| {
-            let table = table.upgrade();
-            async move { table.ok_or(Closed)?.on_call(&call.caller, call.value).await }
-        };
-        let service = Service::new().version(env!("CARGO_PKG_VERSION")).endpoint(ENDPOINT, handler);
-        let serve = || async { self.node.serve(SERVICE, service).await.map(ServiceHandle::detach) };
-        self.serving.get_or_try_init(serve).await.copied()
+    ///
+    /// Boxed, so that the service is compiled in this crate.
+    pub(super) fn serve(self: &Arc<Self>) -> BoxFuture<'_, Result<(), ServeError>> {
+        Box::pin(async move {
+            if self.records.borrow().values().all(|record| record.founding.is_none()) {
+                return Ok(());
+            }
+            let table = Arc::downgrade(self);
+            let handler = move |call: Call<Value>| {
+                let table = table.upgrade();
+                async move { table.ok_or(Closed)?.on_call(&call.caller, call.value).await }
+            };
+            let service =
+                Service::new().version(env!("CARGO_PKG_VERSION")).endpoint(ENDPOINT, handler);
+            let serve =
+                || async { self.node.serve(SERVICE, service).await.map(ServiceHandle::detach) };
+            self.serving.get_or_try_init(serve).await.copied()
+        })
     }
 
     async fn on_call(&self, caller: &PeerId, value: Value) -> Result<Value, Failure> {

@@ -24,6 +24,7 @@ use std::{
 use aether_core::PublicKey;
 use aether_light::{GroupId, Validators};
 use aether_mesh::{Incoming, Node, PeerId, Stream, identity::peer_id};
+use futures::future::BoxFuture;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
     task::JoinSet,
@@ -157,11 +158,18 @@ impl Links {
         Self { node, name, me, targets, inbound }
     }
 
-    pub(super) async fn run(mut self, incoming: Incoming, ended: CancellationToken) {
-        tokio::select! {
-            () = self.maintain(incoming) => {}
-            () = ended.cancelled() => {}
-        }
+    /// Boxed, so that the links are compiled in this crate.
+    pub(super) fn run(
+        mut self,
+        incoming: Incoming,
+        ended: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::select! {
+                () = self.maintain(incoming) => {}
+                () = ended.cancelled() => {}
+            }
+        })
     }
 
     async fn maintain(&mut self, mut incoming: Incoming) {

@@ -19,7 +19,7 @@ use std::{
 use aether_core::{Protocol as _, PublicKey, Time, wire::Reader};
 use aether_mesh::{Clock, Incoming, Node};
 use aether_store::{Batch, CommitError, Durability};
-use futures::future::OptionFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use tokio::{
     runtime,
     sync::{Mutex, mpsc, oneshot},
@@ -132,40 +132,48 @@ struct Streams {
 }
 
 /// Returns the request channel of a node's host, which is started if needed and ends with the node.
-pub(super) async fn of(node: &Node) -> Result<mpsc::Sender<Request>, OpenError> {
-    let slot = node.metrics().shared(|_| Mutex::new(None::<mpsc::Sender<Request>>));
-    let mut slot = slot.lock().await;
-    if let Some(requests) = &*slot {
-        return Ok(requests.clone());
-    }
-    let node = node.beside();
-    let accept = async |name| node.accept_streams(name).await.map_err(|_| OpenError::Closed);
-    // Accept inquiries first: peers assume that a node runs an older release if it accepts the
-    // other streams but not inquiries.
-    let streams = Streams {
-        askers: accept(inquiry::STREAM).await?,
-        links: accept(links::STREAM).await?,
-        fetchers: accept(transfer::STREAM).await?,
-    };
-    let ((sender, requests), (started, opened)) = (mpsc::channel(MAX_REQUESTS), oneshot::channel());
-    let own = sender.clone();
-    let run = move || {
-        let (link_events, events) = mpsc::channel(MAX_EVENTS);
-        let runtime = runtime::Builder::new_current_thread().enable_time().build();
-        let runtime = runtime.map_err(OpenError::Thread);
-        match runtime.and_then(|runtime| Ok((runtime, Host::open(node, own, link_events)?))) {
-            Ok((runtime, host)) => {
-                let _ = started.send(Ok(()));
-                runtime.block_on(Box::pin(host.run(requests, events, streams)));
-            }
-            Err(error) => drop(started.send(Err(error))),
+///
+/// Boxed, so that the host's thread is compiled in this crate.
+pub(super) fn of(node: &Node) -> BoxFuture<'_, Result<mpsc::Sender<Request>, OpenError>> {
+    Box::pin(async move {
+        let slot = node.metrics().shared(|_| Mutex::new(None::<mpsc::Sender<Request>>));
+        let mut slot = slot.lock().await;
+        if let Some(requests) = &*slot {
+            return Ok(requests.clone());
         }
-    };
-    thread::Builder::new().name("aether-raft".to_owned()).spawn(run).map_err(OpenError::Thread)?;
-    // Store the sender before waiting, in case the caller is cancelled.
-    *slot = Some(sender.clone());
-    let opened = opened.await.unwrap_or(Err(OpenError::Closed));
-    opened.map(|()| sender).inspect_err(|_| *slot = None)
+        let node = node.beside();
+        let accept = async |name| node.accept_streams(name).await.map_err(|_| OpenError::Closed);
+        // Accept inquiries first: peers assume that a node runs an older release if it accepts the
+        // other streams but not inquiries.
+        let streams = Streams {
+            askers: accept(inquiry::STREAM).await?,
+            links: accept(links::STREAM).await?,
+            fetchers: accept(transfer::STREAM).await?,
+        };
+        let ((sender, requests), (started, opened)) =
+            (mpsc::channel(MAX_REQUESTS), oneshot::channel());
+        let own = sender.clone();
+        let run = move || {
+            let (link_events, events) = mpsc::channel(MAX_EVENTS);
+            let runtime = runtime::Builder::new_current_thread().enable_time().build();
+            let runtime = runtime.map_err(OpenError::Thread);
+            match runtime.and_then(|runtime| Ok((runtime, Host::open(node, own, link_events)?))) {
+                Ok((runtime, host)) => {
+                    let _ = started.send(Ok(()));
+                    runtime.block_on(Box::pin(host.run(requests, events, streams)));
+                }
+                Err(error) => drop(started.send(Err(error))),
+            }
+        };
+        thread::Builder::new()
+            .name("aether-raft".to_owned())
+            .spawn(run)
+            .map_err(OpenError::Thread)?;
+        // Store the sender before waiting, in case the caller is cancelled.
+        *slot = Some(sender.clone());
+        let opened = opened.await.unwrap_or(Err(OpenError::Closed));
+        opened.map(|()| sender).inspect_err(|_| *slot = None)
+    })
 }
 
 impl Host {

@@ -11,7 +11,7 @@ use std::{
 use aether_core::{Domain, Protocol as _, PublicKey, Time};
 use aether_mesh::{Client, Clock, ServeError, ServiceHandle, identity};
 use ciborium::Value;
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{
     sync::{mpsc, watch},
     task::AbortHandle,
@@ -85,31 +85,36 @@ impl fmt::Debug for OpenMap {
 
 impl OpenMap {
     /// Opens the map that belongs to a control space.
-    pub(super) async fn open(
+    ///
+    /// Boxed, so that the map's task and service are compiled in this crate.
+    pub(super) fn open(
         driver: &Arc<DriverHandle>,
         control: Space,
-    ) -> Result<Self, PartitionError> {
-        if control.genesis().mode() != Mode::Open {
-            return Err(PartitionError::Mode);
-        }
-        let node = &driver.node;
-        let name = service_name(&control.id());
-        let (hints, hint_rx) = mpsc::channel(64);
-        let shared = Arc::new(Shared {
-            driver: Arc::clone(driver),
-            me: node.secret_key().public(),
-            client: node.client(&name),
-            control,
-            state: watch::Sender::default(),
-            copies: RwLock::default(),
-            hints,
-            clock: Clock::start(),
-        });
-        let serving = serve(&shared, &name).await?;
-        let span = tracing::info_span!(parent: None, "partitioned", space = %shared.control.id());
-        let run = task::run(Arc::clone(&shared), hint_rx).instrument(span);
-        let task = shared.driver.runtime.spawn(run).abort_handle();
-        Ok(Self { shared, task, serving: Mutex::new(Some(serving)) })
+    ) -> BoxFuture<'_, Result<Self, PartitionError>> {
+        Box::pin(async move {
+            if control.genesis().mode() != Mode::Open {
+                return Err(PartitionError::Mode);
+            }
+            let node = &driver.node;
+            let name = service_name(&control.id());
+            let (hints, hint_rx) = mpsc::channel(64);
+            let shared = Arc::new(Shared {
+                driver: Arc::clone(driver),
+                me: node.secret_key().public(),
+                client: node.client(&name),
+                control,
+                state: watch::Sender::default(),
+                copies: RwLock::default(),
+                hints,
+                clock: Clock::start(),
+            });
+            let serving = serve(&shared, &name).await?;
+            let span =
+                tracing::info_span!(parent: None, "partitioned", space = %shared.control.id());
+            let run = task::run(Arc::clone(&shared), hint_rx).instrument(span);
+            let task = shared.driver.runtime.spawn(run).abort_handle();
+            Ok(Self { shared, task, serving: Mutex::new(Some(serving)) })
+        })
     }
 
     /// Stops the map even if handles remain. The handles return errors once the control space is

@@ -3,6 +3,7 @@
 use std::{sync::Arc, thread};
 
 use aether_mesh::Node;
+use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::Instrument as _;
 
@@ -38,48 +39,53 @@ pub(crate) struct DriverHandle {
 
 impl DriverHandle {
     /// Starts the driver's thread and its links.
-    pub(crate) async fn spawn(node: &Node) -> Result<Arc<Self>, StartError> {
-        let beside = node.beside();
-        let incoming =
-            beside.accept_streams_when_free(STREAM).await.map_err(|error| match error {
-                aether_mesh::AcceptError::Taken { .. } => StartError::Taken,
-                _ => StartError::Closed,
-            })?;
-        let (requests, request_rx) = mpsc::channel(REQUEST_QUEUE);
-        let (events, event_rx) = mpsc::channel::<Event>(EVENT_QUEUE);
-        let (faults, fault_rx) = mpsc::channel(16);
-        let (store, key) = (node.store().clone(), node.secret_key().clone());
-        let (started, opened) = oneshot::channel();
-        let own = beside.clone();
-        let span = tracing::info_span!(parent: None, "node", peer = %node.id(), driver = "spaces");
-        let links_span = span.clone();
-        let run = move || {
-            let _entered = span.enter();
-            let driver = match Driver::open(store, key, faults) {
-                Ok(driver) => driver,
-                // The caller may be gone.
-                Err(error) => return drop(started.send(Err(error))),
-            };
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-            match runtime {
-                Ok(runtime) => {
-                    let _ = started.send(Ok(()));
-                    runtime.block_on(driver.run(request_rx, event_rx, own.stopping()));
+    ///
+    /// Boxed, so that the driver and its links are compiled in this crate.
+    pub(crate) fn spawn(node: &Node) -> BoxFuture<'_, Result<Arc<Self>, StartError>> {
+        Box::pin(async move {
+            let beside = node.beside();
+            let incoming =
+                beside.accept_streams_when_free(STREAM).await.map_err(|error| match error {
+                    aether_mesh::AcceptError::Taken { .. } => StartError::Taken,
+                    _ => StartError::Closed,
+                })?;
+            let (requests, request_rx) = mpsc::channel(REQUEST_QUEUE);
+            let (events, event_rx) = mpsc::channel::<Event>(EVENT_QUEUE);
+            let (faults, fault_rx) = mpsc::channel(16);
+            let (store, key) = (node.store().clone(), node.secret_key().clone());
+            let (started, opened) = oneshot::channel();
+            let own = beside.clone();
+            let span =
+                tracing::info_span!(parent: None, "node", peer = %node.id(), driver = "spaces");
+            let links_span = span.clone();
+            let run = move || {
+                let _entered = span.enter();
+                let driver = match Driver::open(store, key, faults) {
+                    Ok(driver) => driver,
+                    // The caller may be gone.
+                    Err(error) => return drop(started.send(Err(error))),
+                };
+                let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+                match runtime {
+                    Ok(runtime) => {
+                        let _ = started.send(Ok(()));
+                        runtime.block_on(driver.run(request_rx, event_rx, own.stopping()));
+                    }
+                    Err(error) => drop(started.send(Err(StartError::Thread(error)))),
                 }
-                Err(error) => drop(started.send(Err(StartError::Thread(error)))),
-            }
-        };
-        let thread = thread::Builder::new().name("aether-spaces".to_owned()).spawn(run);
-        thread.map_err(StartError::Thread)?;
-        opened.await.map_err(|_| StartError::Closed)??;
-        let links = Links::new(beside, events);
-        let runtime = node.runtime().clone();
-        // The links task ends with the driver, and the driver ends when this handle is dropped.
-        runtime.spawn(links.run(incoming, fault_rx).instrument(links_span));
-        let (node, presences) = (node.clone(), TaskSet::default());
-        let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
-        let leasing = tokio::sync::Mutex::default();
-        Ok(Arc::new(Self { node, requests, runtime, presences, loading, leasing }))
+            };
+            let thread = thread::Builder::new().name("aether-spaces".to_owned()).spawn(run);
+            thread.map_err(StartError::Thread)?;
+            opened.await.map_err(|_| StartError::Closed)??;
+            let links = Links::new(beside, events);
+            let runtime = node.runtime().clone();
+            // The links task ends with the driver, and the driver ends when this handle is dropped.
+            runtime.spawn(links.run(incoming, fault_rx).instrument(links_span));
+            let (node, presences) = (node.clone(), TaskSet::default());
+            let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
+            let leasing = tokio::sync::Mutex::default();
+            Ok(Arc::new(Self { node, requests, runtime, presences, loading, leasing }))
+        })
     }
 
     /// Sends a request to the driver and waits for the reply.

@@ -140,19 +140,19 @@ impl Space {
     /// The space can't be read, or the archive can't be written.
     pub async fn export(
         &self,
-        to: impl Write + Send + 'static,
-        progress: impl FnMut(ExportProgress) + Send + 'static,
+        mut to: impl Write + Send + 'static,
+        mut progress: impl FnMut(ExportProgress) + Send + 'static,
     ) -> Result<Contents, ExportError> {
         let space = self.clone();
-        let write = move || write(&space, to, progress);
+        let write = move || write(&space, &mut to, &mut progress);
         tokio::task::spawn_blocking(write).await.map_err(|_| ExportError::Closed)?
     }
 }
 
 fn write(
     space: &Space,
-    mut to: impl Write,
-    mut progress: impl FnMut(ExportProgress),
+    to: &mut dyn Write,
+    progress: &mut dyn FnMut(ExportProgress),
 ) -> Result<Contents, ExportError> {
     let snapshot = space.storage().snapshot(space.store().snapshot())?;
     let mut export = Export::begin(space.genesis(), snapshot)?;
@@ -181,10 +181,10 @@ impl Spaces {
     /// See [`ImportError`]. If the archive is damaged, the records before the damage are imported.
     pub async fn import(
         &self,
-        from: impl Read + Send + 'static,
+        mut from: impl Read + Send + 'static,
     ) -> Result<(Space, Imported), ImportError> {
         let (spaces, runtime) = (self.clone(), tokio::runtime::Handle::current());
-        let import = move || Import::new(spaces, runtime).run(from);
+        let import = move || Import::new(spaces, runtime).run(&mut from);
         tokio::task::spawn_blocking(import).await.map_err(|_| OpenError::Closed)?
     }
 }
@@ -221,8 +221,8 @@ impl Import {
         }
     }
 
-    fn run(mut self, mut from: impl Read) -> Result<(Space, Imported), ImportError> {
-        let read = self.read(&mut from);
+    fn run(mut self, from: &mut dyn Read) -> Result<(Space, Imported), ImportError> {
+        let read = self.read(from);
         // Records before an error stay imported, so wait for them too.
         let finished = self.finish();
         self.imported.bytes = self.decoder.contents().bytes;
@@ -234,7 +234,7 @@ impl Import {
         }
     }
 
-    fn read(&mut self, from: &mut impl Read) -> Result<(), StopReason> {
+    fn read(&mut self, from: &mut dyn Read) -> Result<(), StopReason> {
         let mut piece = vec![0; READ_BUFFER];
         loop {
             let len = match from.read(&mut piece) {

@@ -1,6 +1,7 @@
 //! Compacting spaces.
 
 use aether_store::ReadError;
+use futures::future::BoxFuture;
 
 use crate::{
     log::proto::{compact, rows::Overlay, space::Role, store::EntryStore},
@@ -61,7 +62,7 @@ impl Space {
         &self,
         progress: impl FnMut(CompactProgress) + Send + 'static,
     ) -> Result<Compacted, CompactError> {
-        let found = self.find_dead(progress).await?;
+        let found = self.find_dead(Box::new(progress)).await?;
         let compacted = Compacted { entries: found.entries, bytes: found.bytes };
         if found.entries > 0 {
             let runs = found.runs;
@@ -79,29 +80,32 @@ impl Space {
         &self,
         progress: impl FnMut(CompactProgress) + Send + 'static,
     ) -> Result<Compacted, CompactError> {
-        let found = self.find_dead(progress).await?;
+        let found = self.find_dead(Box::new(progress)).await?;
         Ok(Compacted { entries: found.entries, bytes: found.bytes })
     }
 
-    async fn find_dead(
+    /// Boxed, so that the search is compiled in this crate.
+    fn find_dead(
         &self,
-        mut progress: impl FnMut(CompactProgress) + Send + 'static,
-    ) -> Result<compact::Discardable, CompactError> {
-        let role = self.request(|space, reply| Request::OwnRole { space, reply });
-        match role.await.ok_or(CompactError::Closed)? {
-            Some(Role::Owner) => {}
-            _ if self.storage().is_left() => return Err(WriteFailed::Left.into()),
-            _ => return Err(CompactError::Owner),
-        }
-        let space = self.clone();
-        let find = move || {
-            let snapshot = space.storage().snapshot(space.store().snapshot())?;
-            let store = EntryStore::open(Overlay::new(snapshot))?;
-            compact::find(&store, |done, of| {
-                progress(CompactProgress { done: done.as_number(), of: of.as_number() });
-            })
-        };
-        let found = tokio::task::spawn_blocking(find).await;
-        Ok(found.map_err(|_| CompactError::Closed)??)
+        mut progress: Box<dyn FnMut(CompactProgress) + Send>,
+    ) -> BoxFuture<'_, Result<compact::Discardable, CompactError>> {
+        Box::pin(async move {
+            let role = self.request(|space, reply| Request::OwnRole { space, reply });
+            match role.await.ok_or(CompactError::Closed)? {
+                Some(Role::Owner) => {}
+                _ if self.storage().is_left() => return Err(WriteFailed::Left.into()),
+                _ => return Err(CompactError::Owner),
+            }
+            let space = self.clone();
+            let find = move || {
+                let snapshot = space.storage().snapshot(space.store().snapshot())?;
+                let store = EntryStore::open(Overlay::new(snapshot))?;
+                compact::find(&store, |done, of| {
+                    progress(CompactProgress { done: done.as_number(), of: of.as_number() });
+                })
+            };
+            let found = tokio::task::spawn_blocking(find).await;
+            Ok(found.map_err(|_| CompactError::Closed)??)
+        })
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use aether_consensus::raft::{
-    RaftGroup,
+    Opening,
     backup::{Decoder, Encoder, FULL_PART},
 };
 use aether_core::wire::{Reader, WireError, Writer};
@@ -21,7 +21,6 @@ use prost::Message as _;
 
 use super::{
     agent,
-    directory::Register,
     handle::ShardedMap,
     table::{Layout, Table},
 };
@@ -165,9 +164,9 @@ impl ShardedMap {
     ) -> Result<Self, RestoreError> {
         backup.layout.check()?;
         let directory = Self::NAMESPACE.group(name)?;
-        let founding = (directory.as_str(), backup.layout.replicas);
-        let no_rows = std::iter::empty();
-        let group = RaftGroup::restore(node, founding, no_rows, Register, options.group).await?;
+        let no_rows = Box::new(std::iter::empty());
+        let opening = Opening::Restore(&directory, backup.layout.replicas, no_rows);
+        let group = Self::open_directory(node, opening, options).await?;
         agent::forget_shards(node, &directory).await?;
         let table = Table { is_restoring: true, ..Table::new(node.id(), backup.layout) };
         let map = Self::found(node, group, table, options).await?;

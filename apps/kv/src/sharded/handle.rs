@@ -7,10 +7,11 @@ use std::{
 
 use aether_consensus::{
     SubmitError,
-    raft::{self, OpenError, RaftGroup, Ticket},
+    raft::{self, OpenError, Opening, RaftGroup, Ticket},
 };
 use aether_core::PublicKey;
 use aether_mesh::{Closed, Node, PeerId, ServeError, ServiceHandle};
+use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
@@ -64,7 +65,8 @@ impl ShardedMap {
         layout.check()?;
         let name = Self::NAMESPACE.group(name)?;
         agent::clear_remains(node, &name).await?;
-        let group = RaftGroup::found(node, &name, layout.replicas, Register, options.group).await?;
+        let group =
+            Self::open_directory(node, Opening::Found(&name, layout.replicas), options).await?;
         Self::found(node, group, Table::new(node.id(), layout), options).await
     }
 
@@ -118,7 +120,7 @@ impl ShardedMap {
     /// The ticket is not for a map of this mesh, the name is taken, or storage fails.
     pub async fn join(node: &Node, ticket: &Ticket, options: Options) -> Result<Self, OpenError> {
         agent::clear_remains(node, &Self::NAMESPACE.group(Self::name_in(ticket)?)?).await?;
-        let group = RaftGroup::join(node, ticket, Register, options.group).await?;
+        let group = Self::open_directory(node, Opening::Join(ticket), options).await?;
         Self::start(node, group, options).await
     }
 
@@ -128,34 +130,47 @@ impl ShardedMap {
     /// The map is not found on this node, is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let name = Self::NAMESPACE.group(name)?;
-        Self::start(node, RaftGroup::reopen(node, &name, Register, options.group).await?, options)
-            .await
+        let group = Self::open_directory(node, Opening::Reopen(&name), options).await?;
+        Self::start(node, group, options).await
     }
 
-    pub(super) async fn start(
+    /// Boxed, so that the directory's state machine is compiled in this crate.
+    pub(super) fn open_directory<'a>(
+        node: &'a Node,
+        opening: Opening<'a>,
+        options: Options,
+    ) -> BoxFuture<'a, Result<RaftGroup<Register>, OpenError>> {
+        Box::pin(opening.open(node, Register, options.group))
+    }
+
+    /// Boxed, so that the agent and its shards are compiled in this crate.
+    pub(super) fn start(
         node: &Node,
         group: RaftGroup<Register>,
         options: Options,
-    ) -> Result<Self, OpenError> {
-        let router = Arc::new(Router::new(node, Directory::new(group), options));
-        if router.directory.table().is_ok_and(|table| table.is_restoring) {
-            let reason =
-                "incomplete map: a restore was interrupted; restore the backup again to replace it";
-            return Err(OpenError::Invalid { reason });
-        }
-        agent::open_shards(&router).await?;
-        let service = node.serve(router.client.service(), router.service()).await;
-        let service = service.map_err(|error| match error {
-            ServeError::Closed(_) => OpenError::Closed,
-            ServeError::Taken { .. } => OpenError::Taken,
-            _ => OpenError::Invalid {
-                reason: "failed to start the map: too many services on this node",
-            },
-        })?;
-        let mut tasks = JoinSet::new();
-        let span = tracing::info_span!(parent: None, "map", group = router.directory.group.name());
-        tasks.spawn_on(agent::run(Arc::clone(&router)).instrument(span), node.runtime());
-        Ok(Self(Arc::new(Inner { router, running: Mutex::new(Some((tasks, service))) })))
+    ) -> BoxFuture<'_, Result<Self, OpenError>> {
+        Box::pin(async move {
+            let router = Arc::new(Router::new(node, Directory::new(group), options));
+            if router.directory.table().is_ok_and(|table| table.is_restoring) {
+                let reason = "incomplete map: a restore was interrupted; restore the backup again \
+                              to replace it";
+                return Err(OpenError::Invalid { reason });
+            }
+            agent::open_shards(&router).await?;
+            let service = node.serve(router.client.service(), router.service()).await;
+            let service = service.map_err(|error| match error {
+                ServeError::Closed(_) => OpenError::Closed,
+                ServeError::Taken { .. } => OpenError::Taken,
+                _ => OpenError::Invalid {
+                    reason: "failed to start the map: too many services on this node",
+                },
+            })?;
+            let mut tasks = JoinSet::new();
+            let span =
+                tracing::info_span!(parent: None, "map", group = router.directory.group.name());
+            tasks.spawn_on(agent::run(Arc::clone(&router)).instrument(span), node.runtime());
+            Ok(Self(Arc::new(Inner { router, running: Mutex::new(Some((tasks, service))) })))
+        })
     }
 
     /// Deletes a node's data of a map without notifying the other nodes. They consider the node

@@ -6,11 +6,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use aether_consensus::raft::{OpenError, RaftGroup};
+use aether_consensus::raft::{OpenError, Opening};
 use aether_core::PublicKey;
 use aether_mesh::{PeerId, identity::peer_id};
 
-use super::{directory::Register, handle::ShardedMap, health::Health, table::Table};
+use super::{handle::ShardedMap, health::Health, table::Table};
 use crate::error::Error;
 
 /// A plan for recovering a map, returned by [`Health::recovery`].
@@ -107,7 +107,7 @@ impl ShardedMap {
         let map = if recovery.needs_new_ticket {
             let name = self.router().directory.group.name().to_owned();
             self.shutdown().await;
-            let group = RaftGroup::recover(&node, &name, Register, options.group).await?;
+            let group = Self::open_directory(&node, Opening::Recover(&name), options).await?;
             Self::start(&node, group, options).await?
         } else {
             self

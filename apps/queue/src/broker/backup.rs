@@ -9,7 +9,7 @@ use std::io::{self, Read, Seek};
 use aether_consensus::{
     View,
     raft::{
-        OpenError, RaftGroup, Snapshot,
+        OpenError, Opening, Snapshot,
         backup::{Decoder, Encoder, FULL_PART, ReadError},
     },
 };
@@ -196,9 +196,8 @@ impl Broker {
             Ok(rows) => rows.into_iter().map(|(key, value)| Ok(advance(key, value, now))).collect(),
             Err(error) => vec![Err(io::Error::other(error))],
         });
-        let restore =
-            |machine| RaftGroup::restore(node, (&name, voters), rows, machine, options.group);
-        let broker = Self::start(node, restore).await?;
+        let opening = Opening::Restore(&name, voters, Box::new(rows));
+        let broker = Self::start(node, opening, options).await?;
         broker.submit(&Op::Leap).await?;
         Ok(broker)
     }

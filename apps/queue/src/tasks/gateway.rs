@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aether_mesh::{Call, Client, Node, ServeError, Service};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use minicbor::{Decode, Encode};
 use tokio::{sync::watch, task::JoinSet};
 
@@ -67,31 +68,42 @@ impl Broker {
     /// # Errors
     /// The node has stopped, or serves too many services.
     pub async fn serve_gateway(&self, node: &Node) -> Result<Gateway, ServeError> {
-        let broker = self.clone();
-        let own_node = node.clone();
-        let handle = move |call: Call<Bytes>| {
-            let broker = broker.clone();
-            let request = minicbor::decode(&call.value);
-            let may_write = own_node.may_write(&call.caller);
-            async move {
-                let Ok(request) = request else { return Ok(Err(undecodable())) };
-                if !may_write && !matches!(request, Request::Get(..)) {
-                    let reason = "changing tasks needs the role writer, but this node is a reader";
-                    return Ok(Err(Error::Invalid(reason.to_owned())));
+        self.serve_gateway_boxed(node).await
+    }
+
+    /// Boxed, so that the service is compiled in this crate.
+    fn serve_gateway_boxed<'a>(
+        &'a self,
+        node: &'a Node,
+    ) -> BoxFuture<'a, Result<Gateway, ServeError>> {
+        Box::pin(async move {
+            let broker = self.clone();
+            let own_node = node.clone();
+            let handle = move |call: Call<Bytes>| {
+                let broker = broker.clone();
+                let request = minicbor::decode(&call.value);
+                let may_write = own_node.may_write(&call.caller);
+                async move {
+                    let Ok(request) = request else { return Ok(Err(undecodable())) };
+                    if !may_write && !matches!(request, Request::Get(..)) {
+                        let reason =
+                            "changing tasks needs the role writer, but this node is a reader";
+                        return Ok(Err(Error::Invalid(reason.to_owned())));
+                    }
+                    Ok(answer(&broker, request).await.map(|reply| Bytes::from(encode(&reply))))
                 }
-                Ok(answer(&broker, request).await.map(|reply| Bytes::from(encode(&reply))))
-            }
-        };
-        let gateway = Service::new().concurrency(MAX_CALLS).endpoint(ENDPOINT, handle);
-        let served = node.serve(&service(self.name()), gateway).await?;
-        let broker = self.clone();
-        let mut _task = JoinSet::new();
-        // Withdraw the service when the member stops. Otherwise it would reject calls instantly,
-        // look like the fastest instance to the load balancer, and attract more calls.
-        let withdraw = async move { drop((broker.wait_for(|_| false).await, served)) };
-        _task.spawn_on(withdraw, node.runtime());
-        self.0.gateways.send_modify(|count| *count += 1);
-        Ok(Gateway { _task, count: self.0.gateways.clone() })
+            };
+            let gateway = Service::new().concurrency(MAX_CALLS).endpoint(ENDPOINT, handle);
+            let served = node.serve(&service(self.name()), gateway).await?;
+            let broker = self.clone();
+            let mut _task = JoinSet::new();
+            // Withdraw the service when the member stops. Otherwise it would reject calls
+            // instantly, look like the fastest instance to the load balancer, and attract more.
+            let withdraw = async move { drop((broker.wait_for(|_| false).await, served)) };
+            _task.spawn_on(withdraw, node.runtime());
+            self.0.gateways.send_modify(|count| *count += 1);
+            Ok(Gateway { _task, count: self.0.gateways.clone() })
+        })
     }
 }
 
