@@ -60,6 +60,15 @@ bench() {
     "$folder/aether-bench" "$@"
 }
 
+# Measures the program of the packages' profile beside the one that the benchmarks use. A short run
+# builds no second program.
+bench_packaged() {
+    local folder
+    folder=$(measured_programs) || return
+    [[ $short ]] || cargo build --locked --profile dist -p aether-node || return
+    bench program --aether "${CARGO_TARGET_DIR:-target}/dist/aether" --beside "$folder/aether"
+}
+
 # optimized SCRIPT...: runs a script on the program that the benchmarks use.
 optimized() {
     local folder

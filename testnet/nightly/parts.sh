@@ -152,5 +152,5 @@ part_bench() {
     check rates bench all --json "$logs/bench.json"
     check dashboard bench dashboard
     check distance bench distance
-    check program bench program
+    check program bench_packaged
 }

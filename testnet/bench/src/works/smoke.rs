@@ -66,13 +66,7 @@ pub(crate) async fn check(
             runs::check(work, ledger::trial::Trial { payments: 256, seconds, seed }, report).await;
         }
         "evm" => eprintln!("evm is left out for its full blocks: run `evm-growth --smoke`"),
-        "kv" => {
-            // The whole trial would also found 100 stores.
-            let trial = kv::trial::Trial { subject: kv::trial::Subject::Aether, seconds, seed };
-            let store = kv::trial::Members::start(&trial).await?;
-            let puts = store.puts(&trial).await?;
-            eprintln!("kv: {puts:.0} puts/s, {:.0} gets/s", store.gets(&trial).await?);
-        }
+        "kv" => store().await?,
         "queue" => {
             let subject = queue::trial::Subject::Aether;
             runs::check(work, queue::trial::Trial { subject, seconds, seed }, report).await;
@@ -87,5 +81,14 @@ pub(crate) async fn check(
         "distance" => distance::smoke(report).await,
         other => anyhow::bail!("unknown workload {other}"),
     }
+    Ok(())
+}
+
+/// Puts and gets. The store's whole trial would also found 100 stores.
+async fn store() -> anyhow::Result<()> {
+    let trial = kv::trial::Trial { subject: kv::trial::Subject::Aether, seconds: 1, seed: 0 };
+    let store = kv::trial::Members::start(&trial).await?;
+    let puts = store.puts(&trial).await?;
+    eprintln!("kv: {puts:.0} puts/s, {:.0} gets/s", store.gets(&trial).await?);
     Ok(())
 }
