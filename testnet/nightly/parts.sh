@@ -73,9 +73,10 @@ part_jobs() {
     full seeds AETHER_SEEDS=5000 AETHER_JOBS=1000 soak -p aether-jobs --
     brief seeds AETHER_SEEDS=300 tests --workspace --lib -- two_of_seven
     brief liars AETHER_JOBS=12 tests --workspace --test it -- two_of_seven
-    full peers testnet/peers/build.sh peer-duckdb peer-pyspark
+    full peers testnet/peers/build.sh peer-duckdb peer-pyspark peer-bytewax
     check batches bench jobs --runs 1
-    check pipelines bench pipelines
+    check pipelines AETHER_BYTEWAX="${AETHER_BYTEWAX:-testnet/peers/target/bytewax/bin/python}" \
+        bench pipelines
 }
 
 part_evm() {
