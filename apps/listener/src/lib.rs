@@ -11,7 +11,8 @@
 //! - Refusals and failed handshakes are logged at a bounded rate.
 //!
 //! In reading order: [`Listener`] accepts; [`Accepted`] is a protocol's handle for one connection;
-//! `http`, with the feature of that name, has shared code for HTTP servers.
+//! `http`, with the feature of that name, has shared code for HTTP servers; `tls`, with the feature
+//! `certificates`, loads and reloads certificates.
 //!
 //! ```no_run
 //! use aether_listener::Listener;
@@ -41,6 +42,8 @@ pub mod http;
 mod listener;
 mod stop;
 mod throttle;
+#[cfg(feature = "certificates")]
+pub mod tls;
 
 pub use self::{
     accepted::{Accepted, Tls},
