@@ -25,6 +25,7 @@
 //! - [`Explanation`], [`Uncached`]: what is cached for a URL, or why it isn't cached.
 //! - [`Edge`], [`Source`], [`PathRule`]: a site served jointly by several edges of a mesh.
 //! - [`NameServer`]: sends each client to a nearby edge.
+//! - [`hosting`]: all of these together, with HTTPS and automatic certificates.
 //! - [`rules`]: the pure rules for storing and reusing responses.
 //!
 //! # Source layout
@@ -53,6 +54,7 @@
 //! | `server` | the public HTTP server |
 //! | `edge` | a site served jointly by several nodes |
 //! | `dns` | a name server that sends each client to a nearby edge |
+//! | `hosting` | whole sites: their edges, servers and certificates |
 //! | `fuzz` | the entry points of the fuzz targets |
 
 mod body;
@@ -71,6 +73,8 @@ mod files;
 mod forwarding;
 #[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
 pub mod fuzz;
+#[cfg(feature = "hosting")]
+pub mod hosting;
 mod interim;
 mod origin;
 mod purge;

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, future::IntoFuture as _, time::Duration};
 
 use futures::{
-    StreamExt as _,
-    future::{self, join_all},
+    FutureExt as _, StreamExt as _,
+    future::{self, BoxFuture, join_all},
     stream,
 };
 use http::{HeaderMap, Request};
@@ -59,8 +59,10 @@ impl Edge {
     }
 
     /// Fetches the paths that aren't cached yet, and returns those that couldn't be stored.
-    pub(super) async fn prefetch_all(&self, paths: Vec<String>) -> Vec<String> {
-        let tries = paths.into_iter().map(async |path| {
+    /// The future is boxed, so that callers of [`warm`](Self::warm) don't compile the cache again.
+    #[inline(never)]
+    pub(super) fn prefetch_all(&self, paths: Vec<String>) -> BoxFuture<'_, Vec<String>> {
+        let tries = paths.into_iter().map(move |path| async move {
             let is_cached = self.prefetch(&path).await.unwrap_or_default();
             (!is_cached).then_some(path)
         });
@@ -68,7 +70,7 @@ impl Edge {
             .buffer_unordered(MAX_PREFETCHES)
             .filter_map(future::ready)
             .collect()
-            .await
+            .boxed()
     }
 
     async fn prefetch(&self, path: &str) -> Result<bool, Failure> {

@@ -1,6 +1,6 @@
 //! Header fields: lists, dates and hop-by-hop headers.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use http::{HeaderMap, HeaderName, header};
 
@@ -34,6 +34,14 @@ pub fn date(fields: &HeaderMap, name: &HeaderName) -> Option<SystemTime> {
     let others = lines.next();
     let text = line.to_str().ok().filter(|_| others.is_none())?;
     httpdate::parse_http_date(text.trim()).ok().or_else(|| parse_leniently(text.trim()))
+}
+
+/// Reads `Retry-After`, which is seconds or a date (RFC 9110, section 10.2.3). Returns `None` if
+/// the header is absent, invalid or in the past.
+pub fn retry_after(fields: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let text = fields.get(header::RETRY_AFTER)?.to_str().ok()?;
+    let until = || httpdate::parse_http_date(text).ok()?.duration_since(now).ok();
+    text.parse().map(Duration::from_secs).ok().or_else(until)
 }
 
 /// Parses a date, ignoring letter case and an incorrect weekday (RFC 9111, section 4.2).
@@ -123,5 +131,15 @@ mod tests {
         assert!(date(&fields(&[one]), &header::DATE).is_some());
         assert_eq!(date(&fields(&[one, one]), &header::DATE), None);
         assert_eq!(date(&fields(&[("date", "0")]), &header::DATE), None);
+    }
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(20);
+        let wait = |text| retry_after(&fields(&[("retry-after", text)]), now);
+        assert_eq!(wait("7"), Some(Duration::from_secs(7)));
+        assert_eq!(wait("Thu, 01 Jan 1970 00:01:00 GMT"), Some(Duration::from_secs(40)));
+        assert_eq!(wait("Thu, 01 Jan 1970 00:00:10 GMT"), None);
+        assert_eq!(wait("soon"), None);
     }
 }

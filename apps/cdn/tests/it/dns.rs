@@ -53,7 +53,7 @@ fn query(subnet: &str) -> Vec<u8> {
     query.set_edns(edns).to_vec().unwrap()
 }
 
-async fn by_tcp(server: SocketAddr, subnet: &str) -> Vec<String> {
+pub(crate) async fn by_tcp(server: SocketAddr, subnet: &str) -> Vec<String> {
     let mut stream = TcpStream::connect(server).await.unwrap();
     let query = query(subnet);
     stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).await.unwrap();

@@ -15,6 +15,8 @@ mod edges;
 mod embedding;
 #[cfg(feature = "mesh")]
 mod histories;
+#[cfg(feature = "hosting")]
+mod hosting;
 mod origins;
 mod privacy;
 mod proxying;

@@ -1,0 +1,167 @@
+//! HTTPS for sites: the certificate, and the redirect from plain HTTP.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use aether_listener::tls::{self, Certificates, Identity, Source};
+use http::{Request, Response, StatusCode, header, uri::Authority};
+use rustls::{
+    ServerConfig,
+    server::{ClientHello, ResolvesServerCert},
+    sign::CertifiedKey,
+};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+
+use super::{
+    CertificateFiles, HostError, HostOptions,
+    acme::{Acme, Domains},
+    challenges::{ACME_ALPN, Challenges},
+    expiry::{Expiry, LISTENER},
+};
+use crate::{
+    body::{Body, Failure},
+    origin::Origin,
+    server::Tls,
+};
+
+/// Interval at which certificate files are read again.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A TLS configuration whose certificates are kept up to date until this value is dropped.
+pub(super) struct Https {
+    pub(super) tls: Tls,
+    /// The domains to order certificates for; `None` if the certificate is from files.
+    pub(super) domains: Option<watch::Sender<Domains>>,
+    _task: JoinSet<()>,
+}
+
+impl Https {
+    /// Loads the stored certificates, and starts to order the missing ones.
+    pub(super) fn by_acme(
+        options: &HostOptions,
+        domains: Domains,
+        challenges: Challenges,
+        expiry: Arc<Expiry>,
+    ) -> Result<Self, HostError> {
+        let (sender, tls) = watch::channel(config(Keys::new(), &challenges));
+        let shown = Shown { sender, keys: Keys::new(), challenges: challenges.clone() };
+        let acme = Acme::new(options, challenges, shown, expiry)?;
+        let (domains, wanted) = watch::channel(domains);
+        let mut task = JoinSet::new();
+        task.spawn(acme.start(wanted));
+        Ok(Self { tls, domains: Some(domains), _task: task })
+    }
+
+    /// Adds a certificate's files to `certificates`, and reloads them unless the program does.
+    pub(super) fn from_files(
+        files: CertificateFiles,
+        challenges: Challenges,
+        certificates: Certificates,
+    ) -> Result<Self, HostError> {
+        let CertificateFiles { chain, key, reloaded_by } = files;
+        let source = Source::new(move || Identity::read(&chain, &key));
+        let adapt = move |config: &mut ServerConfig| answer_challenges(config, &challenges);
+        let tls = certificates.add(LISTENER, source, None, adapt)?;
+        let mut task = JoinSet::new();
+        if reloaded_by.is_none() {
+            task.spawn(async move {
+                loop {
+                    sleep(RELOAD_INTERVAL).await;
+                    certificates.reload().await;
+                }
+            });
+        }
+        Ok(Self { tls, domains: None, _task: task })
+    }
+}
+
+/// Certificates by domain. A client whose SNI matches none of them gets the first.
+type Keys = BTreeMap<String, Arc<CertifiedKey>>;
+
+/// The certificates that are presented to new connections.
+pub(super) struct Shown {
+    sender: watch::Sender<Arc<ServerConfig>>,
+    keys: Keys,
+    challenges: Challenges,
+}
+
+impl Shown {
+    pub(super) fn replace(&mut self, domain: &str, key: CertifiedKey) {
+        self.keys.insert(domain.to_owned(), Arc::new(key));
+        self.publish();
+    }
+
+    pub(super) fn remove(&mut self, domain: &str) {
+        self.keys.remove(domain);
+        self.publish();
+    }
+
+    fn publish(&self) {
+        self.sender.send_replace(config(self.keys.clone(), &self.challenges));
+    }
+}
+
+fn config(keys: Keys, challenges: &Challenges) -> Arc<ServerConfig> {
+    let builder = tls::server_builder().with_no_client_auth();
+    let mut config = builder.with_cert_resolver(Arc::new(ByDomain(keys)));
+    answer_challenges(&mut config, challenges);
+    Arc::new(config)
+}
+
+/// Sets a TLS configuration's ALPN protocols, and makes it answer the ACME challenges of all edges
+/// of the site.
+fn answer_challenges(config: &mut ServerConfig, challenges: &Challenges) {
+    let site = Arc::clone(&config.cert_resolver);
+    config.cert_resolver = Arc::new(WithChallenges { site, challenges: challenges.clone() });
+    config.alpn_protocols = [&b"h2"[..], b"http/1.1", ACME_ALPN].map(<[u8]>::to_vec).into();
+}
+
+#[derive(Debug)]
+struct ByDomain(Keys);
+
+impl ResolvesServerCert for ByDomain {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let named = hello.server_name().and_then(|name| self.0.get(name));
+        named.or_else(|| self.0.values().next()).cloned()
+    }
+}
+
+#[derive(Debug)]
+struct WithChallenges {
+    site: Arc<dyn ResolvesServerCert>,
+    challenges: Challenges,
+}
+
+impl ResolvesServerCert for WithChallenges {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        match hello.alpn().is_some_and(|mut offered| offered.any(|name| name == ACME_ALPN)) {
+            true => self.challenges.certificate(hello.server_name()?).map(Arc::new),
+            false => self.site.resolve(hello),
+        }
+    }
+}
+
+/// The handler for plain HTTP: answers ACME challenges, and redirects everything else to HTTPS.
+#[derive(Clone, Debug)]
+pub(super) struct Redirect {
+    pub(super) https_port: u16,
+    pub(super) challenges: Challenges,
+}
+
+impl Origin for Redirect {
+    async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
+        let host = request.headers().get("x-forwarded-host");
+        let Some(Ok(host)) = host.map(|host| Authority::try_from(host.as_bytes())) else {
+            return Ok(Response::builder().status(StatusCode::BAD_REQUEST).body(Body::empty())?);
+        };
+        if let Some(answer) = self.challenges.answer(host.host(), request.uri().path()) {
+            return Ok(Response::new(answer.into()));
+        }
+        // A client that used the default HTTP port is sent to the default HTTPS port, which also
+        // works behind a NAT.
+        let port = host.port_u16().filter(|port| *port != 80 && self.https_port != 443);
+        let port = port.map(|_| format!(":{}", self.https_port)).unwrap_or_default();
+        let location = format!("https://{}{port}{}", host.host(), request.uri());
+        let response = Response::builder().status(StatusCode::PERMANENT_REDIRECT);
+        Ok(response.header(header::LOCATION, location).body(Body::empty())?)
+    }
+}
