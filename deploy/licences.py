@@ -63,7 +63,7 @@ def crates(target: str) -> list[Work]:
 
 def other_works() -> list[Work]:
     """Returns what Cargo doesn't list: the standard library, and the scripts of web pages."""
-    tweetnacl = texts_in(ROOT / "apps/node/src/features/ledgers/explorer/tweetnacl")
+    tweetnacl = texts_in(ROOT / "apps/node/chains/src/ledgers/explorer/tweetnacl")
     works = [
         Work("Rust's standard library", "MIT OR Apache-2.0", ["The Rust Project"], None, []),
         Work("TweetNaCl.js", "Unlicense", [], None, tweetnacl),

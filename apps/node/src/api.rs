@@ -36,78 +36,74 @@
 //! Requests from web pages of other origins are rejected regardless of their credentials.
 
 #[cfg(feature = "evm")]
-pub use crate::features::evm::types::*;
-pub use crate::{
-    features::{
-        access::types::{Revoked, Roll, RollMember, Token},
-        apps::types::{App, AppGrant, AppInvite, AppRequest, AppResource, AppSource, AppTicket},
-        blobs::types::{Blob, BlobAdded, BlobEvent, BlobFile, BlobPin, BlobUploaded, BlobsHeld},
-        diagnostics::types::*,
-        documents::{
-            presence::types::{PresenceEvent, Present},
-            types::{
-                Document, DocumentAction, DocumentChange, DocumentCopy, DocumentEvent,
-                DocumentOrigin, DocumentPatch, DocumentSplice, DocumentTurn, DocumentVersion,
-            },
+pub use aether_node_api::evm::Chain;
+#[cfg(feature = "evm")]
+pub use aether_node_api::evm::ChainProof;
+#[cfg(feature = "evm")]
+pub use aether_node_api::evm::ChainQuery;
+#[cfg(feature = "evm")]
+pub use aether_node_api::evm::NewChain;
+pub use aether_node_api::{
+    access::{Revoked, Roll, RollMember, Token},
+    apps::{App, AppGrant, AppInvite, AppRequest, AppResource, AppSource, AppTicket},
+    blobs::{Blob, BlobAdded, BlobEvent, BlobFile, BlobPin, BlobUploaded, BlobsHeld},
+    diagnostics::{AuditEntry, AuditKind, AuditLog, LogLevel},
+    documents::{
+        Document, DocumentAction, DocumentChange, DocumentCopy, DocumentEvent, DocumentOrigin,
+        DocumentPatch, DocumentSplice, DocumentTurn, DocumentVersion,
+        presence::{PresenceEvent, Present},
+    },
+    groups::{
+        Group, GroupAgreed, GroupChange, GroupEntry, GroupEvent, GroupExpected, GroupLiar,
+        GroupMember, GroupMembers, GroupMotion, GroupPage, GroupStatus, GroupSum, GroupSupport,
+        GroupSwap, GroupTicket, Groups, NewGroup,
+    },
+    jobs::{Job, JobLogEntry, JobMessage, JobNode, JobPhase, JobResult, JobTask},
+    kv::{
+        KvContender, KvLease, KvLock, KvLocks, KvRestore, KvStore, KvStores, NewKvStore,
+        maps::{
+            NewShardmap, Shardmap, ShardmapKeys, ShardmapNode, ShardmapRecovery, ShardmapShard,
+            Shardmaps,
         },
-        groups::types::{
-            Group, GroupAgreed, GroupChange, GroupEntry, GroupEvent, GroupExpected, GroupLiar,
-            GroupMember, GroupMembers, GroupMotion, GroupPage, GroupStatus, GroupSum, GroupSupport,
-            GroupSwap, GroupTicket, Groups, NewGroup,
-        },
-        jobs::types::{Job, JobLogEntry, JobMessage, JobNode, JobPhase, JobResult, JobTask},
-        kv::{
-            maps::types::{
-                NewShardmap, Shardmap, ShardmapKeys, ShardmapNode, ShardmapRecovery, ShardmapShard,
-                Shardmaps,
-            },
-            types::{
-                KvContender, KvLease, KvLock, KvLocks, KvRestore, KvStore, KvStores, NewKvStore,
-            },
-        },
-        ledgers::types::{
-            Ledger, LedgerAccount, LedgerAccounts, LedgerBlock, LedgerBlocks, LedgerCall,
-            LedgerChange, LedgerContent, LedgerHolder, LedgerKind, LedgerPayment, LedgerPayments,
-            LedgerStanding, LedgerStatement, LedgerTransaction, Ledgers, NewLedger, NewStaking,
-            lists::{LedgerEscrow, LedgerName, LedgerRules, LedgerToken, LedgerUpgrade},
-        },
-        metrics::types::*,
-        node::types::{
-            Access, Diagnosis, Dial, Finding, Health, MemberChange, Mesh, Peer, PeerAccess,
-            PeerPath, PeerState, Status,
-        },
-        overview::types::*,
-        pipelines::types::{
-            Pipeline, PipelineCounts, PipelineDraft, PipelineMessage, PipelinePart,
-        },
-        pmaps::types::{
-            Level, NewPmap, Pmap, PmapMember, PmapMembers, PmapPage, PmapStatus, Pmaps,
-        },
-        queues::types::{
-            Broker, MessageStream, NewBroker, NewSchedule, NewTask, Queue, QueuePause,
-            QueueSettings, Schedule, StreamConsumer, Task, TaskContent, TaskCount, TaskDemand,
-            TaskOutcome, TaskPushed, TaskReport, TaskState, Worker, WorkerBeat, WorkerOrder,
-            WorkerSignal,
-            batches::{TaskBatchOutcome, TaskRefusal},
-            streams::{StreamDetails, StreamHeader, StreamLimits, StreamMessage, StreamPurged},
-        },
-        services::types::{CalledInstance, CalledService, Instance, Item, NodeReply, Services},
-        sites::types::{
-            Site, SiteEdge, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule,
-            SiteServer, SiteSource, SiteUncached, SiteVariant, SiteWarmed,
-            edges::{SiteCertificate, SiteDetails, SiteFigures, SiteMember, SitePattern},
-            summary::{SiteAppliedPurge, SiteSummary},
-        },
-        spaces::types::{
-            ClosedSpace, MapBatch, MapEntry, MapEvent, MapPage, NewSpace, Space, SpaceAccess,
-            SpaceCompacted, SpaceContents, SpaceImported, SpaceMember, SpaceMembers, SpacePeer,
-            SpaceRole, SpaceStatus, SpaceSync, SpaceTicket, SpaceTip, Spaces,
-        },
-        topics::types::{
-            Published, TopicArrival, TopicArrivals, TopicEvent, TopicHop, TopicStatus, Topics,
-        },
+    },
+    ledgers::{
+        Ledger, LedgerAccount, LedgerAccounts, LedgerBlock, LedgerBlocks, LedgerCall, LedgerChange,
+        LedgerContent, LedgerHolder, LedgerKind, LedgerPayment, LedgerPayments, LedgerStanding,
+        LedgerStatement, LedgerTransaction, Ledgers, NewLedger, NewStaking,
+        lists::{LedgerEscrow, LedgerName, LedgerRules, LedgerToken, LedgerUpgrade},
+    },
+    metrics::{MetricsHistory, MetricsSeries},
+    node::{
+        Access, Diagnosis, Dial, Finding, Health, MemberChange, Mesh, Peer, PeerAccess, PeerPath,
+        PeerState, Status,
+    },
+    overview::{
+        Gathered, Overview, OverviewAnswer, OverviewEvent, OverviewEventKind, OverviewLink,
+        OverviewNode, OverviewPath, OverviewProblem, OverviewSeverity, OverviewState,
+    },
+    pipelines::{Pipeline, PipelineCounts, PipelineDraft, PipelineMessage, PipelinePart},
+    pmaps::{Level, NewPmap, Pmap, PmapMember, PmapMembers, PmapPage, PmapStatus, Pmaps},
+    problem::Problem,
+    queues::{
+        Broker, MessageStream, NewBroker, NewSchedule, NewTask, Queue, QueuePause, QueueSettings,
+        Schedule, StreamConsumer, Task, TaskContent, TaskCount, TaskDemand, TaskOutcome,
+        TaskPushed, TaskReport, TaskState, Worker, WorkerBeat, WorkerOrder, WorkerSignal,
+        batches::{TaskBatchOutcome, TaskRefusal},
+        streams::{StreamDetails, StreamHeader, StreamLimits, StreamMessage, StreamPurged},
     },
     raft::{KvMember, KvQuota, KvTicket},
     replication::{Replica, ReplicaState, Replication, ReplicationKind, ReplicationState},
-    server::Problem,
+    services::{CalledInstance, CalledService, Instance, Item, NodeReply, Services},
+    sites::{
+        Site, SiteEdge, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule,
+        SiteServer, SiteSource, SiteUncached, SiteVariant, SiteWarmed,
+        edges::{SiteCertificate, SiteDetails, SiteFigures, SiteMember, SitePattern},
+        summary::{SiteAppliedPurge, SiteSummary},
+    },
+    spaces::{
+        ClosedSpace, MapBatch, MapEntry, MapEvent, MapPage, NewSpace, Space, SpaceAccess,
+        SpaceCompacted, SpaceContents, SpaceImported, SpaceMember, SpaceMembers, SpacePeer,
+        SpaceRole, SpaceStatus, SpaceSync, SpaceTicket, SpaceTip, Spaces,
+    },
+    topics::{Published, TopicArrival, TopicArrivals, TopicEvent, TopicHop, TopicStatus, Topics},
 };

@@ -13,26 +13,22 @@ use std::{
 };
 
 use aether_mesh::Builder;
+pub use aether_node_chains::groups::config::Groups;
+pub use aether_node_frame::settings::{
+    Api, Auth, Eviction, Key, Log, LogFormat, Override, Preset, SettingsError,
+    api::DEFAULT_API,
+    default_data, default_path,
+    node::{Access, Blobs, Network, Roles},
+};
+use aether_node_frame::settings::{NodeSettings, Sources, keys, values};
+pub use aether_node_stores::{
+    kv::config::Kv,
+    queues::config::{Queue, nats::Nats},
+};
+pub use aether_node_web::sites::config::{AccessLogFormat, Cdn};
 use serde::{Deserialize, Serialize};
 
-pub use crate::{
-    features::{
-        groups::config::Groups,
-        kv::config::Kv,
-        queues::config::{Queue, nats::Nats},
-        sites::config::{AccessLogFormat, Cdn},
-    },
-    settings::{
-        Api, Auth, Eviction, Key, Log, LogFormat, Override, Preset, SettingsError,
-        api::DEFAULT_API,
-        default_data, default_path,
-        node::{Access, Blobs, Network, Roles},
-    },
-};
-use crate::{
-    program::SECTIONS,
-    settings::{NodeSettings, Sources, keys, values},
-};
+use crate::program::SECTIONS;
 
 /// Every key, in the order of the file.
 pub const KEYS: &[Key] = &keys::array::<{ keys::count(SECTIONS) }>(SECTIONS);

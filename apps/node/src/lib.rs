@@ -28,24 +28,12 @@
 //!
 //! # Source layout
 //!
-//! In the table, a module imports only from the modules in the rows above it. `features.rs` has a
-//! similar table.
+//! This crate wires the program together, and gives its public items their paths. The features are
+//! in the crates beside it, which `docs/architecture.md` lists. A module imports only from the
+//! modules in the rows above it.
 //!
 //! | module | job |
 //! |---|---|
-//! | `system` | signals, limits and folders of the operating system |
-//! | `errors` | an error with its causes, on one line |
-//! | `json_cases` | generated JSON values for tests |
-//! | `tls` | certificates, and reloading them |
-//! | `settings` | the config file, variables and flags |
-//! | `server` | the HTTP server: roles, limits, errors, event streams, OpenAPI |
-//! | `client` | the transport of the client |
-//! | `terminal` | common flags, input, output and exit codes of commands |
-//! | `replication` | the health of whatever consensus replicates |
-//! | `founding` | founding and joining from settings |
-//! | `raft` | the lifecycle of Raft applications |
-//! | `feature` | the trait that features implement |
-//! | `features` | a folder for each feature |
 //! | `program` | the list of features, and `aether run` |
 //! | `api` | the public path of the API's types |
 //! | `cli` | the public path of the program's entry point |
@@ -53,29 +41,15 @@
 
 pub mod api;
 pub mod cli;
-mod client;
 pub mod config;
-mod errors;
-mod feature;
-mod features;
-mod founding;
-#[cfg(test)]
-mod json_cases;
 mod program;
-mod raft;
-mod replication;
-mod server;
-mod settings;
-#[cfg_attr(unix, path = "system/unix.rs")]
-#[cfg_attr(windows, path = "system/windows.rs")]
-mod system;
-mod terminal;
-mod tls;
 
-pub use self::{
+pub use aether_node_api::{
     client::{ApiFile, Client, ClientError, ClientOptions, Events},
-    features::{groups::client::GroupCall, pmaps::client::PmapCall, services::client::ServiceCall},
-    raft::BackupSource,
-    replication::Cluster,
+    groups::client::GroupCall,
+    pmaps::client::PmapCall,
+    raft::client::BackupSource,
+    replication::kind::Cluster,
+    services::client::ServiceCall,
     tls::TlsFileError,
 };

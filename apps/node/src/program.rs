@@ -1,6 +1,6 @@
 //! The list of features: their settings, the order in which they open, and their commands.
 //!
-//! This is the only file that names all features. `run.rs` runs whatever is listed here.
+//! This is the only file that names all families of features. `run.rs` runs what is listed here.
 
 mod banner;
 mod flags;
@@ -18,26 +18,28 @@ use std::{
     process::ExitCode,
 };
 
+#[cfg(feature = "evm")]
+use aether_node_chains::evm;
+use aether_node_chains::{groups, ledgers};
+use aether_node_frame::{
+    feature::{Endpoint, Startup},
+    settings,
+    settings::{Flags, Override, Schema},
+    terminal::{Common, Remote, exit, output, runtime},
+};
+use aether_node_mesh::{access, blobs, node, services, topics, traces};
+use aether_node_operations::{
+    backup, diagnostics, maintenance, metrics, overview, testnet, upgrade,
+};
+use aether_node_spaces::{documents, pmaps, spaces};
+use aether_node_stores::{RAFT_KINDS, jobs, kv, pipelines, queues};
+use aether_node_web::{apps, sites};
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-use tokio::runtime::Runtime;
 
 use self::{
     flags::{ApiFlags, LogFlags, NodeFlags},
     run::Running,
-};
-#[cfg(feature = "evm")]
-use crate::features::evm;
-use crate::{
-    feature::{Endpoint, Startup},
-    features::{
-        access, apps, backup, blobs, dashboard, diagnostics, documents, groups, jobs, kv, ledgers,
-        maintenance, metrics, node, overview, pipelines, pmaps, queues, services, sites, spaces,
-        testnet, topics, traces, upgrade,
-    },
-    replication::Kind,
-    settings::{self, Flags, Override, Schema},
-    terminal::{Common, Remote, exit, output},
 };
 
 /// The config file's sections in order, excluding the mesh node's own sections, which come first.
@@ -61,68 +63,14 @@ pub(crate) const SECTIONS: &[Schema] = &[
     Schema::of::<diagnostics::config::AuditSettings>(),
 ];
 
-/// The kinds of Raft groups.
-const RAFT_KINDS: &[&Kind] = &[&kv::STORE, &kv::maps::MAP, &queues::BROKER];
-
-/// The applications that a group can run.
-const GROUP_APPLICATIONS: &[&dyn groups::Application] = &[
-    &groups::RegistryApplication,
-    &ledgers::LedgerApplication,
-    #[cfg(feature = "evm")]
-    &evm::ChainApplication,
-];
-
 /// Opens all features, each after those that it builds on.
 async fn open_features(start: &mut Startup<'_>) -> anyhow::Result<()> {
-    let traces = traces::TracesFeature::open(start).await?;
-    start.add(traces);
-    start.add(access::AccessFeature);
-    start.add(topics::TopicsFeature::default());
-    start.add(services::ServicesFeature);
-    start.add(blobs::BlobsFeature::new());
-    let spaces = spaces::SpacesFeature::open(start.node, &start.founding.settings).await?;
-    let spaces = start.add(spaces).spaces.clone();
-    start.add(documents::DocumentsFeature::new(&spaces));
-    start.add(pmaps::PmapsFeature::new(&spaces));
-    let groups = groups::GroupsFeature::open(start, GROUP_APPLICATIONS).await?;
-    let groups = start.add(groups).groups.clone();
-    let ledgers = ledgers::LedgersFeature::open(&start.founding, &groups).await?;
-    start.add(ledgers);
-    #[cfg(feature = "evm")]
-    {
-        let evm = evm::EvmFeature::open(start, &groups).await?;
-        start.add(evm);
-    }
-    let kv = kv::KvFeature::open(start).await?;
-    start.add(kv);
-    let queues = queues::QueuesFeature::open(start).await?;
-    let broker = start.add(queues).slot.clone();
-    let jobs = jobs::JobsFeature::open(start, broker).await?;
-    let jobs = start.add(jobs);
-    let pipelines = pipelines::PipelinesFeature::open(start.node, &jobs)?;
-    start.add(pipelines);
-    // Apps can be granted only routes that are mounted by now.
-    let apps = apps::AppsFeature::open(start, &spaces, &groups).await?;
-    start.add(apps);
-    let sites = Box::pin(sites::SitesFeature::open(start, &spaces)).await?;
-    start.add(sites);
-    let diagnostics = diagnostics::DiagnosticsFeature::open(start).await?;
-    start.add(diagnostics);
-    let backup = backup::BackupFeature::new(start);
-    start.add(backup);
-    // These come last, because they report on the other features.
-    start.founding.start(start.listeners).await?;
-    start.add(maintenance::cluster::ClusterFeature(start.founding.clone()));
-    maintenance::inventory::keep(start);
-    let node = node::NodeFeature::new(start);
-    start.add(node);
-    let metrics = metrics::MetricsFeature::open(start).await?;
-    start.add(metrics);
-    let overview = overview::OverviewFeature::open(start).await?;
-    start.add(overview);
-    start.add(dashboard::DashboardFeature);
-    testnet::open(start);
-    Ok(())
+    aether_node_mesh::open(start).await?;
+    let spaces = aether_node_spaces::open(start).await?;
+    let groups = aether_node_chains::open(start).await?;
+    aether_node_stores::open(start).await?;
+    aether_node_web::open(start, &spaces, &groups).await?;
+    aether_node_operations::open(start).await
 }
 
 /// Logs the JSON line that scripts wait for. The names of its fields must be literals.
@@ -334,40 +282,37 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
         Command::Run(args) => run::run(runtime()?, common, &args.overrides(), banner::print),
         Command::Testnet(args) => run_testnet(common, args),
         Command::Key(key) => maintenance::key::key(common, key),
-        Command::Status(remote) => block_on(node::commands::status(common, &remote)),
-        Command::Health(args) => block_on(node::commands::health(common, &args)),
-        Command::Drain(args) => block_on(maintenance::drain::drain(common, RAFT_KINDS, &args)),
-        Command::Peers(remote) => block_on(node::commands::peers(common, &remote)),
+        Command::Status(remote) => aether_node_mesh::commands::status(common, &remote),
+        Command::Health(args) => aether_node_mesh::commands::health(common, &args),
+        Command::Drain(args) => aether_node_operations::commands::drain(common, &args),
+        Command::Peers(remote) => aether_node_mesh::commands::peers(common, &remote),
         Command::Doctor(args) => maintenance::doctor::doctor(runtime()?, common, &args),
-        Command::Debug(args) => block_on(diagnostics::commands::debug(common, *args)),
-        Command::Topic(topic) => block_on_stdin(topics::commands::topic(common, topic)),
-        Command::Service(service) => block_on(services::commands::service(common, service)),
-        Command::Blob(blob) => block_on(blobs::commands::blob(common, blob)),
-        Command::Space(space) => block_on(spaces::commands::space(common, space)),
-        Command::Map(map) => block_on_stdin(spaces::map_commands::map(common, *map)),
-        Command::Pmap(pmap) => block_on(pmaps::commands::pmap(common, *pmap)),
-        Command::Group(group) => block_on(groups::commands::group(common, *group)),
-        Command::Kv(kv) => block_on(kv::commands::kv(common, *kv)),
-        Command::Queue(queue) => {
-            queue.check().unwrap_or_else(|error| error.exit());
-            block_on(queues::commands::queue(common, *queue))
-        }
-        Command::Job(job) => block_on_stdin(jobs::commands::job(common, *job)),
-        Command::Pipeline(args) => block_on(pipelines::commands::pipeline(common, *args)),
+        Command::Debug(args) => aether_node_operations::commands::debug(common, *args),
+        Command::Topic(topic) => aether_node_mesh::commands::topic(common, topic),
+        Command::Service(service) => aether_node_mesh::commands::service(common, service),
+        Command::Blob(blob) => aether_node_mesh::commands::blob(common, blob),
+        Command::Space(space) => aether_node_spaces::commands::space(common, space),
+        Command::Map(map) => aether_node_spaces::commands::map(common, *map),
+        Command::Pmap(pmap) => aether_node_spaces::commands::pmap(common, *pmap),
+        Command::Group(group) => aether_node_chains::commands::group(common, *group),
+        Command::Kv(kv) => aether_node_stores::commands::kv(common, *kv),
+        Command::Queue(queue) => aether_node_stores::commands::queue(common, *queue),
+        Command::Job(job) => aether_node_stores::commands::job(common, *job),
+        Command::Pipeline(args) => aether_node_stores::commands::pipeline(common, *args),
         Command::Ledger(ledger) => run_ledger(common, *ledger),
         #[cfg(feature = "evm")]
         Command::Evm(command) => run_evm(common, *command),
-        Command::App(app) => block_on(apps::commands::app(common, *app)),
+        Command::App(app) => aether_node_web::commands::app(common, *app),
         Command::Cdn(sites::cli::Cdn::Run(serve)) => {
             let flags = [serve.node.overrides(), serve.flags().into_overrides()].concat();
             run::run(runtime()?, common, &flags, banner::print)
         }
         Command::Cdn(sites::cli::Cdn::Client(args)) => {
-            block_on(sites::commands::cdn(common, *args))
+            aether_node_web::commands::cdn(common, *args)
         }
-        Command::Doc(doc) => block_on_stdin(documents::commands::doc(common, *doc)),
-        Command::Mesh(mesh) => block_on(access::commands::mesh(common, *mesh)),
-        Command::Api(api) => block_on(access::tokens::api(common, *api)),
+        Command::Doc(doc) => aether_node_spaces::commands::doc(common, *doc),
+        Command::Mesh(mesh) => aether_node_mesh::commands::mesh(common, *mesh),
+        Command::Api(api) => aether_node_mesh::commands::api(common, *api),
         Command::Config(config) => maintenance::config::config(common, &config),
         Command::Backup(args) => backup::commands::backup(runtime()?, common, *args),
         Command::Repair { dry_run } => maintenance::repair::repair(common, RAFT_KINDS, dry_run),
@@ -390,7 +335,7 @@ fn write_man_pages(folder: &Path) -> anyhow::Result<()> {
 fn run_ledger(common: &Common, command: ledgers::cli::Ledger) -> anyhow::Result<()> {
     let chain = match command {
         ledgers::cli::Ledger::Client(args) => {
-            return block_on(ledgers::commands::ledger(common, *args));
+            return aether_node_chains::commands::ledger(common, *args);
         }
         ledgers::cli::Ledger::Dev(dev) => ledgers::commands::dev::Chain::new(common, dev)?,
     };
@@ -400,7 +345,7 @@ fn run_ledger(common: &Common, command: ledgers::cli::Ledger) -> anyhow::Result<
 
 fn run_testnet(common: &Common, args: testnet::cli::Testnet) -> anyhow::Result<()> {
     if !matches!(args.command, testnet::cli::TestnetCommand::Node) {
-        return block_on(testnet::commands::testnet(common, args));
+        return aether_node_operations::commands::testnet(common, args);
     }
     run::run(runtime()?, common, &[], async |up: &Running<'_>| testnet::node::start(up.node).await)
 }
@@ -408,25 +353,9 @@ fn run_testnet(common: &Common, args: testnet::cli::Testnet) -> anyhow::Result<(
 #[cfg(feature = "evm")]
 fn run_evm(common: &Common, command: evm::cli::Evm) -> anyhow::Result<()> {
     let chain = match command {
-        evm::cli::Evm::Client(args) => return block_on(evm::commands::evm(common, *args)),
+        evm::cli::Evm::Client(args) => return aether_node_chains::commands::evm(common, *args),
         evm::cli::Evm::Dev(dev) => evm::commands::dev::DevChain::new(common, dev)?,
     };
     let start = async |up: &Running<'_>| chain.start(up.node, up.features, up.api_file).await;
     run::run(runtime()?, common, &chain.settings(), start)
-}
-
-fn runtime() -> io::Result<Runtime> {
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()
-}
-
-fn block_on(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
-    runtime()?.block_on(command)
-}
-
-/// Runs a command without waiting for a thread that is blocked on stdin, which can't be cancelled.
-fn block_on_stdin(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
-    let runtime = runtime()?;
-    let result = runtime.block_on(command);
-    runtime.shutdown_background();
-    result
 }

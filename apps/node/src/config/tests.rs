@@ -266,7 +266,7 @@ fn a_file_that_holds_no_secret_is_named() {
 
 #[test]
 fn every_secret_has_a_file_form() {
-    let file_keys = crate::settings::secrets::FILE_KEYS;
+    let file_keys = aether_node_frame::settings::secrets::FILE_KEYS;
     let examples = KEYS.iter().filter(|key| !key.example.contains("..."));
     let text: Vec<_> = examples.map(|key| format!("{} = {}", key.name, key.example)).collect();
     let shown = load_from(&text.join("\n"), &[], Vec::new()).unwrap().sources.to_json().unwrap();

@@ -1,11 +1,12 @@
 //! The announcement that a node is up.
 
-use super::{log_start, run::Running};
-use crate::{
+use aether_node_frame::{
     feature::{Endpoint, Report},
     settings::{Log, LogFormat, default_data},
     terminal::output,
 };
+
+use super::{log_start, run::Running};
 
 /// The line break and indentation for a banner value that spans several lines.
 const CONTINUED: &str = "\n           ";

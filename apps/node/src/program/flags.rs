@@ -1,8 +1,7 @@
 //! The flags of `aether run` that belong to no feature. Each sets the key named in its help.
 
+use aether_node_frame::settings::Flags;
 use clap::Args;
-
-use crate::settings::Flags;
 
 #[derive(Debug, Args)]
 pub(super) struct NodeFlags {

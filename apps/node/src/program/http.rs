@@ -8,15 +8,14 @@ use aether_mesh::{
     PeerId,
     access::{MAX_TERM, Role, SecretKey, Wall, wall_now},
 };
-use anyhow::Context as _;
-use tokio::net::TcpListener;
-
-use crate::{
-    client::ApiFile,
+use aether_node_api::client::ApiFile;
+use aether_node_frame::{
+    certificates::{Certificates, ClientCa, Source},
     server::tokens,
     settings::Api,
-    tls::{Certificates, ClientCa, Source},
 };
+use anyhow::Context as _;
+use tokio::net::TcpListener;
 
 /// The name under which the API's certificate is registered for reloading.
 const LISTENER: &str = "api";
@@ -130,7 +129,8 @@ mod tests {
 
     #[test]
     fn an_unspecified_address_is_reached_over_loopback() {
-        let reached = |text: &str, tls| crate::settings::api::url(text.parse().unwrap(), tls);
+        let reached =
+            |text: &str, tls| aether_node_frame::settings::api::url(text.parse().unwrap(), tls);
         assert_eq!(reached("0.0.0.0:1", false), "http://127.0.0.1:1");
         assert_eq!(reached("[::]:1", true), "https://[::1]:1");
         assert_eq!(reached("10.0.0.1:1", false), "http://10.0.0.1:1");

@@ -1,12 +1,13 @@
 //! The node's log.
 
-use std::{
-    io::{self, IsTerminal as _},
-    sync::mpsc,
-    thread,
-    time::Duration,
-};
+use std::{io, io::IsTerminal as _, sync::mpsc, thread, time::Duration};
 
+use aether_node_frame::{
+    settings::{LogFormat, log},
+    system,
+    terminal::output,
+};
+use aether_node_operations::diagnostics::{level, recent::RecentLines};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     EnvFilter, Layer as _, Registry, fmt::writer::MakeWriterExt as _, layer::SubscriberExt as _,
@@ -14,12 +15,6 @@ use tracing_subscriber::{
 };
 
 use super::journal::Prioritized;
-use crate::{
-    features::diagnostics::{level, recent::RecentLines},
-    settings::{LogFormat, log},
-    system,
-    terminal::output,
-};
 
 /// The maximum number of log lines waiting to be written. Further lines are dropped.
 const MAX_BACKLOG: usize = 16_384;

@@ -3,16 +3,18 @@
 use std::time::Duration;
 
 use aether_mesh::access::wall_now;
+use aether_node_frame::{
+    feature::Features,
+    server::Listeners,
+    settings,
+    settings::{SettingsError, Sources},
+    system,
+    system::{Caught, Signals},
+};
+use aether_node_operations::diagnostics::level;
 use tokio::{sync::Notify, time::timeout};
 
 use super::http::ApiFileWriter;
-use crate::{
-    feature::Features,
-    features::diagnostics::level,
-    server::Listeners,
-    settings::{self, SettingsError, Sources},
-    system::{self, Caught, Signals},
-};
 
 /// The interval between checks for new certificates, and for whether the token in `api.json` needs
 /// renewal.

@@ -1,14 +1,21 @@
 //! `aether run`: starts a node with all features, and stops it gracefully at a signal.
 
-use std::{
-    fs::{self, OpenOptions},
-    io,
-    path::Path,
-    time::Duration,
-};
+use std::{fs, fs::OpenOptions, io, path::Path, time::Duration};
 
 use aether_listener::budget;
 use aether_mesh::{Config, Node, access::wall_now};
+use aether_node_api::client::ApiFile;
+use aether_node_frame::{
+    feature::{Features, Startup, StopStage},
+    founding::{Founding, prepare_key},
+    server::{Listeners, Server, Shutdown, serve, tokens::ApiTokens},
+    settings,
+    settings::{Auth, LogFormat, Override, Sources},
+    system,
+    system::{Caught, Signals},
+    terminal::{Common, output},
+};
+use aether_node_operations::maintenance::start::{KEY, STORE_CLOSE_TIMEOUT, spawn, suggest_repair};
 use aether_store::{CloseWaiter, files};
 use anyhow::Context as _;
 use tokio::runtime::Runtime;
@@ -19,16 +26,6 @@ use super::{
     log::Log,
     open_features,
     reload::Reloader,
-};
-use crate::{
-    client::ApiFile,
-    feature::{Features, Startup, StopStage},
-    features::maintenance::start::{KEY, STORE_CLOSE_TIMEOUT, spawn, suggest_repair},
-    founding::{Founding, prepare_key},
-    server::{Listeners, Server, Shutdown, serve, tokens::ApiTokens},
-    settings::{self, Auth, LogFormat, Override, Sources},
-    system::{self, Caught, Signals},
-    terminal::{Common, output},
 };
 
 /// The window within which repeated signals count as one.
@@ -96,7 +93,7 @@ async fn run_node(
     let (mut features, server) = open(&node, settings, &mut listeners, stopping).await?;
     let tls = setup_tls(&api, data, &listeners.certificates, node.id())?;
     let http = serve::Server::new(server.into_router(), tls, api.client_ca.is_some());
-    listeners.spawn(http.run_until(serve::listener(socket, api.is_tls()), listeners.stop()));
+    http.spawn(serve::listener(socket, api.is_tls()), &mut listeners);
     let peer = node.id().to_string();
     let file =
         ApiFile { api: api_url, pid: std::process::id(), peer, token: None, certificate: None };

@@ -1,8 +1,9 @@
-use super::*;
-use crate::{
+use aether_node_frame::{
     server::{Listeners, Route, Shutdown},
     settings::Sources,
 };
+
+use super::*;
 
 #[test]
 fn the_command_line_is_sound() {
@@ -39,6 +40,13 @@ fn flags_that_take_bytes_take_units() {
         let cli = Cli::try_parse_from(["aether"].into_iter().chain(line.split(' '))).unwrap();
         assert!(format!("{cli:?}").contains("8589934592"), "{line}");
     }
+}
+
+#[test]
+fn the_last_release_is_said_to_know_as_many_settings_as_it_had() {
+    let last = aether_node_operations::upgrade::releases::RELEASES.last().unwrap();
+    let known = crate::config::KEYS.iter().filter(|key| last.knows(key.name));
+    assert_eq!(known.count(), 72, "add new settings to `lacks_settings`");
 }
 
 #[test]

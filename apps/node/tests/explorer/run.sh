@@ -16,10 +16,10 @@ cd "$here"
 npm ci --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error >/dev/null
 
 # ESLint checks only files below the folder that it runs in.
-pages=src/features/ledgers/explorer
+pages=chains/src/ledgers/explorer
 (cd ../.. && tests/explorer/node_modules/.bin/eslint --config tests/explorer/eslint.config.mjs \
     $pages/calls.js $pages/details.js $pages/lists.js $pages/names.js $pages/overview.js \
-    $pages/frame.js src/features/evm/explorer/chain.js \
+    $pages/frame.js chains/src/evm/explorer/chain.js \
     tests/explorer/lists.mjs)
 
 # `aether` would read this variable as a setting.

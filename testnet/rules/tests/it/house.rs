@@ -19,16 +19,24 @@ fn folder(metadata: &Metadata, package: &Package) -> String {
 fn rank(folder: &str) -> Option<usize> {
     const LAYERS: [&str; 6] =
         ["mesh/core", "consensus/light", "mesh/store", "mesh", "crdt", "consensus"];
+    // The program bundles the other applications. Its crates of one layer compile side by side.
+    let program = LAYERS.len() + 2;
     match folder.split_once('/') {
-        // The node program bundles the other applications.
-        Some(("apps", "node")) => Some(LAYERS.len() + 2),
+        Some(("apps", "node/api")) => Some(program),
+        Some(("apps", "node/frame")) => Some(program + 1),
+        Some(("apps", "node/mesh" | "node/spaces" | "node/chains" | "node/stores")) => {
+            Some(program + 2)
+        }
+        Some(("apps", "node/web")) => Some(program + 3),
+        Some(("apps", "node/operations")) => Some(program + 4),
+        Some(("apps", "node")) => Some(program + 5),
         // Jobs stand on the broker.
         Some(("apps", "jobs")) => Some(LAYERS.len() + 1),
         // These crates are shared by the applications and don't depend on the mesh.
         Some(("apps", "listener" | "process" | "tables")) => Some(0),
         Some(("apps", _)) => Some(LAYERS.len()),
-        Some(("testnet", _)) => Some(LAYERS.len() + 3),
-        None if folder == "examples" => Some(LAYERS.len() + 3),
+        Some(("testnet", _)) => Some(program + 6),
+        None if folder == "examples" => Some(program + 6),
         _ => LAYERS.iter().position(|place| *place == folder),
     }
 }
@@ -62,6 +70,10 @@ fn wrong_dependencies(metadata: &Metadata) -> Vec<String> {
                 from.starts_with("apps/") || from.starts_with("testnet/") || from == "examples";
             let allowed = match to.as_str() {
                 _ if tool => outer && rank(&to) <= Some(height),
+                // Embedders must not get the shared features.
+                "testnet/features" | "testnet/features/external" => {
+                    develops || from == "testnet/features"
+                }
                 // Any package may use the simulator in its tests.
                 "testnet/sim" => develops || from.starts_with("testnet/"),
                 _ if from == "testnet/sim" => to == "mesh/core",
@@ -150,7 +162,8 @@ fn own_versions(manifest: &str) -> Vec<String> {
 #[test]
 fn every_version_stands_once_in_the_workspace() {
     let metadata = workspace();
-    for package in &metadata.packages {
+    let is_generated = |package: &&Package| *package.name == "aether-features-external";
+    for package in metadata.packages.iter().filter(|package| !is_generated(package)) {
         let manifest = fs::read_to_string(&package.manifest_path).unwrap();
         let wrong = own_versions(&manifest);
         assert_eq!(wrong, [""; 0], "{}: say `workspace = true` of these", package.manifest_path);
@@ -181,7 +194,13 @@ fn libraries_are_ready_for_a_registry() {
         assert!(package.description.is_some(), "{name} has no description");
         assert!((1..=5).contains(&package.keywords.len()), "{name} needs 1 to 5 keywords");
         assert!(!package.categories.is_empty(), "{name} has no category");
-        for (_, target) in inner(&metadata, package) {
+        for (dependency, target) in inner(&metadata, package) {
+            // Packing leaves out a dev-dependency that names no version.
+            if dependency.kind == DependencyKind::Development
+                && dependency.req.comparators.is_empty()
+            {
+                continue;
+            }
             assert!(target.publish.is_none(), "{name} needs the unpublished {}", target.name);
         }
     }

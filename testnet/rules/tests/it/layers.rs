@@ -2,14 +2,13 @@
 //!
 //! The table under `# Source layout` in the crate's `lib.rs` defines the order: a module may import
 //! only from earlier rows. Importing a re-export from the crate root counts as a violation, since
-//! it hides which module the item comes from. Tests are exempt. The program's `features.rs` has
-//! such a table too.
+//! it hides which module the item comes from. Tests are exempt.
 
 use std::{fs, path::Path};
 
 use crate::{house::root, source::collect};
 
-const CRATES: [&str; 10] = [
+const CRATES: &[&str] = &[
     "mesh",
     "crdt",
     "consensus",
@@ -19,6 +18,13 @@ const CRATES: [&str; 10] = [
     "apps/kv",
     "apps/ledger",
     "apps/node",
+    "apps/node/chains",
+    "apps/node/frame",
+    "apps/node/mesh",
+    "apps/node/operations",
+    "apps/node/spaces",
+    "apps/node/stores",
+    "apps/node/web",
     "apps/queue",
 ];
 
@@ -48,8 +54,8 @@ fn first_segments(path: &str) -> Vec<&str> {
     segments.filter(|segment| !segment.is_empty()).collect()
 }
 
-/// Returns the violations in one file, whose path is relative to the folder of the module `root`.
-fn violations(layers: &[&str], root: &str, file: &Path, text: &str) -> Vec<String> {
+/// Returns the violations in one file, whose path is relative to the crate's `src`.
+fn violations(layers: &[&str], file: &Path, text: &str) -> Vec<String> {
     let module = file.with_extension("");
     let module: Vec<&str> = module.iter().filter_map(|part| part.to_str()).collect();
     if module == ["lib"] || module == ["main"] || module.contains(&"tests") {
@@ -61,14 +67,14 @@ fn violations(layers: &[&str], root: &str, file: &Path, text: &str) -> Vec<Strin
     let lines = text.lines().take_while(|line| *line != "mod tests {");
     let code: String =
         lines.filter_map(|line| line.split("// ").next()?.split("//!").next()).collect();
-    let roots = [format!("{root}::"), "super::".repeat(module.len())];
+    let roots = ["crate::".to_owned(), "super::".repeat(module.len())];
     let paths = roots.iter().flat_map(|root| code.split(root.as_str()).skip(1));
     let upward = paths.flat_map(first_segments).filter(|name| !layers[..=rank].contains(name));
     upward.map(|name| format!("`{}` must not import `{name}`", module[0])).collect()
 }
 
 /// Returns the violations in a folder, whose order is the table in `index`.
-fn check_folder(folder: &Path, index: &Path, root: &str) -> Vec<String> {
+fn check_folder(folder: &Path, index: &Path) -> Vec<String> {
     let index = fs::read_to_string(index).expect("source can be read");
     let mut files = Vec::new();
     collect(folder, &mut files);
@@ -77,7 +83,7 @@ fn check_folder(folder: &Path, index: &Path, root: &str) -> Vec<String> {
     for file in files {
         let text = fs::read_to_string(&file).expect("source can be read");
         let relative = file.strip_prefix(folder).expect("the file is in the folder");
-        let wrong = violations(&layers(&index), root, relative, &text);
+        let wrong = violations(&layers(&index), relative, &text);
         found.extend(wrong.iter().map(|wrong| format!("{}: {wrong}", file.display())));
     }
     found
@@ -88,26 +94,16 @@ fn features_import_downward_only() {
     let mut found = Vec::new();
     for name in CRATES {
         let source = root().join(name).join("src");
-        found.extend(check_folder(&source, &source.join("lib.rs"), "crate"));
+        found.extend(check_folder(&source, &source.join("lib.rs")));
     }
-    let features = root().join("apps/node/src/features");
-    found.extend(check_folder(&features, &features.with_extension("rs"), "features"));
-    assert!(
-        found.is_empty(),
-        "
-{}",
-        found.join(
-            "
-"
-        )
-    );
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
 }
 
 #[test]
 fn an_upward_import_is_found() {
     let layers = layers("//! | `x` |\n//! # Source layout\n//! | `net` | a |\n//! | `blobs` | b |");
     assert_eq!(layers, ["net", "blobs"]);
-    let check = |file: &str, text: &str| violations(&layers, "crate", Path::new(file), text);
+    let check = |file: &str, text: &str| violations(&layers, Path::new(file), text);
     for text in [
         "use crate::blobs::Blobs;",
         "use crate::{\n    net::{A, B},\n    blobs,\n};",
@@ -120,7 +116,4 @@ fn an_upward_import_is_found() {
     assert_eq!(check("net.rs", "use crate::Blobs;").len(), 1);
     assert_eq!(check("new.rs", "").len(), 1);
     assert_eq!(check("net/task.rs", "use super::blobs;\n/// [`crate::blobs`]"), [""; 0]);
-    let nested = "use crate::{features::{blobs::A, net::B}, server::C};";
-    let found = violations(&layers, "features", Path::new("net/routes.rs"), nested);
-    assert_eq!(found, ["`net` must not import `blobs`"]);
 }

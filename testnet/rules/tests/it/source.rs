@@ -14,11 +14,19 @@ const MAX_COLUMNS: usize = 100;
 const IMPURE: [&str; 6] = ["HashMap", "HashSet", "Instant", "SystemTime", "tokio", "libp2p"];
 
 /// The folders whose code must not be [packed](packing). Add each new crate and feature.
-const UNPACKED: [&str; 8] = [
+const UNPACKED: &[&str] = &[
     "apps/evm/src",
     "apps/jobs/src",
     "apps/kv/src",
+    "apps/node/api",
+    "apps/node/chains",
+    "apps/node/frame",
+    "apps/node/mesh",
+    "apps/node/operations",
+    "apps/node/spaces",
     "apps/node/src",
+    "apps/node/stores",
+    "apps/node/web",
     "apps/process/src",
     "apps/queue/src",
     "apps/registry/src",

@@ -1,14 +1,14 @@
-//! The list of metrics with its alerts and panels, as read from `src/features/metrics/list`.
+//! The list of metrics with its alerts and panels, as read from `operations/src/metrics/list`.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use serde::Deserialize;
 
 const FILES: [&str; 4] = [
-    include_str!("../../../src/features/metrics/list/families.toml"),
-    include_str!("../../../src/features/metrics/list/charts.toml"),
-    include_str!("../../../src/features/metrics/list/panels.toml"),
-    include_str!("../../../src/features/metrics/list/alerts.toml"),
+    include_str!("../../../operations/src/metrics/list/families.toml"),
+    include_str!("../../../operations/src/metrics/list/charts.toml"),
+    include_str!("../../../operations/src/metrics/list/panels.toml"),
+    include_str!("../../../operations/src/metrics/list/alerts.toml"),
 ];
 
 pub(super) static LIST: LazyLock<List> =

@@ -1,0 +1,141 @@
+//! API types for web apps.
+
+mod client;
+
+use std::fmt;
+
+use aether_mesh::PeerId;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// An app that the node serves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct App {
+    /// The name, which is the first label of its host.
+    pub name: String,
+    /// Where a browser on the node's machine finds it.
+    pub url: String,
+    /// The node that its files come from.
+    #[schema(value_type = String)]
+    pub publisher: PeerId,
+    /// What is served.
+    pub source: AppSource,
+    /// The folder that the app is developed in, if that was given.
+    pub project: Option<String>,
+    /// What it may use.
+    pub grants: Vec<AppGrant>,
+    /// What its pages or its ticket ask for, and it may not use yet.
+    pub requests: Vec<AppRequest>,
+    /// The visitors who have a valid invite.
+    pub guests: Vec<String>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// What the node serves as an app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum AppSource {
+    /// The collection of blobs with this id. It must have an `index.html`.
+    Files(String),
+    /// The same, and open pages reload when it is replaced.
+    Draft(String),
+    /// The development server at this URL, which must be on loopback.
+    Proxy(String),
+}
+
+impl AppSource {
+    #[doc(hidden)]
+    pub fn files(&self) -> Option<&str> {
+        match self {
+            Self::Files(id) | Self::Draft(id) => Some(id),
+            Self::Proxy(_) => None,
+        }
+    }
+}
+
+/// A kind of thing that an app can be granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum AppResource {
+    /// The maps, documents and presence of a space.
+    Space,
+    /// The messages of a topic.
+    Topic,
+    /// Blobs whose ids the app knows. This kind has no name.
+    Blobs,
+    /// Calls of a service.
+    Service,
+    /// A ledger. Only a wallet can sign for it.
+    Ledger,
+    /// An EVM chain.
+    Chain,
+    /// The results of a pipeline, which can only be read.
+    Pipeline,
+}
+
+impl fmt::Display for AppResource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// Something that an app may use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AppGrant {
+    /// Its kind.
+    pub kind: AppResource,
+    /// What the app calls it.
+    pub name: String,
+    /// The id of the space, ledger or chain, and else the name.
+    pub id: String,
+    /// Whether the app may write too.
+    pub write: bool,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// Something that an app asks for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AppRequest {
+    /// Its kind.
+    pub kind: AppResource,
+    /// What the app calls it.
+    pub name: String,
+    /// Whether the app asks to write too.
+    pub write: bool,
+    /// Whether the app's ticket brings it. Otherwise a grant is of this node's own of that name.
+    pub is_offered: bool,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// A ticket for an app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AppTicket {
+    /// The ticket, as text.
+    #[schema(example = "app-...")]
+    pub ticket: String,
+    /// The name under which to serve the app. Default: the publisher's.
+    #[serde(default)]
+    pub name: Option<String>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// An invite to one app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AppInvite {
+    /// The secret link that the visitor opens.
+    pub link: String,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}

@@ -1,0 +1,85 @@
+//! Client methods for web apps.
+
+use std::time::Duration;
+
+use reqwest::Method;
+
+use super::{App, AppInvite, AppSource, AppTicket};
+use crate::client::{Client, ClientError, TIMEOUT};
+
+impl Client {
+    /// Lists the node's apps.
+    pub async fn apps(&self) -> Result<Vec<App>, ClientError> {
+        self.json(self.get("/v1/apps").timeout(TIMEOUT)).await
+    }
+
+    /// Returns an app.
+    pub async fn app(&self, app: &str) -> Result<App, ClientError> {
+        self.json(self.request(Method::GET, &["apps", app], &[])?.timeout(TIMEOUT)).await
+    }
+
+    /// Serves an app of the node's own, or replaces its files. The node remembers `project`.
+    pub async fn serve_app(
+        &self,
+        app: &str,
+        source: &AppSource,
+        project: Option<&str>,
+    ) -> Result<App, ClientError> {
+        let mut url = self.path(["v1", "apps", app])?;
+        url.query_pairs_mut().extend_pairs(project.map(|project| ("project", project)));
+        self.json(self.http.put(url).json(source).timeout(TIMEOUT)).await
+    }
+
+    /// Returns a ticket for an app's files, and for all that it is granted.
+    pub async fn publish_app(&self, app: &str) -> Result<AppTicket, ClientError> {
+        self.json(self.request(Method::POST, &["apps", app, "ticket"], &[])?.timeout(TIMEOUT)).await
+    }
+
+    /// Fetches and serves the app of a ticket.
+    pub async fn open_app(&self, ticket: &str, name: Option<&str>) -> Result<App, ClientError> {
+        let body = AppTicket {
+            ticket: ticket.to_owned(),
+            name: name.map(str::to_owned),
+            _non_exhaustive: (),
+        };
+        self.json(self.request(Method::POST, &["apps"], &[])?.json(&body)).await
+    }
+
+    /// Lets an app use something, such as `space:notes`.
+    pub async fn grant_app(&self, app: &str, what: &str, write: bool) -> Result<App, ClientError> {
+        let path = ["apps", app, "grants", what];
+        let request = self.request(Method::PUT, &path, &[("read_only", &!write)])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Takes a grant back.
+    pub async fn revoke_app_grant(&self, app: &str, what: &str) -> Result<App, ClientError> {
+        let request = self.request(Method::DELETE, &["apps", app, "grants", what], &[])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Invites a visitor to an app, for a time or until the invite is revoked.
+    pub async fn invite_to_app(
+        &self,
+        app: &str,
+        guest: &str,
+        write: bool,
+        valid: Option<Duration>,
+    ) -> Result<AppInvite, ClientError> {
+        let mut url = self.path(["v1", "apps", app, "invites", guest])?;
+        let valid = valid.map(|time| ("valid_seconds", time.as_secs().to_string()));
+        url.query_pairs_mut().append_pair("read_only", &(!write).to_string()).extend_pairs(valid);
+        self.json(self.http.put(url).timeout(TIMEOUT)).await
+    }
+
+    /// Revokes a visitor's invite.
+    pub async fn revoke_app_invite(&self, app: &str, guest: &str) -> Result<App, ClientError> {
+        let request = self.request(Method::DELETE, &["apps", app, "invites", guest], &[])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Stops serving an app.
+    pub async fn remove_app(&self, app: &str) -> Result<(), ClientError> {
+        self.done(self.request(Method::DELETE, &["apps", app], &[])?).await
+    }
+}

@@ -1,0 +1,135 @@
+//! The file through which the user's other programs find a running node.
+
+use std::{
+    fmt, io,
+    path::{Path, PathBuf},
+};
+
+use aether_store::files::{Readers, replace};
+use serde::{Deserialize, Serialize};
+
+use super::{Client, ClientError, ClientOptions};
+
+/// A running node's connection details: the owner-only file `api.json` in its data folder.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApiFile {
+    /// The API's URL.
+    pub api: String,
+    /// The node's process id.
+    pub pid: u32,
+    /// The node's peer id.
+    pub peer: String,
+    /// An admin token, if the API requires tokens. It is secret, so [`Debug`](fmt::Debug) hides it.
+    /// The node rotates it before it expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// The API's certificate in PEM, if it uses TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<String>,
+}
+
+impl fmt::Debug for ApiFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { api, pid, peer, token, certificate } = self;
+        f.debug_struct("ApiFile")
+            .field("api", api)
+            .field("pid", pid)
+            .field("peer", peer)
+            .field("token", &token.as_ref().map(|_| "(hidden)"))
+            .field("certificate", certificate)
+            .finish()
+    }
+}
+
+impl ApiFile {
+    /// Returns the file's path in a data folder.
+    pub fn path(data: &Path) -> PathBuf {
+        data.join("api.json")
+    }
+
+    /// Reads the file; `None` if it doesn't exist.
+    pub fn read(data: &Path) -> Result<Option<Self>, io::Error> {
+        match std::fs::read(Self::path(data)) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(io::Error::other),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Creates a client for the node.
+    pub fn client(&self) -> Result<Client, ClientError> {
+        Client::with(&self.api, &self.options())
+    }
+
+    /// Returns client options with the file's token and server certificate. The file contains no
+    /// client certificate.
+    pub fn options(&self) -> ClientOptions {
+        let mut options = ClientOptions::default();
+        if let Some(token) = &self.token {
+            options = options.token(token);
+        }
+        match &self.certificate {
+            Some(certificate) => options.pin_certificate(certificate),
+            None => options,
+        }
+    }
+
+    /// Writes the file atomically.
+    #[doc(hidden)]
+    pub fn write(&self, data: &Path) -> Result<(), io::Error> {
+        replace(&Self::path(data), &serde_json::to_vec(self)?, Readers::Owner)
+    }
+
+    /// Removes the file, if it still belongs to this process.
+    #[doc(hidden)]
+    pub fn remove(&self, data: &Path) {
+        let is_mine = |found: Self| found.pid == self.pid && found.api == self.api;
+        if Self::read(data).is_ok_and(|found| found.is_some_and(is_mine)) {
+            let _ = std::fs::remove_file(Self::path(data));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    fn file() -> ApiFile {
+        let api = "http://a".into();
+        let peer = "p".into();
+        ApiFile { api, pid: 1, peer, token: Some("secret".into()), certificate: None }
+    }
+
+    #[test]
+    fn the_file_is_its_owners_and_removed_by_its_writer_only() {
+        let data = tempfile::tempdir().unwrap();
+        let mine = file();
+        mine.write(data.path()).unwrap();
+        let mode = std::fs::metadata(ApiFile::path(data.path())).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        let other = ApiFile { pid: 2, ..mine.clone() };
+        other.remove(data.path());
+        assert_eq!(ApiFile::read(data.path()).unwrap(), Some(mine.clone()));
+        let renewed = ApiFile { token: Some("renewed".into()), ..mine.clone() };
+        renewed.write(data.path()).unwrap();
+        mine.remove(data.path());
+        assert_eq!(ApiFile::read(data.path()).unwrap(), None);
+        assert_eq!(std::fs::read_dir(data.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_file_of_before_has_neither_token_nor_certificate() {
+        let old: ApiFile =
+            serde_json::from_str(r#"{"api":"http://a","pid":1,"peer":"p"}"#).unwrap();
+        assert_eq!(old, ApiFile { token: None, ..file() });
+        assert!(serde_json::to_string(&old).unwrap().find("token").is_none());
+    }
+
+    #[test]
+    fn the_token_is_not_shown() {
+        let shown = format!("{:?}", file());
+        assert!(shown.contains("(hidden)") && !shown.contains("secret"), "{shown}");
+    }
+}

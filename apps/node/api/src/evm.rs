@@ -1,0 +1,106 @@
+//! API types for EVM chains. Addresses are hexadecimal, and amounts are decimal strings of wei.
+
+mod client;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use crate::groups::NewGroup;
+
+/// A request to found a chain.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewChain {
+    /// The group that runs the chain.
+    pub group: NewGroup,
+    /// Initial balances in wei, by address. No further ether is ever created.
+    #[serde(default)]
+    pub accounts: BTreeMap<String, String>,
+    /// The id that transactions are signed for. Default: random, of 31 bits.
+    pub chain_id: Option<u64>,
+    /// The base fee per gas, in wei. Default: 1 gwei.
+    pub gas_price: Option<u64>,
+    /// The gas limit of a block. Default: 30 million.
+    pub gas_limit: Option<u64>,
+    /// The account that may schedule new rules. Default: none.
+    pub governor: Option<String>,
+    /// How long past state stays readable. Default: 7 days.
+    pub history_seconds: Option<u64>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+impl NewChain {
+    /// Returns a request with all defaults.
+    pub const fn new(group: NewGroup) -> Self {
+        Self {
+            group,
+            accounts: BTreeMap::new(),
+            chain_id: None,
+            gas_price: None,
+            gas_limit: None,
+            governor: None,
+            history_seconds: None,
+            _non_exhaustive: (),
+        }
+    }
+}
+
+/// A chain, as this node has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Chain {
+    /// The id of its group.
+    pub id: String,
+    /// The name of its group.
+    pub name: String,
+    /// The id that transactions are signed for.
+    pub chain_id: u64,
+    /// The number of this node's latest block, unless it has none or has stopped.
+    pub block: Option<u64>,
+    /// The base fee per gas, in wei.
+    pub gas_price: u64,
+    /// The gas limit of a block.
+    pub gas_limit: u64,
+    /// The account that may schedule new rules.
+    pub governor: Option<String>,
+    /// How long past state stays readable.
+    pub history_seconds: u64,
+    /// The URL of its JSON-RPC at this node, if the node listens for that.
+    pub rpc: Option<String>,
+    /// The argument of viem's `defineChain`.
+    pub viem: Value,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// A call of Ethereum's JSON-RPC.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChainQuery {
+    /// The method, such as `eth_getBalance`.
+    pub method: String,
+    /// Its parameters.
+    #[serde(default)]
+    pub params: Vec<Value>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// A proof about a chain, which `aether evm verify` checks with only the chain's ticket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ChainProof {
+    /// The proof of an account, a slot or a header, in the format of `aether ledger prove`, as
+    /// base64.
+    pub row: String,
+    /// For a receipt, the nodes of the header's tries that lead to it and to its transaction.
+    pub inclusion: Option<Value>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}

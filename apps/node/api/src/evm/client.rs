@@ -1,0 +1,41 @@
+//! Client methods for EVM chains.
+
+use super::{Chain, ChainProof, NewChain};
+use crate::{
+    client::{Client, ClientError, TIMEOUT},
+    groups::{
+        Group,
+        client::{GroupCall, with_timeout},
+    },
+};
+
+impl Client {
+    /// Founds an EVM chain.
+    pub async fn create_chain(&self, new: &NewChain) -> Result<Group, ClientError> {
+        self.json(self.http.post(self.path(["v1", "chains"])?).json(new).timeout(TIMEOUT)).await
+    }
+
+    /// Lists the node's EVM chains that have started.
+    pub async fn chains(&self) -> Result<Vec<Chain>, ClientError> {
+        self.json(self.http.get(self.path(["v1", "chains"])?).timeout(TIMEOUT)).await
+    }
+
+    /// Returns an EVM chain's parameters, and the node's latest block.
+    pub async fn chain(&self, chain: &str) -> Result<Chain, ClientError> {
+        self.json(self.http.get(self.path(["v1", "chains", chain])?).timeout(TIMEOUT)).await
+    }
+
+    /// Returns a proof of the account or the transaction `of`, or of one of that account's slots.
+    pub async fn chain_proof(
+        &self,
+        chain: &str,
+        of: &str,
+        slot: Option<&str>,
+        call: GroupCall,
+    ) -> Result<ChainProof, ClientError> {
+        let mut url = self.path(["v1", "chains", chain, "proof"])?;
+        url.query_pairs_mut().append_pair("of", of).extend_pairs(slot.map(|slot| ("slot", slot)));
+        call.add_deadline(&mut url);
+        self.json(with_timeout(self.http.get(url), call)).await
+    }
+}

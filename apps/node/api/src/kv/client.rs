@@ -1,0 +1,121 @@
+//! Client methods for key-value stores.
+
+mod scan;
+
+use aether_mesh::PeerId;
+use bytes::Bytes;
+use reqwest::{Method, RequestBuilder};
+use tokio::io::AsyncWrite;
+
+use super::{KvLocks, KvRestore, KvStore, KvStores, NewKvStore, STORE};
+use crate::{
+    client::{Client, ClientError, TIMEOUT},
+    raft::{KvTicket, client::BackupSource},
+    replication::kind::Cluster,
+};
+
+impl Client {
+    fn to_stores(&self, method: Method, rest: &[&str]) -> Result<RequestBuilder, ClientError> {
+        Ok(self.http.request(method, self.path(["v1", "stores"].iter().chain(rest).copied())?))
+    }
+
+    /// Lists the node's stores.
+    pub async fn stores(&self) -> Result<KvStores, ClientError> {
+        self.json(self.to_stores(Method::GET, &[])?.timeout(TIMEOUT)).await
+    }
+
+    /// Returns the node's view of a store.
+    pub async fn store(&self, store: &str) -> Result<KvStore, ClientError> {
+        self.json(self.to_stores(Method::GET, &[store])?.timeout(TIMEOUT)).await
+    }
+
+    /// Lists a store's locks, elections and leases from the node's copy, which may be stale.
+    pub async fn store_locks(&self, store: &str) -> Result<KvLocks, ClientError> {
+        self.json(self.to_stores(Method::GET, &[store, "locks"])?.timeout(TIMEOUT)).await
+    }
+
+    /// Creates a store.
+    pub async fn create_store(&self, new: &NewKvStore) -> Result<KvStore, ClientError> {
+        self.json(self.to_stores(Method::POST, &[])?.json(new).timeout(TIMEOUT)).await
+    }
+
+    /// Creates a store from a backup. The request has no timeout.
+    pub async fn restore_store(&self, restore: &KvRestore) -> Result<KvStore, ClientError> {
+        self.restore_store_over(restore, false).await
+    }
+
+    /// Joins a store, without waiting until the node has caught up.
+    pub async fn join_store(&self, ticket: &str) -> Result<KvStore, ClientError> {
+        self.join_cluster(&STORE, ticket).await
+    }
+
+    /// Returns a ticket for joining a store.
+    pub async fn store_ticket(&self, store: &str) -> Result<KvTicket, ClientError> {
+        self.cluster_ticket(Cluster::store(store)).await
+    }
+
+    /// Removes a member of a store.
+    pub async fn remove_store_member(&self, store: &str, peer: PeerId) -> Result<(), ClientError> {
+        self.remove_cluster_member(Cluster::store(store), peer).await
+    }
+
+    /// Leaves a store. With `force`, deletes the node's replica without notifying the other
+    /// members.
+    pub async fn leave_store(&self, store: &str, force: bool) -> Result<(), ClientError> {
+        self.leave_cluster(Cluster::store(store), force).await
+    }
+
+    /// Recovers a store that has lost its majority, by creating a new store from the node's
+    /// replica.
+    pub async fn recover_store(&self, store: &str) -> Result<KvStore, ClientError> {
+        self.recover_as(Cluster::store(store), false).await
+    }
+
+    /// Sets a store's quota.
+    pub async fn set_store_quota(&self, store: &str, bytes: u64) -> Result<(), ClientError> {
+        self.set_cluster_quota(Cluster::store(store), bytes).await
+    }
+
+    /// Returns the value of a key. A missing key fails with status 404.
+    pub async fn store_value(&self, store: &str, key: &str) -> Result<Bytes, ClientError> {
+        let request = self.to_stores(Method::GET, &[store, "keys", key])?.timeout(TIMEOUT);
+        self.send(request).await?.bytes().await.map_err(|error| self.broken(error))
+    }
+
+    /// Sets a key.
+    pub async fn put_in_store(
+        &self,
+        store: &str,
+        key: &str,
+        value: Vec<u8>,
+    ) -> Result<(), ClientError> {
+        self.done(self.to_stores(Method::PUT, &[store, "keys", key])?.body(value)).await
+    }
+
+    /// Deletes a key, if it exists.
+    pub async fn delete_from_store(&self, store: &str, key: &str) -> Result<(), ClientError> {
+        self.done(self.to_stores(Method::DELETE, &[store, "keys", key])?).await
+    }
+
+    /// Writes a store's backup. The outer error comes from the node, and the inner one from the
+    /// writer.
+    pub async fn back_up_store(
+        &self,
+        store: &str,
+        to: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<std::io::Result<()>, ClientError> {
+        self.back_up(Cluster::store(store), BackupSource::Current, to).await
+    }
+
+    /// Like [`restore_store`](Self::restore_store); with `replace`, replaces the node's existing
+    /// store.
+    pub async fn restore_store_over(
+        &self,
+        restore: &KvRestore,
+        replace: bool,
+    ) -> Result<KvStore, ClientError> {
+        let request =
+            self.request(Method::POST, &["stores", "restore"], &[("replace", &replace)])?;
+        self.json(request.json(restore)).await
+    }
+}

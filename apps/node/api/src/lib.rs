@@ -1,0 +1,39 @@
+//! The JSON types of the `aether` program's HTTP API, and its client.
+//!
+//! Programs use them through `aether-node`, whose paths are stable. They have a crate of their own
+//! because Rust requires all methods of [`Client`](client::Client) in one crate. For each feature,
+//! `NAME.rs` has its types and `NAME/client.rs` its methods.
+//!
+//! The program's other crates must build these types, which `#[non_exhaustive]` would forbid. So a
+//! struct that may gain fields has the hidden field `_non_exhaustive` instead. Like all that is
+//! `#[doc(hidden)]`, it is only for those crates.
+
+pub mod access;
+pub mod apps;
+pub mod blobs;
+pub mod client;
+pub mod diagnosis;
+pub mod diagnostics;
+pub mod documents;
+pub mod errors;
+#[cfg(feature = "evm")]
+pub mod evm;
+pub mod groups;
+pub mod jobs;
+pub mod kv;
+pub mod ledgers;
+pub mod metrics;
+pub mod node;
+pub mod overview;
+pub mod pipelines;
+pub mod pmaps;
+pub mod problem;
+pub mod queues;
+pub mod raft;
+pub mod replication;
+pub mod services;
+pub mod sites;
+pub mod spaces;
+pub mod testnet;
+pub mod tls;
+pub mod topics;

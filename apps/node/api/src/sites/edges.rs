@@ -1,0 +1,248 @@
+//! API types for a site's edges, statistics, rules and certificates.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use aether_cdn::{EdgeState, EdgeStatus, Figures, PathRule};
+use aether_mesh::access::Wall;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::diagnosis::Finding;
+
+/// How many seconds before its expiry a certificate is reported as needing attention, if ACME
+/// doesn't renew it.
+const SOON: u64 = 7 * 24 * 3600;
+
+/// The state of a site's edges, and this edge's statistics.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct SiteDetails {
+    /// This edge, followed by the edges it has seen in the last five minutes.
+    pub roster: Vec<SiteMember>,
+    /// This edge's statistics for the site.
+    pub figures: SiteFigures,
+    /// All of the site's rules.
+    pub patterns: Vec<SitePattern>,
+    /// The names of the invited partners.
+    pub partners: Vec<String>,
+    /// The certificates of all sites of this node.
+    pub certificates: Vec<SiteCertificate>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// An edge of a site.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SiteMember {
+    /// The edge's peer id.
+    pub peer: String,
+    /// `ready`, `starting`, `draining`, `stopped` or `silent`; `unknown` if the edge runs an
+    /// earlier release.
+    pub state: String,
+    /// The addresses at which clients reach the edge.
+    #[schema(value_type = Vec<String>)]
+    pub addresses: Vec<IpAddr>,
+    /// The client networks that are routed to the edge.
+    pub networks: Vec<String>,
+    /// The edge's latitude and longitude.
+    pub place: Option<String>,
+    /// The name of the partner that runs the edge, if any. A partner's edge can serve the site but
+    /// not change it.
+    pub partner: Option<String>,
+}
+
+impl From<EdgeStatus> for SiteMember {
+    fn from(EdgeStatus { peer, state, location, partner, .. }: EdgeStatus) -> Self {
+        let state = match state {
+            EdgeState::Ready => "ready",
+            EdgeState::Starting => "starting",
+            EdgeState::Draining => "draining",
+            EdgeState::Stopped => "stopped",
+            EdgeState::Silent => "silent",
+            _ => "unknown",
+        };
+        Self {
+            peer: peer.to_string(),
+            state: state.to_owned(),
+            addresses: location.addresses,
+            networks: location.networks.iter().map(ToString::to_string).collect(),
+            place: location.place.map(|place| format!("{},{}", place.latitude, place.longitude)),
+            partner,
+        }
+    }
+}
+
+/// An edge's statistics for a site, since the edge started.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SiteFigures {
+    /// Requests served from the cache.
+    pub hits: u64,
+    /// Requests that had to be forwarded.
+    pub misses: u64,
+    /// Responses to clients, by status code.
+    pub statuses: BTreeMap<String, u64>,
+    /// Body bytes sent to clients.
+    pub bytes_sent: u64,
+    /// Requests to the origin.
+    pub origin_requests: u64,
+    /// Body bytes received from the origin.
+    pub origin_bytes: u64,
+    /// Responses fetched from other edges instead of the origin.
+    pub peer_responses: u64,
+    /// Body bytes received from other edges.
+    pub peer_bytes: u64,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+impl From<Figures> for SiteFigures {
+    fn from(figures: Figures) -> Self {
+        Self {
+            hits: figures.hits,
+            misses: figures.misses,
+            statuses: figures.statuses.iter().map(|(code, n)| (code.to_string(), *n)).collect(),
+            bytes_sent: figures.bytes_sent,
+            origin_requests: figures.origin_requests,
+            origin_bytes: figures.origin_bytes,
+            peer_responses: figures.peer_responses,
+            peer_bytes: figures.peer_bytes,
+            _non_exhaustive: (),
+        }
+    }
+}
+
+/// A rule for requests whose path matches a pattern. All matching rules apply; on conflict, the
+/// pattern with more literal characters wins. Setting a rule with no actions removes the rule.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SitePattern {
+    /// A prefix, or a whole path in which `*` stands for any text.
+    #[schema(example = "/live/*.m3u8")]
+    pub pattern: String,
+    /// Directives as in `Cache-Control`, which replace the origin's.
+    pub control: Option<String>,
+    /// Query parameters to strip from `GET` requests, such as `utm_*`.
+    pub ignore_query: Vec<String>,
+    /// Headers to set on responses, each as `Name: value`.
+    pub set_headers: Vec<String>,
+    /// Headers to remove from responses.
+    pub remove_headers: Vec<String>,
+    /// The redirect target. `$1` is the text matched by the first `*`, or the rest of the path
+    /// after a prefix.
+    pub redirect: Option<String>,
+    /// Whether the redirect uses status 307 instead of 308.
+    pub temporary: bool,
+    /// The URL of an origin server to use instead of the site's source.
+    pub origin: Option<String>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+impl From<PathRule> for SitePattern {
+    fn from(rule: PathRule) -> Self {
+        let line = |(name, value): &(String, String)| format!("{name}: {value}");
+        Self {
+            pattern: rule.pattern,
+            control: rule.control,
+            ignore_query: rule.ignored_parameters,
+            set_headers: rule.set_headers.iter().map(line).collect(),
+            remove_headers: rule.removed_headers,
+            redirect: rule.redirect,
+            temporary: rule.is_temporary,
+            origin: rule.origin,
+            _non_exhaustive: (),
+        }
+    }
+}
+
+impl TryFrom<SitePattern> for PathRule {
+    type Error = String;
+
+    fn try_from(given: SitePattern) -> Result<Self, String> {
+        let header = |line: &String| {
+            let pair =
+                line.split_once(':').map(|(name, value)| (name.trim().into(), value.trim().into()));
+            pair.ok_or_else(|| format!("invalid header {line:?}: write it as 'Name: value'"))
+        };
+        let mut rule = Self::new(&given.pattern);
+        rule.set_headers = given.set_headers.iter().map(header).collect::<Result<_, _>>()?;
+        rule.is_temporary = given.temporary && given.redirect.is_some();
+        rule.control = given.control;
+        rule.ignored_parameters = given.ignore_query;
+        rule.removed_headers = given.remove_headers;
+        rule.redirect = given.redirect;
+        rule.origin = given.origin;
+        Ok(rule)
+    }
+}
+
+/// A certificate of a site. Times are in seconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SiteCertificate {
+    /// The certificate's domain, or `cdn.certificate` for the certificate configured by that
+    /// setting.
+    pub domain: String,
+    /// The expiry time; `null` if the domain has no certificate yet.
+    pub expires: Option<u64>,
+    /// The time of the next ACME order; `null` for a certificate from a file.
+    pub next_order: Option<u64>,
+    /// Why the last order failed, or why the certificate couldn't be saved.
+    pub problem: Option<String>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+impl SiteCertificate {
+    /// Returns a one-line summary.
+    #[doc(hidden)]
+    pub fn summary(&self) -> String {
+        let until = self.expires.map(|end| format!("valid until {}", Wall::from_secs(end)));
+        let next = self.next_order.map(|time| format!("next order at {}", Wall::from_secs(time)));
+        let parts = [
+            Some(until.unwrap_or_else(|| "not issued yet".to_owned())),
+            next,
+            self.problem.clone(),
+        ];
+        format!("{}: {}", self.domain, parts.into_iter().flatten().collect::<Vec<_>>().join("; "))
+    }
+
+    #[doc(hidden)]
+    pub fn finding(&self, now: Wall) -> Finding {
+        let is_ordered = self.next_order.is_some();
+        let margin = if is_ordered { 0 } else { SOON };
+        let is_ending = self.expires.is_none_or(|end| end < now.as_secs() + margin);
+        let advice = match is_ordered {
+            true => "fix the cause, then send SIGHUP to the node to retry the order",
+            false => "replace the certificate files: they are reloaded within a minute",
+        };
+        let hinders = is_ending || self.problem.is_some();
+        let advice = hinders.then(|| advice.to_owned());
+        Finding {
+            about: "certificate".to_owned(),
+            hinders,
+            critical: false,
+            says: self.summary(),
+            advice,
+        }
+    }
+}
+
+/// A request to start or stop draining an edge.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SiteDrain {
+    /// Whether the edge reports that it is not ready and is left out of DNS answers. It still
+    /// serves the requests that reach it.
+    pub draining: bool,
+}
+
+/// The ticket of a partner.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct SitePartner {
+    /// A ticket that lets a node serve the site but not change it.
+    pub ticket: String,
+}

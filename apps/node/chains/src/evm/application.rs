@@ -1,0 +1,61 @@
+//! An EVM chain as a group application.
+
+use std::sync::Arc;
+
+use aether_consensus::{Group, Options};
+use aether_evm::{Chain, ChainConfig, ConfigError, Machine, Refusal, Rpc};
+use aether_light::Genesis;
+use aether_mesh::Node;
+use aether_node_api::{
+    errors::error_chain,
+    replication::{ReplicationKind, kind::Kind},
+};
+use futures::future::{BoxFuture, FutureExt as _};
+
+use crate::groups::{Application, ElectiveMember, GROUP, Member};
+
+pub(super) const CHAIN: Kind =
+    Kind { id: ReplicationKind::Chain, command: "aether evm", path: "chains", ..GROUP };
+
+pub(crate) struct ChainApplication;
+
+impl Application for ChainApplication {
+    fn kind(&self) -> &'static Kind {
+        &CHAIN
+    }
+
+    fn recognizes(&self, bytes: &[u8]) -> bool {
+        ChainConfig::decode(bytes) != Err(ConfigError::NotEvm)
+    }
+
+    fn validate(&self, bytes: &[u8]) -> anyhow::Result<()> {
+        Ok(ChainConfig::decode(bytes).map(drop)?)
+    }
+
+    fn open<'a>(
+        &self,
+        node: &'a Node,
+        genesis: &'a Genesis,
+        options: Options,
+    ) -> BoxFuture<'a, Result<Arc<dyn Member>, String>> {
+        async move {
+            let chain = Chain::open(node, genesis, options).await;
+            let chain = chain.map_err(|error| error_chain(&error))?;
+            Ok(Arc::new(ChainMember(Rpc::new(chain))) as Arc<dyn Member>)
+        }
+        .boxed()
+    }
+}
+
+/// This node's running member of a chain.
+pub(super) struct ChainMember(pub(super) Rpc);
+
+impl ElectiveMember for ChainMember {
+    type Machine = Machine;
+    type Accepted = ();
+    type Refused = Refusal;
+
+    fn group(&self) -> &Group<Machine> {
+        self.0.chain().group()
+    }
+}

@@ -1,0 +1,128 @@
+//! Arguments of `aether evm`.
+
+use std::{path::PathBuf, time::Duration};
+
+use aether_evm::{
+    Address, U256, dev,
+    text::{parse_address, parse_amount},
+};
+use aether_node_frame::{
+    settings::Flags,
+    terminal::{Remote, time},
+};
+use clap::{Args, Subcommand};
+
+use super::config::parse_balance;
+use crate::groups::cli::{ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs};
+
+#[derive(Debug, Subcommand)]
+pub enum Evm {
+    /// Run a chain on one node, with ten funded test accounts, until Ctrl-C
+    Dev(Dev),
+    #[command(flatten)]
+    Client(Box<EvmCommand>),
+}
+
+#[derive(Debug, Subcommand)]
+pub enum EvmCommand {
+    /// Create a chain, and print the ticket that others join with
+    #[command(visible_alias = "create")]
+    Init(Init),
+    /// Join a chain; the node becomes a validator if a slot is free, or once it is elected
+    Join(JoinArgs),
+    /// List the node's chains that have started
+    List(Remote),
+    /// Show what to enter in a wallet, and the chain for viem
+    #[command(visible_alias = "status")]
+    Show(GroupArgs),
+    /// Print a ticket to join a chain, or to verify its proofs
+    Ticket(GroupArgs),
+    /// Vote to remove a validator; `aether group elect` adds or replaces one
+    Expel(ExpelArgs),
+    /// Leave a chain
+    Leave(LeaveArgs),
+    /// Write a proof of a balance, a slot or a receipt, which anyone with the ticket can verify
+    Prove {
+        #[command(flatten)]
+        args: GroupCallArgs,
+        /// An address, or the hash of a transaction
+        of: String,
+        /// The file to write
+        file: PathBuf,
+        /// Prove this slot of the address, instead of its balance
+        #[arg(long)]
+        slot: Option<String>,
+    },
+    /// Verify a proof; this needs no node
+    Verify {
+        /// The file from `aether evm prove`
+        file: PathBuf,
+        /// The chain's ticket; `-` reads it from stdin
+        #[arg(long)]
+        ticket: String,
+    },
+}
+
+/// The flags that describe a chain.
+#[derive(Debug, Args)]
+pub(crate) struct Parameters {
+    /// Give an account ether at the start; may be repeated
+    #[arg(long, value_name = "ADDRESS=ETHER", value_parser = parse_balance)]
+    pub(super) fund: Vec<(Address, U256)>,
+    /// The fixed price of gas, which is burned; in wei, or with a unit
+    #[arg(long, value_name = "PRICE", default_value = "1gwei", value_parser = price)]
+    pub(super) gas_price: u64,
+    /// The gas limit of a block
+    #[arg(long, value_name = "GAS", default_value_t = 30_000_000)]
+    pub(super) gas_limit: u64,
+    /// The account or contract that may schedule new rules. Default: nobody can
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
+    pub(super) governor: Option<Address>,
+    /// How long past state stays readable
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time)]
+    pub(super) history: Duration,
+}
+
+fn price(text: &str) -> Result<u64, String> {
+    parse_amount(text, "wei")?.try_into().map_err(|_| "the limit is 18 ether".to_owned())
+}
+
+#[derive(Debug, Args)]
+pub struct Init {
+    #[command(flatten)]
+    pub(super) new: NewGroupArgs,
+    /// The id that transactions are signed for. Default: random
+    #[arg(long, value_name = "ID")]
+    pub(super) chain_id: Option<u64>,
+    #[command(flatten)]
+    pub(super) parameters: Parameters,
+}
+
+#[derive(Debug, Args)]
+pub struct Dev {
+    /// Address of Ethereum's JSON-RPC; port 0 picks a free one
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8545", visible_alias = "listen")]
+    pub(super) evm: String,
+    /// Address of the node's HTTP API and explorer
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0")]
+    pub(super) api: String,
+    /// The id that transactions are signed for
+    #[arg(long, value_name = "ID", default_value_t = dev::CHAIN_ID)]
+    pub(super) chain_id: u64,
+    #[command(flatten)]
+    pub(super) parameters: Parameters,
+}
+
+/// The flags of `aether run`.
+#[derive(Debug, Args)]
+pub struct EvmFlags {
+    /// Serve Ethereum's JSON-RPC for the node's chains: 127.0.0.1:8545 (evm.listen)
+    #[arg(long, value_name = "ADDR")]
+    evm: Option<String>,
+}
+
+impl EvmFlags {
+    pub fn flags(&self) -> Flags {
+        Flags::default().text("--evm", "evm.listen", &self.evm)
+    }
+}

@@ -1,0 +1,120 @@
+//! `aether evm`.
+
+pub mod dev;
+mod proofs;
+
+use std::time::Duration;
+
+use aether_evm::{U256, text::format_amount};
+use aether_node_api::evm::{Chain, NewChain};
+use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, until_stopped};
+use serde_json::json;
+
+use super::{
+    cli::{EvmCommand, Init},
+    config::sum_balances,
+    routes::random_chain_id,
+};
+use crate::groups::{
+    cli::{Group, GroupArgs},
+    commands as groups,
+    commands::print_ticket,
+};
+
+pub(crate) async fn evm(common: &Common, command: EvmCommand) -> anyhow::Result<()> {
+    until_stopped(false, Box::pin(run(common, command))).await
+}
+
+async fn run(common: &Common, command: EvmCommand) -> anyhow::Result<()> {
+    match command {
+        EvmCommand::Init(args) => init(common, args).await,
+        EvmCommand::Join(args) => groups::run(common, Group::Join(args)).await,
+        EvmCommand::List(remote) => list(common, &remote).await,
+        EvmCommand::Show(target) => show(common, &target).await,
+        EvmCommand::Ticket(target) => groups::run(common, Group::Ticket(target)).await,
+        EvmCommand::Expel(args) => groups::run(common, Group::Expel(args)).await,
+        EvmCommand::Leave(args) => groups::run(common, Group::Leave(args)).await,
+        EvmCommand::Prove { args, of, file, slot } => {
+            proofs::prove(common, &args, &of, slot.as_deref(), &file).await
+        }
+        EvmCommand::Verify { file, ticket } => proofs::verify(common, &file, ticket).await,
+    }
+}
+
+async fn init(common: &Common, Init { new, chain_id, parameters }: Init) -> anyhow::Result<()> {
+    let node = Connected::new(common, &new.remote)?;
+    let chain_id = chain_id.map_or_else(random_chain_id, Ok)?;
+    let accounts = sum_balances(parameters.fund.into_iter().map(Ok)).map_err(anyhow::Error::msg)?;
+    let request = NewChain {
+        group: new.group(),
+        accounts: accounts.iter().map(|(who, wei)| (who.to_string(), wei.to_string())).collect(),
+        chain_id: Some(chain_id),
+        gas_price: Some(parameters.gas_price),
+        gas_limit: Some(parameters.gas_limit),
+        governor: parameters.governor.map(|governor| governor.to_string()),
+        history_seconds: Some(parameters.history.as_secs()),
+        _non_exhaustive: (),
+    };
+    let group = node.explain(node.client.create_chain(&request).await)?;
+    output::note(&format!("the chain id is {chain_id}"));
+    print_ticket(common, &node, &group).await
+}
+
+fn block_text(chain: &Chain) -> String {
+    chain.block.map_or("-".to_owned(), |block| block.to_string())
+}
+
+async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let chains = node.explain(node.client.chains().await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&chains)?);
+    }
+    if chains.is_empty() {
+        output::note("no chain has started; see `aether evm init` and `aether group list`");
+        return Ok(());
+    }
+    let mut table = output::table(&["NAME", "CHAIN ID", "BLOCK", "RPC"]);
+    for chain in &chains {
+        let rpc = chain.rpc.clone().unwrap_or("-".to_owned());
+        table.add_row([
+            output::sanitize(&chain.name),
+            chain.chain_id.to_string(),
+            block_text(chain),
+            rpc,
+        ]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
+    let node = Connected::new(common, &target.remote)?;
+    let chain = node.explain(node.client.chain(&target.group).await)?;
+    let health = node.explain(node.client.replication().await)?;
+    let health =
+        health.into_iter().find(|one| one.kind.waits_for_founders() && one.name == chain.name);
+    if common.output == Output::Json {
+        let mut object = json!(chain);
+        object["health"] = json!(health);
+        return Ok(output::json(&object)?);
+    }
+    let no_listener = "none: start the node with --evm 127.0.0.1:8545";
+    let mut table = output::table(&["NETWORK NAME", &output::sanitize(&chain.name)]);
+    for (name, value) in [
+        ("RPC URL", chain.rpc.clone().unwrap_or(no_listener.to_owned())),
+        ("chain id", chain.chain_id.to_string()),
+        ("currency symbol", "ETH".to_owned()),
+        ("block", block_text(&chain)),
+        ("status", health.map_or("-".to_owned(), |health| output::sanitize(&health.summary))),
+        ("gas price", format_amount(U256::from(chain.gas_price))),
+        ("block gas limit", chain.gas_limit.to_string()),
+        (
+            "past state",
+            humantime::format_duration(Duration::from_secs(chain.history_seconds)).to_string(),
+        ),
+        ("governor", chain.governor.clone().unwrap_or("-".to_owned())),
+    ] {
+        table.add_row([name, &value]);
+    }
+    Ok(output::line(&format!("{}\n\nFor viem:\ndefineChain({})", table.trim_fmt(), chain.viem))?)
+}

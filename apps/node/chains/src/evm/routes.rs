@@ -1,0 +1,220 @@
+//! Routes for EVM chains. They are joined like any other group.
+
+use std::time::Duration;
+
+use aether_consensus::SubmitError;
+use aether_evm::{
+    ChainConfig, ChainError, MULTICALL3, Rpc,
+    proofs::Subject,
+    text::{parse_address, parse_amount},
+};
+use aether_mesh::{access::Role, identity};
+use aether_node_api::{
+    evm::{Chain, ChainProof, ChainQuery, NewChain},
+    groups::Group,
+    problem::Problem,
+};
+use aether_node_frame::server::{Input, Routes, Tag};
+use axum::{
+    Json,
+    extract::{Path, Query, State},
+    http::{StatusCode, header},
+    response::IntoResponse,
+};
+use data_encoding::BASE64;
+use serde::Deserialize;
+use serde_json::json;
+use utoipa_axum::routes;
+
+use super::{
+    Api,
+    config::sum_balances,
+    explorer,
+    listener::{chains, find, rpc_of},
+};
+use crate::groups::{GroupEntry, ProofFile, Proved, found, with_deadline};
+
+const TAG: Tag = Tag::of_resources("chains", "Groups that run Ethereum's virtual machine.");
+
+pub(super) fn table() -> Routes {
+    Routes::new(&TAG)
+        .reader(routes!(list))
+        .reader(routes!(show))
+        .with(Role::Reader, Input::LARGE, routes!(query))
+        .with(Role::Writer, Input::LARGE, routes!(rpc))
+        .reader(routes!(prove))
+        .with(Role::Admin, Input::LARGE, routes!(create))
+        .pages("/explorer/evm", explorer::pages())
+}
+
+fn invalid(why: impl ToString) -> Problem {
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why.to_string())
+}
+
+/// Founds a chain with this node as a validator. Other nodes join with the group's ticket.
+#[utoipa::path(post, path = "/v1/chains", request_body = NewChain, responses(
+    (status = 201, body = Group),
+    (status = 409, description = "The name is taken, or there are too many.", body = Problem),
+    (status = 422, description = "A name, an address or a number is invalid.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
+))]
+async fn create(
+    State(api): State<Api>,
+    Json(new): Json<NewChain>,
+) -> Result<(StatusCode, Json<Group>), Problem> {
+    let chain_id = new.chain_id.map_or_else(random_chain_id, Ok).map_err(invalid)?;
+    let mut config = ChainConfig::new(chain_id);
+    let balance = |(address, wei): (&String, &String)| {
+        Ok((parse_address(address)?, parse_amount(wei, "wei")?))
+    };
+    config.accounts = sum_balances(new.accounts.iter().map(balance)).map_err(invalid)?;
+    config.gas_price = new.gas_price.unwrap_or(config.gas_price);
+    config.gas_limit = new.gas_limit.unwrap_or(config.gas_limit);
+    config.governor = new.governor.as_deref().map(parse_address).transpose().map_err(invalid)?;
+    config.history = new.history_seconds.map_or(config.history, Duration::from_secs);
+    config.check().map_err(invalid)?;
+    found(&api.groups, &new.group, config.encode(), None).await
+}
+
+/// Returns an id of 31 bits, which all tools take. It is above those of the well-known chains.
+pub(super) fn random_chain_id() -> anyhow::Result<u64> {
+    let [a, b, c, d, ..] = identity::generate()?.to_bytes();
+    Ok(u64::from(u32::from_be_bytes([a, b, c, d]) >> 2 | 1 << 30))
+}
+
+fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain, Problem> {
+    let rpc = rpc_of(entry)?;
+    let config = rpc.chain().config();
+    let name = entry.name();
+    let id = rpc.chain().group().id().to_string();
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
+    let path = if is_plain { name } else { &id };
+    let url = |url: &String| if is_only { url.clone() } else { format!("{url}/{path}") };
+    let url = api.url.as_ref().map(url);
+    Ok(Chain {
+        viem: viem(name, config.chain_id, url.as_deref()),
+        rpc: url,
+        id,
+        name: name.to_owned(),
+        chain_id: config.chain_id,
+        block: rpc.chain().block_number(),
+        gas_price: config.gas_price,
+        gas_limit: config.gas_limit,
+        governor: config.governor.map(|governor| governor.to_string()),
+        history_seconds: config.history.as_secs(),
+        _non_exhaustive: (),
+    })
+}
+
+/// Returns the argument of viem's `defineChain`.
+fn viem(name: &str, chain_id: u64, url: Option<&str>) -> serde_json::Value {
+    let sockets: Vec<_> = url.iter().map(|url| url.replacen("http", "ws", 1)).collect();
+    json!({
+        "id": chain_id,
+        "name": name,
+        "nativeCurrency": { "name": "Ether", "symbol": "ETH", "decimals": 18 },
+        "rpcUrls": { "default": { "http": url.as_slice(), "webSocket": sockets } },
+        "contracts": { "multicall3": { "address": MULTICALL3.to_string() } },
+        "blockTime": 250,
+    })
+}
+
+/// Lists the node's chains that have started.
+#[utoipa::path(get, path = "/v1/chains", responses((status = 200, body = Vec<Chain>)))]
+async fn list(State(api): State<Api>) -> Json<Vec<Chain>> {
+    let all = chains(&api.groups).await;
+    Json(all.iter().filter_map(|entry| describe(&api, entry, all.len() == 1).ok()).collect())
+}
+
+/// Returns a chain's parameters, and this node's latest block.
+#[utoipa::path(get, path = "/v1/chains/{chain}",
+    params(("chain" = String, Path, description = "The id, or the name if it is unique.")),
+    responses((status = 200, body = Chain)))]
+async fn show(State(api): State<Api>, Path(chain): Path<String>) -> Result<Json<Chain>, Problem> {
+    let entry = find(&api.groups, Some(&chain)).await?;
+    describe(&api, &entry, chains(&api.groups).await.len() == 1).map(Json)
+}
+
+/// Calls a method of Ethereum's JSON-RPC that only reads, and returns its `result` or `error`. It
+/// sees this node's latest block; other nodes may be ahead.
+#[utoipa::path(post, path = "/v1/chains/{chain}/query", request_body = ChainQuery,
+    params(("chain" = String, Path, description = "The id, or the name if it is unique.")),
+    responses((status = 200, body = serde_json::Value)))]
+async fn query(
+    State(api): State<Api>,
+    Path(chain): Path<String>,
+    Json(query): Json<ChainQuery>,
+) -> Result<impl IntoResponse, Problem> {
+    Ok(answer(rpc_of(&find(&api.groups, Some(&chain)).await?)?.read_only(), query).await)
+}
+
+/// Like `query`, but also sends signed transactions.
+#[utoipa::path(post, path = "/v1/chains/{chain}/rpc", operation_id = "callChain",
+    request_body = ChainQuery,
+    params(("chain" = String, Path, description = "The id, or the name if it is unique.")),
+    responses((status = 200, body = serde_json::Value)))]
+async fn rpc(
+    State(api): State<Api>,
+    Path(chain): Path<String>,
+    Json(query): Json<ChainQuery>,
+) -> Result<impl IntoResponse, Problem> {
+    Ok(answer(rpc_of(&find(&api.groups, Some(&chain)).await?)?, query).await)
+}
+
+async fn answer(rpc: Rpc, ChainQuery { method, params, .. }: ChainQuery) -> impl IntoResponse {
+    let request = json!({ "id": 1, "method": method, "params": params }).to_string();
+    ([(header::CONTENT_TYPE, "application/json")], rpc.handle(request.as_bytes()).await)
+}
+
+#[derive(Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ProofQuery {
+    /// An address, or the hash of a transaction.
+    of: String,
+    /// A slot of that address, to prove instead of its balance and nonce.
+    slot: Option<String>,
+    /// How long to wait for a block that certifies the state.
+    deadline_seconds: Option<f64>,
+}
+
+/// Returns a proof of a current balance or slot, or of a receipt. It reflects all that was final on
+/// this node before the call, and needs a quorum.
+#[utoipa::path(get, path = "/v1/chains/{chain}/proof",
+    params(
+        ("chain" = String, Path, description = "The id, or the name if it is unique."),
+        ProofQuery,
+    ),
+    responses(
+        (status = 200, body = ChainProof),
+        (status = 422, description = "Invalid address, hash or slot.", body = Problem),
+        (status = 504, description = "The validators didn't agree in time.", body = Problem),
+    ))]
+async fn prove(
+    State(api): State<Api>,
+    Path(chain): Path<String>,
+    Query(ProofQuery { of, slot, deadline_seconds }): Query<ProofQuery>,
+) -> Result<Json<ChainProof>, Problem> {
+    let subject = match (of.parse(), slot) {
+        (Ok(hash), None) => Subject::Receipt(hash),
+        (_, None) => Subject::Account(parse_address(&of).map_err(invalid)?),
+        (_, Some(slot)) => {
+            let wrong = |_| invalid(format!("invalid slot {slot:?}: expected a number"));
+            Subject::Slot(parse_address(&of).map_err(invalid)?, slot.parse().map_err(wrong)?)
+        }
+    };
+    let rpc = rpc_of(&find(&api.groups, Some(&chain)).await?)?;
+    let proved = with_deadline(deadline_seconds, async {
+        let proof = rpc.chain().prove(subject).await.map_err(|error| match error {
+            ChainError::Member(error) => error,
+            _ => SubmitError::Expired,
+        });
+        Ok((proof?, rpc.chain().group().handovers().await?))
+    });
+    let (proof, handovers) = proved.await?;
+    let missing =
+        || Problem::new(StatusCode::NOT_FOUND, format!("transaction {of} is in no block"));
+    let proof = proof.ok_or_else(missing)?;
+    let row = ProofFile::new(Proved::Row { key: proof.key, proof: proof.row }, handovers);
+    let inclusion = proof.inclusion.map(|inclusion| json!(inclusion));
+    Ok(Json(ChainProof { row: BASE64.encode(&row.encode()), inclusion, _non_exhaustive: () }))
+}

@@ -1,0 +1,87 @@
+//! Groups: nodes that agree on an order of changes, even if some of them are malicious.
+//!
+//! Each group runs an [`Application`]: the registry, or one that another feature provides.
+
+mod application;
+pub mod cli;
+pub(crate) mod commands;
+pub mod config;
+mod dev;
+mod entry;
+mod error;
+mod founded;
+mod health;
+mod manager;
+mod proof;
+mod registry;
+mod routes;
+
+use aether_consensus::Options;
+use aether_node_frame::{
+    feature::{Feature, Report, Startup, StopStage},
+    replication::Replicated,
+    server,
+    server::Routes,
+};
+use anyhow::Context as _;
+use futures::future::{BoxFuture, FutureExt as _};
+
+use self::registry::init::RegistryInit;
+pub(crate) use self::{
+    application::{Application, BallotResult, ElectiveMember, Member},
+    dev::DevFolder,
+    entry::GroupEntry,
+    health::GROUP,
+    proof::{ProofFile, Proved},
+    registry::application::RegistryApplication,
+    routes::{archive::octets, found, items::with_deadline, submit_problem},
+};
+pub use self::{manager::Groups, routes::group_problem};
+
+type Api = server::Api<GroupsFeature>;
+
+pub struct GroupsFeature {
+    pub groups: Groups,
+}
+
+impl GroupsFeature {
+    /// Reopens the node's groups, each with the first of `applications` that recognizes it.
+    pub async fn open(
+        start: &mut Startup<'_>,
+        applications: &'static [&'static dyn Application],
+    ) -> anyhow::Result<Self> {
+        let settings: config::Groups = start.settings.section()?;
+        let options = Options { archives: settings.archive, ..Options::default() };
+        let groups = Groups::open(start.node, options, applications).await;
+        let groups = groups.context("failed to open the groups")?;
+        for name in &start.founding.settings.groups {
+            groups.found(&start.founding, &GROUP, name, RegistryInit::default().encode()).await?;
+        }
+        start.listeners.spawn(groups.clone().run(start.listeners.stop()));
+        Ok(Self { groups })
+    }
+}
+
+impl Feature for GroupsFeature {
+    fn routes(&self) -> Routes {
+        routes::table()
+    }
+
+    fn report(&self) -> BoxFuture<'_, Report> {
+        async {
+            let groups = self.groups.list().await.into_iter();
+            let replicas = groups.map(|group| Box::new(group) as Box<dyn Replicated>).collect();
+            Report { replicas, ..Report::default() }
+        }
+        .boxed()
+    }
+
+    fn stop(&self, stage: StopStage) -> BoxFuture<'_, ()> {
+        async move {
+            if stage == StopStage::Close {
+                self.groups.shutdown().await;
+            }
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,312 @@
+//! Routes for groups, whose members agree on the order of changes to a registry.
+
+pub(super) mod archive;
+mod events;
+pub(super) mod items;
+mod members;
+
+use std::time::Duration;
+
+use aether_consensus::{FoundingError, Status, SubmitError};
+use aether_core::PublicKey;
+use aether_mesh::{
+    PeerId,
+    access::Role,
+    identity::{peer_id, public_key},
+};
+use aether_node_api::{
+    errors::error_chain,
+    groups::{Group, GroupAgreed, GroupLiar, GroupStatus, GroupTicket, Groups, NewGroup},
+    problem::Problem,
+    replication::ReplicationKind,
+};
+use aether_node_frame::server::{Input, Routes, Tag};
+use axum::{
+    Json,
+    extract::{Path, Query, State},
+    http::StatusCode,
+};
+use futures::future::join_all;
+use serde::Deserialize;
+use utoipa_axum::routes;
+
+use super::{
+    Api, GroupEntry,
+    error::GroupsError,
+    manager,
+    registry::{
+        archive::{Archive, MAX_ARCHIVE},
+        init::RegistryInit,
+        query,
+    },
+};
+
+/// How long a join waits for the other members to answer, and how often it looks.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(20);
+
+const TAG: Tag =
+    Tag::of_resources("groups", "Registries whose members agree on one order of changes.");
+
+pub(super) fn table() -> Routes {
+    Routes::new(&TAG)
+        .reader(routes!(list))
+        .reader(routes!(status))
+        .reader(routes!(members::members))
+        .reader(routes!(items::page))
+        .reader(routes!(items::value))
+        .reader(routes!(events::watch))
+        .reader(routes!(archive::prove))
+        .reader(routes!(archive::snapshot))
+        .writer(routes!(ticket))
+        .with(Role::Writer, Input::LARGE, routes!(items::put, items::remove))
+        .with(Role::Writer, Input::LARGE, routes!(items::swap))
+        .with(Role::Writer, Input::LARGE, routes!(items::add))
+        .admin(routes!(create))
+        .admin(routes!(join))
+        .admin(routes!(leave))
+        .admin(routes!(members::vote))
+        .with(Role::Admin, Input::up_to(MAX_ARCHIVE).or_form(), routes!(archive::restore))
+}
+
+/// Lists the node's groups, including those that haven't started.
+#[utoipa::path(get, path = "/v1/groups", responses((status = 200, body = Groups)))]
+async fn list(State(api): State<Api>) -> Json<Groups> {
+    let all = api.groups.list().await;
+    Json(Groups { groups: join_all(all.iter().map(describe)).await })
+}
+
+/// Founds a group with this node as a validator. The group starts once the requested number of
+/// validators have joined with its ticket and signed the validator list; with one validator,
+/// immediately.
+#[utoipa::path(post, path = "/v1/groups", request_body = NewGroup, responses(
+    (status = 201, body = Group),
+    (status = 409, description = "The node is in too many groups.", body = Problem),
+    (status = 422, description = "Invalid name or number of validators.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
+))]
+async fn create(
+    State(api): State<Api>,
+    Json(new): Json<NewGroup>,
+) -> Result<(StatusCode, Json<Group>), Problem> {
+    found(&api.groups, &new, RegistryInit::default().encode(), None).await
+}
+
+/// Founds a group with the given `application` field in its genesis. Only a registry can have an
+/// `archive`.
+pub(crate) async fn found(
+    groups: &manager::Groups,
+    NewGroup { name, validators, allow }: &NewGroup,
+    application: Vec<u8>,
+    archive: Option<&Archive>,
+) -> Result<(StatusCode, Json<Group>), Problem> {
+    let allowed = allow.iter().map(key_of).collect::<Result<_, _>>()?;
+    let joined = groups.create(name, *validators, allowed, application, archive).await;
+    let joined = joined.map_err(group_problem)?;
+    Ok((StatusCode::CREATED, Json(describe(&joined).await)))
+}
+
+fn key_of(peer: &PeerId) -> Result<PublicKey, Problem> {
+    let wrong = || format!("invalid node id {peer}: not an Ed25519 key");
+    public_key(peer).ok_or_else(|| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, wrong()))
+}
+
+/// Joins a group by ticket. The node becomes a validator if a slot is free when the group starts
+/// (it signs the validator list automatically), or if it is elected later. With `follow`, it never
+/// becomes a validator. Joining is idempotent.
+#[utoipa::path(post, path = "/v1/groups/join", request_body = GroupTicket, responses(
+    (status = 200, body = Group),
+    (status = 409, description = "The node is in too many groups.", body = Problem),
+    (status = 422, description = "Not a ticket for a group in this mesh.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
+))]
+async fn join(
+    State(api): State<Api>,
+    Json(GroupTicket { ticket, follow }): Json<GroupTicket>,
+) -> Result<Json<Group>, Problem> {
+    let mut joined = api.groups.join(&ticket, follow).await.map_err(group_problem)?;
+    let key = joined.record.key().to_string();
+    let started = async {
+        while joined.is_starting() {
+            tokio::time::sleep(POLL).await;
+            let Ok(later) = api.groups.get(&key).await else { break };
+            joined = later;
+        }
+    };
+    // After the timeout, the response says what the group is waiting for.
+    let _ = tokio::time::timeout(START_TIMEOUT, started).await;
+    Ok(Json(describe(&joined).await))
+}
+
+/// Returns a ticket for joining the group, with this node's addresses. Once the group has started,
+/// the ticket lists the validators and can be used to verify proofs.
+#[utoipa::path(get, path = "/v1/groups/{group}/ticket",
+    params(("group" = String, Path, description = "The id, or the name if it is unique.")),
+    responses(
+        (status = 200, body = GroupTicket),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+    ))]
+async fn ticket(
+    State(api): State<Api>,
+    Path(group): Path<String>,
+) -> Result<Json<GroupTicket>, Problem> {
+    let ticket = api.groups.ticket(&group).await.map_err(group_problem)?.to_string();
+    Ok(Json(GroupTicket { ticket, follow: false }))
+}
+
+/// Returns a group's status on this node.
+#[utoipa::path(get, path = "/v1/groups/{group}",
+    params(("group" = String, Path, description = "The id, or the name if it is unique.")),
+    responses(
+        (status = 200, body = GroupStatus),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "Ambiguous name, or the node has left.", body = Problem),
+    ))]
+async fn status(
+    State(api): State<Api>,
+    Path(group): Path<String>,
+) -> Result<Json<GroupStatus>, Problem> {
+    let joined = api.groups.get(&group).await.map_err(group_problem)?;
+    let mut agreed = match joined.registry() {
+        Ok(group) => {
+            let status =
+                joined.status().await.ok_or(SubmitError::Closed).map_err(submit_problem)?;
+            let known = group.query_local(|machine, view| {
+                (machine.version(view), machine.next_part(view).is_some(), query::offenders(view))
+            });
+            let (version, is_restoring, offenders) = known.await.map_err(submit_problem)?;
+            Some(consensus_status(&status, version, is_restoring, &offenders))
+        }
+        Err(_) => joined.status().await.map(|status| consensus_status(&status, 0, false, &[])),
+    };
+    if let Some(agreed) = &mut agreed {
+        agreed.is_voting &= !joined.progress().await.is_abstaining;
+    }
+    Ok(Json(GroupStatus { group: describe(&joined).await, agreed }))
+}
+
+fn consensus_status(
+    status: &Status,
+    version: u64,
+    is_restoring: bool,
+    offenders: &[query::Offender],
+) -> GroupAgreed {
+    let offenders = offenders.iter().map(|offender| {
+        let query::Offender { key, epoch, view, height } = offender;
+        GroupLiar { peer: peer_id(key), epoch: *epoch, view: *view, height: *height }
+    });
+    let peer = |place: u16| status.validators.get(place).map(|validator| peer_id(&validator.key));
+    GroupAgreed {
+        height: status.height,
+        block: status.block.to_string(),
+        root: status.root.to_string(),
+        version,
+        is_restoring,
+        epoch: status.epoch,
+        view: status.view,
+        leader: peer(status.leader).expect("the leader is in the validator set"),
+        is_validator: status.place.is_some(),
+        is_voting: status.is_voting,
+        linked: status.linked.iter().filter_map(|place| peer(*place)).collect(),
+        followers: status.followers,
+        waiting: status.waiting,
+        snapshot: status.checkpoint,
+        begins_after: status.begins_after,
+        liars: offenders.collect(),
+    }
+}
+
+/// Query parameters for leaving a group.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct LeaveQuery {
+    force: bool,
+}
+
+/// Leaves a group. The node doesn't rejoin when it restarts. A group that hasn't started can never
+/// start if its founder leaves, or if a node leaves before signing the validator list. A validator
+/// should be expelled before it leaves. The group's data stays on disk, and rejoining resumes from
+/// that data.
+#[utoipa::path(delete, path = "/v1/groups/{group}", operation_id = "leaveGroup",
+    params(
+        ("group" = String, Path, description = "The id, or the name if it is unique."),
+        ("force" = Option<bool>, Query,
+            description = "Leave even if this node's vote is needed."),
+    ),
+    responses(
+        (status = 204),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous, or the group needs this node's vote.",
+            body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
+    ))]
+async fn leave(
+    State(api): State<Api>,
+    Path(group): Path<String>,
+    Query(LeaveQuery { force }): Query<LeaveQuery>,
+) -> Result<StatusCode, Problem> {
+    api.groups.leave(&group, force).await.map_err(group_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn describe(joined: &GroupEntry) -> Group {
+    let validators = match (joined.status().await, joined.genesis(), joined.founding()) {
+        (Some(status), ..) => status.validators.len(),
+        (None, Some(genesis), _) => genesis.validators.len(),
+        (None, None, Some(founding)) => usize::from(founding.draft().validators),
+        (None, None, None) => 0,
+    };
+    let next = joined.failure().map(|why| format!("failed to open the group: {why}"));
+    Group {
+        id: joined.id().to_string(),
+        name: joined.name().to_owned(),
+        has_begun: joined.genesis().is_some(),
+        is_ledger: joined.kind().id == ReplicationKind::Ledger,
+        validators,
+        next: next.or_else(|| joined.next_step()),
+    }
+}
+
+pub fn group_problem(error: GroupsError) -> Problem {
+    let status = match &error {
+        GroupsError::Missing { .. } => StatusCode::NOT_FOUND,
+        GroupsError::Ambiguous { .. }
+        | GroupsError::Exists { .. }
+        | GroupsError::Reserved { .. }
+        | GroupsError::NotRegistry { .. }
+        | GroupsError::NotStarted { .. }
+        | GroupsError::Needed { .. }
+        | GroupsError::Signed(_) => StatusCode::CONFLICT,
+        GroupsError::Failed { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        GroupsError::Archive { .. } => StatusCode::INSUFFICIENT_STORAGE,
+        GroupsError::Ticket(_)
+        | GroupsError::OwnDraft { .. }
+        | GroupsError::UnknownApplication
+        | GroupsError::InvalidGenesis(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        GroupsError::Founding(error) => match error {
+            FoundingError::Full { .. } => StatusCode::CONFLICT,
+            FoundingError::Closed(_) | FoundingError::Serve(_) => StatusCode::SERVICE_UNAVAILABLE,
+            FoundingError::List => StatusCode::INTERNAL_SERVER_ERROR,
+            FoundingError::Log(_) | FoundingError::Write(_) => StatusCode::INSUFFICIENT_STORAGE,
+            _ => StatusCode::UNPROCESSABLE_ENTITY,
+        },
+    };
+    Problem::new(status, error_chain(&error))
+}
+
+pub(crate) fn submit_problem(error: SubmitError) -> Problem {
+    let status = match error {
+        SubmitError::Expired | SubmitError::UnknownGroup { .. } | SubmitError::ReplyLost => {
+            StatusCode::GATEWAY_TIMEOUT
+        }
+        SubmitError::Busy => StatusCode::SERVICE_UNAVAILABLE,
+        SubmitError::Closed => StatusCode::CONFLICT,
+        SubmitError::Read { .. } | SubmitError::Panicked { .. } => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+        SubmitError::Store(_) => StatusCode::INSUFFICIENT_STORAGE,
+        _ => StatusCode::UNPROCESSABLE_ENTITY,
+    };
+    Problem::new(status, error_chain(&error))
+}

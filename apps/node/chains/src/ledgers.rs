@@ -1,0 +1,39 @@
+//! Ledgers: groups whose state is accounts and tokens, and the explorer that shows them.
+
+mod application;
+pub mod cli;
+pub mod commands;
+pub mod explorer;
+mod routes;
+mod wallet;
+pub mod wallet_page;
+
+use aether_ledger::GenesisConfig;
+use aether_node_frame::{feature::Feature, founding::Founding, server, server::Routes};
+
+pub(crate) use self::application::LedgerApplication;
+use crate::groups::Groups;
+
+type Api = server::Api<LedgersFeature>;
+
+pub(crate) struct LedgersFeature {
+    groups: Groups,
+}
+
+impl LedgersFeature {
+    pub(crate) async fn open(founding: &Founding, groups: &Groups) -> anyhow::Result<Self> {
+        let accounts = founding.settings.accounts().map_err(anyhow::Error::msg)?;
+        let accounts = accounts.into_iter().collect();
+        let config = GenesisConfig { accounts, ..GenesisConfig::default() };
+        for name in &founding.settings.ledgers {
+            groups.found(founding, &application::LEDGER, name, config.encode()).await?;
+        }
+        Ok(Self { groups: groups.clone() })
+    }
+}
+
+impl Feature for LedgersFeature {
+    fn routes(&self) -> Routes {
+        routes::table()
+    }
+}

@@ -1,0 +1,518 @@
+//! Routes for ledgers: groups that maintain accounts. They are joined like any other group.
+
+mod blocks;
+mod events;
+mod lists;
+mod staking;
+mod statement;
+
+use aether_consensus::{SubmitError, View};
+use aether_ledger::{
+    Account, Address, CallError, Event, GenesisConfig, Ledger as Machine, Mempool, MempoolError,
+    Pending, Prices, Receipt, Refused, Staking, Transaction, TransactionId, row_key,
+    tokens::{Refusal, Symbol, Tokens, TransferEvent, holding, holdings},
+};
+use aether_light::Genesis;
+use aether_mesh::{access::Role, identity::peer_id};
+use aether_node_api::{
+    errors::error_chain,
+    groups::Group,
+    ledgers::{
+        Ledger, LedgerAccount, LedgerPayment, LedgerPayments, LedgerQuery, LedgerStanding,
+        LedgerTransaction, Ledgers, NewLedger, NewStaking,
+    },
+    problem::Problem,
+};
+use aether_node_frame::server::{Input, Routes, Tag, params};
+use axum::{
+    Json,
+    body::Bytes,
+    extract::{Path, Query, State},
+    http::StatusCode,
+    response::IntoResponse,
+};
+use futures::future::join_all;
+use serde::Deserialize;
+use utoipa_axum::routes;
+
+use super::{Api, application::LedgerMember, explorer};
+use crate::groups::{
+    GroupEntry, ProofFile, Proved, found, group_problem, octets, submit_problem, with_deadline,
+};
+
+/// Default number of payments per page.
+const DEFAULT_PAYMENTS: usize = 50;
+
+/// Maximum number of payments per page.
+const MAX_PAYMENTS: usize = 1000;
+
+/// Maximum unbonding period, in seconds.
+const MAX_TERM: u64 = 10 * 366 * 86_400;
+
+const TAG: Tag = Tag::of_resources("ledgers", "Groups that maintain accounts and balances.");
+
+pub(super) fn table() -> Routes {
+    Routes::new(&TAG)
+        .reader(routes!(list))
+        .reader(routes!(show))
+        .reader(routes!(blocks::genesis))
+        .reader(routes!(blocks::blocks))
+        .reader(routes!(blocks::block))
+        .reader(routes!(events::watch))
+        .reader(routes!(lists::rules))
+        .reader(routes!(lists::names))
+        .reader(routes!(lists::name))
+        .reader(routes!(lists::tokens))
+        .reader(routes!(lists::escrows))
+        .reader(routes!(account))
+        .reader(routes!(statement::accounts))
+        .reader(routes!(payments))
+        .reader(routes!(statement::statement))
+        .reader(routes!(prove))
+        .reader(routes!(prove_token))
+        .reader(routes!(events::watch_account))
+        .reader(routes!(transaction))
+        .reader(routes!(blocks::signed))
+        .reader(routes!(prove_transaction))
+        .with(Role::Writer, Input::LARGE.or_form(), routes!(submit))
+        .with(Role::Admin, Input::LARGE, routes!(create))
+        .pages("/explorer", explorer::pages())
+}
+
+/// Founds a ledger with this node as a validator. Other nodes join with the group's ticket.
+#[utoipa::path(post, path = "/v1/ledgers", request_body = NewLedger, responses(
+    (status = 201, body = Group),
+    (status = 409, description = "The node is in too many groups.", body = Problem),
+    (status = 422, description = "A name or a number is out of bounds.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
+))]
+async fn create(
+    State(api): State<Api>,
+    Json(NewLedger { group, accounts, fee, fee_per_byte, staking, governor }): Json<NewLedger>,
+) -> Result<(StatusCode, Json<Group>), Problem> {
+    let wrong =
+        |error: &dyn ToString| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string());
+    let staker = staking.as_ref().map(|staking| staking.founder);
+    let lost = accounts.keys().copied().chain(governor).chain(staker).find(Address::is_lost);
+    if let Some(account) = lost {
+        return Err(wrong(&Refusal::Lost { account }));
+    }
+    let prices = Prices { base: fee, byte: fee_per_byte, ..Prices::default() };
+    let accounts = accounts.into_iter().collect();
+    let mut config = GenesisConfig { prices, accounts, governor, ..GenesisConfig::default() };
+    if let Some(NewStaking { founder, least, term_seconds, lost_percent: lost }) = staking {
+        if group.validators != 1 {
+            return Err(wrong(&"a ledger with staking must start with exactly one validator"));
+        }
+        if term_seconds > MAX_TERM {
+            return Err(wrong(&"staking term too long: `term_seconds` must be at most 10 years"));
+        }
+        let term = term_seconds * 1000;
+        config.staking = Some(Staking { least, term, lost });
+        config.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
+    }
+    let encoded = config.encode();
+    if encoded.len() > Genesis::MAX_APPLICATION {
+        let count = config.accounts.len();
+        let most = count * Genesis::MAX_APPLICATION / encoded.len();
+        return Err(wrong(&format!(
+            "too many initial accounts: {count}, the limit is about {most}; fund one account and \
+             pay the others from it"
+        )));
+    }
+    // Reject an initial state whose encoding fails to decode.
+    let checked = GenesisConfig::decode(&encoded);
+    checked.map_err(|error| wrong(&error))?;
+    found(&api.groups, &group, encoded, None).await
+}
+
+/// Lists the node's ledgers that have started.
+#[utoipa::path(get, path = "/v1/ledgers", responses((status = 200, body = Ledgers)))]
+async fn list(State(api): State<Api>) -> Json<Ledgers> {
+    let all = api.groups.list().await;
+    let known = join_all(all.iter().map(describe)).await;
+    Json(Ledgers { ledgers: known.into_iter().filter_map(Result::ok).collect() })
+}
+
+/// Returns this node's view of a ledger: the parameters for signing, and the validators.
+#[utoipa::path(get, path = "/v1/ledgers/{ledger}",
+    params(("ledger" = String, Path, description = "The id, or the name if it is unique.")),
+    responses(
+        (status = 200, body = Ledger),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "Not started yet, or not a ledger.", body = Problem),
+    ))]
+async fn show(State(api): State<Api>, Path(ledger): Path<String>) -> Result<Json<Ledger>, Problem> {
+    describe(&api.groups.get(&ledger).await.map_err(group_problem)?).await.map(Json)
+}
+
+async fn describe(joined: &GroupEntry) -> Result<Ledger, Problem> {
+    let group = mempool_of(joined)?.group();
+    let status = group.status().await.map_err(submit_problem)?;
+    let prices = group.query_local(|ledger, _| ledger.beginning().prices);
+    let Prices { base, byte, work, .. } = prices.await.map_err(submit_problem)?;
+    Ok(Ledger {
+        id: group.id().to_string(),
+        name: joined.name().to_owned(),
+        height: status.height,
+        root: status.root.to_string(),
+        fee: base,
+        fee_per_byte: byte,
+        fee_per_work: work,
+        validators: status.validators.iter().map(|validator| peer_id(&validator.key)).collect(),
+    })
+}
+
+/// Returns an account's balances. The read is linearizable and needs a quorum of validators; with
+/// `local` it returns this node's state, which may be stale.
+#[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}",
+    params(
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("address" = String, Path, description = "The account's address."),
+        LedgerQuery,
+    ),
+    responses(
+        (status = 200, body = LedgerAccount),
+        (status = 404, description = "No such ledger.", body = Problem),
+        (status = 422, description = "Invalid address.", body = Problem),
+        (status = 504, description = "No quorum answered in time.", body = Problem),
+    ))]
+async fn account(
+    State(api): State<Api>,
+    Path((ledger, address)): Path<(String, String)>,
+    Query(query): Query<LedgerQuery>,
+) -> Result<Json<LedgerAccount>, Problem> {
+    let address = parse_address(&address)?;
+    let found = read_state(&api, &ledger, query, move |ledger, view| {
+        let Account { nonce, coins } = ledger.account(view, &address);
+        let tokens = holdings(view, &address);
+        let height = view.height();
+        LedgerAccount { address, coins, tokens, nonce, height }
+    });
+    found.await.map(Json)
+}
+
+/// Query parameters for a page of payments.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct PaymentsQuery {
+    before: Option<String>,
+    limit: Option<usize>,
+}
+
+/// Lists an account's outgoing and incoming payments known to this node, newest first.
+#[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/payments",
+    params(
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("address" = String, Path, description = "The account's address."),
+        ("before" = Option<String>, Query, description = "The previous page's `next`."),
+        ("limit" = Option<usize>, Query, description = "50 by default, 1,000 at most."),
+    ),
+    responses(
+        (status = 200, body = LedgerPayments),
+        (status = 404, description = "No such ledger.", body = Problem),
+        (status = 422, description = "Invalid address or page cursor.", body = Problem),
+    ))]
+async fn payments(
+    State(api): State<Api>,
+    Path((ledger, address)): Path<(String, String)>,
+    Query(PaymentsQuery { before, limit }): Query<PaymentsQuery>,
+) -> Result<Json<LedgerPayments>, Problem> {
+    let address = parse_address(&address)?;
+    let place = |text: &str| {
+        let (height, number) = text.split_once('/')?;
+        Some((height.parse().ok()?, number.parse().ok()?))
+    };
+    let wrong = || {
+        Problem::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "invalid `before` cursor: pass the `next` value of the previous page",
+        )
+    };
+    let before = before.map(|text| place(&text).ok_or_else(wrong)).transpose()?;
+    let limit = limit.unwrap_or(DEFAULT_PAYMENTS).clamp(1, MAX_PAYMENTS);
+    let query = LedgerQuery { local: true, deadline_seconds: None };
+    let events = read_state(&api, &ledger, query, move |ledger, view| {
+        ledger.newest(view, address.as_bytes(), before, limit + 1)
+    });
+    let mut events = events.await?;
+    let has_more = events.len() > limit;
+    events.truncate(limit);
+    let last = events.last().filter(|_| has_more);
+    let next = last.map(|Event { place: (height, number), .. }| format!("{height}/{number}"));
+    Ok(Json(LedgerPayments { payments: events.iter().filter_map(payment).collect(), next }))
+}
+
+fn payment(event: &Event) -> Option<LedgerPayment> {
+    let TransferEvent { from, to, token, amount } = event.read()?;
+    Some(LedgerPayment { id: event.id, height: event.place.0, from, to, amount, token })
+}
+
+/// Returns a proof of an account's coin balance, after waiting for the next final block. `aether
+/// ledger verify` checks it without a node, using only the group's ticket.
+#[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/proof",
+    params(
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("address" = String, Path, description = "The account's address."),
+        LedgerQuery,
+    ),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
+        (status = 404, description = "No such ledger.", body = Problem),
+        (status = 422, description = "Invalid address.", body = Problem),
+        (status = 504, description = "No block was finalized in time.", body = Problem),
+    ))]
+async fn prove(
+    State(api): State<Api>,
+    Path((ledger, address)): Path<(String, String)>,
+    Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
+) -> Result<impl IntoResponse, Problem> {
+    row_proof(&api, &ledger, Account::row(&parse_address(&address)?), deadline_seconds).await
+}
+
+/// Returns a proof of an account's balance of a token, which reflects all that was final on this
+/// node before the call. The npm package verifies it.
+#[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/tokens/{token}/proof",
+    params(
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("address" = String, Path, description = "The account's address."),
+        ("token" = String, Path, description = "The token's symbol."),
+        LedgerQuery,
+    ),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
+        (status = 404, description = "No such ledger.", body = Problem),
+        (status = 422, description = "Invalid address or symbol.", body = Problem),
+        (status = 504, description = "No block was finalized in time.", body = Problem),
+    ))]
+async fn prove_token(
+    State(api): State<Api>,
+    Path((ledger, address, token)): Path<(String, String, String)>,
+    Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
+) -> Result<impl IntoResponse, Problem> {
+    let token = Symbol::try_from(token)
+        .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error))?;
+    let key = row_key(&holding(&token, &parse_address(&address)?));
+    row_proof(&api, &ledger, key, deadline_seconds).await
+}
+
+/// Returns a proof of a row, with the validator set handovers from the genesis to the validators
+/// who signed the proof.
+async fn row_proof(
+    api: &Api,
+    ledger: &str,
+    key: Vec<u8>,
+    deadline_seconds: Option<f64>,
+) -> Result<impl IntoResponse + use<>, Problem> {
+    let joined = api.groups.get(ledger).await.map_err(group_problem)?;
+    let group = mempool_of(&joined)?.group();
+    let proof = with_deadline(deadline_seconds, group.prove_row(&key)).await?;
+    let handovers = group.handovers().await.map_err(submit_problem)?;
+    Ok(octets(ProofFile::new(Proved::Row { key, proof }, handovers).encode()))
+}
+
+/// Query parameters for submitting a transaction.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct SubmitQuery {
+    deadline_seconds: Option<f64>,
+    once: bool,
+    /// Ignored; accepted for compatibility.
+    #[serde(rename = "local")]
+    _local: bool,
+}
+
+/// Submits a signed transaction in binary form. Responds once it is final, or with 202 after
+/// `deadline_seconds` (immediately for 0). Resubmitting is safe: a transaction takes effect once.
+///
+/// A transaction whose `expires` is 2^63 or more is called a request. Its `expires` only
+/// distinguishes it from otherwise identical requests, so choose that value at random for each
+/// payment. Status 412 means that another transaction has used the request's nonce, so the request
+/// will never take effect: sign it again with the account's next nonce. After a lost response or
+/// any status other than 4xx, resubmit the identical transaction until you learn the outcome.
+///
+/// With `once`, if the account has already made the request, even with another nonce, the earlier
+/// transaction is returned and nothing is executed. Use the minimum fee, because the search for
+/// earlier requests assumes it, and derive `expires` from the payment's purpose, such as an invoice
+/// number. The request then takes effect once, regardless of who submits it and when.
+#[utoipa::path(post, path = "/v1/ledgers/{ledger}/transactions",
+    operation_id = "submitLedgerTransaction",
+    params(
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
+        ("once" = Option<bool>, Query,
+            description = "Deduplicate against transactions of any age that differ only in their \
+                nonce."),
+    ),
+    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    responses(
+        (status = 200, description = "The transaction, or an earlier duplicate, is final.",
+            body = LedgerTransaction),
+        (status = 202, description = "The transaction is pending.", body = LedgerTransaction),
+        (status = 404, description = "No such ledger.", body = Problem),
+        (status = 412, description = "Another transaction used the request's nonce.",
+            body = Problem),
+        (status = 422, description = "The transaction was refused, with no effect.",
+            body = Problem),
+        (status = 503,
+            description = "Try again later: the mempool is full of transactions with higher fees, \
+                           or holds another transaction with the request's nonce.", body = Problem),
+        (status = 504, description = "The outcome is unknown.", body = Problem),
+    ))]
+async fn submit(
+    State(api): State<Api>,
+    Path(ledger): Path<String>,
+    Query(SubmitQuery { deadline_seconds, once, .. }): Query<SubmitQuery>,
+    body: Bytes,
+) -> Result<(StatusCode, Json<LedgerTransaction>), Problem> {
+    let transaction = Transaction::decode(&body);
+    let transaction = transaction
+        .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)))?;
+    let is_request = transaction.is_request();
+    if once && !is_request {
+        let detail = "`once` requires a transaction whose `expires` is 2^63 or more";
+        return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
+    }
+    let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
+    let mempool = mempool_of(&joined)?;
+    let deadline = deadline_seconds.unwrap_or(10.0);
+    let submitting = async {
+        staking::check_liveness(api.node(), mempool, &transaction, once).await?;
+        match once {
+            true => mempool.submit_once(transaction).await,
+            false => mempool.submit(transaction).await,
+        }
+    };
+    // Allow extra time: a transaction that appears invalid is rechecked once peers have reported
+    // their latest state, and searching a busy account's history is slow.
+    let timeout = if once { deadline.max(10.0) } else { 10.0 };
+    let accepted = tokio::time::timeout(params::deadline(timeout), submitting).await;
+    let accepted = accepted.unwrap_or_else(|_| Err(SubmitError::Expired.into()));
+    let pending = accepted.map_err(|error| call_problem(&error, is_request))?;
+    let id = *pending.id();
+    match tokio::time::timeout(params::deadline(deadline), pending.wait()).await {
+        Err(_) => {
+            let standing = LedgerStanding::Waiting;
+            Ok((StatusCode::ACCEPTED, Json(LedgerTransaction { id, standing })))
+        }
+        Ok(Ok(receipt)) => {
+            let height = receipt.height;
+            let time_ms = receipt.time;
+            let standing = LedgerStanding::Final { height, time_ms };
+            Ok((StatusCode::OK, Json(LedgerTransaction { id, standing })))
+        }
+        Ok(Err(error)) => Err(call_problem(&error, is_request)),
+    }
+}
+
+/// Returns the status of a transaction that is final or was recently submitted to this node.
+#[utoipa::path(get, path = "/v1/ledgers/{ledger}/transactions/{id}",
+    params(
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("id" = String, Path, description = "The transaction's id."),
+    ),
+    responses(
+        (status = 200, body = LedgerTransaction),
+        (status = 404, description = "No such ledger, or unknown transaction.", body = Problem),
+    ))]
+async fn transaction(
+    State(api): State<Api>,
+    Path((ledger, name)): Path<(String, String)>,
+) -> Result<Json<LedgerTransaction>, Problem> {
+    let id = parse_id(&name)?;
+    let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
+    let found = mempool_of(&joined)?.find(&id).await.map_err(submit_problem)?;
+    let standing = transaction_status(&found.ok_or_else(|| unknown(&name))?);
+    Ok(Json(LedgerTransaction { id, standing }))
+}
+
+fn parse_id(name: &str) -> Result<TransactionId, Problem> {
+    name.parse().map(TransactionId).map_err(|_| unknown(name))
+}
+
+fn unknown(name: &str) -> Problem {
+    let detail = format!("transaction {name} not found: query the node that it was submitted to");
+    Problem::new(StatusCode::NOT_FOUND, detail)
+}
+
+/// Returns a proof that a transaction took effect, and in which block, or that it hasn't yet. Waits
+/// for the next final block. It is verified like an account proof.
+#[utoipa::path(get, path = "/v1/ledgers/{ledger}/transactions/{id}/proof",
+    params(
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("id" = String, Path, description = "The transaction's id."),
+        LedgerQuery,
+    ),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
+        (status = 404, description = "No such ledger, or invalid id.", body = Problem),
+        (status = 504, description = "No block was finalized in time.", body = Problem),
+    ))]
+async fn prove_transaction(
+    State(api): State<Api>,
+    Path((ledger, name)): Path<(String, String)>,
+    Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
+) -> Result<impl IntoResponse, Problem> {
+    row_proof(&api, &ledger, Receipt::row(&parse_id(&name)?), deadline_seconds).await
+}
+
+fn transaction_status(pending: &Pending<Tokens>) -> LedgerStanding {
+    match pending.outcome() {
+        None => LedgerStanding::Waiting,
+        Some(Ok(receipt)) => {
+            LedgerStanding::Final { height: receipt.height, time_ms: receipt.time }
+        }
+        Some(Err(error)) => LedgerStanding::Refused { why: error_chain(&*error) },
+    }
+}
+
+/// Converts the error of a failed or indeterminate transaction to a problem response. If the
+/// transaction has a request id, the HTTP status tells the client whether to resubmit it or sign it
+/// again.
+fn call_problem(error: &CallError<Refusal>, is_request: bool) -> Problem {
+    match error {
+        CallError::Group(error) => submit_problem(error.clone()),
+        CallError::Turned(MempoolError::Full) => Problem::busy(error),
+        CallError::Refused(Refused::Used { .. }) if is_request => {
+            Problem::new(StatusCode::PRECONDITION_FAILED, error)
+        }
+        CallError::Turned(
+            MempoolError::Going { .. } | MempoolError::Taken { .. } | MempoolError::Replaced,
+        ) if is_request => Problem::busy(error),
+        error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(error)),
+    }
+}
+
+/// Returns the mempool of a group, which must be an open ledger.
+fn mempool_of(joined: &GroupEntry) -> Result<&Mempool<Tokens>, Problem> {
+    let Some(LedgerMember { mempool, .. }) = joined.downcast().map_err(group_problem)? else {
+        let detail = format!(
+            "{:?} is not a ledger: use the `{}` commands, or create a ledger with \
+             `aether ledger init`",
+            joined.name(),
+            joined.kind().command,
+        );
+        return Err(Problem::new(StatusCode::CONFLICT, detail));
+    };
+    Ok(mempool)
+}
+
+fn parse_address(text: &str) -> Result<Address, Problem> {
+    text.parse().map_err(|error: aether_ledger::AddressError| {
+        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
+    })
+}
+
+async fn read_state<T: Send + 'static>(
+    api: &Api,
+    ledger: &str,
+    LedgerQuery { local, deadline_seconds }: LedgerQuery,
+    read: impl FnOnce(&Machine<Tokens>, &View<'_>) -> T + Send + 'static,
+) -> Result<T, Problem> {
+    let joined = api.groups.get(ledger).await.map_err(group_problem)?;
+    let group = mempool_of(&joined)?.group();
+    match local {
+        true => group.query_local(read).await.map_err(submit_problem),
+        false => with_deadline(deadline_seconds, group.query(read)).await,
+    }
+}

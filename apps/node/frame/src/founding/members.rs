@@ -1,0 +1,67 @@
+//! The keys of a cluster's nodes.
+
+use std::path::Path;
+
+use aether_core::{Domain, Hash, PublicKey, SecretKey};
+use aether_mesh::{identity, identity::IdentityError};
+use anyhow::ensure;
+
+use crate::settings::{Sources, cluster::ClusterSettings};
+
+const NODE_KEY: Domain = Domain::new("aether 2026-12 cluster node key v1");
+const LIST: Domain = Domain::new("aether 2026-12 cluster members v1");
+const PROOF: Domain = Domain::new("aether 2026-12 cluster caller v1");
+
+/// Derives the key of a named node, so that the node keeps its place when it loses its disk.
+pub fn node_key(secret: &[u8; 32], name: &str) -> SecretKey {
+    let hash = NODE_KEY.hasher().update(secret).update(name.as_bytes()).finish();
+    SecretKey::from_bytes(*hash.as_bytes())
+}
+
+/// Returns the key in a member's entry, if that is a peer id and not a name.
+fn given_key(member: &str) -> Option<PublicKey> {
+    identity::public_key(&member.parse().ok()?)
+}
+
+pub(super) fn public_key(secret: &[u8; 32], member: &str) -> PublicKey {
+    given_key(member).unwrap_or_else(|| node_key(secret, member).public())
+}
+
+/// Proves that a caller knows the secret. Callers are authenticated, so no other node can use it.
+pub(super) fn proof(secret: &[u8; 32], caller: &PublicKey) -> Hash {
+    PROOF.hasher().update(secret).update(caller.as_bytes()).finish()
+}
+
+/// Returns a hash of the members in order, which tells nothing to whoever lacks the secret.
+pub(super) fn list_hash(secret: &[u8; 32], members: &[PublicKey]) -> Hash {
+    let keys: Vec<u8> = members.iter().flat_map(|key| *key.as_bytes()).collect();
+    LIST.hasher().update(secret).update(&keys).finish()
+}
+
+/// Writes the key file of a named node, or checks the one that exists.
+pub fn prepare_key(settings: &Sources, file: &Path) -> anyhow::Result<()> {
+    let cluster: ClusterSettings = settings.section()?;
+    let Some(secret) = cluster.secret() else { return Ok(()) };
+    let Some(name) = &cluster.node else {
+        if file.exists() || cluster.members.iter().all(|member| given_key(member).is_some()) {
+            return Ok(());
+        }
+        let why = "this node needs a name: pass --name with its entry in cluster.members";
+        return Err(settings.invalid("cluster.node", why).into());
+    };
+    let key = node_key(&secret, name);
+    match identity::save(file, &key) {
+        Err(IdentityError::Exists { .. }) => {
+            let stored = identity::load(file)?.public();
+            ensure!(
+                stored == key.public(),
+                "{} is not the key of node {name:?} with this cluster.secret: check both; to keep \
+                 this key, unset cluster.node and list {} in cluster.members",
+                file.display(),
+                identity::peer_id(&stored)
+            );
+            Ok(())
+        }
+        saved => Ok(saved?),
+    }
+}

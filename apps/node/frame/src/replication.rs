@@ -1,0 +1,251 @@
+//! Human-readable health reports, with recommended actions, for everything that is replicated by
+//! consensus.
+//!
+//! The status, the readiness check, `aether doctor` and the commands that wait all use the same
+//! report. A feature queries the members of its cluster, and builds the report from their responses
+//! with [`Subject`].
+
+use std::time::Duration;
+
+use aether_consensus::{SubmitError, raft, raft::MemberState};
+use aether_core::PublicKey;
+use aether_mesh::{Node, PeerId, identity::peer_id};
+use aether_node_api::{
+    errors::error_chain,
+    problem::Problem,
+    replication::{
+        Replica, ReplicaState, Replication, ReplicationState,
+        kind::{Cluster, Kind, Membership, Selector},
+    },
+};
+use futures::future::BoxFuture;
+
+/// A peer is pinged after ten seconds of silence, so a silence this long is a loss.
+pub const MAX_SILENCE: Duration = Duration::from_secs(15);
+
+/// A resource on this node that consensus replicates.
+pub trait Replicated: Send + Sync {
+    fn cluster(&self) -> Cluster<'_>;
+
+    /// Whether the resource failed to open, or has stopped on this node. Contacts no peers.
+    fn has_stopped(&self) -> BoxFuture<'_, bool>;
+
+    /// Returns this node's view of the resource's main Raft group, if it has one that is running.
+    fn raft_status(&self) -> Option<raft::Status> {
+        None
+    }
+
+    /// Whether this node has caught up and can reach a majority. Doesn't wait for members that are
+    /// down.
+    fn is_ready<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, bool>;
+
+    /// Queries the members, and builds a health report from their responses.
+    fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, Replication>;
+}
+
+/// A replicated resource, as seen from this node.
+#[derive(Clone, Copy, Debug)]
+pub struct Subject<'a> {
+    pub kind: &'static Kind,
+    pub name: &'a str,
+    /// This node.
+    pub me: PublicKey,
+}
+
+/// A health state, with a summary and a recommended action.
+#[derive(Debug)]
+pub struct Verdict {
+    pub state: ReplicationState,
+    pub summary: String,
+    pub advice: Option<String>,
+}
+
+impl Verdict {
+    pub fn new(state: ReplicationState, summary: impl Into<String>) -> Self {
+        Self { state, summary: summary.into(), advice: None }
+    }
+
+    pub fn advise(self, advice: impl Into<String>) -> Self {
+        Self { advice: Some(advice.into()), ..self }
+    }
+
+    /// Returns the verdict of a node that can't reach a leader which others still follow.
+    pub fn cut_off(leader: &PublicKey) -> Self {
+        let leader = peer_id(leader);
+        let summary = format!("this node can't reach the leader {leader}, but other members can");
+        Self::new(ReplicationState::Unavailable, summary).advise(format!(
+            "check the network between this node and {leader}, in both directions; meanwhile, use \
+             another member"
+        ))
+    }
+}
+
+impl<'a> Subject<'a> {
+    pub fn new(Cluster { kind, name }: Cluster<'a>, node: &Node) -> Self {
+        Self { kind, name, me: node.secret_key().public() }
+    }
+
+    /// Formats a CLI command for this resource, in backticks.
+    pub fn command(&self, verb: &str, arguments: &str) -> String {
+        let Self { kind, name, .. } = *self;
+        let selector = match kind.selector {
+            // `join` needs no name argument, because the ticket contains the name.
+            _ if verb == "join" => String::new(),
+            Selector::Single => String::new(),
+            Selector::Flag { default, .. } if name == default => String::new(),
+            Selector::Flag { flag, .. } => format!(" {flag} {name}"),
+            Selector::Argument => format!(" {name}"),
+        };
+        format!("`{}`", format!("{} {verb}{selector} {arguments}", kind.command).trim_end())
+    }
+
+    /// Returns the command that deletes this node's replica without notifying the other members.
+    pub fn forget_command(&self) -> String {
+        match self.kind.membership {
+            Membership::Shards => self.command("forget", ""),
+            Membership::Voters => self.command("leave", "--force"),
+        }
+    }
+
+    pub fn report(&self, Verdict { state, summary, advice }: Verdict) -> Replication {
+        Replication {
+            kind: self.kind.id,
+            name: self.name.to_owned(),
+            state,
+            summary,
+            advice,
+            spare: 0,
+            has_joined: false,
+            members: Vec::new(),
+            _non_exhaustive: (),
+        }
+    }
+
+    /// Returns the health report of a resource that has stopped on this node, or could not be
+    /// opened.
+    pub fn stopped(&self, why: &str) -> Replication {
+        self.report(self.stopped_verdict(why, None))
+    }
+
+    pub fn stopped_verdict(&self, why: &str, successor: Option<PeerId>) -> Verdict {
+        let verdict =
+            Verdict::new(ReplicationState::Stopped, format!("stopped on this node: {why}"));
+        let Some(successor) = successor else { return verdict };
+        verdict.advise(format!(
+            "get the new ticket by running {} on {successor}, then run {} on this node; joining \
+             deletes this node's old data, which you can save first with {}",
+            self.command("ticket", ""),
+            self.command("join", "TICKET"),
+            self.command("backup", "FILE"),
+        ))
+    }
+
+    /// Returns the health state of a joining node to which no member has responded yet.
+    pub fn unanswered(&self) -> Verdict {
+        Verdict::new(ReplicationState::Joining, "joining: no member has responded yet").advise(
+            format!(
+                "check that a member is running and listed by `aether peers`; to cancel, run {}",
+                { self.forget_command() }
+            ),
+        )
+    }
+
+    /// Returns the recommended action after the loss of a majority.
+    pub fn lost_majority(&self) -> String {
+        format!(
+            "start the nodes that are down; if their data is permanently lost, back up this node's \
+             replica with {}, then run {}",
+            self.command("backup", "FILE"),
+            self.command("recover", ""),
+        )
+    }
+
+    /// Returns the recommended action for a member that is not up to date.
+    pub fn remedy(&self, peer: PeerId, state: ReplicaState) -> String {
+        let replace = match self.kind.membership {
+            Membership::Shards => self.command("drain", &peer.to_string()),
+            Membership::Voters => format!(
+                "{} on a new node",
+                self.command("join", &format!("TICKET --replace {peer}"))
+            ),
+        };
+        match state {
+            ReplicaState::Down => format!("start {peer}; if it is permanently lost, run {replace}"),
+            ReplicaState::NoCopy => {
+                format!(
+                    "{peer} has lost its data: run {} on that node",
+                    self.command("join", "TICKET")
+                )
+            }
+            ReplicaState::Stopped => {
+                format!("run {} on {peer} to see why it stopped", self.command("status", ""))
+            }
+            ReplicaState::DiskFull => format!("free up disk space on {peer}"),
+            ReplicaState::NoLeader => format!("check the connection from {peer} to the leader"),
+            ReplicaState::Behind | ReplicaState::Current => {
+                format!("wait for {peer} to catch up before you stop another node")
+            }
+            _ => "upgrade all members: older releases don't report health".to_owned(),
+        }
+    }
+
+    pub fn replica(&self, member: &raft::Member) -> Replica {
+        Replica {
+            peer: peer_id(&member.id.node),
+            host: None,
+            is_self: member.id.node == self.me,
+            is_voter: member.is_voter,
+            is_leader: member.is_leader,
+            state: replica_state(member.state),
+            behind: member.lag,
+            may_stop: false,
+            _non_exhaustive: (),
+        }
+    }
+}
+
+/// Why a replicated resource has stopped on this node.
+#[derive(Clone, Debug)]
+pub struct Stopped {
+    pub why: String,
+    /// If a newer store, map or broker has superseded this one, a member of the newer one.
+    pub successor: Option<PeerId>,
+}
+
+impl Stopped {
+    /// Describes the error that a group returns once it has stopped.
+    pub fn by(error: &SubmitError) -> Self {
+        let successor = match error {
+            SubmitError::Superseded { by } => Some(*by),
+            _ => None,
+        };
+        Self { why: error_chain(error), successor }
+    }
+}
+
+pub const fn replica_state(state: MemberState) -> ReplicaState {
+    match state {
+        MemberState::Current => ReplicaState::Current,
+        MemberState::Behind => ReplicaState::Behind,
+        MemberState::NoLeader => ReplicaState::NoLeader,
+        MemberState::DiskFull => ReplicaState::DiskFull,
+        MemberState::Stopped => ReplicaState::Stopped,
+        MemberState::NoCopy => ReplicaState::NoCopy,
+        MemberState::Down => ReplicaState::Down,
+        _ => ReplicaState::Unknown,
+    }
+}
+
+/// Describes how many more member failures can be tolerated.
+pub fn spare_text(spare: usize) -> String {
+    match spare {
+        0 => "cannot lose any".to_owned(),
+        spare => format!("can lose {spare}"),
+    }
+}
+
+/// Returns the other nodes of the mesh that are in another group of the same kind and name.
+pub async fn namesakes(node: &Node, cluster: Cluster<'_>) -> Result<Vec<PeerId>, Problem> {
+    let Some(namespace) = cluster.kind.namespace else { return Ok(Vec::new()) };
+    Ok(namespace.namesakes(node, cluster.name).await?.iter().map(peer_id).collect())
+}

@@ -1,0 +1,100 @@
+//! The connection from a command to a running node.
+
+use std::{net::SocketAddr, path::Path};
+
+use aether_node_api::{
+    client::{ApiFile, Client, ClientError, ClientOptions},
+    problem::Problem,
+};
+use anyhow::Context as _;
+
+use super::{Common, NoNode, Remote, system_node::SystemNode};
+use crate::settings::values::resolve_localhost;
+
+const START_SERVICE: &str = "start it, as with `sudo systemctl start aether`";
+
+/// A client for a running node, with context for the error if the node is unreachable.
+pub struct Connected {
+    pub client: Client,
+    /// How the URL was found.
+    url_source: String,
+    /// The system's node, if the client lacks the credentials in its data folder.
+    locked: Option<SystemNode>,
+}
+
+impl Connected {
+    /// Creates a client for the node given by `--api`, `AETHER_API` or the data folder, or else
+    /// for the system's node.
+    pub fn new(common: &Common, remote: &Remote) -> anyhow::Result<Self> {
+        if let Some(url) = &remote.api {
+            // `aether run --api` takes an address, so take the same here.
+            let is_address = resolve_localhost(url).parse::<SocketAddr>().is_ok();
+            let url = &if is_address { format!("http://{url}") } else { url.clone() };
+            return Ok(Self {
+                client: Client::with(url, &remote.apply_to(ClientOptions::default()))?,
+                url_source: "from --api or AETHER_API".into(),
+                locked: None,
+            });
+        }
+        if let Some(system) = SystemNode::find(common)? {
+            return Self::to_system(system, remote);
+        }
+        let data = common.data_folder()?;
+        let path = ApiFile::path(&data);
+        let file =
+            ApiFile::read(&data).with_context(|| format!("can't read {}", path.display()))?;
+        let Some(file) = file else {
+            let system = SystemNode::installed().ok().flatten().and_then(|node| node.data);
+            let system = system.filter(|system| *system != data);
+            let message = format!(
+                "no node runs on {}; start it with `aether run`, or point to another with --data \
+                 or --api{}",
+                data.display(),
+                system.map_or(String::new(), |system| {
+                    format!(" (the system's node has --data {})", system.display())
+                })
+            );
+            return Err(NoNode(message).into());
+        };
+        Self::by_file(&file, &path, remote)
+    }
+
+    fn by_file(file: &ApiFile, path: &Path, remote: &Remote) -> anyhow::Result<Self> {
+        let url_source = format!("from {}, written by process {}", path.display(), file.pid);
+        let client = Client::with(&file.api, &remote.apply_to(file.options()))?;
+        Ok(Self { client, url_source, locked: None })
+    }
+
+    /// Uses the data folder if this user can read it, and else the address in the settings.
+    fn to_system(system: SystemNode, remote: &Remote) -> anyhow::Result<Self> {
+        let file = system.file.display();
+        match system.data.as_ref().map(|data| (ApiFile::read(data), ApiFile::path(data))) {
+            Some((Ok(Some(found)), path)) => return Self::by_file(&found, &path, remote),
+            Some((Ok(None), _)) => {
+                let why = format!("the system's node of {file} isn't running; {START_SERVICE}");
+                return Err(NoNode(why).into());
+            }
+            Some((Err(_), _)) | None => {}
+        }
+        let url = system.url().with_context(|| system.advice())?;
+        let client = Client::with(&url, &remote.apply_to(ClientOptions::default()))?;
+        Ok(Self { client, url_source: format!("from {file}"), locked: Some(system) })
+    }
+
+    /// Adds advice to the error if the node is unreachable.
+    pub fn explain<T>(&self, result: Result<T, ClientError>) -> anyhow::Result<T> {
+        result.map_err(|error| match (&error, &self.locked) {
+            (ClientError::Unreachable { .. }, locked) => {
+                let start =
+                    if locked.is_some() { START_SERVICE } else { "start it with `aether run`" };
+                let url = self.client.url();
+                NoNode(format!("no node answers at {url} ({}); {start}", self.url_source)).into()
+            }
+            (
+                ClientError::Refused(Problem { status: 401, .. }) | ClientError::Untrusted { .. },
+                Some(system),
+            ) => anyhow::Error::new(error).context(system.advice()),
+            _ => error.into(),
+        })
+    }
+}

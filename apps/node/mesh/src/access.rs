@@ -1,0 +1,19 @@
+//! Closed meshes and their members, and tokens for the HTTP API.
+
+pub mod admin;
+pub mod cli;
+pub(crate) mod commands;
+pub(crate) mod routes;
+pub(crate) mod tokens;
+
+use aether_node_frame::{feature::Feature, server, server::Routes};
+
+type Api = server::Api<AccessFeature>;
+
+pub(crate) struct AccessFeature;
+
+impl Feature for AccessFeature {
+    fn routes(&self) -> Routes {
+        routes::table()
+    }
+}

@@ -1,0 +1,147 @@
+//! `aether api`: access to this node's HTTP API.
+
+use std::{fs, fs::File, io::Write as _, path::Path};
+
+use aether_mesh::{
+    access::{Invite, Issuer, PublicKey, Revocation, Role, SecretKey, TokenError, wall_now},
+    identity,
+    identity::peer_id,
+};
+use aether_node_api::client::ClientError;
+use aether_node_frame::{
+    server::{tokens, tokens::ApiTokens},
+    system,
+    terminal::{Common, Connected, NoNode, Output, Remote, Secret, output},
+};
+use anyhow::Context as _;
+use serde::Serialize;
+
+use super::cli::Api;
+
+/// The file in the data folder that lists the id, role and expiry of each issued token.
+const ISSUED: &str = "api-tokens";
+
+pub(crate) async fn api(common: &Common, command: Api) -> anyhow::Result<()> {
+    match command {
+        Api::Token { role, expires } => token(common, role, expires),
+        Api::Revoke { what, remote } => revoke(common, &remote, &what).await,
+    }
+}
+
+/// Loads the node's key. Anyone who can read this key controls access to the API.
+fn key(data: &Path) -> anyhow::Result<SecretKey> {
+    let key = identity::load(&data.join("identity.key"));
+    key.context("failed to load the node's key, which signs tokens; run this on the node's machine")
+}
+
+#[derive(Serialize)]
+struct IssuedToken {
+    token: String,
+    id: String,
+    role: String,
+    expires: u64,
+}
+
+fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::Result<()> {
+    let data = common.node_folder()?;
+    let key = key(&data)?;
+    let now = wall_now();
+    let made = tokens::token(&key, role, now, now + expires)?;
+    let token = made.to_text();
+    let id = peer_id(&made.id()).to_string();
+    let expires = made.grant().expires;
+    let list = File::options().append(true).create(true).open(data.join(ISSUED));
+    let line = format!("{id} {role} {expires}\n");
+    if let Err(error) = list.and_then(|mut list| list.write_all(line.as_bytes())) {
+        output::note(&format!(
+            "failed to record the token's id in {}: {error}",
+            data.join(ISSUED).display()
+        ));
+    }
+    if common.output == Output::Json {
+        let role = role.to_string();
+        let expires = expires.as_secs();
+        return Ok(output::json(&IssuedToken { token, id, role, expires })?);
+    }
+    output::line(&token)?;
+    output::note(&format!(
+        "\nKeep this token secret: it grants {role} access to this node's API until {expires}.\n\
+         use        AETHER_TOKEN=... aether status --api URL\n\
+         \x20          curl -H 'Authorization: Bearer ...' URL/v1/status\n\
+         revoke     aether api revoke {id}\n"
+    ));
+    Ok(())
+}
+
+/// Returns the key of a token, given either the whole token or its id.
+fn key_of(what: &str, node: PublicKey) -> anyhow::Result<PublicKey> {
+    let key = match Invite::parse(what) {
+        Ok(token) => {
+            anyhow::ensure!(
+                token.genesis() == &tokens::genesis(node),
+                "this token belongs to another node's API or is a mesh invite; an admin can \
+                 revoke an invite with `aether mesh revoke`"
+            );
+            token.id()
+        }
+        Err(TokenError::NoToken { .. }) => super::commands::key_of(what)
+            .ok()
+            .context("expected a token, or a token id as printed by `aether api token`")?,
+        Err(error) => return Err(error.into()),
+    };
+    anyhow::ensure!(key != node, "can't revoke the node's own id: its key signs all tokens");
+    Ok(key)
+}
+
+#[derive(Serialize)]
+struct Revoked {
+    revoked: String,
+}
+
+async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Result<()> {
+    let data = common.node_folder()?;
+    let key = key(&data)?;
+    let revoked = key_of(&what.0, key.public())?;
+    let issuer = Issuer::root(&tokens::genesis(key.public()), key.clone())?;
+    let revocation = Revocation::sign(&issuer, revoked, wall_now())?;
+    if !send_revocation(common, remote, &revocation).await? {
+        let file = ApiTokens::open(&data, key.public(), wall_now())?;
+        file.revoke(revocation, wall_now())?;
+        // Root may have written the list, and the node must be able to read it.
+        #[cfg(unix)]
+        system::give(&tokens::revocations_file(&data), &fs::metadata(&data)?)?;
+    }
+    let revoked = peer_id(&revoked).to_string();
+    // Only warn about an unknown id: the first release didn't record issued tokens.
+    let issued = fs::read_to_string(data.join(ISSUED)).unwrap_or_default();
+    if Invite::parse(&what.0).is_err() && !issued.lines().any(|line| line.starts_with(&revoked)) {
+        output::note(&format!(
+            "warning: unknown token id. If it was mistyped, the token still works: compare \
+             it with those in {}",
+            data.join(ISSUED).display()
+        ));
+    }
+    if common.output == Output::Json {
+        return Ok(output::json(&Revoked { revoked })?);
+    }
+    output::note(&format!("permanently revoked API token {revoked} on this node"));
+    Ok(())
+}
+
+/// Sends a revocation to the running node. Returns `false` if no node is running.
+async fn send_revocation(
+    common: &Common,
+    remote: &Remote,
+    revocation: &Revocation,
+) -> anyhow::Result<bool> {
+    let node = match Connected::new(common, remote) {
+        Ok(node) => node,
+        Err(error) if error.is::<NoNode>() => return Ok(false),
+        Err(error) => return Err(error),
+    };
+    match node.client.revoke(&revocation.to_text()).await {
+        // The node died and left a stale API file behind.
+        Err(ClientError::Unreachable { .. }) if remote.api.is_none() => Ok(false),
+        result => node.explain(result).map(|()| true),
+    }
+}

@@ -1,0 +1,111 @@
+//! Blob uploads.
+
+use aether_mesh::blobs::{Added, Collection, Entry, PinScope};
+use aether_node_api::{
+    blobs::{BlobFile, BlobForm, BlobUploaded},
+    problem::Problem,
+};
+use aether_node_frame::server::{
+    body::BodyReader,
+    form::{Form, no_file},
+};
+use axum::{
+    BoxError, Json,
+    body::Body,
+    extract::{Query, State},
+    http::HeaderMap,
+};
+use bytes::Bytes;
+use futures::Stream;
+use serde::Deserialize;
+
+use super::refused;
+use crate::blobs::Api;
+
+/// Query parameters of an upload.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct UploadQuery {
+    pin: Option<String>,
+}
+
+/// Adds the request body, or the files of a form, as blobs. Responds once they are synced to disk.
+///
+/// A form with one file yields that file's blob. A form with several files yields a collection
+/// keyed by file name, as if a folder had been added, and the response lists each file's blob.
+#[utoipa::path(post, path = "/v1/blobs", operation_id = "uploadBlob",
+    params(("pin" = Option<String>, Query, description = "Pin the blob under this name.")),
+    request_body(content(
+        (Vec<u8> = "application/octet-stream"),
+        (BlobForm = "multipart/form-data"),
+    )),
+    responses(
+        (status = 200, body = BlobUploaded),
+        (status = 422,
+            description = "The quota or the disk is full, or the form has no file or two with the \
+                same name.", body = Problem),
+    ))]
+pub(super) async fn add(
+    State(api): State<Api>,
+    Query(UploadQuery { pin }): Query<UploadQuery>,
+    headers: HeaderMap,
+    mut body: Body,
+) -> Result<Json<BlobUploaded>, Problem> {
+    let _permit = api.transfer_permit().await?;
+    let blobs = api.node().blobs();
+    // Holding the `Added` values prevents eviction until the blobs are pinned.
+    let (added, files) = match Form::from_body(&headers, &mut body)? {
+        Some(form) => store_form(&api, form).await?,
+        None => (store_body(&api, &mut body.into_data_stream()).await?, Vec::new()),
+    };
+    if let Some(pin) = pin {
+        let reach = if files.is_empty() { PinScope::Blob } else { PinScope::Collection };
+        blobs.pin(added.id(), &pin, reach).await.map_err(refused)?;
+    }
+    let content = files.iter().map(|(name, added)| {
+        let id = added.id().to_string();
+        let size = added.size();
+        BlobFile { name: name.clone(), id, size }
+    });
+    let id = added.id().to_string();
+    let size = added.size();
+    Ok(Json(BlobUploaded {
+        id,
+        size,
+        files: files.len().max(1) as u64,
+        content: content.collect(),
+    }))
+}
+
+/// Stores a form. Returns its only file, or a collection along with its files by name.
+async fn store_form(api: &Api, mut form: Form) -> Result<(Added, Vec<(String, Added)>), Problem> {
+    let mut files = Vec::new();
+    while let Some(mut file) = form.next_file().await? {
+        let name = file.file_name().unwrap_or("file").to_owned();
+        files.push((name, store_body(api, &mut file).await?));
+    }
+    if files.len() < 2 {
+        let (_, only) = files.pop().ok_or_else(no_file)?;
+        return Ok((only, files));
+    }
+    let mut folder = Collection::new();
+    for (name, added) in &files {
+        let entry = Entry { id: added.id(), size: added.size() };
+        folder.insert(name, entry).map_err(refused)?;
+    }
+    let encoded = folder.encode().map_err(refused)?;
+    let added = api.node().blobs().add_bytes(encoded).await.map_err(refused)?;
+    Ok((added, files))
+}
+
+async fn store_body<S, E>(api: &Api, body: &mut S) -> Result<Added, Problem>
+where
+    S: Stream<Item = Result<Bytes, E>> + Unpin,
+    E: Into<BoxError>,
+{
+    let (reader, feeding) = BodyReader::new(body);
+    let blobs = api.node().blobs();
+    let (fed, added) = tokio::join!(feeding, blobs.add_reader(reader));
+    fed?;
+    added.map_err(refused)
+}

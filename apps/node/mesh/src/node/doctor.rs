@@ -1,0 +1,312 @@
+//! Plain-language explanations of a node's connectivity and relayed peers.
+//!
+//! [`diagnose`] and [`why_relayed`] are pure. [`Facts::collect`] reads a node's existing state and
+//! sends nothing over the network.
+
+pub mod resources;
+
+use std::time::Duration;
+
+use aether_crdt::proto::time::MAX_LEAD;
+use aether_mesh::{
+    Closed, Egress, Member, Multiaddr, NameServer, NetworkStatus, Node, Reachability,
+    access::wall_now,
+};
+use aether_node_api::{
+    diagnosis::{Diagnosis, Finding},
+    replication::{Replication, ReplicationState},
+};
+use aether_node_frame::{
+    findings::{info, problem},
+    terminal::output,
+};
+
+/// Observations of a node and its network.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// The node's reachability; `None` if no NAT is expected.
+    pub reachability: Option<Reachability>,
+    /// The node's addresses that a peer failed to reach.
+    pub unreached: Vec<Multiaddr>,
+    pub outward: Egress,
+    pub has_ip6: bool,
+    pub name_server: NameServer,
+    /// Whether the node bootstraps from DNS names.
+    pub needs_dns: bool,
+    /// The seed addresses.
+    pub seeds: Vec<Multiaddr>,
+    /// The number of connected peers, and how many of them are relayed.
+    pub peers: (usize, usize),
+    /// Listen addresses that another program is using.
+    pub in_use: Vec<Multiaddr>,
+    /// Lower bounds on how far each member's clock is ahead of the local one.
+    pub ahead: Vec<Duration>,
+    /// The clock offsets, in seconds, of peers whose clock skew delays messages. Positive if the
+    /// peer's clock is ahead.
+    pub wrong_clocks: Vec<i64>,
+    /// A warning about the node's membership of a closed mesh.
+    pub access: Option<String>,
+}
+
+impl Facts {
+    /// Collects a node's current observations.
+    pub async fn collect(node: &Node) -> Result<Self, Closed> {
+        let network = node.status().await?;
+        let config = node.config();
+        let members = node.members().await?;
+        let is_name = |seed: &Multiaddr| seed.to_string().starts_with("/dns");
+        let NetworkStatus { connections, reachability, doubtful: unreached, outward, .. } = network;
+        let relayed = connections.iter().filter(|connection| connection.relayed).count();
+        Ok(Self {
+            reachability,
+            unreached,
+            outward,
+            has_ip6: network.has_ip6,
+            name_server: network.name_server,
+            needs_dns: !config.dns.is_empty() || config.seeds.iter().any(is_name),
+            seeds: config.seeds.clone(),
+            peers: (connections.len(), relayed),
+            in_use: Vec::new(),
+            ahead: clock_leads(&members, wall_now().as_secs()),
+            wrong_clocks: network.wrong_clocks.iter().map(|clock| clock.ahead_seconds).collect(),
+            access: node.access().and_then(|access| access.warning),
+        })
+    }
+}
+
+/// Returns a lower bound on how far each member's clock is ahead of the local one, based on the
+/// member's self-reported start time.
+fn clock_leads(members: &[Member], now: u64) -> Vec<Duration> {
+    let ahead = |member: &Member| Duration::from_secs((member.started / 1000).saturating_sub(now));
+    members.iter().map(ahead).collect()
+}
+
+/// Turns the facts into findings and advice.
+pub fn diagnose(facts: &Facts) -> Diagnosis {
+    let found = [
+        Some(peers(facts)),
+        ports(facts),
+        Some(reach(facts)),
+        outward(facts),
+        ip6(facts),
+        dns(facts),
+        clock(facts),
+        facts.access.as_ref().map(|warning| problem("access", warning, None)),
+    ];
+    conclude(found.into_iter().flatten().collect())
+}
+
+/// Sums findings up.
+pub fn conclude(findings: Vec<Finding>) -> Diagnosis {
+    Diagnosis { ok: !findings.iter().any(|finding| finding.hinders), findings }
+}
+
+fn peers(facts: &Facts) -> Finding {
+    let (peers, relayed) = facts.peers;
+    let is_udp = |seed: &Multiaddr| seed.to_string().contains("/udp/");
+    match (peers, facts.seeds.len()) {
+        (0, 0) if !facts.needs_dns => info(
+            "peers",
+            "no peers are connected, and no seed is configured",
+            Some("if this isn't the mesh's first node, pass another node's address with --seed"),
+        ),
+        (0, seeds) => problem(
+            "peers",
+            &match seeds {
+                0 => "no peers: no DNS name resolves to a reachable node".to_owned(),
+                1 => "no peers: the seed is unreachable".to_owned(),
+                seeds => format!("no peers: all {seeds} seeds are unreachable"),
+            },
+            Some(match !facts.seeds.is_empty() && facts.seeds.iter().all(is_udp) {
+                true => {
+                    "check that the seed is running and its port 4001 is open; UDP may be blocked \
+                     here, so also add its TCP address: /ip4/.../tcp/4001/p2p/..."
+                }
+                false => {
+                    "check that the seed is running, is in the same mesh, and has port 4001 open; \
+                     a local firewall may allow only outbound TCP to port 443, so have the seed \
+                     listen on that port too"
+                }
+            }),
+        ),
+        (peers, _) => info("peers", &format!("{peers} connected, {relayed} through a relay"), None),
+    }
+}
+
+fn ports(facts: &Facts) -> Option<Finding> {
+    let taken: Vec<String> = facts.in_use.iter().map(ToString::to_string).collect();
+    (!taken.is_empty()).then(|| {
+        problem(
+            "ports",
+            &format!("another program is listening on {}", taken.join(", ")),
+            Some("stop that program, or choose another port with network.listen"),
+        )
+    })
+}
+
+/// Describes a node's reachability for users.
+pub(crate) const fn reachability_text(reachability: Reachability) -> &'static str {
+    match reachability {
+        Reachability::Public => "public: peers can connect to this node directly",
+        Reachability::PortKeeping => {
+            "behind a firewall or a port-preserving NAT: peers connect by hole punching"
+        }
+        Reachability::Symmetric => {
+            "behind a symmetric NAT (a different port per connection): peers need a relay"
+        }
+        Reachability::Unknown => "not known yet: detection needs two peers outside this network",
+    }
+}
+
+fn reach(facts: &Facts) -> Finding {
+    let Some(reachability) = facts.reachability else {
+        let says = "this node is configured for a local network, not for the Internet";
+        return info("reach", says, Some("for the Internet, start it with --preset internet"));
+    };
+    if let Some(address) = facts.unreached.first() {
+        let says = format!("this node has a public address, but a peer couldn't reach {address}");
+        return problem("reach", &says, Some("allow inbound traffic to that port in the firewall"));
+    }
+    let says = reachability_text(reachability);
+    match reachability {
+        Reachability::Public => info("reach", says, None),
+        Reachability::PortKeeping => info(
+            "reach",
+            says,
+            Some("to accept direct connections, open inbound port 4001 for UDP and TCP"),
+        ),
+        Reachability::Symmetric => problem(
+            "reach",
+            says,
+            Some(
+                "forward UDP and TCP port 4001 on the router to this machine, and set \
+                 network.external to the public address",
+            ),
+        ),
+        Reachability::Unknown if facts.outward.udp == Some(false) => {
+            info("reach", "UDP is blocked, so peers connect to this node through a relay", None)
+        }
+        Reachability::Unknown => info("reach", says, None),
+    }
+}
+
+fn outward(facts: &Facts) -> Option<Finding> {
+    if facts.outward.https_alone {
+        return Some(problem(
+            "firewall",
+            "a firewall blocks all outbound traffic except TCP to port 443",
+            Some(
+                "allow outbound UDP and TCP to port 4001, or have public nodes also listen on \
+                 /ip4/0.0.0.0/tcp/443 and use them as seeds",
+            ),
+        ));
+    }
+    Some(match facts.outward.udp? {
+        true => info("udp", "outbound UDP works", None),
+        false => problem(
+            "udp",
+            "UDP is blocked here: connections use TCP, and hole punching rarely works",
+            Some("allow outbound UDP, at least to port 4001"),
+        ),
+    })
+}
+
+fn ip6(facts: &Facts) -> Option<Finding> {
+    facts.reachability?;
+    Some(match facts.has_ip6 {
+        true => info("ipv6", "this node has a public IPv6 address", None),
+        false => info("ipv6", "no IPv6 connectivity; it is not required", None),
+    })
+}
+
+fn dns(facts: &Facts) -> Option<Finding> {
+    const ADVICE: &str = "set network.dns_server to a working server, or use IP addresses as seeds";
+    let says = match facts.name_server {
+        NameServer::Unasked => return None,
+        NameServer::Answers => return Some(info("dns", "the DNS server responds", None)),
+        NameServer::Missing => "no DNS server is configured, so names can't be resolved",
+        NameServer::Silent => "the DNS server is not responding, so names can't be resolved",
+    };
+    Some(match facts.needs_dns {
+        true => problem("dns", says, Some(ADVICE)),
+        false => info("dns", &format!("{says}; this node doesn't need DNS"), None),
+    })
+}
+
+/// Checks for clock skew. The local clock counts as wrong if most others are ahead of it.
+fn clock(facts: &Facts) -> Option<Finding> {
+    const ADVICE: &str =
+        "sync the clock with NTP: peers reject messages with 10 minutes of clock skew";
+    let mut ahead = facts.ahead.clone();
+    ahead.sort_unstable();
+    let median = ahead.len().checked_sub(1).map_or(Duration::ZERO, |last| ahead[last / 2]);
+    if median > MAX_LEAD {
+        let by = output::duration(median.as_secs_f64());
+        let says = format!("this machine's clock is at least {by} behind most members' clocks");
+        return Some(problem("clock", &says, Some(ADVICE)));
+    }
+    let seconds = *facts.wrong_clocks.first()?;
+    let by = output::duration(seconds.unsigned_abs() as f64);
+    let side = if seconds > 0 { "ahead of" } else { "behind" };
+    let says = match facts.wrong_clocks.len() {
+        1 => format!("a peer's clock is {by} {side} this machine's"),
+        count => format!("{count} peers have skewed clocks: one is {by} {side} this machine's"),
+    };
+    Some(problem("clock", &says, Some("find the wrong clock, and sync it with NTP")))
+}
+
+/// Observations of a relayed peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RelayFacts {
+    /// This node's reachability; `None` if no NAT is expected.
+    pub(crate) own: Option<Reachability>,
+    /// Whether the peer reports being behind a symmetric NAT.
+    pub(crate) is_symmetric: Option<bool>,
+    /// Whether outbound UDP works from this node.
+    pub(crate) udp: Option<bool>,
+    /// The number of failed hole punches, and the time since the last.
+    pub(crate) failed: (u32, Option<Duration>),
+}
+
+/// Explains why the connection to a peer isn't direct.
+pub(crate) fn why_relayed(facts: &RelayFacts) -> String {
+    let is_symmetric = facts.own == Some(Reachability::Symmetric);
+    let ports = match (is_symmetric, facts.is_symmetric == Some(true)) {
+        (true, true) => Some("both nodes are behind symmetric NATs"),
+        (true, false) => Some("this node is behind a symmetric NAT"),
+        (false, true) => Some("the peer is behind a symmetric NAT"),
+        (false, false) => None,
+    };
+    let udp = (facts.udp == Some(false)).then_some("UDP is blocked here");
+    let punching = match facts.failed {
+        _ if facts.own.is_none() => "hole punching requires --preset internet".to_owned(),
+        (0, _) => "hole punching has not been tried yet".to_owned(),
+        (count, last) => {
+            let ago = output::duration(last.unwrap_or_default().as_secs_f64());
+            match count {
+                1 => format!("hole punching was tried once, {ago} ago"),
+                _ => format!("hole punching was tried {count} times, most recently {ago} ago"),
+            }
+        }
+    };
+    let reasons = ports.into_iter().chain(udp).map(str::to_owned);
+    reasons.chain([punching]).collect::<Vec<_>>().join("; ")
+}
+
+/// Returns the `aether doctor` finding on the health of one replicated resource.
+pub(crate) fn replication_finding(replication: &Replication) -> Finding {
+    let Replication { kind, name, state, summary, advice, .. } = replication;
+    // A group that is waiting for its initial validators is still being set up, which is not a
+    // problem.
+    let is_founding = *state == ReplicationState::Joining && kind.waits_for_founders();
+    Finding {
+        about: kind.to_string(),
+        hinders: *state != ReplicationState::Healthy && !is_founding,
+        critical: *state == ReplicationState::Unavailable,
+        says: format!("{name}: {summary}"),
+        advice: advice.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

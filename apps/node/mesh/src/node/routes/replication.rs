@@ -1,0 +1,95 @@
+//! Routes for the health of all resources that are replicated by consensus.
+
+use std::collections::BTreeMap;
+
+use aether_mesh::{Multiaddr, PeerId};
+use aether_node_api::{
+    problem::Problem,
+    replication::{Replication, ReplicationKind, kind::Cluster},
+};
+use aether_node_frame::{replication, replication::Subject};
+use axum::{
+    Json,
+    extract::{Query, State},
+    http::StatusCode,
+};
+use futures::future::join_all;
+use serde::Deserialize;
+
+use crate::node::Api;
+
+/// Returns the IP address or host name of a multiaddress.
+fn host(address: &Multiaddr) -> Option<String> {
+    address.to_string().split('/').nth(2).map(str::to_owned)
+}
+
+#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Selection {
+    /// Only results of this kind.
+    kind: Option<ReplicationKind>,
+    /// Only results with this name.
+    name: Option<String>,
+}
+
+/// Returns the health of everything that matches a selection.
+async fn describe(api: &Api, only: &Selection) -> Result<Vec<Replication>, Problem> {
+    let mut replicas = api.features.report().await.replicas;
+    replicas.retain(|replica| {
+        let Cluster { kind, name } = replica.cluster();
+        only.kind.is_none_or(|only| only == kind.id) && only.name.iter().all(|only| only == name)
+    });
+    let asks = replicas
+        .iter()
+        .map(|replica| replica.describe(Subject::new(replica.cluster(), api.node())));
+    let mut described = join_all(asks).await;
+    let members = api.node().members().await?.into_iter();
+    let mut addresses: BTreeMap<PeerId, Vec<Multiaddr>> =
+        members.map(|member| (member.peer, member.addresses)).collect();
+    addresses.insert(api.node().id(), api.node().addresses().await?);
+    for member in described.iter_mut().flat_map(|replication| &mut replication.members) {
+        let hosts = || addresses.get(&member.peer).into_iter().flatten().filter_map(host);
+        let is_loopback = |host: &String| host.starts_with("127.") || host == "::1";
+        member.host = hosts().find(|host| !is_loopback(host)).or_else(|| hosts().next());
+    }
+    Ok(described)
+}
+
+/// Returns the health of the node's stores, sharded maps, broker, groups and ledgers: which nodes
+/// have a replica, how far each lags, and which can safely be stopped. Queries the members and
+/// needs no majority; a member that is down delays the response by two seconds.
+#[utoipa::path(get, path = "/v1/replication", params(Selection),
+    responses((status = 200, body = Vec<Replication>)))]
+pub(super) async fn list(
+    State(api): State<Api>,
+    Query(only): Query<Selection>,
+) -> Result<Json<Vec<Replication>>, Problem> {
+    let _permit = api.work_permit().await?;
+    describe(&api, &only).await.map(Json)
+}
+
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Named {
+    /// `store`, `shardmap` or `broker`.
+    kind: ReplicationKind,
+    /// The name.
+    name: String,
+}
+
+/// Lists the peer ids of other nodes that run a store, sharded map or broker with the given name.
+#[utoipa::path(get, path = "/v1/replication/namesakes", params(Named), responses(
+    (status = 200, body = Vec<String>),
+    (status = 422, description = "The kind or the name is invalid.", body = Problem),
+))]
+pub(super) async fn namesakes(
+    State(api): State<Api>,
+    Query(Named { kind, name }): Query<Named>,
+) -> Result<Json<Vec<PeerId>>, Problem> {
+    let Some(kind) = api.raft_kinds.iter().copied().find(|known| known.id == kind) else {
+        let known: Vec<_> = api.raft_kinds.iter().map(|known| known.id.as_str()).collect();
+        let why = format!("unsupported kind {kind}: expected one of {}", known.join(", "));
+        return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
+    };
+    replication::namesakes(api.node(), Cluster { kind, name: &name }).await.map(Json)
+}

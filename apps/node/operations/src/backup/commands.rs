@@ -1,0 +1,217 @@
+//! `aether backup`.
+
+use std::{
+    fs::File,
+    io,
+    io::{BufWriter, IsTerminal as _, Read, Write},
+    path::Path,
+    thread,
+};
+
+use aether_consensus::Restored;
+use aether_node_api::client::ClientError;
+use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, system_node};
+use aether_store::{Options, Store, files};
+use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
+use indicatif::HumanBytes;
+use tokio::runtime::Runtime;
+
+use super::{
+    cli::{Backup, BackupCommand},
+    format,
+    format::Summary,
+    restore::restore,
+    save::{STORE, save},
+};
+use crate::maintenance::start::UNFINISHED;
+
+pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result<()> {
+    match args.command {
+        BackupCommand::Create { file, stopped: true, .. } => {
+            let data = common.node_folder()?;
+            create(common, &file, |out| read_stopped(&data, out))
+        }
+        BackupCommand::Create { file, remote, .. } => {
+            create(common, &file, |out| download(&runtime, common, &remote, out))
+        }
+        BackupCommand::Verify { file } => {
+            let summary = format::read(open(&file)?, |_| Ok(()))
+                .with_context(|| format!("invalid backup {}", file.display()))?;
+            print(common, "intact", &summary)
+        }
+        BackupCommand::Restore { file, whole_mesh } => {
+            let data = common.node_folder()?;
+            let how = if whole_mesh { Restored::WholeMesh } else { Restored::Member };
+            let summary = restore(open(&file)?, &data, how).with_context(|| {
+                format!("can't restore {} into {}", file.display(), data.display())
+            })?;
+            print(common, "restored", &summary)?;
+            output::note(&format!(
+                "start the node on {}, and never the old one again; `aether doctor` then says \
+                 which stores, maps and brokers need `recover`",
+                data.display()
+            ));
+            Ok(())
+        }
+    }
+}
+
+fn open(path: &Path) -> anyhow::Result<Box<dyn Read>> {
+    if path == Path::new("-") {
+        ensure!(
+            !io::stdin().is_terminal(),
+            "stdin is a terminal: redirect it, or give a file name"
+        );
+        return Ok(Box::new(io::stdin()));
+    }
+    Ok(Box::new(File::open(path).with_context(|| format!("can't read {}", path.display()))?))
+}
+
+/// Has `source` write a checked backup to stdout, or to a file that then replaces `path`.
+fn create(
+    common: &Common,
+    path: &Path,
+    source: impl FnOnce(&mut dyn Write) -> anyhow::Result<Summary>,
+) -> anyhow::Result<()> {
+    if path == Path::new("-") {
+        ensure!(
+            !io::stdout().is_terminal(),
+            "refusing to write a binary backup to a terminal: redirect stdout, or give a file name"
+        );
+        let mut out = BufWriter::new(io::stdout().lock());
+        let saved = source(&mut out).and_then(|summary| Ok(out.flush().map(|()| summary)?));
+        let summary = saved.map_err(|error| match is_broken_pipe(&error) {
+            // As text, because a broken pipe would otherwise count as success.
+            true => anyhow::anyhow!("the backup is incomplete: {error:#}"),
+            false => error,
+        })?;
+        output::note(&format!("saved: {}", describe(&summary)));
+        return Ok(());
+    }
+    let failed = || format!("can't write {}", path.display());
+    ensure!(
+        path.is_file() || !path.exists(),
+        "{} is not a regular file: give a file name, or - for stdout",
+        path.display()
+    );
+    let folder = files::parent(path);
+    let new = tempfile::Builder::new().prefix(".backup-").make_in(folder, files::create_private);
+    let (mut file, new) = new.with_context(failed)?.into_parts();
+    let summary = source(&mut file)?;
+    file.sync_all().with_context(failed)?;
+    drop(file);
+    new.persist(path).with_context(failed)?;
+    files::sync_dir(folder).with_context(failed)?;
+    print(common, "saved", &summary)
+}
+
+fn download(
+    runtime: &Runtime,
+    common: &Common,
+    remote: &Remote,
+    out: &mut dyn Write,
+) -> anyhow::Result<Summary> {
+    let node = Connected::new(common, remote)?;
+    let request = async { node.client.send(node.client.get("/v1/backup")).await };
+    let response = match runtime.block_on(request) {
+        Err(ClientError::Refused(problem)) if problem.status == 404 => {
+            bail!("the node runs a release without backups: stop it, and pass --stopped")
+        }
+        response => node.explain(response)?,
+    };
+    copy_checked(Download { runtime, response, piece: Bytes::new() }, out)
+}
+
+fn read_stopped(data: &Path, out: &mut dyn Write) -> anyhow::Result<Summary> {
+    ensure!(
+        data.join(STORE).join("FORMAT").exists() && !data.join(UNFINISHED).exists(),
+        "{} is not the data folder of a node: choose another with --data",
+        data.display()
+    );
+    #[cfg(unix)]
+    system_node::check_user(data)?;
+    #[cfg(unix)]
+    aether_node_frame::system::raise_file_limit();
+    let store = Store::open(data.join(STORE), Options::default())?;
+    let (reader, writer) = io::pipe()?;
+    thread::scope(|scope| {
+        let saving = scope.spawn(|| save(data, &store, BufWriter::new(writer)));
+        let checked = copy_checked(reader, out);
+        match saving.join().expect("saving doesn't panic") {
+            // A broken pipe only means that the copy has failed first.
+            Err(error) if !is_broken_pipe(&error) => Err(error),
+            _ => checked,
+        }
+    })
+}
+
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.any(|cause| cause.kind() == io::ErrorKind::BrokenPipe)
+}
+
+/// Copies a backup, and checks it on the way.
+fn copy_checked(from: impl Read, to: &mut dyn Write) -> anyhow::Result<Summary> {
+    let mut tee = Tee { from, to, unwritten: None };
+    let checked = format::read(&mut tee, |_| Ok(()));
+    match tee.unwritten {
+        Some(error) => Err(error).context("can't write the backup"),
+        None => checked.context("the backup failed"),
+    }
+}
+
+struct Tee<'a, R> {
+    from: R,
+    to: &'a mut dyn Write,
+    /// Why a write failed. The reader would take that for a damaged backup.
+    unwritten: Option<io::Error>,
+}
+
+impl<R: Read> Read for Tee<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = self.from.read(buffer)?;
+        if let Err(error) = self.to.write_all(&buffer[..len]) {
+            return Err(self.unwritten.insert(error).kind().into());
+        }
+        Ok(len)
+    }
+}
+
+/// The body of a response, for code that blocks.
+struct Download<'a> {
+    runtime: &'a Runtime,
+    response: reqwest::Response,
+    piece: Bytes,
+}
+
+impl Read for Download<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() {
+            let next = self.runtime.block_on(self.response.chunk()).map_err(|error| {
+                io::Error::other(format!("the download broke off, see the node's log: {error}"))
+            })?;
+            let Some(piece) = next else { return Ok(0) };
+            self.piece = piece;
+        }
+        let len = buffer.len().min(self.piece.len());
+        buffer[..len].copy_from_slice(&self.piece.split_to(len));
+        Ok(len)
+    }
+}
+
+fn describe(Summary { manifest, rows, files, bytes }: &Summary) -> String {
+    output::sanitize(&format!(
+        "node {} at {}, {rows} rows and {files} files, {}",
+        manifest.peer,
+        manifest.time,
+        HumanBytes(*bytes)
+    ))
+}
+
+fn print(common: &Common, verb: &str, summary: &Summary) -> anyhow::Result<()> {
+    match common.output {
+        Output::Json => Ok(output::json(summary)?),
+        Output::Table => Ok(output::line(&format!("{verb}: {}", describe(summary)))?),
+    }
+}

@@ -1,0 +1,24 @@
+//! Section `metrics`: the port for monitoring.
+
+use std::net::SocketAddr;
+
+use aether_node_frame::settings::{Key, Section, key, values};
+use serde::{Deserialize, Serialize};
+
+/// Section `metrics`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct MetricsSettings {
+    #[serde(deserialize_with = "values::some_word")]
+    pub(super) listen: Option<SocketAddr>,
+}
+
+impl Section for MetricsSettings {
+    const NAME: &str = "metrics";
+    const KEYS: &[Key] = &[key(
+        "metrics.listen",
+        "Listen address for only /metrics and the health checks, over plain HTTP and without a \
+         token. Default: none.",
+        "\"127.0.0.1:7090\"",
+    )];
+}

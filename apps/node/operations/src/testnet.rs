@@ -1,0 +1,35 @@
+//! `aether testnet`: a cluster on this machine, and faults to try on it.
+//!
+//! A supervisor process owns the nodes, which die with it. The other commands are its clients.
+//!
+//! - `layout.rs`: the folder, the ports and the nodes' settings.
+//! - `supervisor.rs`: starts and stops nodes. `node.rs`: applies faults inside one.
+//! - `control.rs`: requests to the supervisor. `commands.rs`, `summary.rs`: the commands.
+//! - `routes.rs`, `types.rs`: the same requests by HTTP.
+
+mod access_log;
+pub mod cli;
+pub(crate) mod commands;
+mod control;
+mod examples;
+mod layout;
+pub mod node;
+mod routes;
+mod summary;
+mod supervisor;
+
+use aether_node_frame::feature::Startup;
+
+use self::{
+    layout::{Folder, MAX_NODES},
+    routes::TestnetFeature,
+};
+
+/// Adds the routes that inflict faults, if this node belongs to a testnet.
+pub(crate) fn open(start: &mut Startup<'_>) {
+    let Some(folder) = Folder::of_supervisor() else { return };
+    if let Some(node) = (1..=MAX_NODES).find(|node| folder.data(*node) == start.settings.node.data)
+    {
+        start.add(TestnetFeature { folder, node });
+    }
+}

@@ -1,0 +1,75 @@
+//! What a testnet node adds to any other: an example service, and the faults that its supervisor
+//! sends on stdin.
+
+use std::{io, thread, time::Duration};
+
+use aether_mesh::{Call, Failure, Node, Service};
+use aether_node_frame::terminal::output;
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+
+use super::layout::{MAX_NODES, peer};
+
+/// All faults that apply from now on. The node prints `number` once they do.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Faults {
+    pub(super) number: u64,
+    pub(super) blocked: Vec<u8>,
+    #[serde(default)]
+    pub(super) unheard: Vec<u8>,
+    pub(super) delay: Duration,
+    #[serde(default)]
+    pub(super) disk_full: bool,
+}
+
+pub async fn start(node: &Node) -> anyhow::Result<()> {
+    let add = |call: Call<(i64, i64)>| async move {
+        call.value
+            .0
+            .checked_add(call.value.1)
+            .ok_or_else(|| Failure::new(1, "the sum is too large"))
+    };
+    node.serve("math", Service::new().endpoint("add", add)).await?.detach();
+    follow_supervisor(node);
+    Ok(())
+}
+
+/// Applies faults until the node stops. Ends the process if the supervisor is gone.
+fn follow_supervisor(node: &Node) {
+    let (sender, mut receiver) = mpsc::channel::<Faults>(1);
+    thread::spawn(move || {
+        let lines = io::stdin().lines().map_while(Result::ok);
+        for faults in lines.filter_map(|line| serde_json::from_str(&line).ok()) {
+            let _ = sender.blocking_send(faults);
+        }
+        std::process::exit(1);
+    });
+    let own = node.clone();
+    node.runtime().spawn(async move {
+        let applying = async {
+            while let Some(faults) = receiver.recv().await {
+                if let Err(error) = apply(&own, &faults).await {
+                    tracing::warn!(%error, "failed to apply the testnet's faults");
+                }
+            }
+        };
+        tokio::select! {
+            () = applying => {}
+            () = own.stopping() => {}
+        }
+    });
+}
+
+async fn apply(node: &Node, faults: &Faults) -> anyhow::Result<()> {
+    node.simulate_latency(faults.delay);
+    node.store().simulate_full_disk(faults.disk_full);
+    let unheard: Vec<_> = faults.unheard.iter().copied().map(peer).collect();
+    node.simulate_one_way_cut(&unheard).await?;
+    for other in 1..=MAX_NODES {
+        match faults.blocked.contains(&other) {
+            true => node.block(peer(other)).await?,
+            false => node.unblock(peer(other)).await?,
+        }
+    }
+    Ok(output::line(&faults.number.to_string())?)
+}

@@ -1,0 +1,87 @@
+//! What earlier releases can do with a data folder that this one has run on.
+//!
+//! **Whoever changes what is stored updates this file.** Tests fail if the version of the store or
+//! of the blobs differs from [`CURRENT`], or if a setting is added without a word here. Anything
+//! else that the last release can't read belongs in its `lacks_kinds` or `avoid`.
+
+use std::fmt;
+
+/// The versions in `store/FORMAT` and `blobs/FORMAT`. A release refuses later ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Formats {
+    pub(super) store: u32,
+    pub(super) blobs: u32,
+}
+
+/// The formats that a folder has after this program's first start.
+pub(super) const CURRENT: Formats = Formats { store: 2, blobs: 1 };
+
+/// A release. The lists matter only if it has the [`CURRENT`] formats.
+#[derive(Debug)]
+pub struct Release {
+    pub(super) name: &'static str,
+    pub(super) formats: Formats,
+    /// The kinds of replicas that it can't open.
+    pub(super) lacks_kinds: &'static [&'static str],
+    /// The sections, and the endings of keys, that keep it from starting.
+    lacks_settings: &'static [&'static str],
+    /// What it can't take over, and what a check can't see in the folder.
+    pub(super) avoid: &'static [&'static str],
+}
+
+/// The releases whose folders this program opens, oldest first.
+pub const RELEASES: &[Release] = &[
+    Release {
+        name: "7561603",
+        formats: Formats { store: 1, blobs: 1 },
+        lacks_kinds: &[],
+        lacks_settings: &[],
+        avoid: &[],
+    },
+    Release {
+        name: "a1b1ee6",
+        formats: Formats { store: 2, blobs: 1 },
+        lacks_kinds: &["chain"],
+        lacks_settings: &[
+            "apps",
+            "audit",
+            "cluster",
+            "dashboard",
+            "edge",
+            "evm",
+            "jobs",
+            "metrics",
+            "traces",
+            "_file",
+        ],
+        avoid: &[
+            // `Op::Advance` of `aether_kv`.
+            "restoring or recovering a store or sharded map: that release lacks a command that \
+             this puts in their logs",
+            "EVM chains and apps: that release doesn't run them",
+            "jobs and pipelines: that release doesn't run them, and lets clients change their \
+             journals",
+            // `Format::Journaled` of `aether_consensus::raft`.
+            "going back right after a crash: that release can't read the journal of stores and \
+             brokers, so start this one and stop it cleanly first",
+        ],
+    },
+];
+
+impl Release {
+    /// Whether the release accepts a key of the settings.
+    pub fn knows(&self, key: &str) -> bool {
+        let section = key.split('.').next();
+        let covers = |lack: &&str| match lack.starts_with('_') {
+            true => key.ends_with(lack),
+            false => section == Some(lack),
+        };
+        !self.lacks_settings.iter().any(covers)
+    }
+}
+
+impl fmt::Display for Formats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "store format {} and blob format {}", self.store, self.blobs)
+    }
+}

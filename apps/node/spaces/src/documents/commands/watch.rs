@@ -1,0 +1,67 @@
+//! `aether doc watch`.
+
+use aether_node_api::{client::Events, documents::DocumentEvent};
+use aether_node_frame::terminal::{Common, Connected, NoNode, Output, output, watch_for};
+use futures::{FutureExt as _, StreamExt as _};
+
+use super::{connect, diff::difference};
+use crate::documents::cli::{DocArgs, DocWatchArgs};
+
+pub(super) async fn watch(common: &Common, args: &DocWatchArgs) -> anyhow::Result<()> {
+    let DocWatchArgs { paper: doc, count, timeout } = args;
+    let node = connect(common, doc)?;
+    let events = node.client.watch_document(&doc.space, &doc.name).await;
+    let events = node.explain(events)?;
+    let work = print(common.output, &node, doc, events, *count);
+    watch_for(*timeout, *count, "not all changes arrived", work).await
+}
+
+async fn print(
+    form: Output,
+    node: &Connected,
+    doc: &DocArgs,
+    mut events: Events<DocumentEvent>,
+    count: Option<u64>,
+) -> anyhow::Result<()> {
+    let text = async || {
+        let text = node.client.document_text(&doc.space, &doc.name, None).await;
+        node.explain(text)
+    };
+    let mut left = count;
+    let mut shown = String::new();
+    if form == Output::Table {
+        // Changes made between subscribing and this read may already be part of the initial text,
+        // and are then not shown as a diff.
+        shown = text().await?;
+    }
+    output::note(&format!("watching {}", output::sanitize(&doc.name)));
+    while left != Some(0) {
+        let event = next(&mut events).await?;
+        if form == Output::Json {
+            output::line(&serde_json::to_string(&event)?)?;
+        } else {
+            // Drain queued events: the text read next includes their changes.
+            while let Some(event) = next(&mut events).now_or_never() {
+                event?;
+            }
+            let now = text().await?;
+            let difference = difference(&shown, &now, 0, output::is_coloured());
+            shown = now;
+            if difference.is_empty() {
+                continue;
+            }
+            output::line(difference.trim_end())?;
+        }
+        if event != DocumentEvent::Missed {
+            left = left.map(|left| left - 1);
+        }
+    }
+    Ok(())
+}
+
+async fn next(events: &mut Events<DocumentEvent>) -> anyhow::Result<DocumentEvent> {
+    match events.next().await {
+        Some(event) => Ok(event?),
+        None => Err(NoNode("the node has stopped".to_owned()).into()),
+    }
+}

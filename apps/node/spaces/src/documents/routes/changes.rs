@@ -1,0 +1,222 @@
+//! Routes for editors that have their own Automerge, such as web pages: they lease a lane, submit
+//! changes in it, and follow everybody's changes.
+
+use aether_crdt::{ChangeBatch, LaneError, document::Template};
+use aether_node_api::{errors::error_chain, problem::Problem};
+use axum::{
+    Json,
+    extract::{Path, Query, State},
+    http::StatusCode,
+    response::sse::{Event, Sse},
+};
+use data_encoding::{BASE64, HEXLOWER};
+use futures::{Stream, StreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{change_problem, hex, parse_version, read_problem};
+use crate::{
+    documents::Api,
+    spaces::routes::{contents::Names, open, write_problem},
+};
+
+/// The size of changes at which an event is complete.
+const EVENT_BYTES: usize = 256 << 10;
+/// Maximum size of a template, which travels in URLs.
+const MAX_TEMPLATE: usize = 4 << 10;
+
+/// A request for a lane.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LaneRequest {
+    /// A random name that the editor keeps to itself.
+    holder: String,
+}
+
+/// A leased lane.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct LaneLease {
+    /// The node's feed and the actor slot in hexadecimal, from which actor ids are derived.
+    lane: String,
+}
+
+/// Changes written in a lane.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LaneChanges {
+    /// The name under which the lane was leased.
+    holder: String,
+    /// Uncompressed Automerge changes in base64, each after its dependencies.
+    changes: Vec<String>,
+}
+
+/// Changes of a document, sent as the event `changes`.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(super) struct ChangesEvent {
+    /// Automerge changes in base64, each after its dependencies.
+    changes: Vec<String>,
+    /// The node's version after these changes, or null if the next event continues them.
+    version: Option<Vec<String>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TemplateQuery {
+    template: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SinceQuery {
+    template: Option<String>,
+    since: Option<String>,
+}
+
+/// Leases a lane, in which an editor with its own Automerge writes to the documents of a space.
+/// Responds once the lease is durable on this node. A holder gets the same lane again until the
+/// node starts a new feed, as after a crash, or has given 128 newer leases.
+#[utoipa::path(post, path = "/v1/spaces/{space}/documents",
+    operation_id = "leaseSpaceDocumentLane",
+    params(("space" = String, Path, description = "The space's id, or its name.")),
+    request_body = LaneRequest,
+    responses(
+        (status = 200, body = LaneLease),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The lease can't be stored.", body = Problem),
+    ))]
+pub(super) async fn lease(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+    Json(LaneRequest { holder }): Json<LaneRequest>,
+) -> Result<Json<LaneLease>, Problem> {
+    let lane = open(&api.spaces, &space).await?.lease_lane(&holder).await.map_err(lane_problem)?;
+    Ok(Json(LaneLease { lane: HEXLOWER.encode(&lane.to_bytes()) }))
+}
+
+/// Adds Automerge changes that were written in a lane, in order, up to the first invalid one.
+/// Responds once they are durable on this node. A change that is sent again counts once.
+#[utoipa::path(post, path = "/v1/spaces/{space}/documents/{document}/changes",
+    operation_id = "submitSpaceDocumentChanges",
+    params(
+        ("space" = String, Path, description = "The space's id, or its name."),
+        ("document" = String, Path, description = "The document's name, percent-encoded."),
+        ("template" = Option<String>, Query,
+            description = "The document's first change in base64, or empty if it has no initial \
+                content. By default an empty text."),
+    ),
+    request_body = LaneChanges,
+    responses(
+        (status = 204),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 409, description = "The holder has no lane.", body = Problem),
+        (status = 422, description = "Invalid change or template.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The changes can't be stored.", body = Problem),
+    ))]
+pub(super) async fn submit(
+    State(api): State<Api>,
+    Path((space, name)): Path<(String, String)>,
+    Query(TemplateQuery { template }): Query<TemplateQuery>,
+    Json(LaneChanges { holder, changes }): Json<LaneChanges>,
+) -> Result<StatusCode, Problem> {
+    let template = parse_template(template.as_deref())?;
+    let changes = changes.iter().map(|change| decode("change", change));
+    let changes = changes.collect::<Result<Vec<_>, _>>()?;
+    let space = open(&api.spaces, &space).await?;
+    let document = api.documents.open_from(&space, &name, &template);
+    document.submit(&holder, changes).await.map_err(lane_problem)?;
+    // The other routes can only open texts.
+    if template == Template::text() {
+        Names::Documents.add(&space, &name).await;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Streams a document's Automerge changes as server-sent events: first those that a version lacks,
+/// then new ones. Each is valid, and durable on this node.
+#[utoipa::path(get, path = "/v1/spaces/{space}/documents/{document}/changes",
+    params(
+        ("space" = String, Path, description = "The space's id, or its name."),
+        ("document" = String, Path, description = "The document's name, percent-encoded."),
+        ("template" = Option<String>, Query,
+            description = "The document's first change in base64, or empty if it has no initial \
+                content. By default an empty text."),
+        ("since" = Option<String>, Query,
+            description = "The client's version, as comma-separated change hashes. Unknown ones \
+                are ignored."),
+    ),
+    responses(
+        (status = 200, content_type = "text/event-stream", body = ChangesEvent),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 422, description = "Invalid version or template.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
+    ))]
+pub(super) async fn follow(
+    State(api): State<Api>,
+    Path((space, name)): Path<(String, String)>,
+    Query(SinceQuery { template, since }): Query<SinceQuery>,
+) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
+    let permit = api.stream_permit()?;
+    let template = parse_template(template.as_deref())?;
+    let since = since.as_deref().filter(|since| !since.is_empty());
+    let since = since.map(parse_version).transpose()?.unwrap_or_default();
+    let document = api.documents.open_from(&open(&api.spaces, &space).await?, &name, &template);
+    // The first batch may be the entire history.
+    let _work = api.work_permit().await?;
+    let mut batches = document.changes_since(since).await.map_err(read_problem)?;
+    let first = batches.next().await.map_err(change_problem)?;
+    let later = stream::unfold(batches, |mut batches| async move {
+        Some((batches.next().await.ok()?, batches))
+    });
+    let events = stream::iter([first]).chain(later).flat_map(|batch| stream::iter(split(batch)));
+    Ok(api.events(permit, events.map(|event| ("changes", event))))
+}
+
+fn split(batch: ChangeBatch) -> Vec<ChangesEvent> {
+    let mut events = Vec::new();
+    let mut event = ChangesEvent::default();
+    let mut bytes = 0;
+    for change in batch.changes {
+        if bytes >= EVENT_BYTES {
+            events.push(std::mem::take(&mut event));
+            bytes = 0;
+        }
+        bytes += change.bytes.len();
+        event.changes.push(BASE64.encode(&change.bytes));
+    }
+    event.version = Some(hex(&batch.version));
+    events.push(event);
+    events
+}
+
+fn parse_template(text: Option<&str>) -> Result<Template, Problem> {
+    let Some(text) = text else { return Ok(Template::text()) };
+    let change = decode("template", text)?;
+    match change.len() {
+        0 => Ok(Template::empty()),
+        1..=MAX_TEMPLATE => Template::from_change(&change)
+            .map_err(|error| invalid(format!("invalid template: {}", error_chain(&error)))),
+        len => {
+            Err(invalid(format!("template too large: {len} bytes, the limit is {MAX_TEMPLATE}")))
+        }
+    }
+}
+
+fn decode(what: &str, text: &str) -> Result<Vec<u8>, Problem> {
+    let decoded = BASE64.decode(text.as_bytes());
+    decoded.map_err(|error| invalid(format!("invalid {what}: expected base64: {error}")))
+}
+
+fn invalid(detail: String) -> Problem {
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
+}
+
+fn lane_problem(error: LaneError) -> Problem {
+    match error {
+        LaneError::Lease(error) => write_problem(error),
+        LaneError::Change(error) => change_problem(error),
+        LaneError::NotLeased => Problem::new(StatusCode::CONFLICT, error.to_string()),
+        error => invalid(error_chain(&error)),
+    }
+}

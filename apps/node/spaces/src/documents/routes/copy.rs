@@ -1,0 +1,49 @@
+//! Copies of documents.
+
+use aether_crdt::CopyError;
+use aether_node_api::{
+    documents::{DocumentCopy, DocumentVersion},
+    errors::error_chain,
+    problem::Problem,
+};
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::StatusCode,
+};
+
+use super::{change_problem, list_name, open_document, read_problem, write_response};
+use crate::documents::Api;
+
+/// Copies a document's content, without its history, into a new document in the same space. Use
+/// this to shrink a document, which retains everything ever written. The copy's `copied_from` key
+/// identifies the original. Responds once the copy is durable on this node.
+#[utoipa::path(post, path = "/v1/spaces/{space}/documents/{document}/copy",
+    params(
+        ("space" = String, Path, description = "The space's id, or its name."),
+        ("document" = String, Path, description = "The document's name, percent-encoded."),
+    ),
+    request_body = DocumentCopy,
+    responses(
+        (status = 200, description = "The version of the copy.", body = DocumentVersion),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 409, description = "The target document already has changes.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
+    ))]
+pub(super) async fn copy(
+    State(api): State<Api>,
+    Path((space, document)): Path<(String, String)>,
+    Json(DocumentCopy { to }): Json<DocumentCopy>,
+) -> Result<Json<DocumentVersion>, Problem> {
+    let _permit = api.work_permit().await?;
+    let document = open_document(&api, &space, &document).await?;
+    let copy = document.copy_to(&to).await.map_err(|error| match error {
+        CopyError::Exists { .. } => Problem::new(StatusCode::CONFLICT, error_chain(&error)),
+        CopyError::Document(error) => read_problem(error),
+        CopyError::Change(error) => change_problem(error),
+        error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)),
+    })?;
+    list_name(&api, &space, &to).await;
+    write_response(&copy).await
+}

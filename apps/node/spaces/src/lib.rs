@@ -1,0 +1,38 @@
+//! The features for state that converges: spaces, documents and partitioned maps.
+//!
+//! This crate is a part of the `aether` program, and has no stable interface.
+//!
+//! # Source layout
+//!
+//! A module imports only from the modules in the rows above it.
+//!
+//! | module | job |
+//! |---|---|
+//! | `json_cases` | generated JSON values for tests |
+//! | `spaces` | replicated state that converges, and its maps |
+//! | `documents` | texts and presence in spaces |
+//! | `pmaps` | partitioned maps |
+//! | `commands` | the entry points of the commands |
+
+#![allow(missing_docs, missing_debug_implementations, reason = "only the program uses this crate")]
+
+pub mod commands;
+pub mod documents;
+#[cfg(test)]
+mod json_cases;
+pub mod pmaps;
+pub mod spaces;
+
+use aether_crdt::Spaces;
+use aether_node_frame::feature::{Opening, Startup};
+
+/// Opens these features, and returns the node's spaces.
+pub fn open<'a>(start: &'a mut Startup<'_>) -> Opening<'a, Spaces> {
+    Box::pin(async move {
+        let spaces = spaces::SpacesFeature::open(start.node, &start.founding.settings).await?;
+        let spaces = start.add(spaces).spaces.clone();
+        start.add(documents::DocumentsFeature::new(&spaces));
+        start.add(pmaps::PmapsFeature::new(&spaces));
+        Ok(spaces)
+    })
+}

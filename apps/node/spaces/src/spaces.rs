@@ -1,0 +1,66 @@
+//! Spaces (replicated, eventually consistent state), and the maps in them.
+
+pub mod cli;
+pub(crate) mod commands;
+mod doctor;
+pub(crate) mod map_commands;
+pub mod routes;
+
+use aether_crdt::{OpenError, Spaces};
+use aether_mesh::Node;
+use aether_node_api::diagnosis::Finding;
+use aether_node_frame::{
+    feature::{Feature, Stored},
+    server,
+    server::Routes,
+    settings::cluster::ClusterSettings,
+};
+use anyhow::Context as _;
+use futures::future::{BoxFuture, FutureExt as _};
+
+type Api = server::Api<SpacesFeature>;
+
+pub struct SpacesFeature {
+    pub spaces: Spaces,
+}
+
+impl SpacesFeature {
+    pub async fn open(node: &Node, cluster: &ClusterSettings) -> anyhow::Result<Self> {
+        let spaces = Spaces::open(node).await.context("failed to open the spaces")?;
+        for name in &cluster.spaces {
+            let secret = cluster.secret().expect("the settings were checked");
+            if matches!(spaces.find(name).await, Err(OpenError::NotFound { .. })) {
+                spaces.open_shared(name, &secret).await?;
+            }
+        }
+        Ok(Self { spaces })
+    }
+}
+
+impl Feature for SpacesFeature {
+    fn routes(&self) -> Routes {
+        routes::table()
+    }
+
+    fn stored(&self) -> BoxFuture<'_, Option<Vec<Stored>>> {
+        let stored = |id: String, name: &str| Stored {
+            kind: "space".to_owned(),
+            name: name.to_owned(),
+            id: Some(id),
+        };
+        async move {
+            let open = self.spaces.list().await.ok()?;
+            let closed = self.spaces.closed().await.ok()?;
+            let open = open.iter().map(|space| stored(space.id().to_string(), space.name()));
+            Some(
+                open.chain(closed.iter().map(|space| stored(space.id().to_string(), space.name())))
+                    .collect(),
+            )
+        }
+        .boxed()
+    }
+
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        doctor::diagnose(&self.spaces).boxed()
+    }
+}

@@ -1,0 +1,355 @@
+//! Arguments of `aether space` and `aether map`.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use aether_mesh::PeerId;
+use aether_node_api::spaces::{SpaceAccess, SpaceRole};
+use aether_node_frame::{
+    terminal,
+    terminal::{Remote, time},
+};
+use clap::{Args, Subcommand, ValueEnum};
+
+/// Commands of `aether space`.
+#[derive(Debug, Subcommand)]
+pub enum Space {
+    /// Create a space
+    Create {
+        /// The space's name
+        name: String,
+        /// Access for nodes that have not been granted a role
+        #[arg(long, value_enum, default_value = "open")]
+        access: SpaceAccess,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Join a space, and wait while its entries arrive
+    Join {
+        /// The ticket; `-` reads it from stdin, which hides it from other users of this machine
+        ticket: String,
+        /// Return after this long, even if entries are still arriving
+        #[arg(long, value_name = "TIME", default_value = "1m", value_parser = time)]
+        timeout: Duration,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// List the node's spaces
+    List(Remote),
+    /// List the maps and documents that commands or HTTP clients have written in a space
+    Contents {
+        /// The space's id or name
+        space: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Show a space, with a hash that matches on nodes that have the same state
+    #[command(visible_alias = "status")]
+    Show {
+        /// The space's id or name
+        space: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Print the ticket that others join with
+    Ticket {
+        /// The space's id or name
+        space: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// List the nodes that were granted a role in a space
+    Members {
+        /// The space's id or name
+        space: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Grant a node a role in a space
+    Grant {
+        /// The space's id or name
+        space: String,
+        /// The node's peer id
+        #[arg(value_parser = terminal::peer)]
+        peer: PeerId,
+        /// The role to grant
+        #[arg(value_enum)]
+        role: SpaceRole,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Remove a member from a space; only those of its entries that the local node already has stay
+    /// valid
+    Expel {
+        /// The space's id or name
+        space: String,
+        /// The node's peer id
+        #[arg(value_parser = terminal::peer)]
+        peer: PeerId,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Export a whole space to a file, as a backup or to move it to another node
+    Export {
+        /// The space's id or name
+        space: String,
+        /// The output file; must not exist, and appears under this name only once complete
+        file: PathBuf,
+        /// Overwrite an existing file
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Import a file written by `export` on any node; safe to repeat
+    Import {
+        /// The file; `-` is stdin
+        file: PathBuf,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Reclaim the storage of overwritten and removed data on all nodes; owners only
+    ///
+    /// Readable data is unaffected, as are documents and their histories. Compaction can't be
+    /// undone.
+    Compact {
+        /// The space's id or name
+        space: String,
+        /// Only report what would be removed
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Stop participating in a space, but keep its stored data
+    Close {
+        /// The space's id or name
+        space: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Reopen a closed space
+    Open {
+        /// The space's id or name
+        space: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Delete this node's copy of a space, open or closed; other nodes keep theirs
+    #[command(visible_alias = "leave")]
+    Delete {
+        /// The space's id or name
+        space: String,
+        /// Don't ask for confirmation
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+}
+
+/// Arguments that select a map.
+#[derive(Debug, Args)]
+pub struct MapArgs {
+    /// The space's id or name
+    pub space: String,
+    /// The map's name; the first write creates the map
+    pub map: String,
+    #[command(flatten)]
+    pub remote: Remote,
+}
+
+/// Commands of `aether map`.
+#[derive(Debug, Subcommand)]
+pub enum Map {
+    /// Print the value of a key, as JSON
+    Get {
+        #[command(flatten)]
+        place: MapArgs,
+        /// The key
+        #[arg(id = "map-key", value_name = "KEY")]
+        key: String,
+        /// Print all concurrently written values, one per line, latest last
+        #[arg(long)]
+        all: bool,
+    },
+    /// Set the value of a key
+    Put {
+        #[command(flatten)]
+        place: MapArgs,
+        /// The key
+        #[arg(id = "map-key", value_name = "KEY")]
+        key: String,
+        /// The value as JSON; `-` reads it from stdin
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+        /// Treat the value as plain text, not JSON
+        #[arg(long)]
+        text: bool,
+    },
+    /// Remove keys
+    #[command(visible_alias = "delete")]
+    Remove {
+        #[command(flatten)]
+        place: MapArgs,
+        /// The keys
+        #[arg(required = true)]
+        keys: Vec<String>,
+    },
+    /// List keys and their values, sorted; JSON output has one line per key
+    Scan(ScanArgs),
+    /// Print changes as they arrive; control characters are escaped
+    Watch(MapWatchArgs),
+    /// Import a CSV table, JSON lines or a JSON array; safe to repeat
+    ///
+    /// A table's columns are `key` and `value`, unless flags name others. The whole file is
+    /// validated before anything is written.
+    Import(ImportArgs),
+    /// Write all keys and values to a file
+    Export(ExportArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct ScanArgs {
+    #[command(flatten)]
+    pub place: MapArgs,
+    /// Only keys with this prefix
+    #[arg(long, default_value = "", value_name = "TEXT", hide_default_value = true)]
+    pub prefix: String,
+    /// Maximum number of keys
+    #[arg(long, default_value_t = 1000, value_name = "KEYS")]
+    pub limit: usize,
+}
+
+#[derive(Debug, Args)]
+pub struct MapWatchArgs {
+    #[command(flatten)]
+    pub place: MapArgs,
+    /// Resume after the event at this position instead of starting now
+    #[arg(long, value_name = "POSITION")]
+    pub after: Option<u64>,
+    /// Stop after this many changes
+    #[arg(long, value_name = "CHANGES")]
+    pub count: Option<u64>,
+    /// Stop after this long; exits with 4 if --count was not reached
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub timeout: Option<Duration>,
+}
+
+#[derive(Debug, Args)]
+pub struct ImportArgs {
+    #[command(flatten)]
+    pub place: MapArgs,
+    /// The file; `-` is stdin
+    pub file: PathBuf,
+    #[command(flatten)]
+    pub table: FormatArgs,
+    #[command(flatten)]
+    pub(crate) columns: Columns,
+}
+
+/// Import options that can't be inferred from the table.
+#[derive(Debug, Default, Args)]
+pub(crate) struct Columns {
+    /// The key column; the value is then the whole row, unless --value-column is given [default:
+    /// key]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) key_column: Option<String>,
+    /// The value column [default: value, or the whole row with --key-column]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) value_column: Option<String>,
+    /// Decimal separator for ambiguous numbers, such as 1.234
+    #[arg(long, value_enum, value_name = "MARK")]
+    pub(crate) decimal: Option<Decimal>,
+    /// Encoding of a file that is neither UTF-8 nor UTF-16
+    #[arg(long, value_enum)]
+    pub(crate) encoding: Option<Encoding>,
+}
+
+impl Columns {
+    pub(crate) fn to_options(&self, is_text: bool) -> aether_tables::Options {
+        let mut options = aether_tables::Options::default();
+        options.key_column.clone_from(&self.key_column);
+        options.value_column.clone_from(&self.value_column);
+        options.decimal = self.decimal.map(Into::into);
+        options.is_text = is_text;
+        options
+    }
+}
+
+/// A decimal separator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Decimal {
+    /// `1.5`
+    Point,
+    /// `1,5`
+    Comma,
+}
+
+impl From<Decimal> for aether_tables::Decimal {
+    fn from(decimal: Decimal) -> Self {
+        match decimal {
+            Decimal::Point => Self::Point,
+            Decimal::Comma => Self::Comma,
+        }
+    }
+}
+
+/// A text encoding that can't be detected from the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Encoding {
+    /// The Windows "ANSI" code page of Western Europe and America; a superset of Latin-1.
+    #[value(name = "windows-1252", aliases = ["latin1", "latin-1", "iso-8859-1", "cp1252"])]
+    Windows1252,
+}
+
+impl From<Encoding> for aether_tables::Encoding {
+    fn from(encoding: Encoding) -> Self {
+        match encoding {
+            Encoding::Windows1252 => Self::Windows1252,
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    #[command(flatten)]
+    pub place: MapArgs,
+    /// The output file, which must not exist; `-` is stdout
+    #[arg(default_value = "-")]
+    pub file: PathBuf,
+    #[command(flatten)]
+    pub table: FormatArgs,
+}
+
+/// File format options for import and export.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct FormatArgs {
+    /// File format [default: csv for .csv; otherwise jsonl, unless an import detects a table]
+    #[arg(long, value_enum)]
+    pub(crate) format: Option<Format>,
+    /// Treat CSV values as plain text, not JSON
+    #[arg(long)]
+    pub(crate) text: bool,
+}
+
+/// The format of a file of keys and values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Format {
+    /// `{"key": "...", "value": ...}` on each line.
+    Jsonl,
+    /// A table: a header with the columns `key` and `value`, then a row for each key (RFC 4180).
+    Csv,
+}
+
+impl FormatArgs {
+    /// Returns the format given by the flag or else by the file's extension, if any.
+    pub(crate) fn format_of(self, file: &Path) -> Option<Format> {
+        let is =
+            |known: &str| file.extension().is_some_and(|ending| ending.eq_ignore_ascii_case(known));
+        let csv = is("csv").then_some(Format::Csv);
+        self.format.or(csv).or(is("jsonl").then_some(Format::Jsonl))
+    }
+}

@@ -1,0 +1,275 @@
+//! `aether space`.
+
+mod archive;
+
+use std::{
+    io,
+    io::{BufRead as _, IsTerminal as _},
+    time::Duration,
+};
+
+use aether_node_api::spaces as types;
+use aether_node_frame::terminal::{
+    Common, Connected, Output, Remote, output, read_ticket, until_stopped,
+};
+use anyhow::{Context as _, bail};
+use comfy_table::{Cell, Color};
+use indicatif::HumanBytes;
+
+use super::cli::Space;
+
+/// How long no entry must arrive for a join to return, and how long the first one may take.
+const QUIET: Duration = Duration::from_millis(750);
+const FIRST_ENTRY_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) async fn space(common: &Common, command: Space) -> anyhow::Result<()> {
+    until_stopped(false, run(common, command)).await
+}
+
+async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
+    match command {
+        Space::Create { name, access, remote } => {
+            let node = Connected::new(common, &remote)?;
+            check_name_is_free(&node, &name).await?;
+            let created = node.client.create_space_as(&name, access).await;
+            print_id(common, &node.explain(created)?)
+        }
+        Space::Join { ticket, timeout, remote } => {
+            let ticket = read_ticket(ticket)?;
+            print_id(common, &join(&Connected::new(common, &remote)?, &ticket, timeout).await?)
+        }
+        Space::List(remote) => list(common, &remote).await,
+        Space::Contents { space, remote } => contents(common, &remote, &space).await,
+        Space::Show { space, remote } => show(common, &remote, &space).await,
+        Space::Members { space, remote } => members(common, &remote, &space).await,
+        Space::Grant { space, peer, role, remote } => {
+            let node = Connected::new(common, &remote)?;
+            node.explain(node.client.grant_space(&space, &peer, role).await)
+        }
+        Space::Expel { space, peer, remote } => {
+            let node = Connected::new(common, &remote)?;
+            node.explain(node.client.expel_space(&space, &peer).await)
+        }
+        Space::Export { space, file, force, remote } => {
+            archive::export(common, &remote, &space, &file, force).await
+        }
+        Space::Import { file, remote } => archive::import(common, &remote, &file).await,
+        Space::Compact { space, dry_run, remote } => {
+            compact(common, &remote, &space, dry_run).await
+        }
+        Space::Close { space, remote } => {
+            let node = Connected::new(common, &remote)?;
+            node.explain(node.client.close_space(&space).await)
+        }
+        Space::Open { space, remote } => {
+            let node = Connected::new(common, &remote)?;
+            print_id(common, &node.explain(node.client.open_space(&space).await)?)
+        }
+        Space::Delete { space, yes, remote } => {
+            let node = Connected::new(common, &remote)?;
+            if !yes {
+                confirm(&space)?;
+            }
+            node.explain(node.client.delete_space(&space).await)
+        }
+        Space::Ticket { space, remote } => {
+            let node = Connected::new(common, &remote)?;
+            let ticket = node.explain(node.client.space_ticket(&space).await)?;
+            match common.output {
+                Output::Json => Ok(output::json(&ticket)?),
+                Output::Table => Ok(output::line(&ticket.ticket)?),
+            }
+        }
+    }
+}
+
+/// Refuses a second space or partitioned map of one name, since commands refer to both by name.
+pub(crate) async fn check_name_is_free(node: &Connected, name: &str) -> anyhow::Result<()> {
+    let types::Spaces { spaces, closed } = node.explain(node.client.spaces().await)?;
+    if spaces.iter().any(|space| space.name == name)
+        || closed.iter().any(|space| space.name == name)
+    {
+        bail!("a space or partitioned map named {name:?} already exists: choose another name");
+    }
+    Ok(())
+}
+
+/// Joins a space and waits until entries stop arriving, since no peer can know that a space has
+/// no more. Says what has arrived.
+async fn join(node: &Connected, ticket: &str, timeout: Duration) -> anyhow::Result<types::Space> {
+    let mut space = node.explain(node.client.join_space(ticket).await)?;
+    let mut is_arriving = false;
+    let mut waited = Duration::ZERO;
+    while waited < timeout {
+        tokio::time::sleep(QUIET).await;
+        waited += QUIET;
+        let later = node.explain(node.client.space(&space.id, false).await)?;
+        is_arriving = later.status.entries > space.status.entries;
+        space = later;
+        if !is_arriving && (space.status.entries > 0 || waited >= FIRST_ENTRY_TIMEOUT) {
+            break;
+        }
+    }
+    let id = &space.id;
+    let types::SpaceStatus { entries, peers, .. } = space.status;
+    output::note(&match peers {
+        0 => format!(
+            "no member has answered yet, so reads may miss data: see `aether space show {id}`"
+        ),
+        _ if is_arriving => format!("{entries} entries so far, and more are arriving"),
+        _ => format!("{entries} entries so far; reads show what has arrived"),
+    });
+    let all = node.explain(node.client.spaces().await)?.spaces;
+    if all.iter().filter(|other| other.name == space.name).count() > 1 {
+        output::note("this node has another space of that name: refer to each by its id");
+    }
+    Ok(space)
+}
+
+/// Prints the id of a space that was just created, joined or opened.
+fn print_id(common: &Common, space: &types::Space) -> anyhow::Result<()> {
+    match common.output {
+        Output::Json => Ok(output::json(space)?),
+        Output::Table => Ok(output::line(&space.id)?),
+    }
+}
+
+async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let spaces = node.explain(node.client.spaces().await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&spaces)?);
+    }
+    if spaces.spaces.is_empty() && spaces.closed.is_empty() {
+        output::note("no spaces yet; `aether space create NAME` creates one");
+        return Ok(());
+    }
+    let mut table = output::table(&["NAME", "ENTRIES", "FEEDS", "PEERS", "ID"]);
+    for space in &spaces.spaces {
+        let status = &space.status;
+        table.add_row([
+            Cell::new(output::sanitize(&space.name)),
+            Cell::new(status.entries),
+            Cell::new(status.feeds),
+            Cell::new(status.peers),
+            Cell::new(&space.id),
+        ]);
+    }
+    for space in &spaces.closed {
+        let closed = Cell::new("closed").fg(Color::Yellow);
+        let name = Cell::new(output::sanitize(&space.name));
+        table.add_row([name, closed, Cell::new("-"), Cell::new("-"), Cell::new(&space.id)]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn contents(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let contents = node.explain(node.client.space_contents(space).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&contents)?);
+    }
+    if contents.maps.is_empty() && contents.documents.is_empty() {
+        output::note("no maps or documents yet; see `aether map put` and `aether doc write`");
+        return Ok(());
+    }
+    let mut table = output::table(&["KIND", "NAME"]);
+    for (kind, names) in [("map", &contents.maps), ("document", &contents.documents)] {
+        table.add_rows(names.iter().map(|name| [kind.to_owned(), output::sanitize(name)]));
+    }
+    if contents.is_truncated {
+        output::note("only the first 10,000 names of each kind are shown");
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn members(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let members = node.explain(node.client.space_members(space).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&members)?);
+    }
+    if members.members.is_empty() {
+        output::note("no roles granted yet; see `aether space grant`");
+        return Ok(());
+    }
+    let mut table = output::table(&["PEER ID", "ROLE"]);
+    for member in &members.members {
+        let role = match member.role {
+            types::SpaceRole::Reader => "reader",
+            types::SpaceRole::Writer => "writer",
+            types::SpaceRole::Admin => "admin",
+        };
+        table.add_row([Cell::new(member.peer), Cell::new(role)]);
+    }
+    Ok(output::line(&table.trim_fmt())?)
+}
+
+async fn compact(
+    common: &Common,
+    remote: &Remote,
+    space: &str,
+    dry_run: bool,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let bar = archive::spinner("{spinner} looking for reclaimable data, {elapsed}");
+    bar.enable_steady_tick(Duration::from_millis(100));
+    let compacted = node.client.compact_space(space, dry_run).await;
+    bar.finish_and_clear();
+    let compacted = node.explain(compacted)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&compacted)?);
+    }
+    let types::SpaceCompacted { entries, bytes } = compacted;
+    let goes = if dry_run { "would remove" } else { "removing" };
+    output::note(&format!("{goes} the payloads of {entries} entries ({})", HumanBytes(bytes)));
+    Ok(())
+}
+
+/// Prompts the user to confirm the deletion of a space.
+fn confirm(space: &str) -> anyhow::Result<()> {
+    if !io::stdin().is_terminal() {
+        bail!("can't confirm deleting {space:?} without a terminal; pass --yes");
+    }
+    output::note(&format!(
+        "This deletes the node's copy of the space. Data that no other node has is lost \
+         permanently.\nType {space} again to delete it:"
+    ));
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer).context("can't read the answer")?;
+    if answer.trim() != space {
+        bail!("input doesn't match {space:?}: nothing was deleted");
+    }
+    Ok(())
+}
+
+async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let space = node.explain(node.client.space(space, true).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&space)?);
+    }
+    let status = &space.status;
+    let disk = match status.has_failed {
+        true => Cell::new("failed: writes are disabled until a restart").fg(Color::Red),
+        false => Cell::new("ok").fg(Color::Green),
+    };
+    let mut table = output::table(&["SPACE", &output::sanitize(&space.name)]);
+    for (name, value) in [
+        ("id", Cell::new(&space.id)),
+        ("entries", Cell::new(status.entries)),
+        ("feeds", Cell::new(status.feeds)),
+        ("forked", Cell::new(status.forked)),
+        ("peers", Cell::new(status.peers)),
+        ("role", Cell::new(status.role.as_deref().unwrap_or("none: ask an admin for one"))),
+        ("compacting", Cell::new(if status.is_compacting { "yes" } else { "no" })),
+        ("disk", disk),
+        ("digest", Cell::new(&status.digest)),
+        ("state", Cell::new(space.state.as_deref().unwrap_or("-"))),
+    ] {
+        table.add_row([Cell::new(name), value]);
+    }
+    output::line(&table.trim_fmt())?;
+    status.warnings.iter().for_each(|warning| output::note(&output::sanitize(warning)));
+    Ok(())
+}

@@ -1,0 +1,235 @@
+//! Export and import of space archives.
+
+use std::{
+    fs,
+    fs::{File, OpenOptions},
+    io,
+    io::{IsTerminal as _, Read, Write as _},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use aether_crdt::proto::archive::{ArchiveError, Contents, Decoder};
+use aether_node_api::{client::ClientError, spaces::SpaceImported};
+use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
+use aether_store::files;
+use anyhow::{Context as _, bail};
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, stream};
+use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+
+/// The number of bytes per file read.
+const CHUNK: usize = 64 * 1024;
+
+pub(super) async fn export(
+    common: &Common,
+    remote: &Remote,
+    space: &str,
+    file: &Path,
+    force: bool,
+) -> anyhow::Result<()> {
+    // Reject a bad path before the export rather than after it.
+    if !force && fs::symlink_metadata(file).is_ok() {
+        bail!("{} already exists; choose another name, or pass --force", file.display());
+    }
+    let node = Connected::new(common, remote)?;
+    let mut bytes = node.explain(node.client.export_space(space).await)?;
+    let mut partial = PartialFile::new(file)?;
+    let bar = spinner("exporting {bytes}, {bytes_per_sec}");
+    let mut check = Check::default();
+    while let Some(chunk) = bytes.next().await {
+        let chunk = chunk.context("export was interrupted; the partial file was deleted")?;
+        check.push(&chunk)?;
+        partial.file.write_all(&chunk).with_context(|| partial.failed())?;
+        bar.inc(chunk.len() as u64);
+    }
+    let contents = check.0.end()?;
+    partial.finish(force)?;
+    bar.finish_and_clear();
+    print_summary(common, file, &contents)
+}
+
+fn print_summary(common: &Common, file: &Path, contents: &Contents) -> anyhow::Result<()> {
+    let Contents { entries, evidence, bytes, .. } = *contents;
+    if common.output == Output::Json {
+        let value = serde_json::json!({
+            "file": file, "entries": entries, "evidence": evidence, "bytes": bytes,
+        });
+        return Ok(output::json(&value)?);
+    }
+    let size = HumanBytes(bytes);
+    output::note(&format!("{entries} entries, {size}, written to {}", file.display()));
+    Ok(())
+}
+
+/// A streaming check that an archive is intact.
+#[derive(Default)]
+struct Check(Decoder);
+
+impl Check {
+    fn push(&mut self, chunk: &[u8]) -> Result<(), ArchiveError> {
+        self.0.push(chunk);
+        while self.0.poll()?.is_some() {}
+        Ok(())
+    }
+}
+
+/// A temporary file that is renamed once complete and synced, and otherwise deleted on drop.
+struct PartialFile {
+    file: File,
+    path: PathBuf,
+    name: PathBuf,
+    is_done: bool,
+}
+
+impl PartialFile {
+    fn new(name: &Path) -> anyhow::Result<Self> {
+        let mut path = name.as_os_str().to_owned();
+        path.push(format!(".part-{}", std::process::id()));
+        let path = PathBuf::from(path);
+        let file = OpenOptions::new().write(true).create_new(true).open(&path);
+        let file = file.with_context(|| format!("failed to create {}", path.display()))?;
+        Ok(Self { file, path, name: name.to_owned(), is_done: false })
+    }
+
+    fn failed(&self) -> String {
+        format!("failed to write {}; the partial file was deleted", self.path.display())
+    }
+
+    fn finish(mut self, force: bool) -> anyhow::Result<()> {
+        self.file.sync_all().with_context(|| self.failed())?;
+        if !force && fs::symlink_metadata(&self.name).is_ok() {
+            bail!("{} was created during the export; choose another name", self.name.display());
+        }
+        fs::rename(&self.path, &self.name)
+            .with_context(|| format!("failed to rename the archive to {}", self.name.display()))?;
+        self.is_done = true;
+        files::sync_dir(files::parent(&self.name)).with_context(|| self.failed())
+    }
+}
+
+impl Drop for PartialFile {
+    fn drop(&mut self) {
+        if !self.is_done {
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+pub(super) async fn import(common: &Common, remote: &Remote, file: &Path) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let (from, size) = open(file)?;
+    let bar = match size.filter(|_| io::stderr().is_terminal()) {
+        Some(size) => {
+            let style =
+                "importing {wide_bar} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left";
+            let style = ProgressStyle::with_template(style).expect("the template is valid");
+            ProgressBar::new(size).with_style(style)
+        }
+        None => spinner("importing {bytes}, {bytes_per_sec}"),
+    };
+    let damage = Arc::new(Mutex::new(None));
+    let pieces = chunks(bar.wrap_read(from), damage.clone());
+    let imported = node.client.import_space(pieces).await;
+    bar.finish_and_clear();
+    let imported = match (imported, damage.lock().unwrap_or_else(PoisonError::into_inner).take()) {
+        (Err(ClientError::Broken { .. }), Some(damage)) => {
+            return Err(anyhow::Error::from(damage)
+                .context("corrupt archive; the entries before the damage were imported"));
+        }
+        (imported, _) => node.explain(imported)?,
+    };
+    let SpaceImported { space, taken, known, left, .. } = &imported;
+    if common.output == Output::Json {
+        output::json(&imported)?;
+    } else {
+        output::line(&space.id)?;
+        output::note(&format!("{taken} entries imported, {known} already present"));
+        if *known > 0 {
+            output::note(
+                "an import undoes nothing: what was removed or overwritten since the export stays \
+                 so; to read the old values, import the file on a node in a mesh of its own",
+            );
+        }
+    }
+    if *left > 0 {
+        bail!(
+            "{left} entries were not imported: their dependencies are missing from the archive, \
+             or the local clock is behind; run the import again to retry"
+        );
+    }
+    Ok(())
+}
+
+/// Opens a file or stdin, and returns it with its size, if known.
+fn open(file: &Path) -> anyhow::Result<(Box<dyn Read + Send>, Option<u64>)> {
+    if file == Path::new("-") {
+        return Ok((Box::new(io::stdin()), None));
+    }
+    let opened = File::open(file).with_context(|| format!("can't read {}", file.display()))?;
+    let size = opened.metadata().ok().map(|metadata| metadata.len());
+    Ok((Box::new(opened), size))
+}
+
+/// Streams a file for upload. Also validates it locally, because the node may simply close the
+/// connection when it reaches corrupt data.
+fn chunks(
+    from: impl Read + Send + 'static,
+    damage: Arc<Mutex<Option<ArchiveError>>>,
+) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+    stream::try_unfold((from, Check::default()), move |(mut from, mut check)| {
+        let damage = damage.clone();
+        async move {
+            let read = move || {
+                let mut chunk = vec![0; CHUNK];
+                let len = from.read(&mut chunk)?;
+                chunk.truncate(len);
+                Ok::<_, io::Error>((from, chunk))
+            };
+            let (from, chunk) = tokio::task::spawn_blocking(read).await??;
+            let found = match chunk.is_empty() {
+                true => check.0.end().map(drop),
+                false => check.push(&chunk),
+            };
+            if let Err(error) = found {
+                *damage.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+            }
+            Ok((!chunk.is_empty()).then(|| (Bytes::from(chunk), (from, check))))
+        }
+    })
+}
+
+/// Returns a spinner, which is hidden unless stderr is a terminal.
+pub(super) fn spinner(style: &str) -> ProgressBar {
+    if !io::stderr().is_terminal() {
+        return ProgressBar::hidden();
+    }
+    let style = ProgressStyle::with_template(style).expect("the template is valid");
+    ProgressBar::new_spinner().with_style(style)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_gets_its_name_when_it_is_whole_and_goes_if_it_is_not() {
+        let folder = tempfile::tempdir().unwrap();
+        let name = folder.path().join("archive");
+        let files = || fs::read_dir(folder.path()).unwrap().count();
+        let mut partial = PartialFile::new(&name).unwrap();
+        partial.file.write_all(b"half").unwrap();
+        assert!(!name.exists() && files() == 1);
+        drop(partial);
+        assert_eq!(files(), 0);
+        let mut partial = PartialFile::new(&name).unwrap();
+        partial.file.write_all(b"whole").unwrap();
+        partial.finish(false).unwrap();
+        assert_eq!((fs::read(&name).unwrap(), files()), (b"whole".to_vec(), 1));
+        // A file that appeared in the meantime is overwritten only with `force`.
+        assert!(PartialFile::new(&name).unwrap().finish(false).is_err());
+        assert_eq!((fs::read(&name).unwrap(), files()), (b"whole".to_vec(), 1));
+        PartialFile::new(&name).unwrap().finish(true).unwrap();
+        assert_eq!((fs::read(&name).unwrap(), files()), (Vec::new(), 1));
+    }
+}

@@ -1,0 +1,105 @@
+//! Routes for the members of a space and their roles.
+
+use aether_crdt::{ChangeAccessError, Role, WriteError};
+use aether_node_api::{
+    problem::Problem,
+    spaces::{SpaceMember, SpaceMembers, SpaceRole},
+};
+use aether_node_frame::server::parse_peer;
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::StatusCode,
+};
+
+use super::{open, open_problem, write_problem};
+use crate::spaces::Api;
+
+/// Lists a space's members: the nodes that were granted a role. A space with open access may have
+/// none.
+#[utoipa::path(get, path = "/v1/spaces/{space}/members",
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
+    responses(
+        (status = 200, body = SpaceMembers),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+    ))]
+pub(super) async fn members(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+) -> Result<Json<SpaceMembers>, Problem> {
+    let members = open(&api.spaces, &space).await?.members().await.map_err(open_problem)?;
+    let described = members.iter().filter_map(|member| {
+        let role = match member.role {
+            Role::Reader => SpaceRole::Reader,
+            Role::Writer => SpaceRole::Writer,
+            Role::Admin => SpaceRole::Admin,
+            // Owners aren't nodes.
+            Role::Owner => return None,
+        };
+        Some(SpaceMember { peer: member.peer(), role })
+    });
+    Ok(Json(SpaceMembers { members: described.collect() }))
+}
+
+/// Durably grants a node a role in a space. This node must be the space's owner, or an admin if the
+/// role is writer or lower.
+#[utoipa::path(put, path = "/v1/spaces/{space}/members/{peer}",
+    params(
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
+        ("peer" = String, Path, description = "The node's peer id."),
+    ),
+    request_body = SpaceRole,
+    responses(
+        (status = 204),
+        (status = 403, description = "This node may not grant the role.", body = Problem),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+        (status = 422, description = "Invalid peer id.", body = Problem),
+    ))]
+pub(super) async fn grant(
+    State(api): State<Api>,
+    Path((space, peer)): Path<(String, String)>,
+    Json(role): Json<SpaceRole>,
+) -> Result<StatusCode, Problem> {
+    let role = match role {
+        SpaceRole::Reader => Role::Reader,
+        SpaceRole::Writer => Role::Writer,
+        SpaceRole::Admin => Role::Admin,
+    };
+    let space = open(&api.spaces, &space).await?;
+    let peer = parse_peer(&peer)?;
+    space.grant(&peer, role).await.map_err(access_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Durably removes a member from a space. The member's entries that this node already holds remain
+/// valid; any others never take effect.
+#[utoipa::path(delete, path = "/v1/spaces/{space}/members/{peer}",
+    params(
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
+        ("peer" = String, Path, description = "The node's peer id."),
+    ),
+    responses(
+        (status = 204),
+        (status = 403, description = "This node may not remove the member.", body = Problem),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+        (status = 422, description = "Invalid peer id.", body = Problem),
+    ))]
+pub(super) async fn expel(
+    State(api): State<Api>,
+    Path((space, peer)): Path<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    let space = open(&api.spaces, &space).await?;
+    let peer = parse_peer(&peer)?;
+    space.remove(&peer).await.map_err(access_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn access_problem(error: ChangeAccessError) -> Problem {
+    match error {
+        ChangeAccessError::Write(failed) => write_problem(WriteError::Failed(failed)),
+        error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
+    }
+}

@@ -1,0 +1,135 @@
+//! Paginated reads of maps.
+
+use std::ops::Bound;
+
+use aether_crdt::{LookupError, Map};
+use aether_node_api::{
+    problem::Problem,
+    spaces::{MapEntry, MapPage},
+};
+use axum::{
+    Json,
+    extract::{Path, Query, State},
+};
+use serde::Deserialize;
+
+use super::{blocking, open, value::AnyJson};
+use crate::spaces::Api;
+
+/// Default number of entries per page.
+const DEFAULT_LIMIT: usize = 100;
+
+/// Maximum number of entries per page.
+const MAX_ENTRIES: usize = 1000;
+
+/// Total size of the keys and JSON values, in bytes, after which a page takes no more entries.
+const MAX_BYTES: usize = 4 << 20;
+
+/// Query parameters for a page of a map.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct PageQuery {
+    prefix: String,
+    after: Option<String>,
+    limit: Option<usize>,
+}
+
+/// Returns a page of a map, in ascending byte order of the keys. A page ends after 4 MiB, even if
+/// the limit isn't reached.
+#[utoipa::path(get, path = "/v1/spaces/{space}/maps/{map}",
+    params(
+        ("space" = String, Path, description = "The space's id, or its name."),
+        ("map" = String, Path, description = "The map's name."),
+        ("prefix" = Option<String>, Query, description = "Only keys with this prefix."),
+        ("after" = Option<String>, Query,
+            description = "Only keys after this one: the previous page's `next`."),
+        ("limit" = Option<usize>, Query, description = "100 by default, 1,000 at most."),
+    ),
+    responses(
+        (status = 200, body = MapPage),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 500, description = "The stored data can't be read.", body = Problem),
+    ))]
+pub(super) async fn page(
+    State(api): State<Api>,
+    Path((space, map)): Path<(String, String)>,
+    Query(query): Query<PageQuery>,
+) -> Result<Json<MapPage>, Problem> {
+    let map = open(&api.spaces, &space).await?.map(&map);
+    blocking(move || read(&map, &query)).await.map(Json)
+}
+
+fn read(map: &Map<Vec<u8>, AnyJson>, query: &PageQuery) -> Result<MapPage, LookupError> {
+    let limit = query.limit.unwrap_or(DEFAULT_LIMIT).clamp(1, MAX_ENTRIES);
+    let mut page = MapPage { entries: Vec::new(), next: None, unreadable: 0 };
+    let Some(keys) = keys(&query.prefix, query.after.as_deref()) else { return Ok(page) };
+    let mut bytes = 0;
+    for item in map.range(keys) {
+        let (key, AnyJson(value)) = match item {
+            Ok((key, value)) => (String::from_utf8(key), value),
+            Err(LookupError::Store(error)) => return Err(error.into()),
+            // One malformed value must not hide the others.
+            Err(_) => {
+                page.unreadable += 1;
+                continue;
+            }
+        };
+        let Ok(key) = key else {
+            page.unreadable += 1;
+            continue;
+        };
+        bytes += key.len() + value.to_string().len();
+        let is_full = page.entries.len() + 1 == limit || bytes >= MAX_BYTES;
+        page.next = is_full.then(|| key.clone());
+        page.entries.push(MapEntry { key, value });
+        if is_full {
+            break;
+        }
+    }
+    Ok(page)
+}
+
+/// The bounds of a key range.
+type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
+
+/// Returns the range of keys with `prefix` that follow `after`; `None` if there can't be any.
+fn keys(prefix: &str, after: Option<&str>) -> Option<Bounds> {
+    let from = match after {
+        Some(after) if after >= prefix && !after.starts_with(prefix) => return None,
+        Some(after) if after >= prefix => Bound::Excluded(after.into()),
+        _ => Bound::Included(prefix.into()),
+    };
+    // The smallest key past the prefix. UTF-8 never contains 0xff, so this can't overflow.
+    let mut below = Vec::from(prefix);
+    let below = match below.last_mut() {
+        Some(last) => {
+            *last += 1;
+            Bound::Excluded(below)
+        }
+        None => Bound::Unbounded,
+    };
+    Some((from, below))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::RangeBounds as _;
+
+    use super::*;
+
+    #[test]
+    fn the_range_holds_what_begins_so_and_is_behind() {
+        let all = ["", "a", "b", "b/", "b/1", "b/2", "b0", "c", "\u{10ffff}"];
+        for prefix in ["", "b", "b/", "z", "\u{10ffff}"] {
+            for after in all.map(Some).into_iter().chain([None]) {
+                let range = keys(prefix, after);
+                for key in all {
+                    let expected = key.starts_with(prefix) && after.is_none_or(|a| key > a);
+                    let bytes = Vec::from(key);
+                    let found = range.as_ref().is_some_and(|range| range.contains(&bytes));
+                    assert_eq!(found, expected, "{key:?} of {prefix:?} after {after:?}");
+                }
+            }
+        }
+    }
+}

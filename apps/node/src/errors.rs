@@ -1,9 +1,0 @@
-//! Formatting of errors.
-
-/// Formats an error and its causes on one line.
-pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
-    match error.source() {
-        Some(source) => format!("{error}: {}", error_chain(source)),
-        None => error.to_string(),
-    }
-}

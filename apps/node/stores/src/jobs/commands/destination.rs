@@ -1,0 +1,181 @@
+//! Where a result goes: to stdout, or to a file or folder that appears whole or not at all.
+
+use std::{
+    fs,
+    fs::File,
+    io,
+    io::{BufWriter, IsTerminal as _, Write},
+    path,
+    path::{Path, PathBuf},
+};
+
+use aether_node_frame::terminal::{Output, output};
+use aether_store::files;
+use anyhow::{Context as _, ensure};
+use tempfile::TempDir;
+
+pub(super) type Sink = Box<dyn Write + Send>;
+
+pub(super) enum Destination {
+    Stdout(Output),
+    File(PathBuf),
+    Folder(PathBuf),
+}
+
+impl Destination {
+    /// Checks that the result can be written, so that no job runs in vain.
+    pub(super) fn new(out: Option<&Path>, format: Output) -> anyhow::Result<Self> {
+        match out.filter(|path| *path != Path::new("-")) {
+            Some(path) => Self::at(path).with_context(|| unwritable(path)),
+            None => Ok(Self::Stdout(format)),
+        }
+    }
+
+    fn at(given: &Path) -> anyhow::Result<Self> {
+        let is_folder = given.is_dir() || given.to_string_lossy().ends_with(path::is_separator);
+        // Replace what a link points to, not the link.
+        let path = given.canonicalize().unwrap_or_else(|_| given.components().collect());
+        if path.try_exists()? {
+            if is_folder {
+                let is_empty = fs::read_dir(&path)?.next().is_none();
+                ensure!(is_empty, "the folder isn't empty; choose a new one");
+            } else {
+                ensure!(path.is_file(), "it isn't a regular file; redirect stdout instead");
+                File::options().append(true).open(&path)?;
+            }
+        }
+        let parent = files::parent(&path);
+        ensure!(parent.is_dir(), "there is no folder {}; create it first", parent.display());
+        Pending::beside(&path)?;
+        Ok(if is_folder { Self::Folder(path) } else { Self::File(path) })
+    }
+
+    /// Writes a result by `whole`, or into a folder by calling `part` for each of its `parts`.
+    pub(super) async fn write(
+        &self,
+        whole: impl AsyncFnOnce(Sink) -> anyhow::Result<()>,
+        parts: u32,
+        part: impl AsyncFn(u32, Sink) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let path = match self {
+            Self::Stdout(format) => return whole(stdout(*format)).await,
+            Self::File(path) | Self::Folder(path) => path,
+        };
+        let written = async {
+            let pending = Pending::beside(path)?;
+            if matches!(self, Self::Folder(_)) {
+                fs::create_dir(pending.path())?;
+                for number in 0..parts {
+                    part(number, create(&pending.path().join(format!("part-{number:05}")))?)
+                        .await?;
+                }
+            } else {
+                whole(create(&pending.path())?).await?;
+            }
+            anyhow::Ok(pending.commit(path)?)
+        };
+        written.await.with_context(|| unwritable(path))
+    }
+}
+
+fn unwritable(path: &Path) -> String {
+    format!("can't write the result to {}", path.display())
+}
+
+pub(super) fn create(path: &Path) -> io::Result<Sink> {
+    Ok(Box::new(BufWriter::new(File::create(path)?)))
+}
+
+/// A file or folder that is being written. It is deleted unless it is committed.
+struct Pending(TempDir);
+
+impl Pending {
+    fn beside(path: &Path) -> io::Result<Self> {
+        let mut builder = tempfile::Builder::new();
+        #[cfg(unix)]
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        builder.prefix(".aether-result-").tempdir_in(files::parent(path)).map(Self)
+    }
+
+    fn path(&self) -> PathBuf {
+        self.0.path().join("result")
+    }
+
+    fn commit(self, target: &Path) -> io::Result<()> {
+        sync(&self.path())?;
+        if let Ok(replaced) = fs::metadata(target) {
+            fs::set_permissions(self.path(), replaced.permissions())?;
+        }
+        fs::rename(self.path(), target)?;
+        files::sync_dir(files::parent(target))
+    }
+}
+
+fn sync(path: &Path) -> io::Result<()> {
+    if path.is_file() {
+        return File::options().write(true).open(path)?.sync_all();
+    }
+    fs::read_dir(path)?.try_for_each(|entry| sync(&entry?.path()))?;
+    files::sync_dir(path)
+}
+
+fn stdout(format: Output) -> Sink {
+    let out = BufWriter::with_capacity(64 << 10, io::stdout());
+    let render = match format {
+        Output::Json => as_json,
+        Output::Table if io::stdout().is_terminal() => for_terminal,
+        Output::Table => return Box::new(out),
+    };
+    Box::new(Lines { out, render, line: Vec::new() })
+}
+
+fn as_json(line: &[u8]) -> String {
+    let fields = line.split(|byte| *byte == b'\t').map(output::json_value);
+    fields.collect::<serde_json::Value>().to_string()
+}
+
+fn for_terminal(line: &[u8]) -> String {
+    output::sanitize(&String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line)))
+}
+
+/// A writer that renders each line. Flushing it ends the last line.
+struct Lines<W> {
+    out: W,
+    render: fn(&[u8]) -> String,
+    line: Vec<u8>,
+}
+
+impl<W: Write> Write for Lines<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.line.extend_from_slice(piece);
+            if let Some(line) = self.line.strip_suffix(b"\n") {
+                writeln!(self.out, "{}", (self.render)(line))?;
+                self.line.clear();
+            }
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if !self.line.is_empty() {
+            self.write_all(b"\n")?;
+        }
+        self.out.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_terminal_gets_whole_characters_and_no_controls() {
+        let mut lines = Lines { out: Vec::new(), render: for_terminal, line: Vec::new() };
+        for byte in "ä\t1\r\n\u{1b}[2J\r\u{9b}end".bytes() {
+            lines.write_all(&[byte]).unwrap();
+        }
+        lines.flush().unwrap();
+        assert_eq!(String::from_utf8(lines.out).unwrap(), "ä\t1\n\\u{1b}[2J\\r\\u{9b}end\n");
+    }
+}

@@ -1,0 +1,85 @@
+//! Sharded maps: one Raft group for the shard table, and one for each shard.
+
+pub(super) mod cli;
+pub(super) mod commands;
+mod health;
+pub(super) mod routes;
+
+use aether_consensus::raft;
+use aether_kv::{OpenError, Options, ShardedMap, Ticket, sharded::Layout};
+use aether_mesh::Node;
+use aether_node_api::{
+    kv::maps::MAP,
+    problem::Problem,
+    replication::{Replication, kind::Kind},
+};
+use aether_node_frame::replication::{Stopped, Subject};
+
+use super::store::stopped_by;
+use crate::raft::RaftApp;
+
+impl RaftApp for ShardedMap {
+    const KIND: &'static Kind = &MAP;
+
+    async fn create(node: &Node, name: &str, voters: u8) -> Result<Self, OpenError> {
+        let usual = Layout::default();
+        let layout = Layout { replicas: usual.replicas.min(voters), ..usual };
+        Self::create(node, name, layout, Options::default()).await
+    }
+
+    async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
+        Self::open(node, name, Options::default()).await
+    }
+
+    async fn join(node: &Node, ticket: &Ticket) -> Result<Self, OpenError> {
+        Self::join(node, ticket, Options::default()).await
+    }
+
+    async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
+        Self::forget(node, name).await
+    }
+
+    async fn ticket(&self, _: &Node) -> Result<Ticket, Problem> {
+        Ok(self.ticket().await?)
+    }
+
+    fn is_removed(&self) -> bool {
+        self.is_removed()
+    }
+
+    fn stopped(&self) -> Option<Stopped> {
+        self.table().err().map(stopped_by)
+    }
+
+    async fn is_ready(&self) -> bool {
+        self.ready().await.is_ok()
+    }
+
+    fn raft_status(&self) -> Option<raft::Status> {
+        self.table_status().ok()
+    }
+
+    async fn describe(&self, subject: Subject<'_>) -> Replication {
+        match self.health().await {
+            Ok(health) => health::describe(subject, self.stopped(), &health),
+            Err(error) => subject.stopped(&self.stopped().unwrap_or_else(|| stopped_by(error)).why),
+        }
+    }
+
+    async fn close(self) -> bool {
+        self.shutdown().await;
+        true
+    }
+
+    async fn yields_to(
+        node: &Node,
+        current: Option<&Self>,
+        ticket: &Ticket,
+    ) -> Result<bool, Problem> {
+        raft::check_successor(node, ticket).await?;
+        match current {
+            Some(map) if map.is_replaceable() => Ok(map.ticket().await?.id() != ticket.id()),
+            _ => Ok(false),
+        }
+    }
+}

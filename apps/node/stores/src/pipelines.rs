@@ -1,0 +1,78 @@
+//! Pipelines over the broker's streams. They have the settings and the keys of jobs.
+
+pub mod cli;
+pub(crate) mod commands;
+mod routes;
+
+use std::time::Duration;
+
+use aether_jobs::pipelines::{PipelineStatus, Pipelines};
+use aether_mesh::Node;
+use aether_node_api::diagnosis::Finding;
+use aether_node_frame::{
+    feature::{Feature, StopStage},
+    findings::is_brief,
+    server,
+    server::Routes,
+};
+use futures::future::{BoxFuture, FutureExt as _};
+use tokio::time::timeout;
+
+use crate::jobs::JobsFeature;
+
+type Api = server::Api<PipelinesFeature>;
+
+/// How long the doctor waits for the broker, which has its own finding if it doesn't answer.
+const DOCTOR_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) struct PipelinesFeature {
+    pipelines: Pipelines,
+}
+
+impl PipelinesFeature {
+    pub(crate) fn open(node: &Node, jobs: &JobsFeature) -> anyhow::Result<Self> {
+        Ok(Self { pipelines: Pipelines::start(node, jobs.slot.clone(), jobs.config.clone())? })
+    }
+}
+
+fn finding(status: PipelineStatus) -> Option<Finding> {
+    let name = &status.pipeline.name;
+    let part = status.parts.iter().max_by_key(|part| part.state)?;
+    let reason = part.reason.as_ref()?.lines().next()?;
+    Some(Finding {
+        about: "pipeline".into(),
+        hinders: true,
+        critical: false,
+        says: format!("pipeline {name} is {}: {reason}", part.state),
+        advice: Some(format!("see `aether pipeline status {name}`")),
+    })
+}
+
+impl Feature for PipelinesFeature {
+    fn routes(&self) -> Routes {
+        routes::table()
+    }
+
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        async {
+            // Only the members that run a pipeline's parts know their state.
+            if is_brief() {
+                return Vec::new();
+            }
+            match timeout(DOCTOR_TIMEOUT, self.pipelines.list()).await {
+                Ok(Ok(all)) => all.into_iter().filter_map(finding).collect(),
+                _ => Vec::new(),
+            }
+        }
+        .boxed()
+    }
+
+    fn stop(&self, stage: StopStage) -> BoxFuture<'_, ()> {
+        async move {
+            if stage == StopStage::Announce {
+                self.pipelines.shutdown().await;
+            }
+        }
+        .boxed()
+    }
+}

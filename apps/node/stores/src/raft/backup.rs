@@ -1,0 +1,123 @@
+//! Saving and verifying backups.
+
+use std::{fmt, fs::File, io, io::IsTerminal as _, path::Path};
+
+use aether_node_api::{
+    raft::client::BackupSource,
+    replication::{
+        ReplicationKind, ReplicationState,
+        kind::{Cluster, Kind},
+    },
+};
+use aether_node_frame::terminal::{Common, Connected, Output, output};
+use aether_store::files;
+use anyhow::Context as _;
+use indicatif::HumanBytes;
+use serde::Serialize;
+use tempfile::NamedTempFile;
+
+/// The summary of a backup's contents. Each kind of application has its own type.
+pub(crate) trait Contents: Serialize + fmt::Display + Sized {
+    const KIND: &'static Kind;
+
+    /// Reads and verifies a whole backup.
+    fn read(file: File) -> anyhow::Result<Self>;
+}
+
+#[derive(Debug, Serialize)]
+struct Summary<C> {
+    /// The file's size.
+    bytes: u64,
+    kind: ReplicationKind,
+    #[serde(flatten)]
+    contents: C,
+}
+
+impl<C: Contents> Summary<C> {
+    fn of(file: File) -> anyhow::Result<Self> {
+        Ok(Self { bytes: file.metadata()?.len(), kind: C::KIND.id, contents: C::read(file)? })
+    }
+
+    fn text(&self) -> String {
+        format!("{}, {}", self.contents, HumanBytes(self.bytes))
+    }
+
+    fn print(&self, common: &Common, verb: &str) -> anyhow::Result<()> {
+        match common.output {
+            Output::Json => Ok(output::json(self)?),
+            Output::Table => Ok(output::line(&format!("{verb}: {}", self.text()))?),
+        }
+    }
+}
+
+/// Verifies a backup without a node, and prints its summary.
+pub(crate) fn verify<C: Contents>(common: &Common, path: &Path) -> anyhow::Result<()> {
+    let file = File::open(path).with_context(|| format!("can't read {}", path.display()))?;
+    let summary =
+        Summary::<C>::of(file).with_context(|| format!("invalid backup {}", path.display()));
+    summary?.print(common, "intact")
+}
+
+/// Saves a backup to a file, or to stdout for `-`. The backup is verified before it is written
+/// there. If the cluster has no quorum, the backup is read from `fallback`.
+pub(crate) async fn save<C: Contents>(
+    common: &Common,
+    node: &Connected,
+    name: &str,
+    path: &Path,
+    fallback: BackupSource,
+) -> anyhow::Result<()> {
+    let is_stdout = path == Path::new("-");
+    anyhow::ensure!(
+        !is_stdout || !io::stdout().is_terminal(),
+        "refusing to write a binary backup to a terminal: redirect stdout, or give a file name"
+    );
+    let folder = if is_stdout { std::env::temp_dir() } else { files::parent(path).to_owned() };
+    let failed = || format!("can't write {}", if is_stdout { &folder } else { path }.display());
+    let temporary = NamedTempFile::new_in(&folder).with_context(failed)?;
+    download(node, Cluster { kind: C::KIND, name }, fallback, &temporary)
+        .await?
+        .with_context(failed)?;
+    let summary =
+        Summary::<C>::of(temporary.reopen()?).context("the backup is incomplete or corrupt")?;
+    if is_stdout {
+        io::copy(&mut temporary.reopen()?, &mut io::stdout())?;
+        output::note(&format!("saved: {}", summary.text()));
+        return Ok(());
+    }
+    temporary.as_file().sync_all().with_context(failed)?;
+    temporary.persist(path).with_context(failed)?;
+    files::sync_dir(&folder).with_context(failed)?;
+    summary.print(common, "saved")
+}
+
+/// Downloads a backup that contains every acknowledged write. If the cluster has no quorum,
+/// downloads from `fallback` instead.
+async fn download(
+    node: &Connected,
+    cluster: Cluster<'_>,
+    fallback: BackupSource,
+    to: &NamedTempFile,
+) -> anyhow::Result<io::Result<()>> {
+    let attempt = async |source| {
+        to.as_file().set_len(0)?;
+        let mut file = tokio::fs::File::from_std(to.reopen()?);
+        node.explain(node.client.back_up(cluster, source, &mut file).await)
+    };
+    let error = match attempt(BackupSource::Current).await {
+        Err(error) => error,
+        written => return written,
+    };
+    let Ok(Some(health)) = node.client.replication_of(cluster).await else {
+        return Err(error);
+    };
+    if !matches!(health.state, ReplicationState::Unavailable | ReplicationState::Stopped) {
+        return Err(error);
+    }
+    let shards = if fallback == BackupSource::Partial { " and entire shards" } else { "" };
+    output::note(&format!(
+        "warning: saving a copy that may lack the latest writes{shards} ({})",
+        output::sanitize(&health.summary)
+    ));
+    attempt(fallback).await
+}

@@ -1,0 +1,121 @@
+//! Arguments of `aether app`.
+
+use std::{path::PathBuf, time::Duration};
+
+use aether_node_frame::{
+    settings::Flags,
+    terminal::{Remote, time},
+};
+use clap::{Args, Subcommand};
+
+use super::grants::Target;
+
+#[derive(Debug, Subcommand)]
+pub enum AppCommand {
+    /// Serve a folder at http://NAME.localhost, and reload its pages on each change until Ctrl-C
+    Run {
+        #[command(flatten)]
+        args: FolderArgs,
+        /// Serve what a development server such as Vite's does, e.g. http://localhost:5173
+        #[arg(long, value_name = "URL")]
+        proxy: Option<String>,
+    },
+    /// Serve a folder, and print a ticket for it and for all that the app is granted
+    Publish(FolderArgs),
+    /// Fetch and serve the app of a ticket, or its new version
+    #[command(visible_alias = "join")]
+    Open {
+        /// The ticket; `-` reads it from stdin
+        ticket: String,
+        /// The app's name on this node [default: the publisher's]
+        #[arg(long)]
+        name: Option<String>,
+        /// Grant all that the ticket offers, instead of being asked in the browser
+        #[arg(long)]
+        accept: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// List the node's apps
+    List(Remote),
+    /// Show what an app may use and asks for, and its guests
+    #[command(visible_alias = "status")]
+    Show(AppArgs),
+    /// Let an app use something; a space that the node lacks is created
+    Grant {
+        #[command(flatten)]
+        args: GrantArgs,
+        /// Let it only read
+        #[arg(long)]
+        read_only: bool,
+    },
+    /// Take grants back, also from open pages
+    Revoke(GrantArgs),
+    /// Print a link with which somebody who has no node uses an app
+    Invite {
+        #[command(flatten)]
+        args: GuestArgs,
+        /// Let the guest only read
+        #[arg(long)]
+        read_only: bool,
+        /// How long the link is valid, e.g. 7d [default: until it is revoked]
+        #[arg(long, value_name = "TIME", value_parser = time)]
+        valid: Option<Duration>,
+    },
+    /// Revoke a guest's link
+    Uninvite(GuestArgs),
+    /// Stop serving an app; its spaces stay
+    Remove(AppArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct FolderArgs {
+    /// The folder with index.html; node_modules and names that start with a dot are left out
+    pub(super) folder: PathBuf,
+    /// The app's name [default: the folder's, or its parent's for build, dist, out and public]
+    #[arg(long)]
+    pub(super) name: Option<String>,
+    /// Grant this at once, e.g. space:notes; may be repeated
+    #[arg(long, value_name = "WHAT")]
+    pub(super) grant: Vec<Target>,
+    #[command(flatten)]
+    pub(super) remote: Remote,
+}
+
+#[derive(Debug, Args)]
+pub struct AppArgs {
+    /// The app's name
+    pub(super) app: String,
+    #[command(flatten)]
+    pub(super) remote: Remote,
+}
+
+#[derive(Debug, Args)]
+pub struct GrantArgs {
+    #[command(flatten)]
+    pub(super) of: AppArgs,
+    /// space:NAME, topic:NAME, service:NAME, ledger:NAME, chain:NAME, pipeline:NAME or blobs
+    #[arg(required = true)]
+    pub(super) what: Vec<Target>,
+}
+
+#[derive(Debug, Args)]
+pub struct GuestArgs {
+    #[command(flatten)]
+    pub(super) of: AppArgs,
+    /// A name for the guest
+    pub(super) guest: String,
+}
+
+#[derive(Debug, Args)]
+pub struct AppFlags {
+    /// Serve an app to visitors who have an invite; may be repeated (apps.listen)
+    #[arg(long, value_name = "APP=ADDR")]
+    app: Vec<String>,
+}
+
+impl AppFlags {
+    pub fn flags(&self) -> Flags {
+        Flags::default().list("--app", "apps.listen", &self.app)
+    }
+}

@@ -1,0 +1,230 @@
+//! A page's WebSocket: numbered calls of the API's routes, and their event streams.
+//!
+//! docs/web-package.md has the messages. The node keeps nothing for a socket that has closed: the
+//! page resumes each watch from its last cursor. The socket ends when its session changes, so no
+//! watch outlives a grant.
+
+use std::{collections::BTreeMap, pin::pin, time::Duration};
+
+use aether_node_api::{client::sse::EventReader, problem::Problem};
+use aether_node_frame::server::listeners::Upgrades;
+use axum::{
+    Router,
+    body::{Body, to_bytes},
+    extract::{
+        FromRequestParts as _, Request, WebSocketUpgrade,
+        ws::{Message, WebSocket},
+    },
+    http::{StatusCode, header},
+    response::Response,
+};
+use data_encoding::BASE64;
+use futures::StreamExt as _;
+use serde::Deserialize;
+use serde_json::{json, value::RawValue};
+use tokio::{
+    sync::mpsc,
+    task::{AbortHandle, JoinSet},
+    time::{MissedTickBehavior, interval, timeout},
+};
+
+use super::{
+    call,
+    guard::text,
+    visit::{Session, Visit},
+};
+use crate::apps::{
+    grants::{Target, check_route},
+    invalid,
+};
+
+/// The largest message from a page: a body of 4 MiB in base64.
+const MAX_MESSAGE: usize = 6 << 20;
+const MAX_ANSWER: usize = 32 << 20;
+/// The most calls and watches of one page at a time.
+const MAX_RUNNING: usize = 256;
+/// The number of messages that wait to be sent. A watch that is held up loses nothing.
+const MAX_UNSENT: usize = 8;
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+const HEARTBEAT: Duration = Duration::from_secs(10);
+/// The number of heartbeats that a page may leave unanswered.
+const MAX_SILENT_BEATS: u32 = 6;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Incoming {
+    Call(Call),
+    Cancel(u64),
+    /// What the page asks to be granted, and whether to write.
+    Wants(BTreeMap<String, bool>),
+}
+
+#[derive(Deserialize)]
+struct Call {
+    id: u64,
+    method: String,
+    path: String,
+    body: Option<Box<RawValue>>,
+    /// A body that isn't JSON, in base64.
+    bytes: Option<String>,
+    cursor: Option<String>,
+}
+
+impl Call {
+    fn into_request(self) -> Result<Request, Problem> {
+        let mut request = Request::builder().method(&*self.method).uri(self.path);
+        if let Some(cursor) = self.cursor {
+            request = request.header("last-event-id", cursor);
+        }
+        let json = self.body.as_deref().unwrap_or(RawValue::NULL).get();
+        let (kind, body) = match self.bytes {
+            Some(bytes) => ("application/octet-stream", BASE64.decode(bytes.as_bytes())),
+            None => ("application/json", Ok(json.into())),
+        };
+        let body = Body::from(body.map_err(invalid)?);
+        request.header(header::CONTENT_TYPE, kind).body(body).map_err(invalid)
+    }
+}
+
+pub(super) async fn accept(visit: Visit, request: Request) -> Result<Response, Problem> {
+    visit.session()?;
+    let busy = || Problem::busy("too many pages are connected to this node: close some");
+    let permit = visit.audience().sockets.try_acquire().ok_or_else(busy)?;
+    let upgrades = Upgrades::of(&request);
+    let (mut head, _) = request.into_parts();
+    let upgrade = WebSocketUpgrade::from_request_parts(&mut head, &()).await.map_err(invalid)?;
+    let upgrade = upgrade.max_message_size(MAX_MESSAGE).max_frame_size(MAX_MESSAGE);
+    Ok(upgrade.read_buffer_size(16 << 10).on_upgrade(async move |socket| {
+        upgrades.run(async move {
+            serve(socket, &visit).await;
+            drop(permit);
+        });
+    }))
+}
+
+/// Serves a page until either side ends the socket.
+async fn serve(mut socket: WebSocket, visit: &Visit) -> Option<()> {
+    let mut changes = visit.origins.registry.changes();
+    let session = visit.session().ok()?;
+    let check_session = || visit.session().ok().filter(|current| *current == session).map(drop);
+    send(&mut socket, json!({ "session": session }).to_string()).await?;
+    let (answers, mut unsent) = mpsc::channel(MAX_UNSENT);
+    let mut calls = Calls { tasks: JoinSet::new(), by_id: BTreeMap::new(), answers };
+    let mut heartbeat = interval(HEARTBEAT);
+    heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut silent_beats = 0;
+    loop {
+        tokio::select! {
+            biased;
+            _ = changes.changed() => check_session()?,
+            _ = heartbeat.tick() => {
+                // An invite may have expired.
+                check_session().filter(|()| silent_beats < MAX_SILENT_BEATS)?;
+                silent_beats += 1;
+                // The browser answers the ping, and only the text reaches the page.
+                send(&mut socket, Message::Ping(Default::default())).await?;
+                send(&mut socket, "{}").await?;
+            }
+            Some(_) = calls.tasks.join_next() => calls.by_id.retain(|_, task| !task.is_finished()),
+            message = socket.recv() => {
+                silent_beats = 0;
+                let Message::Text(text) = message?.ok()? else { continue };
+                let incoming = serde_json::from_str(&text).ok()?;
+                if let Some(refusal) = calls.handle(incoming, visit, &session).await {
+                    send(&mut socket, refusal).await?;
+                }
+            }
+            answer = unsent.recv() => send(&mut socket, answer?).await?,
+        }
+    }
+}
+
+async fn send(socket: &mut WebSocket, message: impl Into<Message>) -> Option<()> {
+    timeout(SEND_TIMEOUT, socket.send(message.into())).await.ok()?.ok()
+}
+
+/// The running calls and watches of a socket. Dropping this ends them.
+struct Calls {
+    tasks: JoinSet<Option<()>>,
+    by_id: BTreeMap<u64, AbortHandle>,
+    answers: mpsc::Sender<String>,
+}
+
+impl Calls {
+    /// Acts on a page's message, and returns the answer if it is refused.
+    async fn handle(
+        &mut self,
+        incoming: Incoming,
+        visit: &Visit,
+        session: &Session,
+    ) -> Option<String> {
+        match incoming {
+            Incoming::Call(call) => {
+                let id = call.id;
+                return Some(refusal(id, &self.start(call, visit, session).err()?));
+            }
+            Incoming::Cancel(id) => self.by_id.remove(&id)?.abort(),
+            // What visitors ask for must not look like the app's own request.
+            Incoming::Wants(_) if !visit.is_owner() => {}
+            Incoming::Wants(wants) => {
+                let parse = |(text, write)| Some((Target::try_from(text).ok()?, write));
+                let wants = wants.into_iter().filter_map(parse).collect();
+                visit.origins.registry.want(&visit.app, wants).await;
+            }
+        }
+        None
+    }
+
+    fn start(&mut self, call: Call, visit: &Visit, session: &Session) -> Result<(), Problem> {
+        if self.tasks.len() >= MAX_RUNNING {
+            let detail = format!("too many calls and watches: a page may have {MAX_RUNNING}");
+            return Err(Problem::busy(detail));
+        }
+        let id = call.id;
+        let request = call.into_request()?;
+        check_route(&session.grants, request.method(), request.uri().path())?;
+        let running = run(id, visit.origins.api.clone(), request, self.answers.clone());
+        self.by_id.insert(id, self.tasks.spawn(running));
+        Ok(())
+    }
+}
+
+fn refusal(id: u64, problem: &Problem) -> String {
+    json!({ "id": id, "status": problem.status, "body": problem }).to_string()
+}
+
+/// Calls a route, and sends its answer or its events. JSON passes as it is.
+async fn run(id: u64, api: Router, request: Request, answers: mpsc::Sender<String>) -> Option<()> {
+    let (head, body) = call(&api, request).await.into_parts();
+    let status = head.status.as_u16();
+    let kind = text(&head.headers, "content-type").unwrap_or_default();
+    if kind.starts_with("text/event-stream") {
+        answers.send(json!({ "id": id, "open": true }).to_string()).await.ok()?;
+        let mut events = pin!(EventReader::new(body.into_data_stream()).with_ids());
+        while let Some(Ok(event)) = events.next().await {
+            let data = event.data.as_deref().unwrap_or("null");
+            let cursor = json!(event.id);
+            answers
+                .send(format!(r#"{{"id":{id},"event":{data},"cursor":{cursor}}}"#))
+                .await
+                .ok()?;
+        }
+        return answers.send(json!({ "id": id, "status": status }).to_string()).await.ok();
+    }
+    // The body counts against the node's memory, so it is copied only when there is room to send.
+    let room = answers.reserve().await.ok()?;
+    room.send(match to_bytes(body, MAX_ANSWER).await {
+        Ok(body) if body.is_empty() => json!({ "id": id, "status": status }).to_string(),
+        Ok(body) if kind.ends_with("json") => {
+            format!(r#"{{"id":{id},"status":{status},"body":{}}}"#, String::from_utf8_lossy(&body))
+        }
+        Ok(body) => {
+            json!({ "id": id, "status": status, "bytes": BASE64.encode(&body) }).to_string()
+        }
+        Err(error) => {
+            let detail = format!("failed to read an answer of up to {MAX_ANSWER} bytes: {error}");
+            refusal(id, &Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail))
+        }
+    });
+    Some(())
+}

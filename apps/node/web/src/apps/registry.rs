@@ -1,0 +1,226 @@
+//! The node's apps with their grants and invites, which `apps.json` in the data folder keeps.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use aether_core::Domain;
+use aether_mesh::{PeerId, access::wall_now};
+use aether_node_api::{
+    apps::{AppGrant, AppSource},
+    problem::Problem,
+};
+use aether_store::{files, files::Readers};
+use anyhow::{Context as _, ensure};
+use axum::http::StatusCode;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, watch};
+
+use super::{
+    WALLET,
+    grants::{MAX_GRANTS, Target},
+    invalid, random_id,
+    ticket::Offer,
+};
+
+const VERSION: u32 = 1;
+const MAX_NAME: usize = 40;
+const TOKEN: Domain = Domain::new("aether 2026-12 app invite v1");
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) publisher: PeerId,
+    /// Drawn when the app is added, so that its pages notice a node that has started over.
+    pub(super) instance: String,
+    pub(super) source: AppSource,
+    pub(super) project: Option<String>,
+    pub(super) grants: Vec<AppGrant>,
+    /// The latest grants that were taken back, so that the name of a space keeps its meaning.
+    #[serde(default)]
+    pub(super) revoked: Vec<AppGrant>,
+    /// What its ticket brings.
+    pub(super) offers: BTreeMap<Target, Offer>,
+    /// By the name of the guest.
+    pub(super) invites: BTreeMap<String, Invite>,
+    /// What its pages have asked for, and whether to write. They ask on each connection.
+    #[serde(skip)]
+    pub(super) wants: BTreeMap<Target, bool>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Invite {
+    pub(super) token: String,
+    pub(super) write: bool,
+    /// In seconds since 1970.
+    pub(super) expires: Option<u64>,
+}
+
+impl Invite {
+    pub(super) fn is_valid(&self) -> bool {
+        self.expires.is_none_or(|at| wall_now().as_secs() < at)
+    }
+}
+
+impl Record {
+    /// Returns the grant of a target, unless the app's ticket brings another thing of that name.
+    pub(super) fn current_grant(&self, target: &Target) -> Option<&AppGrant> {
+        let grant = self.grants.iter().find(|grant| Target::of(grant) == *target)?;
+        self.offers.get(target).is_none_or(|offer| offer.id == grant.id).then_some(grant)
+    }
+
+    /// Returns the valid invite with a token. Hashes are compared, so that timing reveals nothing.
+    pub(super) fn invite(&self, token: &str) -> Option<&Invite> {
+        let hash = TOKEN.hash(token.as_bytes());
+        let mut valid = self.invites.values().filter(|invite| invite.is_valid());
+        valid.find(|invite| TOKEN.hash(invite.token.as_bytes()) == hash)
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Apps {
+    version: u32,
+    pub(super) served: BTreeMap<String, Record>,
+    /// The publishers of removed apps. Browsers still have what was stored at those origins.
+    pub(super) removed: BTreeMap<String, PeerId>,
+}
+
+impl Apps {
+    pub(super) fn get(&self, name: &str) -> Result<&Record, Problem> {
+        self.served.get(name).ok_or_else(|| missing(name))
+    }
+
+    pub(super) fn get_mut(&mut self, name: &str) -> Result<&mut Record, Problem> {
+        self.served.get_mut(name).ok_or_else(|| missing(name))
+    }
+
+    /// Checks that a publisher may have a name: an origin never passes to another one.
+    pub(super) fn check_free(&self, name: &str, publisher: PeerId) -> Result<(), Problem> {
+        check_name(name).map_err(invalid)?;
+        let served = self.served.get(name).map(|app| &app.publisher);
+        match served.or_else(|| self.removed.get(name)) {
+            Some(other) if *other != publisher => Err(Problem::conflict(format!(
+                "the name {name:?} belongs to an app from {other}, whose data browsers may still \
+                 have: choose another with --name"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds an app, or replaces its source.
+    pub(super) fn serve(
+        &mut self,
+        name: &str,
+        publisher: PeerId,
+        source: AppSource,
+    ) -> Result<&mut Record, Problem> {
+        self.check_free(name, publisher)?;
+        let record = self.served.entry(name.to_owned()).or_insert(Record {
+            publisher,
+            instance: random_id()?,
+            source: source.clone(),
+            project: None,
+            grants: Vec::new(),
+            revoked: Vec::new(),
+            offers: BTreeMap::new(),
+            invites: BTreeMap::new(),
+            wants: BTreeMap::new(),
+        });
+        record.source = source;
+        Ok(record)
+    }
+}
+
+fn missing(name: &str) -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, format!("no app {name:?}: see `aether app list`"))
+}
+
+/// Checks that a name can be a label of a host.
+pub(super) fn check_name(name: &str) -> Result<(), String> {
+    let is_word = |word: &str| {
+        !word.is_empty() && word.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9'))
+    };
+    if name.len() <= MAX_NAME && name.split('-').all(is_word) && name != WALLET {
+        return Ok(());
+    }
+    Err(format!(
+        "invalid app name {name:?}: expected up to {MAX_NAME} of a-z, 0-9 and single hyphens \
+         between them, and not {WALLET:?}; choose one with --name"
+    ))
+}
+
+pub(super) struct Registry {
+    apps: watch::Sender<Apps>,
+    /// Locked by each change.
+    file: Arc<Mutex<PathBuf>>,
+}
+
+impl Registry {
+    pub(super) fn open(data: &Path) -> anyhow::Result<Self> {
+        let path = data.join("apps.json");
+        let unreadable = || {
+            let path = path.display();
+            format!("can't read {path}; restore it, or delete it and add the apps again")
+        };
+        let apps = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Apps { version: VERSION, ..Apps::default() }
+            }
+            read => {
+                serde_json::from_slice(&read.with_context(unreadable)?).with_context(unreadable)?
+            }
+        };
+        ensure!(apps.version == VERSION, "{} is of a later release: upgrade", path.display());
+        Ok(Self { apps: watch::Sender::new(apps), file: Arc::new(Mutex::new(path)) })
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Apps) -> T) -> T {
+        read(&self.apps.borrow())
+    }
+
+    pub(super) fn get(&self, name: &str) -> Result<Record, Problem> {
+        self.read(|apps| apps.get(name).cloned())
+    }
+
+    pub(super) fn changes(&self) -> watch::Receiver<Apps> {
+        self.apps.subscribe()
+    }
+
+    /// Makes a change, which takes effect once it is synced. No other change runs meanwhile.
+    pub(super) async fn change<T>(
+        &self,
+        change: impl FnOnce(&mut Apps) -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
+        let path = Arc::clone(&self.file).lock_owned().await;
+        let mut apps = self.read(Apps::clone);
+        let result = change(&mut apps)?;
+        let current = self.apps.clone();
+        // The thread goes on if the client leaves, so the file and the memory stay equal.
+        let saved = tokio::task::spawn_blocking(move || {
+            let bytes = serde_json::to_vec_pretty(&apps).expect("all keys are text");
+            files::replace(&path, &bytes, Readers::Owner).map_err(|error| {
+                let detail = format!("failed to write {}: {error}", path.display());
+                Problem::new(StatusCode::INSUFFICIENT_STORAGE, detail)
+            })?;
+            current.send_replace(apps);
+            Ok(())
+        });
+        saved.await.map_err(Problem::busy)?.map(|()| result)
+    }
+
+    /// Notes what a page asks for. Beyond the limit, it replaces what other pages have asked for.
+    pub(super) async fn want(&self, name: &str, wants: BTreeMap<Target, bool>) {
+        let _file = self.file.lock().await;
+        self.apps.send_if_modified(|apps| {
+            if let Ok(app) = apps.get_mut(name) {
+                if app.wants.len() + wants.len() > MAX_GRANTS {
+                    app.wants.clear();
+                }
+                app.wants.extend(wants.into_iter().take(MAX_GRANTS));
+            }
+            false
+        });
+    }
+}

@@ -1,0 +1,203 @@
+//! Routes for an app's grants and invites. Each change ends the connections that it concerns.
+
+use aether_mesh::access::wall_now;
+use aether_node_api::{
+    apps::{App, AppGrant, AppInvite, AppResource},
+    problem::Problem,
+};
+use axum::{
+    Json,
+    extract::{Path, Query, State},
+    http::{HeaderMap, StatusCode},
+};
+use serde::Deserialize;
+
+use super::current;
+use crate::apps::{
+    Api,
+    grants::{MAX_GRANTS, Target},
+    invalid,
+    origin::guard::host,
+    random_id,
+    registry::{Invite, Record},
+};
+
+const MAX_INVITES: usize = 1000;
+const MAX_GUEST: usize = 255;
+
+#[derive(Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct GrantQuery {
+    /// Let the app only read.
+    read_only: Option<bool>,
+}
+
+/// Lets an app use something. The node joins what the app's ticket offers under that name.
+/// Otherwise it grants its own, and creates a space that it lacks.
+#[utoipa::path(put, path = "/v1/apps/{app}/grants/{grant}", operation_id = "grantApp",
+    params(
+        ("app" = String, Path, description = "The app's name."),
+        ("grant" = String, Path, description = "`KIND:NAME`, or `blobs`."),
+        GrantQuery,
+    ),
+    responses(
+        (status = 200, body = App),
+        (status = 422, description = "Invalid grant, or too many.", body = Problem),
+    ))]
+pub(super) async fn grant(
+    State(api): State<Api>,
+    Path((app, target)): Path<(String, String)>,
+    Query(GrantQuery { read_only }): Query<GrantQuery>,
+    headers: HeaderMap,
+) -> Result<Json<App>, Problem> {
+    let target: Target = target.parse().map_err(invalid)?;
+    let _turn = api.turn.lock().await;
+    let record = api.registry.get(&app)?;
+    let (target, id) = match record.current_grant(&target) {
+        Some(granted) => (target, granted.id.clone()),
+        None if record.grants.len() >= MAX_GRANTS => {
+            return Err(invalid(format!("{app} has {MAX_GRANTS} grants, the limit: revoke one")));
+        }
+        None => choose(&api, &record, target).await?,
+    };
+    let changed = api.registry.change(|apps| {
+        let grants = &mut apps.get_mut(&app)?.grants;
+        grants.retain(|grant| Target::of(grant) != target);
+        let write = read_only != Some(true);
+        grants.push(AppGrant {
+            kind: target.kind,
+            name: target.name,
+            id,
+            write,
+            _non_exhaustive: (),
+        });
+        grants.sort_by_key(Target::of);
+        Ok(())
+    });
+    changed.await?;
+    current(&api, &app, &headers)
+}
+
+/// Returns the name and the id of a new grant. Several spaces can have one name: an app gets back
+/// the one that it had, and the user picks another by its id.
+async fn choose(api: &Api, record: &Record, target: Target) -> Result<(Target, String), Problem> {
+    let offer = record.offers.get(&target);
+    if target.kind == AppResource::Space && offer.is_none() {
+        if let Some(earlier) = record.revoked.iter().find(|grant| Target::of(grant) == target)
+            && api.resources.space_name(&earlier.id).await.is_some()
+        {
+            return Ok((target, earlier.id.clone()));
+        } else if !record.wants.contains_key(&target)
+            && let Some(name) = api.resources.space_name(&target.name).await
+        {
+            return Ok((Target { kind: target.kind, name }, target.name));
+        }
+    }
+    let id = api.resources.resolve(&target, offer).await?;
+    Ok((target, id))
+}
+
+/// Takes a grant back. What pages have read stays in their browsers.
+#[utoipa::path(delete, path = "/v1/apps/{app}/grants/{grant}", operation_id = "revokeAppGrant",
+    params(
+        ("app" = String, Path, description = "The app's name."),
+        ("grant" = String, Path, description = "`KIND:NAME`, or `blobs`."),
+    ),
+    responses((status = 200, body = App)))]
+pub(super) async fn revoke(
+    State(api): State<Api>,
+    Path((app, target)): Path<(String, String)>,
+    headers: HeaderMap,
+) -> Result<Json<App>, Problem> {
+    let changed = api.registry.change(|apps| {
+        let Record { grants, revoked, .. } = apps.get_mut(&app)?;
+        let at = grants.iter().position(|grant| Target::of(grant).to_string() == target);
+        revoked.insert(0, grants.remove(at.ok_or_else(|| lacks(&app, "grant", &target))?));
+        revoked.truncate(MAX_GRANTS);
+        Ok(())
+    });
+    changed.await?;
+    current(&api, &app, &headers)
+}
+
+/// A typo must not look like a revocation.
+fn lacks(app: &str, what: &str, name: &str) -> Problem {
+    let detail = format!("{app} has no {what} {name:?}: see `aether app show {app}`");
+    Problem::new(StatusCode::NOT_FOUND, detail)
+}
+
+#[derive(Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct InviteQuery {
+    /// Let the guest only read.
+    read_only: Option<bool>,
+    /// How long the invite is valid. Default: until it is revoked.
+    valid_seconds: Option<u64>,
+}
+
+/// Invites a visitor to an app, with the app's grants. A guest who has a valid invite keeps the
+/// link, on the new terms.
+#[utoipa::path(put, path = "/v1/apps/{app}/invites/{guest}", operation_id = "inviteToApp",
+    params(
+        ("app" = String, Path, description = "The app's name."),
+        ("guest" = String, Path, description = "A name for the visitor."),
+        InviteQuery,
+    ),
+    responses(
+        (status = 200, body = AppInvite),
+        (status = 409, description = "The app has no listener for visitors.", body = Problem),
+        (status = 422, description = "The name is too long, or too many.", body = Problem),
+    ))]
+pub(super) async fn invite(
+    State(api): State<Api>,
+    Path((app, guest)): Path<(String, String)>,
+    Query(InviteQuery { read_only, valid_seconds }): Query<InviteQuery>,
+    headers: HeaderMap,
+) -> Result<Json<AppInvite>, Problem> {
+    let local = api.urls.needs_invite.then(|| api.urls.local(Some(&app), host(&headers)));
+    let origin = api.urls.public.get(&app).cloned().or(local);
+    let end = |seconds: u64| wall_now().as_secs().saturating_add(seconds);
+    let changed = api.registry.change(|apps| {
+        let invites = &mut apps.get_mut(&app)?.invites;
+        let origin = origin.ok_or_else(|| {
+            Problem::conflict(format!(
+                "visitors can't reach {app}: start the node with --app {app}=ADDRESS"
+            ))
+        })?;
+        invites.retain(|_, invite| invite.is_valid());
+        let token = invites.remove(&guest).map_or_else(random_id, |invite| Ok(invite.token))?;
+        if invites.len() >= MAX_INVITES || guest.len() > MAX_GUEST {
+            return Err(invalid(format!(
+                "can't invite this guest: the limits are {MAX_INVITES} guests, and names of \
+                 {MAX_GUEST} bytes"
+            )));
+        }
+        // Browsers don't send a fragment, so no proxy logs the token.
+        let link = format!("{origin}/_aether/invite#{token}");
+        let write = read_only != Some(true);
+        invites.insert(guest, Invite { token, write, expires: valid_seconds.map(end) });
+        Ok(AppInvite { link, _non_exhaustive: () })
+    });
+    changed.await.map(Json)
+}
+
+/// Revokes a visitor's invite.
+#[utoipa::path(delete, path = "/v1/apps/{app}/invites/{guest}", operation_id = "revokeAppInvite",
+    params(
+        ("app" = String, Path, description = "The app's name."),
+        ("guest" = String, Path, description = "The visitor's name."),
+    ),
+    responses((status = 200, body = App)))]
+pub(super) async fn uninvite(
+    State(api): State<Api>,
+    Path((app, guest)): Path<(String, String)>,
+    headers: HeaderMap,
+) -> Result<Json<App>, Problem> {
+    let changed = api.registry.change(|apps| {
+        apps.get_mut(&app)?.invites.remove(&guest).ok_or_else(|| lacks(&app, "guest", &guest))
+    });
+    changed.await?;
+    current(&api, &app, &headers)
+}

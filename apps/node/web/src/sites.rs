@@ -1,0 +1,83 @@
+//! The edge cache: the sites that the node serves, if it is configured to.
+
+pub mod cli;
+pub(crate) mod commands;
+pub mod config;
+mod doctor;
+pub(crate) mod host;
+mod routes;
+
+use std::sync::Arc;
+
+use aether_crdt::Spaces;
+use aether_node_api::diagnosis::Finding;
+use aether_node_frame::{
+    feature::{Endpoint, Feature, Report, Startup, StopStage},
+    server,
+    server::Routes,
+    settings::Sources,
+};
+use futures::future::{BoxFuture, FutureExt as _};
+
+use self::{config::SiteSettings, host::SiteHost};
+
+type Api = server::Api<SitesFeature>;
+
+pub(crate) struct SitesFeature {
+    /// `None` unless the node is an edge.
+    host: Option<Arc<SiteHost>>,
+}
+
+impl SitesFeature {
+    pub(crate) async fn open(start: &mut Startup<'_>, spaces: &Spaces) -> anyhow::Result<Self> {
+        let settings = SiteSettings::read(start.settings)?;
+        Ok(Self { host: SiteHost::start(start.node, spaces, &settings, start.listeners).await? })
+    }
+}
+
+impl Feature for SitesFeature {
+    fn routes(&self) -> Routes {
+        routes::table()
+    }
+
+    fn report(&self) -> BoxFuture<'_, Report> {
+        let mut report = Report::default();
+        if let Some(host) = &self.host {
+            report.failures.extend(host.is_draining().then(|| "the edge is draining".to_owned()));
+            report.endpoints.push(Endpoint {
+                protocol: "site",
+                url: host.url.clone(),
+                resource: None,
+            });
+            report.suggestions = vec!["cdn status", "cdn publish FOLDER"];
+        }
+        async { report }.boxed()
+    }
+
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        async { self.host.as_deref().map(doctor::diagnose).unwrap_or_default() }.boxed()
+    }
+
+    fn reloads(&self, key: &str) -> bool {
+        self.host.as_ref().is_some_and(|host| host.reloads(key))
+    }
+
+    fn reload<'a>(&'a self, settings: &'a Sources) -> BoxFuture<'a, anyhow::Result<()>> {
+        async {
+            let Some(host) = &self.host else { return Ok(()) };
+            host.reload(&SiteSettings::read(settings)?).await
+        }
+        .boxed()
+    }
+
+    fn stop(&self, stage: StopStage) -> BoxFuture<'_, ()> {
+        async move {
+            match (&self.host, stage) {
+                (Some(host), StopStage::Announce) => host.leave().await,
+                (Some(host), StopStage::Drain) => host.stop().await,
+                _ => {}
+            }
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,247 @@
+//! Arguments of `aether cdn`.
+
+use std::path::PathBuf;
+
+use aether_node_frame::{settings::Flags, terminal::Remote};
+use clap::{Args, Subcommand, builder::ArgPredicate::IsPresent};
+
+/// Flags that `aether cdn run` adds to `aether run`. Each sets the config key named in its help.
+#[derive(Debug, Args)]
+pub struct Serve<R: Args> {
+    /// Origin server of the site, such as https://example.org; may be repeated (cdn.origin)
+    #[arg(long, value_name = "URL")]
+    origin: Vec<String>,
+    /// Path to request from the origin servers as a health check (cdn.health)
+    #[arg(long, value_name = "PATH")]
+    health: Option<String>,
+    /// Join a site, using the ticket that `aether cdn status` or `aether cdn partner add`
+    /// prints on another edge (cdn.site)
+    #[arg(long, value_name = "TICKET")]
+    site: Option<String>,
+    /// Serve HTTPS for this domain, with a certificate from Let's Encrypt; may be repeated
+    /// (cdn.domains)
+    #[arg(long, value_name = "NAME")]
+    domain: Vec<String>,
+    /// Address to serve the site on; with --domain, 0.0.0.0:443 by default (cdn.listen)
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]
+    #[arg(default_value_if("domain", IsPresent, "0.0.0.0:443"))]
+    http: String,
+    /// Address that redirects HTTP to HTTPS; with --domain, 0.0.0.0:80 by default (cdn.redirect)
+    #[arg(long, value_name = "ADDR", default_value_if("domain", IsPresent, "0.0.0.0:80"))]
+    redirect: Option<String>,
+    /// Host header to send to the origin: client, origin or auto (cdn.origin_host)
+    #[arg(long, value_name = "WHOSE")]
+    origin_host: Option<String>,
+    /// File to log requests to (cdn.access_log)
+    #[arg(long, value_name = "FILE")]
+    access_log: Option<String>,
+    /// Memory for the site's cache, such as 256MiB (cdn.memory)
+    #[arg(long, value_name = "SIZE")]
+    memory: Option<String>,
+    /// Serve DNS on this address, answering with nearby edges that are ready (edge.dns)
+    #[arg(long, value_name = "ADDR")]
+    dns: Option<String>,
+    /// Name to serve DNS for, in addition to --domain; may be repeated (edge.dns_names)
+    #[arg(long, value_name = "NAME")]
+    dns_name: Vec<String>,
+    /// Public IP address of this edge, for DNS answers; may be repeated (edge.addresses)
+    #[arg(long, value_name = "IP")]
+    address: Vec<String>,
+    /// Client network that DNS should route to this edge; may be repeated (edge.networks)
+    #[arg(long, value_name = "NETWORK")]
+    near: Vec<String>,
+    /// Latitude and longitude of this edge, such as 52.52,13.40 (edge.place)
+    #[arg(long, value_name = "LAT,LON", allow_hyphen_values = true)]
+    place: Option<String>,
+    #[command(flatten)]
+    pub node: R,
+}
+
+impl<R: Args> Serve<R> {
+    pub fn flags(&self) -> Flags {
+        Flags::default()
+            .list("--origin", "cdn.origin", &self.origin)
+            .text("--health", "cdn.health", &self.health)
+            .text("--site", "cdn.site", &self.site)
+            .list("--domain", "cdn.domains", &self.domain)
+            .text("--http", "cdn.listen", &Some(self.http.clone()))
+            .text("--redirect", "cdn.redirect", &self.redirect)
+            .text("--origin-host", "cdn.origin_host", &self.origin_host)
+            .text("--access-log", "cdn.access_log", &self.access_log)
+            .text("--memory", "cdn.memory", &self.memory)
+            .text("--dns", "edge.dns", &self.dns)
+            .list("--dns-name", "edge.dns_names", &self.dns_name)
+            .list("--address", "edge.addresses", &self.address)
+            .list("--near", "edge.networks", &self.near)
+            .text("--place", "edge.place", &self.place)
+    }
+}
+
+/// Commands of `aether cdn`.
+#[derive(Debug, Subcommand)]
+pub enum Cdn<R: Args> {
+    /// Run a node that serves a site from its cache, until Ctrl-C or SIGTERM
+    Run(Box<Serve<R>>),
+    #[command(flatten)]
+    Client(Box<SiteCommand>),
+}
+
+/// Commands of `aether cdn` that are sent to a running edge.
+#[derive(Debug, Subcommand)]
+pub enum SiteCommand {
+    /// Show the site's edges, rules and statistics, and the ticket for adding edges
+    Status(SiteArgs),
+    /// Show whether each edge has cached a URL and for how long, or why it has not
+    Explain {
+        /// A URL of the site, or a path with its query, such as /a?b
+        url: String,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+    /// Serve a maintenance page with status 503 on all edges, and purge the cache
+    Maintenance {
+        /// HTML file of at most 48 KiB [default: a plain page]
+        page: Option<PathBuf>,
+        /// End maintenance mode
+        #[arg(long, conflicts_with = "page")]
+        off: bool,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+    /// Publish a folder on the node's machine as the site; edges serve it without an origin server
+    Publish {
+        /// The folder
+        folder: PathBuf,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+    /// Set the site's origin server, or several servers with the same content
+    Origin {
+        /// The servers' URLs, such as https://example.org
+        #[arg(required = true)]
+        urls: Vec<String>,
+        /// Request this path from each server every few seconds, and skip unhealthy servers
+        #[arg(long, value_name = "PATH")]
+        health: Option<String>,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+    /// Set the rule for a path pattern: cache lifetime, headers, redirect or origin
+    ///
+    /// Replaces the pattern's existing rule; a pattern without options deletes the rule. All rules
+    /// that match a path apply. On a conflict, the pattern with more literal characters wins.
+    Rule {
+        #[command(flatten)]
+        rule: RuleArgs,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+    /// Mark this edge as not ready, remove it from DNS, and wait for DNS caches to expire
+    ///
+    /// The edge keeps serving the requests that still arrive. A restart makes it ready again.
+    Drain {
+        /// Stop draining, and mark the edge as ready again
+        #[arg(long)]
+        off: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Let others run edges that serve the site, but can't change it
+    #[command(subcommand)]
+    Partner(PartnerCommand),
+    /// Prefetch pages on all edges
+    Warm {
+        /// Paths to fetch, including queries, such as /a?b
+        paths: Vec<String>,
+        /// File with more paths, one per line; - is stdin
+        #[arg(long, value_name = "FILE", required_unless_present = "paths")]
+        from: Option<PathBuf>,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+    /// Purge cached responses on all edges, and show how many edges confirmed
+    Purge {
+        #[command(flatten)]
+        meant: PurgeArgs,
+        /// Keep the cached responses, and reuse them if the origin confirms that they are still
+        /// valid or if the origin fails
+        #[arg(long)]
+        soft: bool,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+}
+
+/// Commands of `aether cdn partner`.
+#[derive(Debug, Subcommand)]
+pub enum PartnerCommand {
+    /// Print a partner's ticket for `aether cdn run --site`, creating the partner if needed
+    Add {
+        /// A name of your choice
+        name: String,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+    /// Revoke a partner's ticket
+    Remove {
+        /// The partner's name
+        name: String,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+}
+
+/// Arguments that define a rule.
+#[derive(Debug, Args)]
+pub struct RuleArgs {
+    /// Path prefix such as /static/, or a path in which * matches any text, such as '*.m3u8'
+    pub(crate) pattern: String,
+    /// Cache-Control value that replaces the origin's, such as max-age=86400 or no-store
+    pub control: Option<String>,
+    /// Strip this query parameter, such as 'utm_*'; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) ignore_query: Vec<String>,
+    /// Set this header on responses; may be repeated
+    #[arg(long, value_name = "NAME: VALUE")]
+    pub(crate) set_header: Vec<String>,
+    /// Remove this header from responses; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) remove_header: Vec<String>,
+    /// Redirect to this path or URL; $1 is what the first * matched, or the rest after a prefix
+    #[arg(long, value_name = "TO")]
+    pub redirect: Option<String>,
+    /// Redirect with status 307, not 308
+    #[arg(long, requires = "redirect")]
+    pub temporary: bool,
+    /// Forward matching requests to this origin server instead of the site's default source
+    #[arg(long, value_name = "URL", conflicts_with = "redirect")]
+    pub origin: Option<String>,
+}
+
+/// Arguments that select a node and one of its sites.
+#[derive(Debug, Args)]
+pub struct SiteArgs {
+    /// The site's host name, if the node serves several sites (cdn.hosts)
+    #[arg(long)]
+    pub host: Option<String>,
+    #[command(flatten)]
+    pub remote: Remote,
+}
+
+/// Arguments that select the responses to purge.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub struct PurgeArgs {
+    /// Purge this path, including its query, such as /a?b; may be written as in a browser's address
+    /// bar
+    pub path: Option<String>,
+    /// Purge all paths with this prefix
+    #[arg(long, value_name = "PATH")]
+    pub prefix: Option<String>,
+    /// Purge all responses with this tag in Surrogate-Key, Cache-Tag or Cache-Groups
+    #[arg(long, value_name = "NAME")]
+    pub tag: Option<String>,
+    /// Purge everything
+    #[arg(long)]
+    pub all: bool,
+}

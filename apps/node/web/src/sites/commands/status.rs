@@ -1,0 +1,138 @@
+//! `aether cdn status`.
+
+use aether_node_api::sites::{
+    Site, SiteRule, SiteServer, SiteSource, SiteUncached,
+    edges::{SiteDetails, SiteFigures, SiteMember, SitePattern},
+};
+use aether_node_frame::terminal::{Common, Connected, Output, output};
+use indicatif::HumanBytes;
+use serde::Serialize;
+
+use crate::sites::cli::SiteArgs;
+
+#[derive(Serialize)]
+struct Status {
+    #[serde(flatten)]
+    site: Site,
+    #[serde(flatten)]
+    details: SiteDetails,
+}
+
+pub(super) async fn show(common: &Common, place: &SiteArgs) -> anyhow::Result<()> {
+    let node = Connected::new(common, &place.remote)?;
+    let host = place.host.as_deref();
+    let site = node.explain(node.client.site(host).await)?;
+    // Older nodes don't provide site details, so fall back to the basic statistics.
+    let details = node.client.site_details(host).await.unwrap_or_else(|_| {
+        let figures = SiteFigures { hits: site.hits, misses: site.misses, ..Default::default() };
+        let pattern = |rule: &SiteRule| SitePattern {
+            pattern: rule.prefix.clone(),
+            control: rule.control.clone(),
+            ..Default::default()
+        };
+        SiteDetails {
+            figures,
+            patterns: site.rules.iter().map(pattern).collect(),
+            ..Default::default()
+        }
+    });
+    if common.output == Output::Json {
+        return Ok(output::json(&Status { site, details })?);
+    }
+    let line = |(name, text): (&str, String)| format!("{name:<10} {}", output::sanitize(&text));
+    Ok(output::line(&lines(site, &details).into_iter().map(line).collect::<Vec<_>>().join("\n"))?)
+}
+
+fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
+    let mut lines = vec![("served at", site.url)];
+    let closed = "for maintenance: see `aether cdn maintenance --off`";
+    lines.extend(site.in_maintenance.then(|| ("closed", closed.to_owned())));
+    let sources = match site.source {
+        Some(SiteSource::Servers { .. }) => site.servers.iter().map(server).collect(),
+        Some(SiteSource::Files(id)) => vec![format!("the folder {id}")],
+        None if details.roster.first().is_some_and(|own| own.partner.is_some()) => {
+            vec![
+                "no source yet: the site's edges are unreachable, or the ticket is revoked"
+                    .to_owned(),
+            ]
+        }
+        None => vec!["no source yet: see `aether cdn publish` and `aether cdn origin`".to_owned()],
+    };
+    lines.extend(sources.into_iter().map(|source| ("from", source)));
+    lines.extend(details.patterns.iter().map(|pattern| ("rule", rule(pattern))));
+    lines.extend(site.hosts.into_iter().map(|host| ("also", host)));
+    lines.extend(details.certificates.iter().map(|certificate| ("https", certificate.summary())));
+    lines.push(("edges", site.edges.to_string()));
+    let edges = details.roster.iter().enumerate();
+    lines.extend(edges.map(|(index, member)| ("edge", edge(member, index == 0))));
+    lines.extend(details.partners.iter().map(|name| ("partner", name.clone())));
+    lines.extend(figures(&details.figures));
+    let size = site.bytes as f64 / f64::from(1 << 20);
+    lines.push(("stored", format!("{} URLs, {size:.1} MiB", site.addresses)));
+    lines.extend(site.uncached.iter().map(|reason| ("uncached", uncached(reason))));
+    lines.push(("ticket", site.ticket));
+    lines
+}
+
+fn server(SiteServer { url, asked, latency_ms }: &SiteServer) -> String {
+    match (asked, latency_ms) {
+        (false, _) => format!("{url}, failing: out of rotation"),
+        (true, Some(millis)) => format!("{url}, {millis} ms"),
+        (true, None) => url.clone(),
+    }
+}
+
+/// Formats a rule as the command-line arguments that would set it.
+fn rule(rule: &SitePattern) -> String {
+    let mut words: Vec<String> =
+        [&rule.pattern].into_iter().chain(&rule.control).cloned().collect();
+    let flags = [
+        ("--ignore-query", &rule.ignore_query[..]),
+        ("--set-header", &rule.set_headers[..]),
+        ("--remove-header", &rule.remove_headers[..]),
+        ("--redirect", rule.redirect.as_slice()),
+        ("--origin", rule.origin.as_slice()),
+    ];
+    for (flag, values) in flags {
+        words.extend(values.iter().map(|value| format!("{flag} '{value}'")));
+    }
+    words.extend(rule.temporary.then(|| "--temporary".to_owned()));
+    words.join(" ")
+}
+
+fn edge(member: &SiteMember, is_self: bool) -> String {
+    let mut words = vec![format!("{} {}", member.peer, member.state)];
+    words.extend(member.addresses.iter().map(|address| format!("at {address}")));
+    words.extend(member.networks.iter().chain(&member.place).map(|near| format!("near {near}")));
+    words.extend(member.partner.iter().map(|name| format!("run by partner {name}")));
+    words.extend(is_self.then(|| "this node".to_owned()));
+    words.join(", ")
+}
+
+fn figures(figures: &SiteFigures) -> Vec<(&'static str, String)> {
+    let hits = figures.hits;
+    let all = figures.hits + figures.misses;
+    let share = match all {
+        0 => "no requests yet".to_owned(),
+        all => format!("{hits} of {all} requests, {:.1} %", hits as f64 * 100.0 / all as f64),
+    };
+    if figures.statuses.is_empty() {
+        return vec![("hits", share)];
+    }
+    let statuses =
+        figures.statuses.iter().map(|(status, count)| format!("{count} with status {status}"));
+    let statuses = statuses.collect::<Vec<_>>().join(", ");
+    let [sent, origin, peers] =
+        [figures.bytes_sent, figures.origin_bytes, figures.peer_bytes].map(HumanBytes);
+    let fetched = format!(
+        "{origin} in {} requests to the origin, {peers} in {} from other edges",
+        figures.origin_requests, figures.peer_responses
+    );
+    vec![("hits", share), ("sent", format!("{sent}; {statuses}")), ("fetched", fetched)]
+}
+
+fn uncached(SiteUncached { addresses, example, advice, .. }: &SiteUncached) -> String {
+    let others =
+        if *addresses > 1 { format!(" and {} more", addresses - 1) } else { String::new() };
+    format!("{example}{others}: {advice}")
+}
