@@ -44,6 +44,7 @@ pub mod cli;
 pub mod config;
 mod program;
 
+pub use aether_listener::tls::TlsFileError;
 pub use aether_node_api::{
     client::{ApiFile, Client, ClientError, ClientOptions, Events},
     groups::client::GroupCall,
@@ -51,5 +52,4 @@ pub use aether_node_api::{
     raft::client::BackupSource,
     replication::kind::Cluster,
     services::client::ServiceCall,
-    tls::TlsFileError,
 };

@@ -7,6 +7,7 @@ pub mod sse;
 
 use std::{error::Error, pin::Pin, sync::Arc, time::Duration};
 
+use aether_listener::tls::TlsFileError;
 use aether_tables::exact_json;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
@@ -17,7 +18,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::{file::ApiFile, options::ClientOptions, retry_after::retry_after};
 use self::{options::TlsFailure, sse::EventReader};
-use crate::{problem::Problem, tls::TlsFileError};
+use crate::problem::Problem;
 
 /// Timeout for connecting to the API.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

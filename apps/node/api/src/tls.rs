@@ -1,5 +1,4 @@
-//! Certificates and keys: PEM files, and the API's self-signed certificate. The `reload` module
-//! keeps the listeners' certificates up to date.
+//! The API's self-signed certificate, and its text in the API file.
 //!
 //! The self-signed certificate is stored in `api-tls.pem` in the data folder, after one line with
 //! its names and one with its creation time. It can be given to clients to trust. Its key is in the
@@ -9,27 +8,17 @@
 
 use std::{
     collections::BTreeSet,
-    fs::File,
     io,
-    io::Read as _,
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 
+use aether_listener::tls::{Identity, TlsFileError, read};
 use aether_mesh::{PeerId, access::Wall};
 use aether_store::files::{Readers, replace};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
-use rustls::{
-    RootCertStore, ServerConfig,
-    crypto::{CryptoProvider, aws_lc_rs},
-    pki_types::{CertificateDer, PrivateKeyDer, pem, pem::PemObject as _},
-    server::danger::ClientCertVerifier,
-    sign::CertifiedKey,
-};
+use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
-/// Maximum size of a PEM file: four times a bundle of all public roots.
-const MAX_FILE: u64 = 1024 * 1024;
 /// Prefix of the line with the certificate's names.
 const NAMES: &str = "# an Aether node made this for";
 /// Prefix of the line with the creation time, in seconds since 1970.
@@ -42,187 +31,47 @@ const LIFETIME: u64 = 800 * DAY;
 /// certificate to their clients.
 const RENEW_AFTER: u64 = 700 * DAY;
 
-/// Returns the crypto provider. It is passed explicitly, so no other crate's default applies.
-pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(aws_lc_rs::default_provider())
-}
-
-/// An error loading a certificate or key.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum TlsFileError {
-    /// The file can't be read.
-    #[error("failed to read {}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The underlying error.
-        source: io::Error,
-    },
-    /// The file isn't PEM.
-    #[error("malformed PEM file {}: it may be DER-encoded or truncated", path.display())]
-    Pem {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The file doesn't contain the expected item.
-    #[error("no {what} found in {}: expected -----BEGIN {begins}-----", path.display())]
-    Lacking {
-        /// The file.
-        path: PathBuf,
-        /// The expected item.
-        what: &'static str,
-        /// The item's PEM label.
-        begins: &'static str,
-    },
-    /// The file's content can't be used.
-    #[error("cannot use {}: {why}", path.display())]
-    Unusable {
-        /// The file.
-        path: PathBuf,
-        /// The reason.
-        why: String,
-    },
-}
-
-impl TlsFileError {
-    /// Returns the file's path.
-    #[doc(hidden)]
-    pub fn path(&self) -> &Path {
-        match self {
-            Self::Read { path, .. }
-            | Self::Pem { path }
-            | Self::Lacking { path, .. }
-            | Self::Unusable { path, .. } => path,
-        }
-    }
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, TlsFileError> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_FILE).read_to_end(&mut bytes));
-    read.map_err(|source| TlsFileError::Read { path: path.to_path_buf(), source })?;
-    Ok(bytes)
-}
-
-/// Reads all certificates in a file, which must contain at least one.
-pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
-    let found = parse_certificates(&read(path)?);
-    let found = found.map_err(|_| TlsFileError::Pem { path: path.to_path_buf() })?;
-    if found.is_empty() {
-        let what = "certificate";
-        let begins = "CERTIFICATE";
-        return Err(TlsFileError::Lacking { path: path.to_path_buf(), what, begins });
-    }
-    Ok(found)
-}
-
-fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
-    CertificateDer::pem_slice_iter(pem).collect()
-}
-
-/// Reads the first private key in a file.
-pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsFileError> {
-    PrivateKeyDer::from_pem_slice(&read(path)?).map_err(|error| match error {
-        pem::Error::NoItemsFound => TlsFileError::Lacking {
-            path: path.to_path_buf(),
-            what: "unencrypted private key",
-            begins: "PRIVATE KEY",
-        },
-        _ => TlsFileError::Pem { path: path.to_path_buf() },
-    })
-}
-
-/// Reads a file's certificates as trust roots.
-pub fn roots(path: &Path) -> Result<RootCertStore, TlsFileError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(path)? {
-        roots.add(certificate).map_err(|error| unusable(path, error))?;
-    }
-    Ok(roots)
-}
-
-#[doc(hidden)]
-pub fn unusable(path: &Path, why: impl ToString) -> TlsFileError {
-    TlsFileError::Unusable { path: path.to_path_buf(), why: why.to_string() }
-}
-
-/// The certificate chain and private key of a server or client.
-#[derive(Debug)]
-#[doc(hidden)]
-pub struct Identity {
-    /// The end-entity certificate, followed by its issuers.
-    pub chain: Vec<CertificateDer<'static>>,
-    pub key: PrivateKeyDer<'static>,
-}
-
-impl Identity {
-    /// Reads both files.
-    pub fn read(certificate: &Path, key: &Path) -> Result<Self, TlsFileError> {
-        let identity = Self { chain: certificates(certificate)?, key: private_key(key)? };
-        identity.check().map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => {
-                let other = certificate.display();
-                unusable(key, format!("the key does not match the certificate in {other}"))
+/// Loads the node's self-signed certificate. Generates a new one if none is stored, the names
+/// have changed, or it is due for renewal.
+pub fn self_signed(
+    data: &Path,
+    peer: &PeerId,
+    names: &BTreeSet<String>,
+    now: Wall,
+) -> Result<Identity, TlsFileError> {
+    let (path, key) = self_signed_paths(data);
+    let names: Vec<String> = names.iter().cloned().collect();
+    let title = format!("{NAMES} {}\n", names.join(" "));
+    match read(&path) {
+        Ok(stored) if stored.starts_with(title.as_bytes()) => match Identity::read(&path, &key) {
+            Ok(identity) if !is_due(&stored[title.len()..], now) => return Ok(identity),
+            Ok(_) => tracing::info!("renewing the API certificate with the same key"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to load the API certificate: regenerating")
             }
-            error @ rustls::Error::InvalidCertificate(_) => unusable(certificate, error),
-            error => unusable(key, error),
+        },
+        Ok(_) => tracing::info!("the API's host names changed: regenerating its certificate"),
+        Err(TlsFileError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
+    }
+    let stored = std::fs::read_to_string(&key).ok();
+    let made =
+        generate(peer, names, stored, now).map_err(|error| TlsFileError::unusable(&path, error))?;
+    // If only one file gets written, the pair won't match and is regenerated.
+    let certificate = format!("{title}{TIME} {}\n{}", now.as_secs(), made.certificate);
+    let files = [(&key, made.key, Readers::Owner), (&path, certificate, Readers::Default)];
+    for (file, text, readers) in files {
+        let written = replace(file, text.as_bytes(), readers);
+        written.map_err(|error| {
+            TlsFileError::unusable(file, format!("failed to write the file: {error}"))
         })?;
-        Ok(identity)
     }
-
-    /// Checks that the key matches the certificate.
-    fn check(&self) -> Result<(), rustls::Error> {
-        let chain = self.chain.clone();
-        let key = self.key.clone_key();
-        CertifiedKey::from_der(chain, key, &provider()).map(drop)
-    }
-
-    /// Loads the node's self-signed certificate. Generates a new one if none is stored, the names
-    /// have changed, or it is due for renewal.
-    pub fn self_signed(
-        data: &Path,
-        peer: &PeerId,
-        names: &BTreeSet<String>,
-        now: Wall,
-    ) -> Result<Self, TlsFileError> {
-        let (path, key) = self_signed_paths(data);
-        let names: Vec<String> = names.iter().cloned().collect();
-        let title = format!("{NAMES} {}\n", names.join(" "));
-        match read(&path) {
-            Ok(stored) if stored.starts_with(title.as_bytes()) => match Self::read(&path, &key) {
-                Ok(identity) if !is_due(&stored[title.len()..], now) => return Ok(identity),
-                Ok(_) => tracing::info!("renewing the API certificate with the same key"),
-                Err(error) => {
-                    tracing::warn!(%error, "failed to load the API certificate: regenerating")
-                }
-            },
-            Ok(_) => tracing::info!("the API's host names changed: regenerating its certificate"),
-            Err(TlsFileError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
-        let stored = std::fs::read_to_string(&key).ok();
-        let made = generate(peer, names, stored, now).map_err(|error| unusable(&path, error))?;
-        // If only one file gets written, the pair won't match and is regenerated.
-        let certificate = format!("{title}{TIME} {}\n{}", now.as_secs(), made.certificate);
-        let files = [(&key, made.key, Readers::Owner), (&path, certificate, Readers::Default)];
-        for (file, text, readers) in files {
-            let written = replace(file, text.as_bytes(), readers);
-            written
-                .map_err(|error| unusable(file, format!("failed to write the file: {error}")))?;
-        }
-        Self::read(&path, &key)
-    }
+    Identity::read(&path, &key)
 }
 
 /// Returns the paths of the self-signed certificate and its key.
 fn self_signed_paths(data: &Path) -> (PathBuf, PathBuf) {
     (data.join("api-tls.pem"), data.join("api-tls.key"))
-}
-
-/// Whether this is a valid subject name for a certificate.
-pub fn is_name(name: &str) -> bool {
-    rustls::pki_types::ServerName::try_from(name).is_ok()
 }
 
 /// A certificate and its key, in PEM.
@@ -282,29 +131,19 @@ pub fn to_pem(certificate: &CertificateDer<'_>) -> String {
 
 /// Parses the first certificate in a PEM text.
 pub(crate) fn from_pem(text: &str) -> Option<CertificateDer<'static>> {
-    parse_certificates(text.as_bytes()).ok()?.into_iter().next()
-}
-
-/// Builds a server configuration for TLS 1.3 and 1.2.
-pub fn server(
-    Identity { chain, key }: Identity,
-    clients: Arc<dyn ClientCertVerifier>,
-) -> Result<ServerConfig, rustls::Error> {
-    ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(clients)
-        .with_single_cert(chain, key)
+    CertificateDer::from_pem_slice(text.as_bytes()).ok()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, os::unix::fs::PermissionsExt as _};
+    use std::{fs, os::unix::fs::PermissionsExt as _, sync::Arc};
 
     use aether_core::PublicKey;
+    use aether_listener::tls::{provider, server_builder};
     use aether_mesh::identity::peer_id;
     use rustls::{
-        ClientConfig, ClientConnection, ServerConnection, pki_types::UnixTime,
-        server::NoClientAuth, time_provider::TimeProvider, version::TLS13,
+        ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection,
+        pki_types::UnixTime, time_provider::TimeProvider, version::TLS13,
     };
 
     use super::*;
@@ -317,7 +156,7 @@ mod tests {
 
     fn at(data: &Path, given: &[&str], now: u64) -> Identity {
         let peer = peer_id(&PublicKey::from_bytes([1; 32]));
-        Identity::self_signed(data, &peer, &names(given), Wall::from_secs(now)).unwrap()
+        self_signed(data, &peer, &names(given), Wall::from_secs(now)).unwrap()
     }
 
     fn own(data: &Path, given: &[&str]) -> CertificateDer<'static> {
@@ -342,6 +181,10 @@ mod tests {
             assert_ne!(own(data.path(), &many), before, "a truncated file is replaced");
         }
         assert_eq!(fs::read_dir(data.path()).unwrap().count(), 2);
+    }
+
+    fn server(Identity { chain, key, .. }: Identity) -> Arc<ServerConfig> {
+        Arc::new(server_builder().with_no_client_auth().with_single_cert(chain, key).unwrap())
     }
 
     /// Returns the server's certificate, if a client with these trust roots accepts it.
@@ -386,8 +229,7 @@ mod tests {
         let (path, key) = self_signed_paths(data.path());
         let of = |now| at(data.path(), &given, now).chain.remove(0);
         assert_eq!(of(NOW + 699 * DAY), first);
-        let first_server =
-            Arc::new(server(at(data.path(), &given, NOW), Arc::new(NoClientAuth)).unwrap());
+        let first_server = server(at(data.path(), &given, NOW));
         let trusted = [first.clone()];
         let is_valid = |at: u64| accepted(&first_server, &trusted, at).is_some();
         assert!(is_valid(NOW - DAY + 1) && is_valid(NOW + 798 * DAY));
@@ -398,8 +240,7 @@ mod tests {
         let second = of(late);
         assert_ne!(second, first);
         assert_eq!(fs::read(&key).unwrap(), secret);
-        let renewed =
-            Arc::new(server(at(data.path(), &given, late), Arc::new(NoClientAuth)).unwrap());
+        let renewed = server(at(data.path(), &given, late));
         assert_eq!(
             accepted(&renewed, &trusted, late).unwrap(),
             second.to_vec(),
@@ -422,49 +263,5 @@ mod tests {
         assert_eq!(from_pem(&to_pem(&certificate)).unwrap(), certificate);
         assert!(to_pem(&certificate).lines().all(|line| line.len() <= 64));
         assert_eq!(from_pem("nonsense"), None);
-    }
-
-    #[test]
-    fn files_that_can_not_be_used_are_named() {
-        let data = tempfile::tempdir().unwrap();
-        own(data.path(), &["localhost"]);
-        let (good, good_key) = self_signed_paths(data.path());
-        let file = data.path().join("file");
-        let other = tempfile::tempdir().unwrap();
-        own(other.path(), &["localhost"]);
-        let error = |text: &str| {
-            fs::write(&file, text).unwrap();
-            let certificate = Identity::read(&file, &good_key).unwrap_err().to_string();
-            let key = Identity::read(&good, &file).unwrap_err().to_string();
-            assert!(certificate.contains("file") && key.contains("file"), "{certificate} {key}");
-            (certificate, key)
-        };
-        let (certificate, key) = error("");
-        assert!(certificate.contains("BEGIN CERTIFICATE"), "{certificate}");
-        assert!(key.contains("private key"), "{key}");
-        error("-----BEGIN CERTIFICATE-----\nAAAA\n");
-        error("-----BEGIN PRIVATE KEY-----\n!\n-----END PRIVATE KEY-----\n");
-        let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-        error(junk);
-        let error =
-            Identity::read(&good, &self_signed_paths(other.path()).1).unwrap_err().to_string();
-        assert!(error.contains("does not match the certificate in"), "{error}");
-        fs::write(&file, junk).unwrap();
-        assert!(roots(&file).unwrap_err().to_string().contains("cannot use"));
-        let error = certificates(&data.path().join("nowhere")).unwrap_err();
-        assert!(matches!(error, TlsFileError::Read { .. }));
-        let secret = fs::read_to_string(&good_key).unwrap();
-        let shown = format!("{:?}", Identity::read(&good, &good_key).unwrap());
-        assert!(!shown.contains(secret.lines().nth(1).unwrap()), "{shown}");
-    }
-
-    #[test]
-    fn names_are_of_hosts_or_addresses() {
-        for name in ["localhost", "node1.example", "192.0.2.1", "::1"] {
-            assert!(is_name(name), "{name}");
-        }
-        for name in ["", "a b", "ä.example", "a/b"] {
-            assert!(!is_name(name), "{name}");
-        }
     }
 }

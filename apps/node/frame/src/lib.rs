@@ -9,7 +9,6 @@
 //! | module | job |
 //! |---|---|
 //! | `system` | signals, limits and folders of the operating system |
-//! | `certificates` | the certificates of listeners, and reloading them |
 //! | `settings` | the config file, variables and flags |
 //! | `server` | the HTTP server: roles, limits, errors, event streams, OpenAPI |
 //! | `terminal` | common flags, input, output and exit codes of commands |
@@ -20,7 +19,6 @@
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only the program uses this crate")]
 
-pub mod certificates;
 pub mod feature;
 pub mod findings;
 pub mod founding;

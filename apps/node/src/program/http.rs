@@ -3,17 +3,19 @@
 
 use std::path::{Path, PathBuf};
 
-use aether_listener::Tls;
+use aether_listener::{
+    Tls,
+    tls::{Certificates, ClientCa, Source},
+};
 use aether_mesh::{
     PeerId,
     access::{MAX_TERM, Role, SecretKey, Wall, wall_now},
 };
-use aether_node_api::client::ApiFile;
-use aether_node_frame::{
-    certificates::{Certificates, ClientCa, Source},
-    server::tokens,
-    settings::Api,
+use aether_node_api::{
+    client::ApiFile,
+    tls::{self_signed, to_pem},
 };
+use aether_node_frame::{server::tokens, settings::Api};
 use anyhow::Context as _;
 use tokio::net::TcpListener;
 
@@ -49,10 +51,14 @@ pub(super) fn setup_tls(
     if !api.is_tls() {
         return Ok(None);
     }
-    let source = Source::files(api.certificate.as_deref(), api.key.as_deref())
-        .unwrap_or_else(|| Source::SelfSigned { data: data.to_owned(), peer, names: api.names() });
+    let source =
+        Source::files(api.certificate.as_deref(), api.key.as_deref()).unwrap_or_else(|| {
+            let data = data.to_owned();
+            let names = api.names();
+            Source::new(move || self_signed(&data, &peer, &names, wall_now()))
+        });
     // Optional at the TLS layer, because health probes have no client certificate.
-    let client_ca = api.client_ca.clone().map(|file| ClientCa { file, is_optional: true });
+    let client_ca = api.client_ca.clone().map(ClientCa::optional);
     let tls = certificates.add(LISTENER, source, client_ca, |config| {
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
     });
@@ -88,7 +94,7 @@ impl ApiFileWriter {
             let token = tokens::token(key, Role::Admin, now, now + MAX_TERM)?;
             file.token = Some(token.to_text());
         }
-        file.certificate = self.certificates.shown_by(LISTENER);
+        file.certificate = self.certificates.shown_by(LISTENER).as_ref().map(to_pem);
         file.write(&self.data)?;
         (self.file, self.issued) = (file, now);
         Ok(())
@@ -102,7 +108,8 @@ impl ApiFileWriter {
 
     /// Writes the file again if the certificate has changed, or the token needs renewal.
     pub(super) fn refresh(&mut self, now: Wall) {
-        if self.certificates.shown_by(LISTENER) == self.file.certificate && !self.is_due(now) {
+        let shown = self.certificates.shown_by(LISTENER).as_ref().map(to_pem);
+        if shown == self.file.certificate && !self.is_due(now) {
             return;
         }
         match self.rewrite(now) {

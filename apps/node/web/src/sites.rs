@@ -4,11 +4,10 @@ pub mod cli;
 pub(crate) mod commands;
 pub mod config;
 mod doctor;
-pub(crate) mod host;
+mod host;
 mod routes;
 
-use std::sync::Arc;
-
+use aether_cdn::hosting::SiteHost;
 use aether_crdt::Spaces;
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
@@ -19,19 +18,19 @@ use aether_node_frame::{
 };
 use futures::future::{BoxFuture, FutureExt as _};
 
-use self::{config::SiteSettings, host::SiteHost};
+use self::config::SiteSettings;
 
 type Api = server::Api<SitesFeature>;
 
 pub(crate) struct SitesFeature {
     /// `None` unless the node is an edge.
-    host: Option<Arc<SiteHost>>,
+    host: Option<SiteHost>,
 }
 
 impl SitesFeature {
     pub(crate) async fn open(start: &mut Startup<'_>, spaces: &Spaces) -> anyhow::Result<Self> {
         let settings = SiteSettings::read(start.settings)?;
-        Ok(Self { host: SiteHost::start(start.node, spaces, &settings, start.listeners).await? })
+        Ok(Self { host: host::start(start.node, spaces, &settings, start.listeners).await? })
     }
 }
 
@@ -46,7 +45,7 @@ impl Feature for SitesFeature {
             report.failures.extend(host.is_draining().then(|| "the edge is draining".to_owned()));
             report.endpoints.push(Endpoint {
                 protocol: "site",
-                url: host.url.clone(),
+                url: host.url().to_owned(),
                 resource: None,
             });
             report.suggestions = vec!["cdn status", "cdn publish FOLDER"];
@@ -55,17 +54,17 @@ impl Feature for SitesFeature {
     }
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
-        async { self.host.as_deref().map(doctor::diagnose).unwrap_or_default() }.boxed()
+        async { self.host.as_ref().map(doctor::diagnose).unwrap_or_default() }.boxed()
     }
 
     fn reloads(&self, key: &str) -> bool {
-        self.host.as_ref().is_some_and(|host| host.reloads(key))
+        self.host.as_ref().is_some_and(|host| host::reloads(host, key))
     }
 
     fn reload<'a>(&'a self, settings: &'a Sources) -> BoxFuture<'a, anyhow::Result<()>> {
         async {
             let Some(host) = &self.host else { return Ok(()) };
-            host.reload(&SiteSettings::read(settings)?).await
+            host::reload(host, &SiteSettings::read(settings)?).await
         }
         .boxed()
     }

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use aether_listener::tls::{self, Identity, TlsFileError};
 use aether_mesh::access::Invite;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use rustls::{
@@ -25,10 +26,7 @@ use tokio::{io::AsyncReadExt as _, net::TcpStream};
 use tokio_rustls::TlsConnector;
 
 use super::ClientError;
-use crate::{
-    tls,
-    tls::{Identity, unusable},
-};
+use crate::tls::from_pem;
 
 /// Time to wait for the server to report a handshake failure.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -122,9 +120,9 @@ impl ClientOptions {
             Trust::File(file) => {
                 let roots = Arc::new(tls::roots(file)?);
                 let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider);
-                verifier.build().map_err(|error| unusable(file, error))?
+                verifier.build().map_err(|error| TlsFileError::unusable(file, error))?
             }
-            Trust::Pinned(certificate) => Arc::new(PinnedCert(tls::from_pem(certificate))),
+            Trust::Pinned(certificate) => Arc::new(PinnedCert(from_pem(certificate))),
         };
         // Despite `dangerous()`, the verifiers above are as strict as rustls's default, except for
         // the last, which accepts only the pinned certificate.
@@ -134,7 +132,7 @@ impl ClientOptions {
         };
         let identity = Identity::read(certificate, key)?;
         let config = config.with_client_auth_cert(identity.chain, identity.key);
-        config.map_err(|error| unusable(certificate, error).into())
+        config.map_err(|error| TlsFileError::unusable(certificate, error).into())
     }
 }
 

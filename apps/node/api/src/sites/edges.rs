@@ -1,8 +1,12 @@
 //! API types for a site's edges, statistics, rules and certificates.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
-use aether_cdn::{EdgeState, EdgeStatus, Figures, PathRule};
+use aether_cdn::{EdgeState, EdgeStatus, Figures, PathRule, hosting::CertificateStatus};
 use aether_mesh::access::Wall;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -181,6 +185,7 @@ impl TryFrom<SitePattern> for PathRule {
 
 /// A certificate of a site. Times are in seconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
 pub struct SiteCertificate {
     /// The certificate's domain, or `cdn.certificate` for the certificate configured by that
     /// setting.
@@ -191,9 +196,19 @@ pub struct SiteCertificate {
     pub next_order: Option<u64>,
     /// Why the last order failed, or why the certificate couldn't be saved.
     pub problem: Option<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
+}
+
+impl From<CertificateStatus> for SiteCertificate {
+    fn from(status: CertificateStatus) -> Self {
+        let seconds =
+            |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        Self {
+            domain: status.domain,
+            expires: status.expires.map(seconds),
+            next_order: status.next_order.map(seconds),
+            problem: status.problem,
+        }
+    }
 }
 
 impl SiteCertificate {

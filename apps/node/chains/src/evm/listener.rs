@@ -1,8 +1,9 @@
 //! The listener for Ethereum's JSON-RPC.
 
 use aether_evm::{Rpc, Server};
+use aether_listener::tls::Source;
 use aether_node_api::{problem::Problem, replication::ReplicationKind};
-use aether_node_frame::{certificates::Source, server::Listeners};
+use aether_node_frame::server::Listeners;
 use anyhow::Context as _;
 use axum::http::StatusCode;
 use tokio::net::TcpListener;

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use aether_listener::Accepted;
+use aether_listener::{Accepted, tls::Certificates};
 use axum::{extract::Request, response::Response};
 use futures::future::BoxFuture;
 use hyper::{body::Incoming, service::service_fn};
@@ -14,7 +14,6 @@ use tokio::{
 };
 
 use super::Shutdown;
-use crate::certificates::Certificates;
 
 /// The listeners of the stores, the broker, the sites and the API. Dropping this closes all their
 /// connections.

@@ -6,7 +6,8 @@ use std::{
     path::PathBuf,
 };
 
-use aether_node_api::{errors, tls, tls::Identity};
+use aether_listener::tls::{self, Identity};
+use aether_node_api::errors;
 use serde::{Deserialize, Serialize};
 
 use super::{Key, Section, SettingsError, Sources, key};

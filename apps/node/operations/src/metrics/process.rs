@@ -1,9 +1,9 @@
 //! Readings of the process, its disk and its credentials. They make system calls, so they are taken
 //! where blocking is allowed.
 
-use aether_listener::budget;
+use aether_listener::{budget, tls::Certificates};
 use aether_mesh::{Node, memory};
-use aether_node_frame::{certificates::Certificates, feature::MIN_FREE_SPACE};
+use aether_node_frame::feature::MIN_FREE_SPACE;
 use aether_store::{CommitError, Store};
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 

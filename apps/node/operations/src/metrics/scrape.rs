@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
+use aether_listener::tls::Certificates;
 use aether_mesh::{Closed, Node};
 use aether_node_api::problem::Problem;
-use aether_node_frame::{
-    certificates::Certificates,
-    feature::{Exporter, Features, Startup},
-};
+use aether_node_frame::feature::{Exporter, Features, Startup};
 use axum::{
     http::{HeaderMap, header},
     response::{IntoResponse as _, Response},

@@ -1,12 +1,9 @@
 //! The listeners of the etcd-compatible API.
 
 use aether_kv::{Door, Store};
+use aether_listener::tls::{ClientCa, Source};
 use aether_node_api::kv::STORE;
-use aether_node_frame::{
-    certificates::{ClientCa, Source},
-    feature::Endpoint,
-    server::Listeners,
-};
+use aether_node_frame::{feature::Endpoint, server::Listeners};
 use anyhow::Context as _;
 use tokio::net::TcpListener;
 
@@ -20,7 +17,7 @@ pub(super) async fn listen(
     settings: &Kv,
     listeners: &mut Listeners,
 ) -> anyhow::Result<Vec<Endpoint>> {
-    let client_ca = settings.client_ca.clone().map(|file| ClientCa { file, is_optional: false });
+    let client_ca = settings.client_ca.clone().map(ClientCa::required);
     let tls = Source::files(settings.certificate.as_deref(), settings.key.as_deref())
         .map(|source| listeners.certificates.add("etcd", source, client_ca, |_| ()))
         .transpose()?;

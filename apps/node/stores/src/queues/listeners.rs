@@ -3,11 +3,9 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use aether_listener::tls::Source;
 use aether_mesh::Node;
-use aether_node_frame::{
-    certificates::Source,
-    feature::{Endpoint, Startup},
-};
+use aether_node_frame::feature::{Endpoint, Startup};
 use aether_queue::{Broker, BrokerSlot, beanstalkd, faktory, nats, tasks::Gateway};
 use anyhow::Context as _;
 use futures::FutureExt as _;

@@ -2,11 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use aether_listener::{Listener, Tls};
-use aether_node_frame::{
-    certificates::Source,
-    server::{Listeners, serve::Server},
-};
+use aether_listener::{Listener, Tls, tls::Source};
+use aether_node_frame::server::{Listeners, serve::Server};
 use anyhow::{Context as _, Error};
 use tokio::net::TcpListener;
 

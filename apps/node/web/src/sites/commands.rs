@@ -4,6 +4,7 @@ mod status;
 
 use std::{collections::BTreeSet, io, io::IsTerminal as _, path::Path};
 
+use aether_cdn::hosting::SiteHost;
 use aether_node_api::sites::{
     SiteEdge, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteSource, SiteVariant,
     SiteWarmed,
@@ -14,10 +15,7 @@ use aether_node_mesh::blobs::commands::follow;
 use anyhow::{Context as _, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::{
-    cli::{PartnerCommand, PurgeArgs, RuleArgs, SiteArgs, SiteCommand},
-    host::DNS_DELAY,
-};
+use super::cli::{PartnerCommand, PurgeArgs, RuleArgs, SiteArgs, SiteCommand};
 
 /// The name of the blob pin that keeps the currently published files.
 const PIN: &str = "site";
@@ -105,7 +103,7 @@ async fn drain(common: &Common, remote: &Remote, is_draining: bool) -> anyhow::R
     if is_draining && roster.iter().all(|edge| edge.state != "ready") {
         output::note("warning: no edge is ready, so DNS still returns the draining edges");
     } else if is_draining && roster.first().is_some_and(|own| !own.addresses.is_empty()) {
-        tokio::time::sleep(DNS_DELAY).await;
+        tokio::time::sleep(SiteHost::DNS_DELAY).await;
         let roster = node.explain(node.client.site_details(None).await)?.roster;
         let drains = roster.first().is_some_and(|own| own.state == "draining");
         ensure!(drains, "draining was cancelled by a restart or by `drain --off`");

@@ -1,11 +1,9 @@
 //! What `aether doctor` says about the sites that the node serves.
 
-use aether_cdn::Edge;
+use aether_cdn::{Edge, hosting::SiteHost};
 use aether_mesh::access::wall_now;
-use aether_node_api::diagnosis::Finding;
+use aether_node_api::{diagnosis::Finding, sites::edges::SiteCertificate};
 use aether_node_frame::findings::{info, limited, problem};
-
-use super::host::SiteHost;
 
 pub(super) fn diagnose(host: &SiteHost) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -13,13 +11,13 @@ pub(super) fn diagnose(host: &SiteHost) -> Vec<Finding> {
         let says = "this edge is draining: it is not ready, and DNS leaves it out";
         findings.push(info("site", says, Some("to end that, run `aether cdn drain --off`")));
     }
-    for name in [None].into_iter().chain(host.hosts().into_iter().map(Some)) {
-        if let Ok(site) = host.site(name.as_deref()) {
-            findings.extend(of_site(name.as_deref(), &site.edge));
-        }
+    findings.extend(of_site(None, host.first().edge()));
+    for (name, site) in host.hosts() {
+        findings.extend(of_site(Some(&name), site.edge()));
     }
     let mut findings = limited(findings, "aether cdn status");
-    findings.extend(host.certificates().iter().map(|certificate| certificate.finding(wall_now())));
+    let certificates = host.certificates().into_iter().map(SiteCertificate::from);
+    findings.extend(certificates.map(|certificate| certificate.finding(wall_now())));
     findings
 }
 

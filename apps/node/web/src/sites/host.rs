@@ -1,226 +1,202 @@
-//! The sites that the node serves, if configured to.
-//!
-//! - `hosting.rs`: selects the sites to serve. `listening.rs`: the servers in front of them.
-//! - `https.rs`, `acme.rs`, `challenges.rs`, `expiry.rs`: their certificates.
-
-mod access_log;
-mod acme;
-mod challenges;
-mod expiry;
-pub(super) mod hosting;
-mod https;
-mod listening;
+//! Translates between the node's settings and the library that hosts the sites.
 
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
+    io,
+    net::{IpAddr, SocketAddr},
 };
 
-use aether_cdn::{Edge, EdgeCache, NameServer, Names, Options, Receipt, VirtualHosts};
+use aether_cdn::{
+    IpNet, Source,
+    hosting::{
+        self, AccessLogOptions, CertificateFiles, DnsOptions, HostError, HostOptions, Port, Site,
+        SiteHost, Sites,
+    },
+};
 use aether_crdt::Spaces;
 use aether_mesh::Node;
-use aether_node_api::sites::edges::SiteCertificate;
 use aether_node_frame::server::Listeners;
-use futures::future::join_all;
-use tokio::{
-    sync::watch,
-    task::JoinSet,
-    time::{Instant, sleep, timeout},
-};
-use tracing_appender::non_blocking::WorkerGuard;
+use anyhow::{Context as _, anyhow, bail, ensure};
 
-use self::{
-    acme::Domains,
-    expiry::Expiry,
-    hosting::{HostedSite, Hosting},
-};
-use super::config::{Cdn, SiteSettings, edge::EdgeSettings};
+use super::config::{AccessLogFormat, Cdn, SiteSettings, edge::EdgeSettings};
 
-/// Default time for requests to finish at shutdown. Added to the time for which the edge keeps
-/// accepting requests first, it stays below Kubernetes' 30-second grace period.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// The default site name.
+const DEFAULT_SITE: &str = "site";
 
-/// The time until an edge's address has expired from all resolvers' caches.
-pub(crate) const DNS_DELAY: Duration = NameServer::TTL.saturating_add(Duration::from_secs(1));
-
-/// The additional sites, by host name.
-type ByHost = BTreeMap<String, Arc<HostedSite>>;
-
-/// The hosted sites. The node serves them as an edge until this value is dropped.
-pub(crate) struct SiteHost {
-    pub(crate) url: String,
-    hosting: Hosting,
-    sites: Sites,
-    /// The domains to order certificates for; `None` if none were configured at startup.
-    domains: Option<watch::Sender<Domains>>,
-    expiry: Arc<Expiry>,
-    is_draining: watch::Sender<bool>,
-    drained_at: Mutex<Option<Instant>>,
-    linger: Duration,
-    drain_timeout: Duration,
-    _tasks: JoinSet<()>,
-    _access_log: Option<WorkerGuard>,
-}
-
-/// The hosted sites, and the watch channels that tell the listeners about changes to them.
-struct Sites {
-    first: Arc<HostedSite>,
-    by_host: watch::Sender<ByHost>,
-    virtual_hosts: watch::Sender<VirtualHosts<Edge>>,
-    names: watch::Sender<Names>,
-}
-
-impl Sites {
-    fn set(&self, by_host: ByHost, settings: &SiteSettings) {
-        let edges = || by_host.iter().map(|(host, site)| (host.clone(), site.edge.clone()));
-        let hosts = edges().map(|(name, edge)| (name, (edge.clone(), edge.host())));
-        self.virtual_hosts.send_replace(hosts.collect());
-        let own = settings.edge.dns_names.iter().chain(&settings.cdn.domains);
-        let own =
-            own.map(|name| (name.trim_end_matches('.').to_lowercase(), self.first.edge.clone()));
-        self.names.send_replace(own.chain(edges()).collect());
-        self.by_host.send_replace(by_host);
+/// Starts serving the configured sites, if the node is an edge.
+pub(super) async fn start(
+    node: &Node,
+    spaces: &Spaces,
+    settings: &SiteSettings,
+    listeners: &Listeners,
+) -> anyhow::Result<Option<SiteHost>> {
+    let Some(listen) = settings.cdn.listen else { return Ok(None) };
+    let sites = sites(settings)?;
+    let options = options(listen, settings, listeners)?;
+    let host = SiteHost::start(node, spaces, &sites, options).await.map_err(explain)?;
+    let edge = &settings.edge;
+    if edge.dns.is_some() && edge.dns_servers.is_empty() {
+        tracing::warn!("no NS records will be served: set edge.dns_servers");
     }
-
-    fn all(&self) -> Vec<Arc<HostedSite>> {
-        [&self.first].into_iter().chain(self.by_host.borrow().values()).cloned().collect()
+    if edge.dns.is_some() && edge.addresses.is_empty() {
+        tracing::warn!(
+            "this edge has no address to put in DNS answers: pass --address, or set edge.addresses"
+        );
     }
+    Ok(Some(host))
 }
 
-impl SiteHost {
-    /// Starts serving the configured sites.
-    pub(super) async fn start(
-        node: &Node,
-        spaces: &Spaces,
-        settings: &SiteSettings,
-        listeners: &mut Listeners,
-    ) -> anyhow::Result<Option<Arc<Self>>> {
-        let cdn = &settings.cdn;
-        let edge = &settings.edge;
-        let Some(listen) = cdn.listen else { return Ok(None) };
-        let socket = listening::bind(listen, "--http").await?;
-        let cache = EdgeCache::on(node, options(cdn))?;
-        let hosting = Hosting::new(node, spaces, cache.clone(), settings.cluster.secret())?;
-        let (by_host, virtual_hosts, names) = Default::default();
-        let sites = Sites { first: hosting.first(cdn).await?, by_host, virtual_hosts, names };
-        sites.set(hosting.others(cdn, &ByHost::new()).await?, settings);
-        join_all(sites.all().iter().map(|site| site.catch_up())).await;
-        let is_draining = watch::Sender::new(false);
-        let drain_timeout = edge.drain_timeout.unwrap_or(DRAIN_TIMEOUT);
-        let expiry = Expiry::new(node, listeners.certificates.clone());
-        let front =
-            listening::Front { settings, sites: &sites, is_draining: &is_draining, drain_timeout };
-        let started = front.start(socket, cache, &expiry, listeners).await?;
-        let usual = if edge.addresses.is_empty() { Duration::ZERO } else { DNS_DELAY };
-        let host = Self {
-            url: started.url,
-            hosting,
-            sites,
-            domains: started.domains,
-            expiry,
-            is_draining,
-            drained_at: Mutex::default(),
-            linger: edge.linger.unwrap_or(usual),
-            drain_timeout,
-            _tasks: started.tasks,
-            _access_log: started.access_log,
+/// Whether a change to a setting takes effect on [`reload`].
+pub(super) fn reloads(host: &SiteHost, key: &str) -> bool {
+    let always = ["cdn.origin", "cdn.health", "cdn.hosts", "edge.dns_names"];
+    let location = ["edge.addresses", "edge.networks", "edge.place"];
+    always.contains(&key)
+        || location.contains(&key)
+        || key == "cdn.domains" && host.orders_certificates()
+}
+
+pub(super) async fn reload(host: &SiteHost, settings: &SiteSettings) -> anyhow::Result<()> {
+    host.reload(&sites(settings)?).await.map_err(explain)
+}
+
+fn sites(SiteSettings { cdn, edge, .. }: &SiteSettings) -> anyhow::Result<Sites> {
+    let mut first = match cdn.site.as_deref() {
+        None | Some(DEFAULT_SITE) => Site::named(DEFAULT_SITE),
+        Some(given) => Site::existing(given),
+    };
+    if cdn.origin.is_empty() {
+        ensure!(cdn.health.is_none(), "cdn.health requires cdn.origin: set both");
+    } else {
+        first =
+            first.source(Source::Servers { urls: cdn.origin.clone(), health: cdn.health.clone() });
+    }
+    let mut sites = Sites::new(first);
+    for entry in &cdn.hosts {
+        let (host, given) = entry.split_once('=').with_context(|| {
+            format!("invalid cdn.hosts entry {entry}: expected HOST=URL, HOST=TICKET or HOST=NAME")
+        })?;
+        let site = match given.contains("://") {
+            true => Site::named(host.to_ascii_lowercase()).source(Source::server(given)),
+            false => Site::existing(given),
         };
-        host.announce(edge).await;
-        Ok(Some(Arc::new(host)))
+        sites = sites.host(host, site);
     }
+    sites.domains.clone_from(&cdn.domains);
+    sites.dns_names.clone_from(&edge.dns_names);
+    sites.location = edge.location();
+    Ok(sites)
+}
 
-    /// Returns the site for a host name, or the first site for `None`.
-    pub(crate) fn site(&self, host: Option<&str>) -> Result<Arc<HostedSite>, String> {
-        let Some(host) = host else { return Ok(Arc::clone(&self.sites.first)) };
-        let none = || format!("no site is configured for host {host}: add it to cdn.hosts");
-        self.sites.by_host.borrow().get(&host.to_ascii_lowercase()).cloned().ok_or_else(none)
-    }
+fn options(
+    listen: SocketAddr,
+    settings: &SiteSettings,
+    listeners: &Listeners,
+) -> anyhow::Result<HostOptions> {
+    let SiteSettings { cdn, edge, data, cluster } = settings;
+    let mut options = HostOptions::new(listen);
+    options.cluster_secret = cluster.secret();
+    options.cache.memory = cdn.memory.unwrap_or(options.cache.memory);
+    options.cache.disk = cdn.disk.unwrap_or(options.cache.disk);
+    options.cache.eviction = cdn.eviction.into();
+    options.compress = cdn.compress.unwrap_or(options.compress);
+    options.origin_host = cdn.origin_host;
+    options.trusted_proxies = trusted_proxies(cdn)?;
+    options.proxy_protocol = cdn.proxy_protocol;
+    options.rate = cdn.rate;
+    options.connections = cdn.connections;
+    options.access_log = access_log(cdn, listeners);
 
-    /// Returns the host names of the additional sites.
-    pub(crate) fn hosts(&self) -> Vec<String> {
-        self.sites.by_host.borrow().keys().cloned().collect()
-    }
+    options.certificate = certificate(cdn, listeners)?;
+    options.acme.directory.clone_from(&cdn.acme_directory);
+    options.acme.email.clone_from(&cdn.acme_email);
+    options.acme.roots.clone_from(&cdn.acme_ca);
+    options.acme.folder = Some(data.join("acme"));
+    options.redirect = cdn.redirect;
+    options.hsts = cdn.hsts;
 
-    pub(crate) fn certificates(&self) -> Vec<SiteCertificate> {
-        self.expiry.list()
-    }
+    options.dns = dns(edge);
+    options.linger = edge.linger;
+    options.drain_timeout = edge.drain_timeout.unwrap_or(options.drain_timeout);
 
-    /// Announces this edge's location and draining state to the other edges of each site.
-    async fn announce(&self, settings: &EdgeSettings) {
-        let tell = async |site: Arc<HostedSite>| {
-            if self.is_draining() {
-                site.edge.set_draining(true).await;
-            }
-            site.edge.set_location(settings.location()).await;
-        };
-        join_all(self.sites.all().into_iter().map(tell)).await;
-    }
+    options.wording.set_source = "run `aether cdn origin URL`";
+    options.wording.reload = "SIGHUP";
+    options.wording.certificate_files = "cdn.certificate";
+    Ok(options)
+}
 
-    /// Whether a change to a setting takes effect on [reload](Self::reload).
-    pub(crate) fn reloads(&self, key: &str) -> bool {
-        let always = ["cdn.origin", "cdn.health", "cdn.hosts", "edge.dns_names"];
-        let location = ["edge.addresses", "edge.networks", "edge.place"];
-        always.contains(&key)
-            || location.contains(&key)
-            || key == "cdn.domains" && self.domains.is_some()
-    }
+fn trusted_proxies(cdn: &Cdn) -> anyhow::Result<Vec<IpNet>> {
+    let parse = |text: &String| {
+        text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).with_context(|| {
+            format!(
+                "invalid cdn.trusted_proxies entry {text}: expected an IP address or a network \
+                 such as 10.0.0.0/8"
+            )
+        })
+    };
+    cdn.trusted_proxies.iter().map(parse).collect()
+}
 
-    /// Applies changed sites, origins, domains and addresses. Requests in flight keep the old
-    /// settings.
-    pub(super) async fn reload(&self, settings: &SiteSettings) -> anyhow::Result<()> {
-        let cdn = &settings.cdn;
-        let domains = Domains::of(cdn)?;
-        let known = self.sites.by_host.borrow().clone();
-        let by_host = self.hosting.others(cdn, &known).await?;
-        self.hosting.configure_first(&self.sites.first, cdn).await?;
-        self.sites.set(by_host, settings);
-        self.domains.iter().for_each(|sender| drop(sender.send_replace(domains.clone())));
-        self.announce(&settings.edge).await;
-        Ok(())
-    }
+fn access_log(cdn: &Cdn, listeners: &Listeners) -> Option<AccessLogOptions> {
+    let mut log = AccessLogOptions::new(cdn.access_log.as_ref()?);
+    log.format = match cdn.access_log_format {
+        AccessLogFormat::Combined => hosting::AccessLogFormat::Combined,
+        AccessLogFormat::Json => hosting::AccessLogFormat::Json,
+    };
+    log.reopen = Some(listeners.reopen_logs.subscribe());
+    Some(log)
+}
 
-    pub(crate) fn is_draining(&self) -> bool {
-        *self.is_draining.borrow()
-    }
-
-    /// Starts or stops draining: a draining node reports that it is not ready and is removed from
-    /// DNS. Returns the confirmation report of the site where the most edges have not confirmed the
-    /// change.
-    pub(crate) async fn set_draining(&self, is_draining: bool) -> Receipt {
-        self.is_draining.send_replace(is_draining);
-        let sites = self.sites.all();
-        let receipts = join_all(sites.iter().map(|site| site.edge.set_draining(is_draining))).await;
-        let mut since = self.drained_at.lock().unwrap_or_else(PoisonError::into_inner);
-        #[expect(clippy::disallowed_methods, reason = "shutdown is timed by the real clock")]
-        let now = Instant::now();
-        *since = is_draining.then(|| since.unwrap_or(now));
-        let worst = receipts.into_iter().rev().max_by_key(|receipt| receipt.edges - receipt.done);
-        worst.expect("the first site always exists")
-    }
-
-    /// Starts draining, and keeps serving until clients have had time to move to other edges.
-    pub(crate) async fn leave(&self) {
-        self.set_draining(true).await;
-        let since = *self.drained_at.lock().unwrap_or_else(PoisonError::into_inner);
-        sleep(self.linger.saturating_sub(since.map_or(Duration::ZERO, |since| since.elapsed())))
-            .await;
-    }
-
-    /// Finishes sending the response bodies that other edges are fetching from this one. Waits for
-    /// at most the drain timeout.
-    pub(crate) async fn stop(&self) {
-        let sites = self.sites.all();
-        let _ = timeout(self.drain_timeout, join_all(sites.iter().map(|site| site.stop()))).await;
+fn certificate(cdn: &Cdn, listeners: &Listeners) -> anyhow::Result<Option<CertificateFiles>> {
+    match (&cdn.certificate, &cdn.key) {
+        (None, None) => Ok(None),
+        _ if !cdn.domains.is_empty() => {
+            bail!("cdn.domains conflicts with cdn.certificate: use either ACME or files")
+        }
+        (Some(chain), Some(key)) => {
+            Ok(Some(CertificateFiles::new(chain, key).reloaded_by(listeners.certificates.clone())))
+        }
+        _ => bail!("cdn.certificate and cdn.key must be set together"),
     }
 }
 
-fn options(settings: &Cdn) -> Options {
-    let mut options = Options::default();
-    options.memory = settings.memory.unwrap_or(options.memory);
-    options.disk = settings.disk.unwrap_or(options.disk);
-    options.eviction = settings.eviction.into();
-    // Don't cache errors: a missing file may be uploaded at any moment.
-    options.defaults.errors = Duration::ZERO;
-    options
+fn dns(edge: &EdgeSettings) -> Option<DnsOptions> {
+    let mut dns = DnsOptions::new(edge.dns?);
+    dns.servers.clone_from(&edge.dns_servers);
+    dns.geoip.clone_from(&edge.geoip);
+    dns.rate = edge.dns_rate;
+    Some(dns)
+}
+
+/// Restates an error with the program's flags and settings.
+fn explain(error: HostError) -> anyhow::Error {
+    match error {
+        HostError::Bind { port, address, source, .. } => {
+            let (what, flag) = match port {
+                Port::Dns => ("DNS", "--dns"),
+                Port::Redirect => ("the site", "--redirect"),
+                _ => ("the site", "--http"),
+            };
+            let hint = match source.kind() {
+                io::ErrorKind::PermissionDenied => "give the program CAP_NET_BIND_SERVICE, or ",
+                _ => "",
+            };
+            anyhow!(source).context(format!(
+                "failed to serve {what} on {address}; {hint}choose another address with {flag}"
+            ))
+        }
+        HostError::Domain(domain) => anyhow!(
+            "invalid domain {domain} in cdn.domains: expected a name such as www.example.org, \
+             without a scheme, port or wildcard, and in Punycode if it isn't ASCII"
+        ),
+        HostError::RedirectWithoutHttps => {
+            anyhow!("cdn.redirect requires HTTPS: set cdn.domains, or cdn.certificate and cdn.key")
+        }
+        HostError::NoTrustedProxies => {
+            anyhow!("cdn.proxy_protocol requires cdn.trusted_proxies: set both")
+        }
+        HostError::AccessLog { path, source, .. } => anyhow!(source)
+            .context(format!("failed to open {} for writing (cdn.access_log)", path.display())),
+        // The advice to repair the store looks for this type.
+        HostError::Read(error) => error.into(),
+        error => error.into(),
+    }
 }

@@ -5,7 +5,10 @@ mod summary;
 
 use std::sync::Arc;
 
-use aether_cdn::{EdgeError, Explanation, Purge};
+use aether_cdn::{
+    EdgeError, Explanation, Purge,
+    hosting::{HostedSite, SiteHost},
+};
 use aether_node_api::{
     problem::Problem,
     sites::{
@@ -22,10 +25,7 @@ use axum::{
 };
 use utoipa_axum::routes;
 
-use super::{
-    Api,
-    host::{SiteHost, hosting::HostedSite},
-};
+use super::Api;
 
 /// Maximum number of paths in one cache-warming request.
 const MAX_PATHS: usize = 1000;
@@ -59,16 +59,16 @@ async fn show(
 ) -> Result<Json<Site>, Problem> {
     let serving = site_host(&api)?;
     let site = find_site(&api, &query)?;
-    let edge = &site.edge;
+    let edge = site.edge();
     let stats = edge.cache().stats();
     let uncached = edge.cache().uncached(edge.host().to_str().unwrap_or_default());
     Ok(Json(Site {
-        url: serving.url.clone(),
+        url: serving.url().to_owned(),
         source: edge.source().map(SiteSource::from),
         servers: edge.servers().into_iter().map(SiteServer::from).collect(),
         rules: edge.rules().into_iter().map(SiteRule::from).collect(),
         edges: edge.edges().await,
-        hosts: serving.hosts(),
+        hosts: serving.hosts().into_keys().collect(),
         hits: stats.hits,
         misses: stats.misses,
         addresses: stats.addresses,
@@ -91,7 +91,7 @@ async fn explain(
     Query(SiteAddress { host, path }): Query<SiteAddress>,
 ) -> Result<Json<SiteExplanation>, Problem> {
     let site = find_site(&api, &SiteMeant { host })?;
-    let edge = &site.edge;
+    let edge = site.edge();
     let path = path.as_deref().unwrap_or("/");
     let edges = edge.explain(path).await.map_err(problem)?.into_iter().map(|(peer, known)| {
         let answered = known.is_some();
@@ -122,7 +122,7 @@ async fn maintenance(
     Query(query): Query<SiteMeant>,
     Json(SiteMaintenance { page }): Json<SiteMaintenance>,
 ) -> Result<Json<SiteReceipt>, Problem> {
-    let receipt = find_site(&api, &query)?.edge.set_maintenance(page.as_deref()).await;
+    let receipt = find_site(&api, &query)?.edge().set_maintenance(page.as_deref()).await;
     Ok(Json(receipt.map_err(problem)?.into()))
 }
 
@@ -143,7 +143,7 @@ async fn source(
     Query(query): Query<SiteMeant>,
     Json(source): Json<SiteSource>,
 ) -> Result<Json<SiteReceipt>, Problem> {
-    let receipt = find_site(&api, &query)?.edge.set_source(source.into()).await;
+    let receipt = find_site(&api, &query)?.edge().set_source(source.into()).await;
     Ok(Json(receipt.map_err(problem)?.into()))
 }
 
@@ -165,7 +165,7 @@ async fn rule(
     Query(query): Query<SiteMeant>,
     Json(SiteRule { prefix, control }): Json<SiteRule>,
 ) -> Result<Json<SiteReceipt>, Problem> {
-    let receipt = find_site(&api, &query)?.edge.set_rule(&prefix, control.as_deref()).await;
+    let receipt = find_site(&api, &query)?.edge().set_rule(&prefix, control.as_deref()).await;
     Ok(Json(receipt.map_err(problem)?.into()))
 }
 
@@ -190,7 +190,7 @@ async fn purge(
     let wrong = "invalid purge request: specify exactly one of `path`, `prefix`, `tag` and `all`";
     let scope = purge.scope();
     let scope = scope.ok_or_else(|| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, wrong))?;
-    let receipt = find_site(&api, &query)?.edge.purge(Purge { scope, is_soft }).await;
+    let receipt = find_site(&api, &query)?.edge().purge(Purge { scope, is_soft }).await;
     Ok(Json(receipt.map_err(problem)?.into()))
 }
 
@@ -212,7 +212,8 @@ async fn warm(
     Query(query): Query<SiteMeant>,
     Json(paths): Json<Vec<String>>,
 ) -> Result<Json<SiteWarmed>, Problem> {
-    let edge = &find_site(&api, &query)?.edge;
+    let site = find_site(&api, &query)?;
+    let edge = site.edge();
     if paths.len() > MAX_PATHS {
         let many = format!("too many paths: {}, the limit is {MAX_PATHS} per request", paths.len());
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, many));
@@ -226,11 +227,14 @@ fn not_found(what: impl ToString) -> Problem {
 
 fn site_host(api: &Api) -> Result<&SiteHost, Problem> {
     let none = "this node serves no site: start it with `aether cdn run`, or set cdn.listen";
-    api.host.as_deref().ok_or_else(|| not_found(none))
+    api.host.as_ref().ok_or_else(|| not_found(none))
 }
 
 fn find_site(api: &Api, query: &SiteMeant) -> Result<Arc<HostedSite>, Problem> {
-    site_host(api)?.site(query.host.as_deref()).map_err(not_found)
+    let serving = site_host(api)?;
+    let Some(host) = &query.host else { return Ok(serving.first()) };
+    let none = || not_found(format!("no site is configured for host {host}: add it to cdn.hosts"));
+    serving.site(host).ok_or_else(none)
 }
 
 fn problem(error: EdgeError) -> Problem {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use aether_cdn::{IpNet, Location, Place};
-use aether_node_api::tls;
+use aether_listener::tls;
 use aether_node_frame::settings::{Key, Section, SettingsError, Sources, key, values};
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 

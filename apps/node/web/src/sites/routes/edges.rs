@@ -26,13 +26,14 @@ pub(super) async fn details(
     State(api): State<Api>,
     Query(query): Query<SiteMeant>,
 ) -> Result<Json<SiteDetails>, Problem> {
-    let edge = &find_site(&api, &query)?.edge;
+    let site = find_site(&api, &query)?;
+    let edge = site.edge();
     Ok(Json(SiteDetails {
         roster: edge.roster().into_iter().map(Into::into).collect(),
         figures: edge.figures().into(),
         patterns: edge.path_rules().into_iter().map(Into::into).collect(),
         partners: edge.partners(),
-        certificates: site_host(&api)?.certificates(),
+        certificates: site_host(&api)?.certificates().into_iter().map(Into::into).collect(),
         _non_exhaustive: (),
     }))
 }
@@ -52,7 +53,7 @@ pub(super) async fn pattern(
     let site = find_site(&api, &query)?;
     let rule =
         rule.try_into().map_err(|why| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why))?;
-    Ok(Json(site.edge.set_path_rule(rule).await.map_err(problem)?.into()))
+    Ok(Json(site.edge().set_path_rule(rule).await.map_err(problem)?.into()))
 }
 
 /// Starts or stops draining this edge. A draining edge reports that it is not ready and is removed
@@ -82,7 +83,7 @@ pub(super) async fn invite(
     Path(name): Path<String>,
     Query(query): Query<SiteMeant>,
 ) -> Result<Json<SitePartner>, Problem> {
-    let ticket = find_site(&api, &query)?.edge.invite(&name).await.map_err(problem)?;
+    let ticket = find_site(&api, &query)?.edge().invite(&name).await.map_err(problem)?;
     Ok(Json(SitePartner { ticket: ticket.to_string() }))
 }
 
@@ -99,6 +100,6 @@ pub(super) async fn revoke(
     Path(name): Path<String>,
     Query(query): Query<SiteMeant>,
 ) -> Result<StatusCode, Problem> {
-    find_site(&api, &query)?.edge.revoke(&name).await.map_err(problem)?;
+    find_site(&api, &query)?.edge().revoke(&name).await.map_err(problem)?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use aether_cdn::RecentPurge;
+use aether_cdn::{
+    RecentPurge,
+    hosting::{HostedSite, SiteHost},
+};
 use aether_node_api::sites::summary::{SiteAppliedPurge, SiteSummary};
 use axum::{Json, extract::State};
 
-use crate::sites::{
-    Api,
-    host::{SiteHost, hosting::HostedSite},
-};
+use crate::sites::Api;
 
 /// Maximum purges listed per site.
 const MAX_PURGES: usize = 20;
@@ -19,7 +19,7 @@ const MAX_PURGES: usize = 20;
 #[utoipa::path(get, path = "/v1/cdn/sites", operation_id = "listSites",
     responses((status = 200, body = Vec<SiteSummary>)))]
 pub(super) async fn list(State(api): State<Api>) -> Json<Vec<SiteSummary>> {
-    let sites = api.host.as_deref().map(sites).unwrap_or_default();
+    let sites = api.host.as_ref().map(sites).unwrap_or_default();
     Json(sites.into_iter().enumerate().map(|(at, site)| summary(site, at == 0)).collect())
 }
 
@@ -28,20 +28,18 @@ type Hosted = (Arc<HostedSite>, Vec<String>);
 
 /// Returns each site once, starting with the first site.
 fn sites(host: &SiteHost) -> Vec<Hosted> {
-    let mut sites: Vec<Hosted> = Vec::new();
-    for name in [None].into_iter().chain(host.hosts().into_iter().map(Some)) {
-        // A reload may have removed the host meanwhile.
-        let Ok(site) = host.site(name.as_deref()) else { continue };
+    let mut sites = vec![(host.first(), Vec::new())];
+    for (name, site) in host.hosts() {
         match sites.iter_mut().find(|(known, _)| Arc::ptr_eq(known, &site)) {
-            Some((_, hosts)) => hosts.extend(name),
-            None => sites.push((site, Vec::from_iter(name))),
+            Some((_, hosts)) => hosts.push(name),
+            None => sites.push((site, vec![name])),
         }
     }
     sites
 }
 
 fn summary((site, hosts): Hosted, is_first: bool) -> SiteSummary {
-    let edge = &site.edge;
+    let edge = site.edge();
     let purge = |RecentPurge { id, at_ms, .. }| SiteAppliedPurge { id, at_ms, _non_exhaustive: () };
     SiteSummary {
         id: String::from_utf8_lossy(edge.host().as_bytes()).into_owned(),
