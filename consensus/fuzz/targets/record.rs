@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use aether_consensus::proto::record::{Memory, Record};
+use aether_consensus::proto::record::{LogState, Record};
 use aether_core::Hash;
 use aether_light::GroupId;
 use libfuzzer_sys::fuzz_target;
@@ -17,6 +17,6 @@ fuzz_target!(|data: &[u8]| {
             records.push(record);
         }
     }
-    let memory = Memory::replay(0, &records);
-    assert_eq!(Memory::replay(0, &memory.records()), memory);
+    let memory = LogState::replay(0, &records);
+    assert_eq!(LogState::replay(0, &memory.records()), memory);
 });

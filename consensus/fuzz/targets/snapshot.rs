@@ -2,14 +2,14 @@
 
 #![no_main]
 
-use aether_consensus::proto::{checkpoints::Checkpoints, item::Item, snapshot::Reading};
+use aether_consensus::proto::{checkpoints::Checkpoints, item::Item, snapshot::SnapshotDecoder};
 use aether_core::Hash;
 use aether_light::GroupId;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
     let group = GroupId::from_hash(Hash::from_bytes([7; 32]));
-    if let Ok((head, mut rows)) = Reading::new(&group, data) {
+    if let Ok((head, mut rows)) = SnapshotDecoder::new(&group, data) {
         assert_eq!(&data[36..36 + head.encode().len()], head.encode());
         while let Ok(Some(_)) = rows.next_row() {}
     }
