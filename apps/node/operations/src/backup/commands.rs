@@ -11,7 +11,10 @@ use std::{
 use aether_consensus::Restored;
 use aether_node_api::client::ClientError;
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, system_node};
-use aether_store::{Options, Store, files};
+use aether_store::{
+    Options, Store,
+    files::{AtomicFile, Readers},
+};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use indicatif::HumanBytes;
@@ -95,14 +98,9 @@ fn create(
         "{} is not a regular file: give a file name, or - for stdout",
         path.display()
     );
-    let folder = files::parent(path);
-    let new = tempfile::Builder::new().prefix(".backup-").make_in(folder, files::create_private);
-    let (mut file, new) = new.with_context(failed)?.into_parts();
-    let summary = source(&mut file)?;
-    file.sync_all().with_context(failed)?;
-    drop(file);
-    new.persist(path).with_context(failed)?;
-    files::sync_dir(folder).with_context(failed)?;
+    let mut new = AtomicFile::create(path, Readers::Owner).with_context(failed)?;
+    let summary = source(&mut new)?;
+    new.commit().with_context(failed)?;
     print(common, "saved", &summary)
 }
 

@@ -1,6 +1,11 @@
 //! Saving and verifying backups.
 
-use std::{fmt, fs::File, io, io::IsTerminal as _, path::Path};
+use std::{
+    fmt,
+    fs::File,
+    io::{self, IsTerminal as _, Seek as _},
+    path::Path,
+};
 
 use aether_node_api::{
     raft::client::BackupSource,
@@ -10,11 +15,11 @@ use aether_node_api::{
     },
 };
 use aether_node_frame::terminal::{Common, Connected, Output, output};
-use aether_store::files;
+use aether_store::files::{AtomicFile, Readers};
 use anyhow::Context as _;
 use indicatif::HumanBytes;
 use serde::Serialize;
-use tempfile::NamedTempFile;
+use tokio::io::AsyncSeekExt as _;
 
 /// The summary of a backup's contents. Each kind of application has its own type.
 pub(crate) trait Contents: Serialize + fmt::Display + Sized {
@@ -72,22 +77,25 @@ pub(crate) async fn save<C: Contents>(
         !is_stdout || !io::stdout().is_terminal(),
         "refusing to write a binary backup to a terminal: redirect stdout, or give a file name"
     );
-    let folder = if is_stdout { std::env::temp_dir() } else { files::parent(path).to_owned() };
+    let folder = std::env::temp_dir();
     let failed = || format!("can't write {}", if is_stdout { &folder } else { path }.display());
-    let temporary = NamedTempFile::new_in(&folder).with_context(failed)?;
-    download(node, Cluster { kind: C::KIND, name }, fallback, &temporary)
-        .await?
-        .with_context(failed)?;
-    let summary =
-        Summary::<C>::of(temporary.reopen()?).context("the backup is incomplete or corrupt")?;
+    let fill = async |mut file: &File| {
+        let cluster = Cluster { kind: C::KIND, name };
+        download(node, cluster, fallback, file).await?.with_context(failed)?;
+        file.rewind()?;
+        Summary::<C>::of(file.try_clone()?).context("the backup is incomplete or corrupt")
+    };
     if is_stdout {
-        io::copy(&mut temporary.reopen()?, &mut io::stdout())?;
+        let mut temporary = tempfile::tempfile_in(&folder).with_context(failed)?;
+        let summary = fill(&temporary).await?;
+        temporary.rewind()?;
+        io::copy(&mut temporary, &mut io::stdout())?;
         output::note(&format!("saved: {}", summary.text()));
         return Ok(());
     }
-    temporary.as_file().sync_all().with_context(failed)?;
-    temporary.persist(path).with_context(failed)?;
-    files::sync_dir(&folder).with_context(failed)?;
+    let new = AtomicFile::create(path, Readers::Owner).with_context(failed)?;
+    let summary = fill(new.as_file()).await?;
+    new.commit().with_context(failed)?;
     summary.print(common, "saved")
 }
 
@@ -97,11 +105,12 @@ async fn download(
     node: &Connected,
     cluster: Cluster<'_>,
     fallback: BackupSource,
-    to: &NamedTempFile,
+    to: &File,
 ) -> anyhow::Result<io::Result<()>> {
-    let attempt = async |source| {
-        to.as_file().set_len(0)?;
-        let mut file = tokio::fs::File::from_std(to.reopen()?);
+    let mut file = tokio::fs::File::from_std(to.try_clone()?);
+    let mut attempt = async |source| {
+        file.set_len(0).await?;
+        file.rewind().await?;
         node.explain(node.client.back_up(cluster, source, &mut file).await)
     };
     let error = match attempt(BackupSource::Current).await {

@@ -2,17 +2,17 @@
 
 use std::{
     fs,
-    fs::{File, OpenOptions},
+    fs::File,
     io,
     io::{IsTerminal as _, Read, Write as _},
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex, PoisonError},
 };
 
 use aether_crdt::proto::archive::{ArchiveError, Contents, Decoder};
 use aether_node_api::{client::ClientError, spaces::SpaceImported};
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
-use aether_store::files;
+use aether_store::files::{AtomicFile, Readers};
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
@@ -34,17 +34,23 @@ pub(super) async fn export(
     }
     let node = Connected::new(common, remote)?;
     let mut bytes = node.explain(node.client.export_space(space).await)?;
-    let mut partial = PartialFile::new(file)?;
+    let partial = AtomicFile::create(file, Readers::Default);
+    let mut partial = partial.with_context(|| format!("failed to create {}", file.display()))?;
+    let failed = || format!("failed to write {}; the partial file was deleted", file.display());
     let bar = spinner("exporting {bytes}, {bytes_per_sec}");
     let mut check = Check::default();
     while let Some(chunk) = bytes.next().await {
         let chunk = chunk.context("export was interrupted; the partial file was deleted")?;
         check.push(&chunk)?;
-        partial.file.write_all(&chunk).with_context(|| partial.failed())?;
+        partial.write_all(&chunk).with_context(failed)?;
         bar.inc(chunk.len() as u64);
     }
     let contents = check.0.end()?;
-    partial.finish(force)?;
+    let committed = if force { partial.commit() } else { partial.commit_new() };
+    if committed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
+        bail!("{} was created during the export; choose another name", file.display());
+    }
+    committed.with_context(failed)?;
     bar.finish_and_clear();
     print_summary(common, file, &contents)
 }
@@ -71,48 +77,6 @@ impl Check {
         self.0.push(chunk);
         while self.0.poll()?.is_some() {}
         Ok(())
-    }
-}
-
-/// A temporary file that is renamed once complete and synced, and otherwise deleted on drop.
-struct PartialFile {
-    file: File,
-    path: PathBuf,
-    name: PathBuf,
-    is_done: bool,
-}
-
-impl PartialFile {
-    fn new(name: &Path) -> anyhow::Result<Self> {
-        let mut path = name.as_os_str().to_owned();
-        path.push(format!(".part-{}", std::process::id()));
-        let path = PathBuf::from(path);
-        let file = OpenOptions::new().write(true).create_new(true).open(&path);
-        let file = file.with_context(|| format!("failed to create {}", path.display()))?;
-        Ok(Self { file, path, name: name.to_owned(), is_done: false })
-    }
-
-    fn failed(&self) -> String {
-        format!("failed to write {}; the partial file was deleted", self.path.display())
-    }
-
-    fn finish(mut self, force: bool) -> anyhow::Result<()> {
-        self.file.sync_all().with_context(|| self.failed())?;
-        if !force && fs::symlink_metadata(&self.name).is_ok() {
-            bail!("{} was created during the export; choose another name", self.name.display());
-        }
-        fs::rename(&self.path, &self.name)
-            .with_context(|| format!("failed to rename the archive to {}", self.name.display()))?;
-        self.is_done = true;
-        files::sync_dir(files::parent(&self.name)).with_context(|| self.failed())
-    }
-}
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        if !self.is_done {
-            let _ = fs::remove_file(&self.path);
-        }
     }
 }
 
@@ -206,30 +170,4 @@ pub(super) fn spinner(style: &str) -> ProgressBar {
     }
     let style = ProgressStyle::with_template(style).expect("the template is valid");
     ProgressBar::new_spinner().with_style(style)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_file_gets_its_name_when_it_is_whole_and_goes_if_it_is_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let name = folder.path().join("archive");
-        let files = || fs::read_dir(folder.path()).unwrap().count();
-        let mut partial = PartialFile::new(&name).unwrap();
-        partial.file.write_all(b"half").unwrap();
-        assert!(!name.exists() && files() == 1);
-        drop(partial);
-        assert_eq!(files(), 0);
-        let mut partial = PartialFile::new(&name).unwrap();
-        partial.file.write_all(b"whole").unwrap();
-        partial.finish(false).unwrap();
-        assert_eq!((fs::read(&name).unwrap(), files()), (b"whole".to_vec(), 1));
-        // A file that appeared in the meantime is overwritten only with `force`.
-        assert!(PartialFile::new(&name).unwrap().finish(false).is_err());
-        assert_eq!((fs::read(&name).unwrap(), files()), (b"whole".to_vec(), 1));
-        PartialFile::new(&name).unwrap().finish(true).unwrap();
-        assert_eq!((fs::read(&name).unwrap(), files()), (Vec::new(), 1));
-    }
 }

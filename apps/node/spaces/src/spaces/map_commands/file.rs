@@ -15,7 +15,7 @@ use std::{
 use aether_crdt::proto::map::{MAX_KEY, MAX_VALUE};
 use aether_node_api::spaces::{MapBatch, MapEntry};
 use aether_node_frame::terminal::{Common, Connected, Output, output, scan::warn_unreadable};
-use aether_store::files;
+use aether_store::files::{AtomicFile, Readers};
 use aether_tables::{
     Error, Table, Text,
     csv_writer::{CsvWriter, escape},
@@ -24,7 +24,6 @@ use aether_tables::{
 use anyhow::{Context as _, bail};
 use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 use serde_json::Value;
-use tempfile::NamedTempFile;
 
 use super::{PAGE, page};
 use crate::spaces::cli::{Columns, ExportArgs, Format, FormatArgs, ImportArgs, MapArgs};
@@ -247,20 +246,12 @@ pub(super) async fn export(common: &Common, args: &ExportArgs) -> anyhow::Result
     if fs::symlink_metadata(file).is_ok() {
         bail!(there());
     }
-    // Write to a temporary file, and rename it once it is complete.
-    let temp = tempfile::Builder::new().make_in(files::parent(file), |path| File::create_new(path));
-    let temp = temp.with_context(there)?;
-    let out = Box::new(BufWriter::new(temp.reopen()?));
+    let new = AtomicFile::create(file, Readers::Default).with_context(there)?;
+    let out = Box::new(BufWriter::new(new.as_file().try_clone()?));
     let done = write(&node, place, out, format, *table).await?;
-    persist(temp, file).with_context(there)?;
+    new.commit_new().with_context(there)?;
     output::note(&format!("{done} keys written to {}", file.display()));
     Ok(())
-}
-
-fn persist(temp: NamedTempFile, name: &Path) -> io::Result<()> {
-    temp.as_file().sync_all()?;
-    temp.persist_noclobber(name)?;
-    files::sync_dir(files::parent(name))
 }
 
 /// Writes a whole map and returns the number of keys.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use aether_node_frame::terminal::{Output, output};
-use aether_store::files;
+use aether_store::files::{self, AtomicFile};
 use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 
@@ -46,7 +46,7 @@ impl Destination {
         }
         let parent = files::parent(&path);
         ensure!(parent.is_dir(), "there is no folder {}; create it first", parent.display());
-        Pending::beside(&path)?;
+        PendingFolder::beside(&path)?;
         Ok(if is_folder { Self::Folder(path) } else { Self::File(path) })
     }
 
@@ -62,15 +62,15 @@ impl Destination {
             Self::File(path) | Self::Folder(path) => path,
         };
         let written = async {
-            let pending = Pending::beside(path)?;
-            if matches!(self, Self::Folder(_)) {
-                fs::create_dir(pending.path())?;
-                for number in 0..parts {
-                    part(number, create(&pending.path().join(format!("part-{number:05}")))?)
-                        .await?;
-                }
-            } else {
-                whole(create(&pending.path())?).await?;
+            if matches!(self, Self::File(_)) {
+                let new = AtomicFile::keeping_permissions(path)?;
+                whole(Box::new(BufWriter::new(new.as_file().try_clone()?))).await?;
+                return Ok(new.commit()?);
+            }
+            let pending = PendingFolder::beside(path)?;
+            fs::create_dir(pending.path())?;
+            for number in 0..parts {
+                part(number, create(&pending.path().join(format!("part-{number:05}")))?).await?;
             }
             anyhow::Ok(pending.commit(path)?)
         };
@@ -86,10 +86,10 @@ pub(super) fn create(path: &Path) -> io::Result<Sink> {
     Ok(Box::new(BufWriter::new(File::create(path)?)))
 }
 
-/// A file or folder that is being written. It is deleted unless it is committed.
-struct Pending(TempDir);
+/// A folder that is being written. It is deleted unless it is committed.
+struct PendingFolder(TempDir);
 
-impl Pending {
+impl PendingFolder {
     fn beside(path: &Path) -> io::Result<Self> {
         let mut builder = tempfile::Builder::new();
         #[cfg(unix)]

@@ -129,7 +129,7 @@ fn flags_name_the_columns_and_settle_what_a_table_leaves_open() {
 }
 
 fn exported(entries: &[(&str, Value)], format: Format, is_text: bool) -> String {
-    let file = NamedTempFile::new().unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
     let out = Box::new(file.reopen().unwrap());
     let mut sink = Sink::new(out, format, FormatArgs { format: None, text: is_text }).unwrap();
     for (key, value) in entries {
