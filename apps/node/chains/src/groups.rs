@@ -23,17 +23,17 @@ use aether_node_frame::{
     server,
     server::Routes,
 };
+use aether_registry::RegistryInit;
 use anyhow::Context as _;
 use futures::future::{BoxFuture, FutureExt as _};
 
-use self::registry::init::RegistryInit;
 pub(crate) use self::{
     application::{Application, BallotResult, ElectiveMember, Member},
     dev::DevFolder,
     entry::GroupEntry,
     health::GROUP,
     proof::{ProofFile, Proved},
-    registry::application::RegistryApplication,
+    registry::RegistryApplication,
     routes::{archive::octets, found, items::with_deadline, submit_problem},
 };
 pub use self::{manager::Groups, routes::group_problem};

@@ -23,7 +23,6 @@ use aether_node_frame::{
     server,
     server::Routes,
 };
-use aether_node_stores::raft::health::has_lost_vote;
 use futures::future::{BoxFuture, FutureExt as _};
 
 type Api = server::Api<BackupFeature>;
@@ -43,7 +42,7 @@ impl BackupFeature {
 
     /// Explains a Raft group that knows this node only as it was before a restore.
     fn lost_vote(&self, replica: &dyn Replicated) -> Option<Finding> {
-        let status = replica.raft_status().filter(has_lost_vote)?;
+        let status = replica.raft_status().filter(|status| status.has_lost_vote())?;
         let subject = Subject::new(replica.cluster(), &self.node);
         let recover = subject.command("recover", "");
         let advice = match status.membership.members().count() {

@@ -9,7 +9,7 @@ pub(crate) mod backup;
 pub(crate) mod checks;
 pub(crate) mod commands;
 mod founded;
-pub mod health;
+pub(crate) mod health;
 mod members;
 pub(crate) mod params;
 mod registry;

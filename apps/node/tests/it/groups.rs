@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use aether_consensus::{Condition, Options};
+use aether_mesh::Preset;
 use aether_node::{
     GroupCall,
     api::{GroupAgreed, GroupEntry, GroupEvent, GroupExpected, GroupMembers, GroupSwap, NewGroup},
 };
+use aether_registry::{Command, Registry, query};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 
@@ -332,4 +335,23 @@ async fn a_founder_without_its_group_cannot_found_it_again_by_ticket() {
     done(&node, &["join", &ticket]);
     done(&node, &["leave", "books"]);
     assert!(failure(&run(&node, &["join", &ticket]), 1).contains("on another member"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_embedded_node_is_a_validator_beside_the_program() {
+    let node = Node::start("group embedded", &[]).await;
+    let ticket = done(&node, &["create", "shop", "--validators", "2"]).parse().unwrap();
+    let embedded = aether_mesh::Node::builder(Preset::Local).mesh("group embedded");
+    let embedded = embedded.spawn().await.unwrap();
+    let shop = within("the founding", Registry::join(&embedded, &ticket, Options::default()))
+        .await
+        .unwrap();
+    agreed(&node, "shop", |agreed| agreed.is_voting).await;
+
+    let sale = Command::Add { name: "sold".into(), add: 2 };
+    within("the sale", shop.submit(&sale)).await.unwrap().reply.unwrap();
+    assert_eq!(done(&node, &["add", "shop", "sold", "3"]), "5");
+    let sold = within("the query", shop.query(|_, view| query::entry(view, "sold"))).await.unwrap();
+    assert_eq!(sold.unwrap().value, "5");
+    assert_eq!(shop.health(&embedded).await.unwrap().condition, Condition::Voting);
 }

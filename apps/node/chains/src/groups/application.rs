@@ -6,7 +6,7 @@
 use std::{any::Any, fmt::Display, sync::Arc};
 
 use aether_consensus::{
-    Elective, Group, Options, Progress, Status, SubmitError,
+    Elective, Group, Health, Options, Progress, Status, SubmitError,
     proto::ballots::{Election, Motion},
 };
 use aether_light::Genesis;
@@ -51,6 +51,9 @@ pub trait Member: Any + Send + Sync {
     /// Returns whether the group makes progress.
     fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>>;
 
+    /// Returns the group's health, given the node that this member runs on.
+    fn health<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<Health, SubmitError>>;
+
     /// Casts this node's ballot for a change of the validator set.
     fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult>;
 
@@ -85,6 +88,10 @@ impl<M: ElectiveMember> Member for M {
 
     fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>> {
         self.group().progress().boxed()
+    }
+
+    fn health<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<Health, SubmitError>> {
+        self.group().health(node).boxed()
     }
 
     fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult> {

@@ -3,16 +3,16 @@
 use std::{any::Any, collections::BTreeMap, sync::Arc};
 
 use aether_consensus::{
-    Group, Membership, Progress, Status,
+    Group, Health, Membership, Progress, Status,
     proto::founding::{Founding, Stage},
 };
 use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
 use aether_mesh::{Node, identity};
 use aether_node_api::replication::kind::Kind;
-use aether_node_frame::replication::MAX_SILENCE;
+use aether_registry::Registry;
 
-use super::{Application, GROUP, Member, error::GroupsError, registry::Registry};
+use super::{Application, GROUP, Member, error::GroupsError};
 
 /// A group that this node belongs to: its stored record and its runtime state.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl GroupEntry {
     }
 
     /// Returns the node that the group is open on.
-    pub(super) const fn node(&self) -> Option<&Node> {
+    const fn node(&self) -> Option<&Node> {
         match &self.state {
             State::Open { node, .. } => Some(node),
             State::Waiting | State::Failed { .. } => None,
@@ -133,14 +133,13 @@ impl GroupEntry {
     /// arrives doesn't count as linked, although its connection may be open.
     pub(super) async fn status(&self) -> Option<Status> {
         let mut status = self.member().ok()?.status().await.ok()?;
-        let silences = self.node()?.silences();
-        for (index, validator) in (0..).zip(status.validators.iter()) {
-            let silence = silences.get(&identity::peer_id(&validator.key));
-            if silence.is_some_and(|silence| *silence >= MAX_SILENCE) {
-                status.linked.retain(|linked| *linked != index);
-            }
-        }
+        status.unlink_silent(self.node()?);
         Some(status)
+    }
+
+    /// Returns the group's health, or `None` if it is not open.
+    pub(super) async fn health(&self) -> Option<Health> {
+        self.member().ok()?.health(self.node()?).await.ok()
     }
 
     /// Returns whether the group makes progress; the default if it is not open.

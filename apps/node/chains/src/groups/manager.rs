@@ -15,6 +15,7 @@ use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
 use aether_mesh::Node;
 use aether_node_api::errors::error_chain;
+use aether_registry::Archive;
 use futures::future::join_all;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -22,7 +23,6 @@ use super::{
     Application, GROUP,
     entry::{GroupEntry, State},
     error::GroupsError,
-    registry::archive::Archive,
 };
 
 /// The interval between rounds of background work.

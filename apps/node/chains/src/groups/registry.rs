@@ -1,383 +1,54 @@
-//! The registry: a group's replicated map from names to JSON values.
-//!
-//! Values are stored and compared as the submitted text. The state therefore doesn't depend on how
-//! a release parses JSON, and members running different releases compute the same rows.
-//!
-//! Each change has a version, counted from 1 across the whole registry. The block height wouldn't
-//! identify a change, since a block may contain several.
-//!
-//! | row | holds |
-//! |---|---|
-//! | `m` | the number of changes, the bytes stored, and the next part to restore |
-//! | `n` and a name | the version, the height and the value |
-//! | `l` and a key | a validator's proven equivocation: the height, the epoch and the view |
-//! | `v` | the [election](aether_consensus::proto::ballots): votes on the validator set |
-//!
-//! A release that adds commands must create its groups with a new [format version](RegistryInit),
-//! because members that can't decode a command would diverge.
+//! The registry as a group application. In validator elections, each ballot is submitted as a
+//! command.
 
-pub(super) mod application;
-pub(super) mod archive;
-pub(super) mod error;
-pub(super) mod init;
-pub(super) mod query;
+use std::sync::Arc;
 
-use aether_consensus::{Context, Elective, State, StateMachine, View, proto::ballots::Ballot};
-use aether_core::{Hash, PublicKey};
-use aether_light::{Evidence, GroupId};
-use serde::{Deserialize, Serialize};
-use tokio::sync::broadcast;
+use aether_consensus::{Group, Options};
+use aether_light::Genesis;
+use aether_mesh::Node;
+use aether_node_api::{errors::error_chain, replication::kind::Kind};
+use aether_registry::{Change, Refused, Registry, RegistryInit, RegistryInitError};
+use futures::future::{BoxFuture, FutureExt as _};
 
-use self::{error::Refused, init::RegistryInit};
+use crate::groups::{Application, ElectiveMember, GROUP, Member};
 
-/// Maximum length of a name, in bytes.
-pub(super) const MAX_NAME: usize = 256;
+pub(crate) struct RegistryApplication;
 
-/// Maximum length of a value, in bytes of JSON. It is small enough for two values to fit in one
-/// command.
-pub(super) const MAX_VALUE: usize = 16 << 10;
-
-/// Maximum total size of the names and values, plus 12 bytes per entry. In the worst case a query
-/// loads them all into memory.
-pub(super) const MAX_BYTES: u64 = 16 << 20;
-
-/// Number of changes buffered for a slow subscriber. A subscriber that falls further behind misses
-/// changes, and is notified of the gap.
-const MAX_UNREAD: usize = 1024;
-
-const META: &[u8] = b"m";
-
-const NAMES: u8 = b'n';
-
-const OFFENDERS: u8 = b'l';
-
-const ELECTION: &[u8] = b"v";
-
-/// A command that the group orders and applies.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Command {
-    /// Sets a name to a value.
-    Put { name: String, value: String },
-    /// Removes a name. Succeeds even if the name doesn't exist.
-    Remove { name: String },
-    /// Sets or removes a name if its entry is as expected.
-    Swap { name: String, expected: Expected, value: Option<String> },
-    /// Adds to an integer; a missing entry counts as 0.
-    Add { name: String, add: i64 },
-    /// Restores the next part of the archive that holds the initial state.
-    Restore {
-        #[serde(with = "octets")]
-        part: Vec<u8>,
-    },
-    /// Casts a [`Ballot`] for a change to the validator set.
-    Vote {
-        #[serde(with = "octets")]
-        ballot: Vec<u8>,
-    },
-}
-
-/// The condition of a compare-and-swap.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Expected {
-    /// The entry must not exist.
-    Nothing,
-    /// The entry must have this version.
-    Version(u64),
-    /// The entry must have this value.
-    Value(String),
-}
-
-/// A registry entry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Entry {
-    /// The version of the change that wrote the entry.
-    pub(super) version: u64,
-    /// The height of the block with that change.
-    pub(super) height: u64,
-    /// The value, as JSON.
-    pub(super) value: String,
-}
-
-/// A command's effect on an entry; empty if it affected none.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Change {
-    pub(super) before: Option<Entry>,
-    pub(super) after: Option<Entry>,
-}
-
-/// A change, as sent to subscribers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct RegistryEvent {
-    pub(super) name: String,
-    pub(super) version: u64,
-    pub(super) height: u64,
-    /// The block's time, in milliseconds since 1970.
-    pub(super) time: u64,
-    /// The new value; `None` if the name was removed.
-    pub(super) value: Option<String>,
-}
-
-/// Registry-wide metadata.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Meta {
-    version: u64,
-    bytes: u64,
-    /// The hash of the next archive part to restore.
-    restores: Option<[u8; 32]>,
-}
-
-/// The state machine.
-#[derive(Debug)]
-pub(super) struct Registry {
-    group: GroupId,
-    first_part: Option<[u8; 32]>,
-    events: broadcast::Sender<RegistryEvent>,
-}
-
-impl Registry {
-    /// Creates a group's registry from its genesis parameters.
-    pub(super) fn new(group: GroupId, init: &RegistryInit) -> Self {
-        let first_part = init.first_part.map(|hash| *hash.as_bytes());
-        Self { group, first_part, events: broadcast::Sender::new(MAX_UNREAD) }
+impl Application for RegistryApplication {
+    fn kind(&self) -> &'static Kind {
+        &GROUP
     }
 
-    /// Subscribes to future changes.
-    pub(super) fn watch(&self) -> broadcast::Receiver<RegistryEvent> {
-        self.events.subscribe()
+    fn recognizes(&self, bytes: &[u8]) -> bool {
+        RegistryInit::decode(bytes) != Err(RegistryInitError::BadMagic)
     }
 
-    fn meta(&self, row: Option<Vec<u8>>) -> Meta {
-        let first = Meta { restores: self.first_part, ..Meta::default() };
-        row.and_then(|row| ciborium::from_reader(&row[..]).ok()).unwrap_or(first)
+    fn validate(&self, bytes: &[u8]) -> anyhow::Result<()> {
+        RegistryInit::decode(bytes)?;
+        Ok(())
     }
 
-    /// Returns the number of changes so far.
-    pub(super) fn version(&self, view: &View<'_>) -> u64 {
-        self.meta(view.get(META)).version
-    }
-
-    /// Returns the hash of the next archive part to restore; `None` once the registry is complete.
-    pub(super) fn next_part(&self, view: &View<'_>) -> Option<Hash> {
-        self.meta(view.get(META)).restores.map(Hash::from_bytes)
-    }
-
-    fn change(
+    fn open<'a>(
         &self,
-        context: &Context<'_>,
-        name: &str,
-        state: &mut State<'_>,
-        change: impl FnOnce(Option<&Entry>) -> Result<Option<String>, Refused>,
-    ) -> Result<Change, Refused> {
-        let mut meta = self.meta(state.get(META));
-        if meta.restores.is_some() {
-            return Err(Refused::Restoring);
+        node: &'a Node,
+        genesis: &'a Genesis,
+        options: Options,
+    ) -> BoxFuture<'a, Result<Arc<dyn Member>, String>> {
+        async move {
+            let group = Registry::open(node, genesis, options).await;
+            let group = group.map_err(|error| error_chain(&error))?;
+            Ok(Arc::new(group) as Arc<dyn Member>)
         }
-        check_name(name)?;
-        let before: Option<Entry> = state.read(&row(name));
-        let value = change(before.as_ref())?;
-        if before.is_none() && value.is_none() {
-            return Ok(Change::default());
-        }
-        let bytes = value.as_ref().map_or(0, |value| size(name, value));
-        meta.bytes -= before.as_ref().map_or(0, |entry| size(name, &entry.value));
-        meta.bytes += bytes;
-        if meta.bytes > MAX_BYTES && bytes > 0 {
-            return Err(Refused::Full);
-        }
-        meta.version += 1;
-        let version = meta.version;
-        let height = context.height;
-        state.write(META, &meta);
-        let after = value.map(|value| Entry { version, height, value });
-        match &after {
-            Some(entry) => state.write(&row(name), entry),
-            None => state.remove(&row(name)),
-        }
-        let value = after.as_ref().map(|entry| entry.value.clone());
-        // Having no subscribers isn't an error.
-        let _ = self.events.send(RegistryEvent {
-            name: name.to_owned(),
-            version,
-            height,
-            time: context.time,
-            value,
-        });
-        Ok(Change { before, after })
-    }
-
-    fn restore(
-        &self,
-        context: &Context<'_>,
-        part: &[u8],
-        state: &mut State<'_>,
-    ) -> Result<Change, Refused> {
-        let mut meta = self.meta(state.get(META));
-        let part = archive::Part::read(part, meta.restores).ok_or(Refused::Part)?;
-        meta.bytes += part.rows.iter().map(|(name, _, value)| size(name, value)).sum::<u64>();
-        if meta.bytes > MAX_BYTES {
-            return Err(Refused::Full);
-        }
-        for (name, version, value) in part.rows {
-            let entry = Entry { version, height: context.height, value };
-            state.write(&row(&name), &entry);
-        }
-        meta.version = part.version;
-        meta.restores = part.next;
-        state.write(META, &meta);
-        Ok(Change::default())
-    }
-
-    fn vote(
-        &self,
-        context: &Context<'_>,
-        ballot: &[u8],
-        state: &mut State<'_>,
-    ) -> Result<Change, Refused> {
-        Self::count_ballot(self.group, context, ballot, state)?;
-        Ok(Change::default())
+        .boxed()
     }
 }
 
-impl Elective for Registry {
-    const ELECTION_ROW: &'static [u8] = ELECTION;
+impl ElectiveMember for Group<Registry> {
+    type Machine = Registry;
+    type Accepted = Change;
+    type Refused = Refused;
 
-    fn ballot_command(ballot: Vec<u8>) -> Command {
-        Command::Vote { ballot }
+    fn group(&self) -> &Self {
+        self
     }
 }
-
-impl StateMachine for Registry {
-    type Command = Command;
-    type Reply = Result<Change, Refused>;
-
-    fn check(&self, command: &Command, state: &View<'_>) -> Result<(), String> {
-        let (name, value) = match command {
-            Command::Put { name, value } => (name, Some(value)),
-            Command::Swap { name, value, .. } => (name, value.as_ref()),
-            Command::Remove { name } | Command::Add { name, .. } => (name, None),
-            // The order of archive parts is checked when they are applied.
-            Command::Restore { .. } => {
-                let is_whole = self.next_part(state).is_none();
-                return if is_whole { Err(Refused::Part.to_string()) } else { Ok(()) };
-            }
-            Command::Vote { ballot } => {
-                let signed = Ballot::decode(ballot).and_then(|ballot| ballot.verify(&self.group));
-                return signed.map_err(|error| error.to_string());
-            }
-        };
-        let restores = self.next_part(state).map_or(Ok(()), |_| Err(Refused::Restoring));
-        let checked = restores.and_then(|()| check_name(name));
-        let checked = checked.and_then(|()| value.map_or(Ok(()), |value| check_value(value)));
-        checked.map_err(|refused| refused.to_string())
-    }
-
-    fn apply(
-        &self,
-        context: &Context<'_>,
-        command: Command,
-        state: &mut State<'_>,
-    ) -> Result<Change, Refused> {
-        match command {
-            Command::Put { name, value } => {
-                self.change(context, &name, state, |_| bounded(value).map(Some))
-            }
-            Command::Remove { name } => self.change(context, &name, state, |_| Ok(None)),
-            Command::Swap { name, expected, value } => {
-                self.change(context, &name, state, |found| match expected.matches(found) {
-                    true => value.map(bounded).transpose(),
-                    false => Err(Refused::Differs { found: found.cloned() }),
-                })
-            }
-            Command::Add { name, add } => {
-                self.change(context, &name, state, |found| sum(found, add).map(Some))
-            }
-            Command::Restore { part } => self.restore(context, &part, state),
-            Command::Vote { ballot } => self.vote(context, &ballot, state),
-        }
-    }
-
-    fn punish(
-        &self,
-        context: &Context<'_>,
-        offender: &PublicKey,
-        proof: &Evidence,
-        state: &mut State<'_>,
-    ) {
-        let key = [&[OFFENDERS], &offender.as_bytes()[..]].concat();
-        // Only the first offence is recorded.
-        if state.get(&key).is_none() {
-            state.write(&key, &(context.height, proof.epoch(), proof.view()));
-        }
-    }
-}
-
-impl Expected {
-    fn matches(&self, found: Option<&Entry>) -> bool {
-        match (self, found) {
-            (Self::Nothing, found) => found.is_none(),
-            (Self::Version(version), Some(found)) => found.version == *version,
-            (Self::Value(value), Some(found)) => found.value == *value,
-            (_, None) => false,
-        }
-    }
-}
-
-fn row(name: &str) -> Vec<u8> {
-    [&[NAMES], name.as_bytes()].concat()
-}
-
-/// Returns an entry's accounted size in bytes, an upper bound on its size in an archive.
-fn size(name: &str, value: &str) -> u64 {
-    u64::try_from(name.len() + value.len() + 12).unwrap_or(u64::MAX)
-}
-
-fn check_name(name: &str) -> Result<(), Refused> {
-    match name.len() {
-        1..=MAX_NAME => Ok(()),
-        len => Err(Refused::Name { len }),
-    }
-}
-
-fn bounded(value: String) -> Result<String, Refused> {
-    if value.len() > MAX_VALUE { Err(Refused::Value { len: value.len() }) } else { Ok(value) }
-}
-
-/// Validates a value before submission. JSON syntax can't be checked on apply, because releases may
-/// parse it differently.
-fn check_value(value: &str) -> Result<(), Refused> {
-    if value.len() > MAX_VALUE {
-        return Err(Refused::Value { len: value.len() });
-    }
-    match serde_json::from_str::<serde::de::IgnoredAny>(value) {
-        Ok(_) => Ok(()),
-        Err(_) => Err(Refused::Json),
-    }
-}
-
-fn sum(found: Option<&Entry>, add: i64) -> Result<String, Refused> {
-    let value: i64 = match found {
-        None => 0,
-        Some(Entry { value, .. }) => {
-            value.parse().map_err(|_| Refused::NoInteger { found: value.clone() })?
-        }
-    };
-    let sum = value.checked_add(add).ok_or(Refused::Overflow { found: value, add })?;
-    Ok(sum.to_string())
-}
-
-/// Serde adapter for CBOR byte strings.
-mod octets {
-    use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
-
-    pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_bytes(bytes)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-        let value = ciborium::Value::deserialize(from)?;
-        value.into_bytes().map_err(|_| D::Error::custom("expected a byte string"))
-    }
-}
-
-#[cfg(test)]
-mod tests;

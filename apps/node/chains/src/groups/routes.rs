@@ -21,6 +21,7 @@ use aether_node_api::{
     replication::ReplicationKind,
 };
 use aether_node_frame::server::{Input, Routes, Tag};
+use aether_registry::{Archive, MAX_ARCHIVE, RegistryInit, query};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -30,16 +31,7 @@ use futures::future::join_all;
 use serde::Deserialize;
 use utoipa_axum::routes;
 
-use super::{
-    Api, GroupEntry,
-    error::GroupsError,
-    manager,
-    registry::{
-        archive::{Archive, MAX_ARCHIVE},
-        init::RegistryInit,
-        query,
-    },
-};
+use super::{Api, GroupEntry, error::GroupsError, manager};
 
 /// How long a join waits for the other members to answer, and how often it looks.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
@@ -193,7 +185,7 @@ fn consensus_status(
     offenders: &[query::Offender],
 ) -> GroupAgreed {
     let offenders = offenders.iter().map(|offender| {
-        let query::Offender { key, epoch, view, height } = offender;
+        let query::Offender { key, epoch, view, height, .. } = offender;
         GroupLiar { peer: peer_id(key), epoch: *epoch, view: *view, height: *height }
     });
     let peer = |place: u16| status.validators.get(place).map(|validator| peer_id(&validator.key));

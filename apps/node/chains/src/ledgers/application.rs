@@ -6,13 +6,14 @@
 use std::sync::Arc;
 
 use aether_consensus::{
-    Group, Options, Progress, Status, SubmitError,
+    Group, Health, Options, Progress, Status, SubmitError,
     proto::ballots::{Ballot, BallotError, Election, Motion},
 };
 use aether_core::SecretKey;
 use aether_ledger::{
-    Bounds, GenesisConfig, Ledger, Mempool, Refused, tell_ballots, tokens::Tokens, told_ballots,
-    transactions,
+    Bounds, GenesisConfig, Ledger, Mempool, Refused, tell_ballots,
+    tokens::{self, Tokens},
+    told_ballots, transactions,
 };
 use aether_light::Genesis;
 use aether_mesh::Node;
@@ -48,10 +49,7 @@ impl Application for LedgerApplication {
         options: Options,
     ) -> BoxFuture<'a, Result<Arc<dyn Member>, String>> {
         async move {
-            let ledger = Ledger::new(Tokens, genesis).map_err(|error| error_chain(&error))?;
-            let group = Group::open(node, genesis, ledger, options).await;
-            let group = group.map_err(|error| error_chain(&error))?;
-            let mempool = Mempool::open(group, Bounds::default()).await;
+            let mempool = tokens::open(node, genesis, options, Bounds::default()).await;
             let mempool = mempool.map_err(|error| error_chain(&error))?;
             let key = node.secret_key().clone();
             Ok(Arc::new(LedgerMember { mempool, key }) as Arc<dyn Member>)
@@ -78,6 +76,10 @@ impl Member for LedgerMember {
 
     fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>> {
         self.group().progress().boxed()
+    }
+
+    fn health<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<Health, SubmitError>> {
+        self.group().health(node).boxed()
     }
 
     fn vote(&self, motion: Motion) -> BoxFuture<'_, BallotResult> {

@@ -10,6 +10,7 @@ use aether_light::Genesis;
 use aether_mesh::{access::Wall, identity::peer_id};
 use aether_node_api::groups::GroupMotion;
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, read_ticket};
+use aether_registry::{Archive, Command, Expected};
 use aether_tables::exact_json;
 use anyhow::{Context as _, bail};
 use comfy_table::Cell;
@@ -18,7 +19,6 @@ use serde_json::{Value, json};
 use crate::groups::{
     cli::{GroupArgs, GroupCallArgs, Position},
     proof::{ProofFile, Proved},
-    registry::{Command, Expected, archive::Archive},
 };
 
 pub(super) async fn prove(
@@ -164,6 +164,7 @@ fn describe(item: &Item<'_>, peer: impl Fn(u64, u16) -> Option<String>) -> Vec<V
 /// Describes a command as JSON. The command doesn't record whether a compare-and-swap succeeded.
 fn command(bytes: &[u8]) -> Value {
     let value = |text: &str| exact_json::value(text.as_bytes()).unwrap_or_else(|_| json!(text));
+    let unknown = || json!({ "do": "something that this release doesn't know" });
     match ciborium::from_reader(bytes) {
         Ok(Command::Put { name, value: put }) => {
             json!({ "do": "put", "name": name, "value": value(&put) })
@@ -175,6 +176,7 @@ fn command(bytes: &[u8]) -> Value {
                 Expected::Nothing => json!("nothing"),
                 Expected::Version(version) => json!({ "version": version }),
                 Expected::Value(text) => json!({ "value": value(&text) }),
+                _ => return unknown(),
             };
             let put = put.map(|put| value(&put));
             json!({ "do": "swap", "name": name, "expected": expected, "value": put })
@@ -186,6 +188,6 @@ fn command(bytes: &[u8]) -> Value {
             let voter = ballot.map(|ballot| peer_id(&ballot.voter).to_string());
             json!({ "do": "vote", "voter": voter, "for": motion })
         }
-        Err(_) => json!({ "do": "something that this release doesn't know" }),
+        _ => unknown(),
     }
 }

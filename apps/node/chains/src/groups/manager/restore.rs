@@ -3,16 +3,10 @@
 use aether_consensus::Group;
 use aether_mesh::{BlobId, blobs::PinScope};
 use aether_node_api::errors::error_chain;
+use aether_registry::{Archive, Command, MAX_ARCHIVE, Refused, Registry};
 
 use super::Groups;
-use crate::groups::{
-    error::GroupsError,
-    registry::{
-        Command, Registry,
-        archive::{Archive, MAX_ARCHIVE},
-        error::Refused,
-    },
-};
+use crate::groups::error::GroupsError;
 
 /// The pin that retains the archive until the group has restored it.
 const PIN: &str = "group-restore";

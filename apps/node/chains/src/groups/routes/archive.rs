@@ -6,6 +6,7 @@ use aether_consensus::{Group, SubmitError};
 use aether_light::{GroupId, Proof};
 use aether_node_api::{errors::error_chain, groups as types, groups::NewGroup, problem::Problem};
 use aether_node_frame::server::parse_peer;
+use aether_registry::{Archive, Registry, RegistryInit, query};
 use axum::{
     Json,
     body::Bytes,
@@ -23,7 +24,6 @@ use super::{
 use crate::groups::{
     Api,
     proof::{ProofFile, Proved},
-    registry::{Registry, archive::Archive, init::RegistryInit, query},
 };
 
 /// Time allowed for a finalized block to reach the disk.
@@ -156,7 +156,7 @@ pub(super) async fn restore(
         .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)))?;
     let allow = allow.split(',').filter(|peer| !peer.is_empty()).map(parse_peer);
     let new = NewGroup { name, validators, allow: allow.collect::<Result<_, _>>()? };
-    let init = RegistryInit { first_part: Some(archive.first()) };
+    let init = RegistryInit::restoring(&archive);
     found(&api.groups, &new, init.encode(), Some(&archive)).await
 }
 

@@ -8,6 +8,7 @@ use aether_node_api::{
     problem::Problem,
 };
 use aether_node_frame::server::{json::ExactJson, params};
+use aether_registry::{Change, Command, Entry, Expected, Refused, Registry, query};
 use aether_tables::exact_json;
 use axum::{
     Json,
@@ -18,10 +19,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{group_problem, submit_problem};
-use crate::groups::{
-    Api,
-    registry::{Change, Command, Entry, Expected, Registry, error::Refused, query},
-};
+use crate::groups::Api;
 
 /// Default number of entries per page.
 const DEFAULT_ENTRIES: usize = 100;
@@ -302,7 +300,7 @@ pub(super) fn refusal_problem(refused: &Refused) -> Problem {
 }
 
 fn api_entry(name: String, entry: Entry) -> GroupEntry {
-    let Entry { version, height, value } = entry;
+    let Entry { version, height, value, .. } = entry;
     GroupEntry { name, value: json(value), version, height }
 }
 

@@ -14,6 +14,7 @@ use aether_node_api::{
     groups::{GroupMember, GroupMembers, GroupMotion, GroupSupport},
     problem::Problem,
 };
+use aether_registry::query;
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -25,7 +26,7 @@ use super::{
     items::{WriteQuery, with_deadline},
     key_of, submit_problem,
 };
-use crate::groups::{Api, GroupEntry, registry::query};
+use crate::groups::{Api, GroupEntry};
 
 /// Lists a group's validators (or its applicants, before it starts) and the proposed changes to the
 /// validator set.
