@@ -5,7 +5,7 @@
 //! - `layout.rs`: the folder, the ports and the nodes' settings.
 //! - `supervisor.rs`: starts and stops nodes. `node.rs`: applies faults inside one.
 //! - `control.rs`: requests to the supervisor. `commands.rs`, `summary.rs`: the commands.
-//! - `routes.rs`, `types.rs`: the same requests by HTTP.
+//! - `routes.rs`: the same requests by HTTP.
 
 mod access_log;
 pub mod cli;

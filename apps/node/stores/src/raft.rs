@@ -2,8 +2,8 @@
 //!
 //! A feature implements [`RaftApp`], and keeps its handles in a [`Registry`], which creates, joins,
 //! restores and deletes them. An application that is a single Raft group also implements
-//! [`SingleGroup`], which provides membership changes, leaving and recovery. `client.rs`,
-//! `commands.rs` and `backup.rs` are the client side of these operations.
+//! [`SingleGroup`], which provides membership changes, leaving and recovery. `commands.rs` and
+//! `backup.rs` are the client side of these operations.
 
 pub(crate) mod backup;
 pub(crate) mod checks;
