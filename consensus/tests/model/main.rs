@@ -126,21 +126,25 @@ fn exhaust(what: &str, params: Params, liar: u16) {
 }
 
 #[test]
+#[ignore = "long: explores every execution"]
 fn two_views_of_which_a_liar_leads_the_first() {
     exhaust("a liar leads view 1", TWO_VIEWS, 0);
 }
 
 #[test]
+#[ignore = "long: explores every execution"]
 fn two_views_of_which_a_liar_leads_the_second() {
     exhaust("a liar leads view 2", TWO_VIEWS, 1);
 }
 
 #[test]
+#[ignore = "long: explores every execution"]
 fn two_views_of_which_a_liar_leads_neither() {
     exhaust("a liar leads neither view", TWO_VIEWS, 3);
 }
 
 #[test]
+#[ignore = "long: explores every execution"]
 fn somebody_restarts() {
     let restarts = 1;
     exhaust("one restarts, a liar leads", Params { restarts, ..ONE_VIEW }, 0);

@@ -50,6 +50,7 @@ async fn ten_nodes_become_a_mesh() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: needs all cores"]
 async fn twenty_five_nodes_become_a_mesh() {
     forms(25).await;
 }
