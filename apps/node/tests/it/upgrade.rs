@@ -22,7 +22,7 @@ fn write(home: &Path, name: &str, text: &str) {
     fs::write(path, text).expect("there is room");
 }
 
-/// If this fails after a change of format, update `features/upgrade/releases.rs`.
+/// If this fails after a change of format, update `operations/src/upgrade/releases.rs`.
 #[tokio::test]
 async fn the_check_knows_the_formats_of_a_running_node() {
     let node = Node::start("upgrade", &[]).await;

@@ -128,6 +128,7 @@ mod tests {
             says: "full".to_owned(),
             advice: None,
             since: 0,
+            _non_exhaustive: (),
         }];
         let mut history = History::default();
         history.note_problems(1, &mut problems, true);

@@ -118,7 +118,7 @@ mod tests {
     fn grants(write: bool) -> Vec<AppGrant> {
         let grant = |text: &str| {
             let Target { kind, name } = text.parse().unwrap();
-            AppGrant { kind, id: name.clone(), name, write }
+            AppGrant { kind, id: name.clone(), name, write, _non_exhaustive: () }
         };
         ["space:x", "topic:x", "service:x", "ledger:x", "chain:x", "pipeline:x", "blobs"]
             .map(grant)

@@ -96,6 +96,7 @@ mod tests {
             path: "/r".to_owned(),
             status: Some(200),
             lost_before: None,
+            _non_exhaustive: (),
         }
     }
 
