@@ -62,7 +62,7 @@ pub enum HostError {
     #[error("failed to open site {site}")]
     #[non_exhaustive]
     Open {
-        /// The site's name or ticket.
+        /// The site's name. A ticket isn't shown.
         site: String,
         /// The underlying error.
         source: OpenError,

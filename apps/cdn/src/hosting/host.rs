@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    ByHost, CertificateStatus, HostError, HostOptions, HostedSite, Port, Sites,
+    CertificateStatus, HostError, HostOptions, HostedSite, Port, Sites,
     acme::Domains,
     challenges::Challenges,
     expiry::Expiry,
@@ -102,7 +102,7 @@ impl SiteHost {
         let opener = Opener::new(node, spaces, EdgeCache::on(node, options.cache)?, &options)?;
         let routing = Routing::new(opener.host(&sites.first).await?);
         opener.configure(&routing.first, sites.first.source.clone()).await?;
-        routing.set(opener.others(&sites.hosts, &ByHost::new()).await?, sites);
+        routing.set(opener.others(&sites.hosts, &routing.all()).await?, sites);
         join_all(routing.all().iter().map(|site| site.catch_up())).await;
 
         let mut servers = Servers::default();
@@ -203,7 +203,7 @@ impl SiteHost {
     ///
     /// # Errors
     /// Fails if a domain or source is invalid, or a site can't be opened. All names then lead to
-    /// the same sites as before, but some sources may have changed.
+    /// the same sites as before. Only after an invalid source may other sources have changed.
     pub async fn reload(&self, sites: &Sites) -> Result<(), HostError> {
         self.reload_boxed(sites).await
     }
@@ -214,7 +214,7 @@ impl SiteHost {
         Box::pin(async move {
             let domains = Domains::new(&sites.domains)?;
             let opener = self.opener.lock().await;
-            let by_host = opener.others(&sites.hosts, &self.hosts()).await?;
+            let by_host = opener.others(&sites.hosts, &self.routing.all()).await?;
             opener.configure(&self.routing.first, sites.first.source.clone()).await?;
             self.routing.set(by_host, sites);
             if let Some(wanted) = self.domains() {

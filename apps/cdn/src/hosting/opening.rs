@@ -104,20 +104,25 @@ impl Opener {
     pub(super) async fn others(
         &self,
         hosts: &[(String, Site)],
-        known: &ByHost,
+        known: &[Arc<HostedSite>],
     ) -> Result<ByHost, HostError> {
         let mut by_host = ByHost::new();
+        let mut sources = Vec::new();
         for (host, given) in hosts {
             let found =
-                known.values().chain(by_host.values()).find(|site| site.wanted == given.wanted);
+                known.iter().chain(by_host.values()).find(|site| site.wanted == given.wanted);
             let site = match found {
                 Some(site) => Arc::clone(site),
                 None => self.host(given).await?,
             };
             if given.source.is_some() {
-                self.configure(&site, given.source.clone()).await?;
+                sources.push((Arc::clone(&site), given.source.clone()));
             }
             by_host.insert(host.to_ascii_lowercase(), site);
+        }
+        // Only now, so that a site that can't be opened changes no other's source.
+        for (site, source) in sources {
+            self.configure(&site, source).await?;
         }
         Ok(by_host)
     }
@@ -169,7 +174,9 @@ impl Opener {
         let wanted = site.wanted.as_str();
         let may_create = site.may_create;
         let is_ticket = |prefix| !may_create && wanted.starts_with(prefix);
-        let missing = |source| HostError::Open { site: wanted.to_owned(), source };
+        // A ticket is a secret, and errors get into logs.
+        let shown = if is_ticket(TICKET_PREFIX) { "by its ticket" } else { wanted };
+        let missing = |source| HostError::Open { site: shown.to_owned(), source };
         let cache = self.cache.clone();
         let (space, (edge, guard)) = if is_ticket(PartnerTicket::PREFIX) {
             let ticket: PartnerTicket = wanted.parse()?;

@@ -88,6 +88,33 @@ async fn sites_are_cached_reloaded_and_logged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_host_name_may_lead_to_the_first_site() {
+    let (shop, _origin) = site("shop").await;
+    let sites = Sites::new(shop).host("shop.example", Site::existing("shop"));
+    let host = start("cdn first", &sites, HostOptions::new(ANY_PORT)).await.unwrap();
+    assert_eq!(page(&host, "shop.example", None).await, "shop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reload_with_a_torn_ticket_changes_no_source_and_hides_the_ticket() {
+    let (shop, _shop_origin) = site("shop").await;
+    let (blog, _blog_origin) = site("blog").await;
+    let (moved, _moved_origin) = site("blog").await;
+    let sites = Sites::new(shop);
+    let before = sites.clone().host("blog.example", blog);
+    let host = start("cdn torn", &before, HostOptions::new(ANY_PORT)).await.unwrap();
+    let source = || host.site("blog.example").unwrap().edge().source();
+    let old_source = source();
+
+    let ticket = host.first().ticket().await.unwrap();
+    let torn = &ticket[..ticket.len() - 3];
+    let after = sites.host("blog.example", moved).host("news.example", Site::existing(torn));
+    let error = host.reload(&after).await.unwrap_err();
+    assert!(!format!("{error} {error:?}").contains(torn), "{error}");
+    assert_eq!(source(), old_source);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_from_files_is_served_and_plain_http_is_redirected() {
     let (shop, _origin) = site("shop").await;
     let pair = certificate("shop.example");
