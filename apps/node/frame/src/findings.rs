@@ -44,3 +44,17 @@ pub fn limited(mut findings: Vec<Finding>, command: &str) -> Vec<Finding> {
     }));
     findings
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_is_not_lost_among_many_findings() {
+        let mut findings = vec![info("queue", "fine", None); 99];
+        findings.push(problem("queue", "stalled", None));
+        let shown = limited(findings, "aether queue list");
+        assert_eq!((shown.len(), shown[0].hinders), (MAX_FINDINGS + 1, true));
+        assert_eq!(shown[MAX_FINDINGS].says, "84 more findings are not shown");
+    }
+}

@@ -153,12 +153,3 @@ fn a_relay_is_explained_as_far_as_it_can_be() {
     assert_eq!(blocked, "UDP is blocked here; hole punching has not been tried yet");
     assert_eq!(why_relayed(&RelayFacts::default()), "hole punching requires --preset internet");
 }
-
-#[test]
-fn a_problem_is_not_lost_among_many_findings() {
-    let mut findings = vec![info("queue", "fine", None); 99];
-    findings.push(problem("queue", "stalled", None));
-    let shown = limited(findings, "aether queue list");
-    assert_eq!((shown.len(), shown[0].hinders), (MAX_FINDINGS + 1, true));
-    assert_eq!(shown[MAX_FINDINGS].says, "84 more findings are not shown");
-}
