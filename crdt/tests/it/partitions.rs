@@ -138,8 +138,9 @@ async fn with_one_of_five_killed_a_quorum_goes_on() {
     // For some keys, `Level::All` can't be satisfied.
     let all = members[0].ages.clone().writing(Level::All).deadline(Duration::from_secs(2));
     let mut unconfirmed = 0;
-    for n in 0..20 {
-        match all.put(&key(n), &n).await {
+    let puts = (0..20).map(async |n| all.put(&key(n), &n).await);
+    for outcome in futures::future::join_all(puts).await {
+        match outcome {
             Ok(()) => {}
             Err(PartitionError::Unconfirmed { level: Level::All }) => unconfirmed += 1,
             Err(error) => panic!("{error:?}"),

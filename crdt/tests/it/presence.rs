@@ -88,6 +88,7 @@ async fn whose_node_stops_is_gone_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits 45 seconds for an expiry, which the protocol's tests also cover"]
 async fn who_dies_is_forgotten() {
     // Dropping the runtime simulates a crash, without a leave message.
     let node_runtime = tokio::runtime::Runtime::new().unwrap();

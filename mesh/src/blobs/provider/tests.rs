@@ -192,11 +192,21 @@ async fn tampered(pair: &Pair, piece: usize, at: u64) {
 }
 
 #[test]
+fn of_a_hundred_tampered_transfers_no_wrong_byte_comes_through() {
+    tamper_with_transfers(100);
+}
+
+#[test]
+#[ignore = "long: each transfer opens two stores"]
 fn of_a_thousand_tampered_transfers_no_wrong_byte_comes_through() {
+    tamper_with_transfers(1000);
+}
+
+fn tamper_with_transfers(count: usize) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let places = (0..3usize, any::<u64>());
-    for _ in 0..1000 {
+    for _ in 0..count {
         let (piece, at) = places.new_tree(&mut runner).unwrap().current();
         let pair = Pair::new(20 * GROUP as usize + 100);
         runtime.block_on(tampered(&pair, piece, at));

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
+    thread,
 };
 
 use aether_store::{Batch, DamagedStore, Durability, OpenError, Options, Store};
@@ -123,41 +124,52 @@ fn is_found(damaged: &Path, rows: &Rows, about: &str) -> bool {
     }
 }
 
+/// Flips bits of one file, each in a copy of the store. Returns how many were inside a table.
+fn flip_bits(whole: &Path, file: &Path, rows: &Rows) -> usize {
+    let trial = tempfile::tempdir().unwrap();
+    let mut tables = 0;
+    let name = file.strip_prefix(whole).unwrap().to_str().unwrap();
+    let bytes = fs::read(file).unwrap();
+    let len = bytes.len();
+    for at in (0..len).step_by((len / 9).max(1)) {
+        let about = format!("byte {at} of {name}");
+        let damaged = trial.path().join("damaged");
+        copy(whole, &damaged);
+        let mut bytes = bytes.clone();
+        bytes[at] ^= 0x10;
+        fs::write(damaged.join(name), bytes).unwrap();
+        assert!(is_found(&damaged, rows, &about), "{about}");
+        let saved = salvage(&damaged, rows, &about);
+        // Corruption in a table's first bytes prevents the table and the engine from opening.
+        if name.starts_with(TABLES) && at > 0 {
+            assert!(saved > rows.len() * 9 / 10, "{about}: {saved} of {}", rows.len());
+            tables += 1;
+        }
+        // All keys are in the first half of the journal.
+        let is_late = name.ends_with(".jnl") && at > len / 2;
+        if is_late || name.starts_with("logs/") || name == "CLOSED" {
+            assert_eq!(saved, rows.len(), "{about}");
+        }
+        fs::remove_dir_all(&damaged).unwrap();
+    }
+    tables
+}
+
 #[test]
 fn a_flipped_bit_of_any_file_is_found_and_what_it_leaves_is_saved() {
-    let (whole, trial) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let whole = tempfile::tempdir().unwrap();
     let rows = filled(whole.path());
-    let mut tables = 0;
-    for file in files(whole.path()) {
-        let name = file.strip_prefix(whole.path()).unwrap().to_str().unwrap();
-        let bytes = fs::read(&file).unwrap();
-        let len = bytes.len();
-        // A folder with an unreadable format file counts as foreign, and isn't touched.
-        if name == "FORMAT" {
-            continue;
-        }
-        for at in (0..len).step_by((len / 9).max(1)) {
-            let about = format!("byte {at} of {name}");
-            let damaged = trial.path().join("damaged");
-            copy(whole.path(), &damaged);
-            let mut bytes = bytes.clone();
-            bytes[at] ^= 0x10;
-            fs::write(damaged.join(name), bytes).unwrap();
-            assert!(is_found(&damaged, &rows, &about), "{about}");
-            let saved = salvage(&damaged, &rows, &about);
-            // Corruption in a table's first bytes prevents the table and the engine from opening.
-            if name.starts_with(TABLES) && at > 0 {
-                assert!(saved > rows.len() * 9 / 10, "{about}: {saved} of {}", rows.len());
-                tables += 1;
-            }
-            // All keys are in the first half of the journal.
-            let is_late = name.ends_with(".jnl") && at > len / 2;
-            if is_late || name.starts_with("logs/") || name == "CLOSED" {
-                assert_eq!(saved, rows.len(), "{about}");
-            }
-            fs::remove_dir_all(&damaged).unwrap();
-        }
-    }
+    let mut all = files(whole.path());
+    // A folder with an unreadable format file counts as foreign, and isn't touched.
+    all.retain(|file| *file != whole.path().join("FORMAT"));
+    // A trial mostly waits for the disk, so several run at a time.
+    let flip = |file: &PathBuf| flip_bits(whole.path(), file, &rows);
+    let tables: usize = thread::scope(|scope| {
+        let shares = all.chunks(all.len().div_ceil(6));
+        let trials: Vec<_> =
+            shares.map(|share| scope.spawn(|| share.iter().map(flip).sum::<usize>())).collect();
+        trials.into_iter().map(|trial| trial.join().unwrap()).sum()
+    });
     assert!(tables > 5, "there are tables to damage");
 }
 

@@ -1,6 +1,6 @@
 //! Network diagnostics for operators, tested on virtual hosts.
 
-use std::path::Path;
+use std::{path::Path, thread};
 
 use aether_lab::hosts::{Host, Nat, World};
 use serde_json::Value;
@@ -109,31 +109,31 @@ fn a_doctor_looks_around_where_no_node_runs() {
         assert!(done.success());
     };
 
-    let home = world.home(Nat::PortKeeping).unwrap();
+    let [home, office, no_udp, only_https, no_seed] =
+        [(); 5].map(|()| world.home(Nat::PortKeeping).unwrap());
+    // On this host, another process occupies the node's port.
+    let _other = Node::start(&office, folder.path(), "other", None);
+    for host in [&no_udp, &only_https, &no_seed] {
+        blocks(host, "meta l4proto udp");
+    }
+    for host in [&only_https, &no_seed] {
+        blocks(host, "tcp dport != 443");
+    }
+    let finds = |host: &Host, seeds: &[String], about: &str| {
+        let (code, found) = doctor(host, seeds);
+        assert_eq!(code, Some(5), "{about}: {found:#}");
+        assert_eq!(finding(&found, about)["hinders"], true, "{found:#}");
+    };
+
     let (code, found) = doctor(&home, &seeds);
     assert_eq!((code, &found["ok"]), (Some(0), &Value::Bool(true)), "{found:#}");
     let reach = finding(&found, "reach")["says"].as_str().unwrap();
     assert!(reach.contains("port-preserving NAT"), "{found:#}");
-
-    // On this host, another process occupies the node's port.
-    let office = world.home(Nat::PortKeeping).unwrap();
-    let _other = Node::start(&office, folder.path(), "other", None);
-    let (code, found) = doctor(&office, &seeds);
-    assert_eq!(code, Some(5), "{found:#}");
-    assert_eq!(finding(&found, "ports")["hinders"], true, "{found:#}");
-
-    blocks(&home, "meta l4proto udp");
-    let both = [seeds[0].clone(), by(&seeds[0], "tcp/4001")];
-    let (code, found) = doctor(&home, &both);
-    assert_eq!(code, Some(5), "{found:#}");
-    assert_eq!(finding(&found, "udp")["hinders"], true, "{found:#}");
-
-    blocks(&home, "tcp dport != 443");
-    let (code, found) = doctor(&home, &[by(&seeds[0], "tcp/443"), by(&seeds[1], "tcp/4001")]);
-    assert_eq!(code, Some(5), "{found:#}");
-    assert_eq!(finding(&found, "firewall")["hinders"], true, "{found:#}");
-
-    let (code, found) = doctor(&home, &[by(&seeds[1], "tcp/4001")]);
-    assert_eq!(code, Some(5), "{found:#}");
-    assert_eq!(finding(&found, "peers")["hinders"], true, "{found:#}");
+    finds(&office, &seeds, "ports");
+    // Each of these waits for answers that never come.
+    thread::scope(|scope| {
+        scope.spawn(|| finds(&no_udp, &[seeds[0].clone(), by(&seeds[0], "tcp/4001")], "udp"));
+        scope.spawn(|| finds(&no_seed, &[by(&seeds[1], "tcp/4001")], "peers"));
+        finds(&only_https, &[by(&seeds[0], "tcp/443"), by(&seeds[1], "tcp/4001")], "firewall");
+    });
 }

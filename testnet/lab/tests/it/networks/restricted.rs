@@ -44,6 +44,7 @@ fn a_firewall_that_lets_only_https_out_is_enough() {
 }
 
 #[test]
+#[ignore = "takes a minute: testnet/nightly.sh networks"]
 fn a_public_host_behind_a_closed_firewall_gets_a_relay() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
