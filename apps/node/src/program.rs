@@ -23,8 +23,7 @@ use aether_node_chains::evm;
 use aether_node_chains::{groups, ledgers};
 use aether_node_frame::{
     feature::{Endpoint, Startup},
-    settings,
-    settings::{Flags, Override, Schema},
+    settings::{self, Flags, Override, Schema},
     terminal::{Common, Remote, exit, output, runtime},
 };
 use aether_node_mesh::{access, blobs, node, services, topics, traces};

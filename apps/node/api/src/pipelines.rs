@@ -3,8 +3,8 @@
 mod client;
 
 use aether_jobs::{
-    Map, pipelines,
-    pipelines::{Counts, Output, PartStatus, PipelineStatus},
+    Map,
+    pipelines::{self, Counts, Output, PartStatus, PipelineStatus},
 };
 use aether_queue::streams::Message;
 use data_encoding::BASE64;

@@ -10,8 +10,7 @@ mod routes;
 
 use aether_node_frame::{
     feature::{Endpoint, Feature, Report, Startup},
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use futures::future::{BoxFuture, FutureExt as _};
 

@@ -20,8 +20,7 @@ use aether_consensus::Options;
 use aether_node_frame::{
     feature::{Feature, Report, Startup, StopStage},
     replication::Replicated,
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use aether_registry::RegistryInit;
 use anyhow::Context as _;

@@ -9,7 +9,11 @@ mod wallet;
 pub mod wallet_page;
 
 use aether_ledger::GenesisConfig;
-use aether_node_frame::{feature::Feature, founding::Founding, server, server::Routes};
+use aether_node_frame::{
+    feature::Feature,
+    founding::Founding,
+    server::{self, Routes},
+};
 
 pub(crate) use self::application::LedgerApplication;
 use crate::groups::Groups;

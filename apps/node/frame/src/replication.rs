@@ -7,7 +7,10 @@
 
 use std::time::Duration;
 
-use aether_consensus::{SubmitError, raft, raft::MemberState};
+use aether_consensus::{
+    SubmitError,
+    raft::{self, MemberState},
+};
 use aether_core::PublicKey;
 use aether_mesh::{Node, PeerId, identity::peer_id};
 use aether_node_api::{

@@ -6,7 +6,10 @@ pub(crate) mod commands;
 pub(crate) mod routes;
 pub(crate) mod tokens;
 
-use aether_node_frame::{feature::Feature, server, server::Routes};
+use aether_node_frame::{
+    feature::Feature,
+    server::{self, Routes},
+};
 
 type Api = server::Api<AccessFeature>;
 

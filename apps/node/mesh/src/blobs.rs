@@ -6,8 +6,7 @@ pub(crate) mod routes;
 
 use aether_node_frame::{
     feature::Feature,
-    server,
-    server::{Routes, limiter::Limiter},
+    server::{self, Routes, limiter::Limiter},
 };
 
 type Api = server::Api<BlobsFeature>;

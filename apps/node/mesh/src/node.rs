@@ -10,8 +10,7 @@ use std::path::PathBuf;
 use aether_node_api::{diagnosis::Finding, replication::kind::Kind};
 use aether_node_frame::{
     feature::{Feature, Features, Startup},
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use tokio::time::Instant;
 

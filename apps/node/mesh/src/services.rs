@@ -4,7 +4,10 @@ pub mod cli;
 pub(crate) mod commands;
 mod routes;
 
-use aether_node_frame::{feature::Feature, server, server::Routes};
+use aether_node_frame::{
+    feature::Feature,
+    server::{self, Routes},
+};
 
 type Api = server::Api<ServicesFeature>;
 

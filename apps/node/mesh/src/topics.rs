@@ -4,7 +4,10 @@ pub mod cli;
 pub(crate) mod commands;
 pub(crate) mod routes;
 
-use aether_node_frame::{feature::Feature, server, server::Routes};
+use aether_node_frame::{
+    feature::Feature,
+    server::{self, Routes},
+};
 
 use self::routes::cache::TopicCache;
 

@@ -20,8 +20,7 @@ use aether_node_api::{diagnosis::Finding, replication::ReplicationKind};
 use aether_node_frame::{
     feature::{Feature, Features, Startup},
     replication::{Replicated, Subject},
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use futures::future::{BoxFuture, FutureExt as _};
 

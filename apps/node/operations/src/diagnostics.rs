@@ -21,8 +21,7 @@ use std::path::PathBuf;
 use aether_node_api::{diagnosis::Finding, diagnostics::DebugSetting};
 use aether_node_frame::{
     feature::{Feature, Startup, StopStage},
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use anyhow::Context as _;
 use axum::middleware;

@@ -20,8 +20,7 @@ use std::sync::Arc;
 
 use aether_node_frame::{
     feature::{Endpoint, Exporter, Feature, Report, Startup},
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::watch;

@@ -30,8 +30,7 @@ use std::sync::Arc;
 
 use aether_node_frame::{
     feature::{Feature, Startup},
-    server,
-    server::Routes,
+    server::{self, Routes},
     settings::Sources,
 };
 use futures::future::{BoxFuture, FutureExt as _};

@@ -7,7 +7,10 @@ pub(crate) mod presence;
 mod routes;
 
 use aether_crdt::Spaces;
-use aether_node_frame::{feature::Feature, server, server::Routes};
+use aether_node_frame::{
+    feature::Feature,
+    server::{self, Routes},
+};
 
 use self::{
     cache::DocumentCache,

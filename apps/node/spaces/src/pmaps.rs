@@ -5,7 +5,10 @@ pub(crate) mod commands;
 mod routes;
 
 use aether_crdt::Spaces;
-use aether_node_frame::{feature::Feature, server, server::Routes};
+use aether_node_frame::{
+    feature::Feature,
+    server::{self, Routes},
+};
 
 type Api = server::Api<PmapsFeature>;
 

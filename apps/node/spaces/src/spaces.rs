@@ -11,8 +11,7 @@ use aether_mesh::Node;
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
     feature::{Feature, Stored},
-    server,
-    server::Routes,
+    server::{self, Routes},
     settings::cluster::ClusterSettings,
 };
 use anyhow::Context as _;

@@ -1,6 +1,6 @@
 //! Log lines with their priority, for systemd's journal (sd-daemon(3)).
 
-use std::{io, io::Write};
+use std::io::{self, Write};
 
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;

@@ -1,6 +1,11 @@
 //! The node's log.
 
-use std::{io, io::IsTerminal as _, sync::mpsc, thread, time::Duration};
+use std::{
+    io::{self, IsTerminal as _},
+    sync::mpsc,
+    thread,
+    time::Duration,
+};
 
 use aether_node_frame::{
     settings::{LogFormat, log},

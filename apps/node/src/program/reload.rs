@@ -6,10 +6,8 @@ use aether_mesh::access::wall_now;
 use aether_node_frame::{
     feature::Features,
     server::Listeners,
-    settings,
-    settings::{SettingsError, Sources},
-    system,
-    system::{Caught, Signals},
+    settings::{self, SettingsError, Sources},
+    system::{self, Caught, Signals},
 };
 use aether_node_operations::diagnostics::level;
 use tokio::{sync::Notify, time::timeout};

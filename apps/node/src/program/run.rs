@@ -1,6 +1,11 @@
 //! `aether run`: starts a node with all features, and stops it gracefully at a signal.
 
-use std::{fs, fs::OpenOptions, io, path::Path, time::Duration};
+use std::{
+    fs::{self, OpenOptions},
+    io,
+    path::Path,
+    time::Duration,
+};
 
 use aether_listener::budget;
 use aether_mesh::{Config, Node, access::wall_now};
@@ -9,10 +14,8 @@ use aether_node_frame::{
     feature::{Features, Startup, StopStage},
     founding::{Founding, prepare_key},
     server::{Listeners, Server, Shutdown, serve, tokens::ApiTokens},
-    settings,
-    settings::{Auth, LogFormat, Override, Sources},
-    system,
-    system::{Caught, Signals},
+    settings::{self, Auth, LogFormat, Override, Sources},
+    system::{self, Caught, Signals},
     terminal::{Common, output},
 };
 use aether_node_operations::maintenance::start::{KEY, STORE_CLOSE_TIMEOUT, spawn, suggest_repair};

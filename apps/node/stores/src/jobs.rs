@@ -16,8 +16,7 @@ use aether_jobs::{Config, Jobs};
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
     feature::{Feature, Startup, StopStage},
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use aether_queue::BrokerSlot;
 use anyhow::Context as _;

@@ -12,8 +12,7 @@ mod store;
 use aether_kv::{ShardedMap, Store};
 use aether_node_frame::{
     feature::{Endpoint, Feature, Report, Startup},
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use anyhow::Context as _;
 use futures::future::{BoxFuture, FutureExt as _};

@@ -12,8 +12,7 @@ use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
     feature::{Feature, StopStage},
     findings::is_brief,
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::time::timeout;

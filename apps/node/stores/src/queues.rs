@@ -11,8 +11,7 @@ pub(crate) mod routes;
 use aether_node_api::{diagnosis::Finding, queues::DEFAULT_BROKER};
 use aether_node_frame::{
     feature::{Endpoint, Feature, Report, Startup},
-    server,
-    server::Routes,
+    server::{self, Routes},
 };
 use aether_queue::{Broker, BrokerSlot};
 use anyhow::Context as _;

@@ -14,10 +14,7 @@ mod members;
 pub(crate) mod params;
 mod registry;
 
-use aether_consensus::{
-    raft,
-    raft::{Health, OpenError, Ticket},
-};
+use aether_consensus::raft::{self, Health, OpenError, Ticket};
 use aether_core::PublicKey;
 use aether_mesh::Node;
 use aether_node_api::{

@@ -26,8 +26,7 @@ use aether_node_api::{diagnosis::Finding, problem::Problem};
 use aether_node_chains::groups::Groups;
 use aether_node_frame::{
     feature::{Endpoint, Feature, Report, Startup},
-    server,
-    server::Routes,
+    server::{self, Routes},
     settings,
 };
 use axum::http::StatusCode;

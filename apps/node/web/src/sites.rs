@@ -12,8 +12,7 @@ use aether_crdt::Spaces;
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
     feature::{Endpoint, Feature, Report, Startup, StopStage},
-    server,
-    server::Routes,
+    server::{self, Routes},
     settings::Sources,
 };
 use futures::future::{BoxFuture, FutureExt as _};

@@ -1,7 +1,7 @@
 //! Client methods for pipelines.
 
 use aether_core::SecretKey;
-use aether_jobs::{pipelines, pipelines::Output};
+use aether_jobs::pipelines::{self, Output};
 use data_encoding::BASE64;
 use reqwest::Method;
 

@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-use aether_queue::{
-    tasks,
-    tasks::{
-        Limits, QueueConfig, QueueStatus, ScheduleStatus, Signal, TaskSpec, Unique, WorkerStatus,
-    },
+use aether_queue::tasks::{
+    self, Limits, QueueConfig, QueueStatus, ScheduleStatus, Signal, TaskSpec, Unique, WorkerStatus,
 };
 use axum::http::StatusCode;
 

@@ -17,8 +17,7 @@ use super::{
 };
 use crate::groups::{
     cli::{Group, GroupArgs},
-    commands as groups,
-    commands::print_ticket,
+    commands::{self as groups, print_ticket},
 };
 
 pub(crate) async fn evm(common: &Common, command: EvmCommand) -> anyhow::Result<()> {

@@ -4,10 +4,7 @@ use std::{num::ParseIntError, path::PathBuf, time::Duration};
 
 use aether_mesh::PeerId;
 use aether_node_api::groups::{NewGroup, client::GroupCall};
-use aether_node_frame::{
-    terminal,
-    terminal::{Remote, time},
-};
+use aether_node_frame::terminal::{self, Remote, time};
 use clap::{Args, Subcommand};
 
 /// Arguments that select a group.

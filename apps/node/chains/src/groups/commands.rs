@@ -6,10 +6,7 @@ pub(crate) mod members;
 
 use std::time::Duration;
 
-use aether_node_api::{
-    groups as types,
-    groups::{GroupAgreed, GroupMotion, GroupStatus},
-};
+use aether_node_api::groups::{self as types, GroupAgreed, GroupMotion, GroupStatus};
 use aether_node_frame::terminal::{
     Common, Connected, Output, TimedOut, output, read_ticket, until_stopped,
 };

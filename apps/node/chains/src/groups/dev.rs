@@ -3,7 +3,7 @@
 use std::{fmt, path::PathBuf};
 
 use aether_core::SecretKey;
-use aether_mesh::{identity, identity::IdentityError};
+use aether_mesh::identity::{self, IdentityError};
 use aether_node_frame::{settings::Override, terminal::Common};
 use anyhow::ensure;
 use tempfile::TempDir;

@@ -9,7 +9,7 @@ use std::{
 
 use aether_ledger::{RequestId, TransactionId, tokens::Symbol};
 use aether_mesh::PeerId;
-use aether_node_frame::{terminal, terminal::Remote};
+use aether_node_frame::terminal::{self, Remote};
 use clap::{Args, Subcommand};
 
 use super::commands::history::month;

@@ -37,8 +37,7 @@ use super::{
 };
 use crate::groups::{
     cli::{Group, GroupArgs, GroupCallArgs},
-    commands as groups,
-    commands::{members, print_ticket},
+    commands::{self as groups, members, print_ticket},
 };
 
 /// Unix times of this century, in seconds. Read as milliseconds they fall in the 1970s, so an

@@ -1,8 +1,8 @@
 //! Account keys, stored in the data folder of the command-line user.
 
 use std::{
-    fs, io,
-    io::IsTerminal as _,
+    fs,
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
 };
 
@@ -10,7 +10,7 @@ use aether_core::SecretKey;
 use aether_ledger::{Address, KdfParams, KeyFile, Signers};
 use aether_mesh::identity;
 use aether_node_frame::terminal::output;
-use aether_store::{files, files::Readers};
+use aether_store::files::{self, Readers};
 use anyhow::{Context as _, bail, ensure};
 
 /// The variable that supplies the password non-interactively.

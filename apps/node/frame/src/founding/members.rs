@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use aether_core::{Domain, Hash, PublicKey, SecretKey};
-use aether_mesh::{identity, identity::IdentityError};
+use aether_mesh::identity::{self, IdentityError};
 use anyhow::ensure;
 
 use crate::settings::{Sources, cluster::ClusterSettings};

@@ -1,6 +1,10 @@
 //! A blocking reader over a request body.
 
-use std::{future::Future, io, io::Read, time::Duration};
+use std::{
+    future::Future,
+    io::{self, Read},
+    time::Duration,
+};
 
 use aether_node_api::{errors::error_chain, problem::Problem};
 use axum::{BoxError, http::StatusCode};

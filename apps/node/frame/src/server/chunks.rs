@@ -1,12 +1,16 @@
 //! A body that a blocking thread writes.
 
-use std::{io, io::Write, mem, time::Duration};
+use std::{
+    io::{self, Write},
+    mem,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
 use tokio::{
     runtime::Handle,
-    sync::{mpsc, mpsc::error::SendTimeoutError},
+    sync::mpsc::{self, error::SendTimeoutError},
 };
 
 /// Approximate number of bytes sent at a time.

@@ -10,10 +10,8 @@
 //! revocations are dropped and the rest are bounded in number, which bounds the file.
 
 use std::{
-    fs,
-    fs::File,
-    io,
-    io::Read as _,
+    fs::{self, File},
+    io::{self, Read as _},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, OnceLock, PoisonError, RwLock},
     time::SystemTime,
@@ -24,10 +22,9 @@ use aether_mesh::{
         ChainError, Genesis, Invite, Issuer, PublicKey, Refusal, Revocation, RevocationError,
         Revocations, Role, SecretKey, TokenError, Wall,
     },
-    identity,
-    identity::IdentityError,
+    identity::{self, IdentityError},
 };
-use aether_store::{files, files::Readers};
+use aether_store::files::{self, Readers};
 
 /// The mesh name in the genesis of API tokens. It is the same on all nodes; only the admin key
 /// differs.

@@ -7,10 +7,7 @@ use std::{
 
 use tokio::{
     process::Command,
-    signal::{
-        windows,
-        windows::{CtrlBreak, CtrlC, CtrlClose, CtrlShutdown},
-    },
+    signal::windows::{self, CtrlBreak, CtrlC, CtrlClose, CtrlShutdown},
 };
 
 /// The default editor.

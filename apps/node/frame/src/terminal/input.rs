@@ -1,6 +1,6 @@
 //! Arguments that may come from stdin.
 
-use std::{io, io::Read as _};
+use std::io::{self, Read as _};
 
 use aether_tables::exact_json;
 use anyhow::Context as _;

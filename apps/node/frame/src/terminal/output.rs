@@ -1,8 +1,7 @@
 //! Human- and machine-readable output.
 
 use std::{
-    io,
-    io::{IsTerminal as _, Write as _},
+    io::{self, IsTerminal as _, Write as _},
     time::Duration,
 };
 

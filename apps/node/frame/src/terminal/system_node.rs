@@ -9,10 +9,7 @@ use aether_node_api::client::ApiFile;
 use anyhow::Context as _;
 
 use super::{Common, output};
-use crate::{
-    settings,
-    settings::{Api, Sources},
-};
+use crate::settings::{self, Api, Sources};
 
 const CONFIG: &str = "/etc/aether/config.toml";
 

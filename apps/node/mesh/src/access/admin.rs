@@ -14,10 +14,8 @@
 //! id, the role and the expiry; or `revocation`, followed by the revocation's text.
 
 use std::{
-    fs,
-    fs::OpenOptions,
-    io,
-    io::Write as _,
+    fs::{self, OpenOptions},
+    io::{self, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -26,11 +24,10 @@ use aether_mesh::{
         Genesis, GenesisError, Issuer, PublicKey, Revocation, Role, SecretKey, Wall, genesis_text,
         parse_genesis, remembered,
     },
-    identity,
-    identity::peer_id,
+    identity::{self, peer_id},
 };
 use aether_node_frame::terminal::output;
-use aether_store::{files, files::Readers};
+use aether_store::files::{self, Readers};
 use anyhow::Context as _;
 
 use super::commands::key_of;

@@ -1,15 +1,18 @@
 //! `aether api`: access to this node's HTTP API.
 
-use std::{fs, fs::File, io::Write as _, path::Path};
+use std::{
+    fs::{self, File},
+    io::Write as _,
+    path::Path,
+};
 
 use aether_mesh::{
     access::{Invite, Issuer, PublicKey, Revocation, Role, SecretKey, TokenError, wall_now},
-    identity,
-    identity::peer_id,
+    identity::{self, peer_id},
 };
 use aether_node_api::client::ClientError;
 use aether_node_frame::{
-    server::{tokens, tokens::ApiTokens},
+    server::tokens::{self, ApiTokens},
     system,
     terminal::{Common, Connected, NoNode, Output, Remote, Secret, output},
 };

@@ -1,8 +1,8 @@
 //! `aether blob`.
 
 use std::{
-    fs, io,
-    io::IsTerminal as _,
+    fs,
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
     time::Duration,
 };

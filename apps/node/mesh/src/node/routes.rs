@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use aether_consensus::raft;
 use aether_mesh::{
-    Connection, Member, MemberEvent, Multiaddr, NetworkStatus, PeerId, access, access::AccessStatus,
+    Connection, Member, MemberEvent, Multiaddr, NetworkStatus, PeerId,
+    access::{self, AccessStatus},
 };
 use aether_node_api::{
     diagnosis::Diagnosis,
@@ -31,8 +32,8 @@ use serde::Deserialize;
 use utoipa_axum::routes;
 
 use super::{
-    Api, doctor,
-    doctor::{Facts, RelayFacts, resources},
+    Api,
+    doctor::{self, Facts, RelayFacts, resources},
 };
 
 const NODE_TAG: Tag = Tag::new("node", "The node itself, and its peers.");

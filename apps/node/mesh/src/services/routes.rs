@@ -11,7 +11,11 @@ use aether_node_api::{
     problem::Problem,
     services::{Instance, Item, NodeReply, Services},
 };
-use aether_node_frame::server::{Input, Routes, Tag, json, json::ExactJson, params::deadline};
+use aether_node_frame::server::{
+    Input, Routes, Tag,
+    json::{self, ExactJson},
+    params::deadline,
+};
 use axum::{
     Extension, Json,
     extract::{Path, Query, State},

@@ -12,7 +12,11 @@ use aether_node_api::{
     problem::Problem,
     topics::{Published, TopicEvent, Topics},
 };
-use aether_node_frame::server::{Input, Routes, Shutdown, Tag, limiter, limiter::Limiter, media};
+use aether_node_frame::server::{
+    Input, Routes, Shutdown, Tag,
+    limiter::{self, Limiter},
+    media,
+};
 use axum::{
     Json,
     body::{Body, to_bytes},

@@ -11,7 +11,11 @@ use bytes::Bytes;
 use reqwest::{Response, header::CONTENT_TYPE, redirect};
 use tokio::{sync::watch, time::timeout};
 
-use super::{config::TracesSettings, otlp, otlp::Resource, progress::Progress};
+use super::{
+    config::TracesSettings,
+    otlp::{self, Resource},
+    progress::Progress,
+};
 
 const MAX_BATCH: usize = 512;
 /// How long spans wait for their batch to fill.

@@ -1,9 +1,6 @@
 //! The spans of requests to the HTTP API.
 
-use aether_mesh::{
-    traces,
-    traces::{Span, SpanKind, Trace},
-};
+use aether_mesh::traces::{self, Span, SpanKind, Trace};
 use axum::{
     Router,
     extract::{MatchedPath, Request},

@@ -2,8 +2,7 @@
 
 use std::{
     fs::File,
-    io,
-    io::{BufWriter, IsTerminal as _, Read, Write},
+    io::{self, BufWriter, IsTerminal as _, Read, Write},
     path::Path,
     thread,
 };
@@ -22,8 +21,7 @@ use tokio::runtime::Runtime;
 
 use super::{
     cli::{Backup, BackupCommand},
-    format,
-    format::Summary,
+    format::{self, Summary},
     restore::restore,
     save::{STORE, save},
 };

@@ -11,8 +11,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    io,
-    io::{BufReader, Read, Take, Write},
+    io::{self, BufReader, Read, Take, Write},
 };
 
 use aether_store::{MAX_KEY, MAX_VALUE, files};

@@ -4,7 +4,11 @@
 //! and marked as restored in a folder inside it, and then moved up. Removing that folder completes
 //! the restore: a node refuses to run while it exists. Nothing else is ever deleted.
 
-use std::{fs, io, io::Read, path::Path};
+use std::{
+    fs,
+    io::{self, Read},
+    path::Path,
+};
 
 use aether_consensus::{Restored, mark_restored};
 use aether_node_frame::system;
@@ -12,8 +16,7 @@ use aether_store::{Batch, Durability, Options, Store, files};
 use anyhow::{Context as _, anyhow, ensure};
 
 use super::{
-    format,
-    format::{Part, Summary},
+    format::{self, Part, Summary},
     save::{STORE, present},
 };
 use crate::maintenance::start::{KEY, UNFINISHED};

@@ -1,9 +1,6 @@
 //! The route that streams a backup.
 
-use std::{
-    io,
-    io::{BufWriter, Write},
-};
+use std::io::{self, BufWriter, Write};
 
 use aether_node_api::problem::Problem;
 use aether_node_frame::server::{Binary, Routes, Tag, download};

@@ -4,10 +4,8 @@
 //! is opened. Blobs come last, so that those that rows and pins refer to are found.
 
 use std::{
-    fs,
-    fs::File,
-    io,
-    io::{Read as _, Write},
+    fs::{self, File},
+    io::{self, Read as _, Write},
     path::Path,
     time::SystemTime,
 };

@@ -6,7 +6,7 @@ use std::{fmt::Write as _, io, path::Path};
 
 use aether_mesh::access::wall_now;
 use aether_node_frame::terminal::{Common, Output, Remote, output};
-use aether_store::{files, files::Readers};
+use aether_store::files::{self, Readers};
 use anyhow::{Context as _, bail, ensure};
 use flate2::{Compression, write::GzEncoder};
 use serde_json::json;

@@ -9,10 +9,7 @@ use aether_node_frame::{
     settings::NodeSettings,
     terminal::{Common, Connected, NetworkProblem, NoNode, Output, output},
 };
-use aether_node_mesh::node::{
-    doctor,
-    doctor::{Facts, resources},
-};
+use aether_node_mesh::node::doctor::{self, Facts, resources};
 use aether_store::CloseWaiter;
 use anyhow::Context as _;
 use tokio::runtime::Runtime;

@@ -4,7 +4,7 @@
 use std::{fs, io, path::Path, time::Duration};
 
 use aether_node_frame::feature::{Startup, Stored};
-use aether_store::{files, files::Readers};
+use aether_store::files::{self, Readers};
 
 pub(super) const FILE: &str = "replicas.json";
 

@@ -7,8 +7,8 @@
 mod losses;
 
 use std::{
-    fs, io,
-    io::IsTerminal as _,
+    fs,
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
 };
 

@@ -16,8 +16,7 @@ use tokio::{
 use super::{
     list::{CHARTS, Chart, Read},
     scrape::Scraper,
-    text,
-    text::Sample,
+    text::{self, Sample},
 };
 
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -7,8 +7,7 @@ use aether_node_frame::server::Server;
 use axum::{
     extract::{MatchedPath, Request, State},
     http::{Method, StatusCode},
-    middleware,
-    middleware::Next,
+    middleware::{self, Next},
     response::Response,
 };
 use prometheus_client::{

@@ -8,8 +8,7 @@ use aether_node_frame::settings::{Sources, cluster::ClusterSettings};
 use axum::{
     Router,
     body::{Body, to_bytes},
-    http,
-    http::StatusCode,
+    http::{self, StatusCode},
 };
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use hyper::service::Service as _;
@@ -21,8 +20,7 @@ use super::{
     allowed,
     config::{DashboardSettings, Viewer},
     roll::clean_name,
-    wire,
-    wire::{Answer, Head, MAX_BODY, MAX_REQUEST, MAX_WAIT, Request},
+    wire::{self, Answer, Head, MAX_BODY, MAX_REQUEST, MAX_WAIT, Request},
 };
 
 /// The most requests that are answered at once, and the most of one peer. Further ones are dropped.

@@ -19,8 +19,7 @@ use super::{
     responder::Responder,
     roll::{Roll, clean_name},
     view::{DOCTOR, REPLICATION, REPORT, View},
-    wire,
-    wire::{Answer, MAX_WAIT, Miss, Request},
+    wire::{self, Answer, MAX_WAIT, Miss, Request},
 };
 
 /// The least time between two requests to a node for one path. Pages ask every two seconds.

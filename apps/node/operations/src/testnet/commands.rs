@@ -2,8 +2,8 @@
 
 use std::{
     collections::BTreeMap,
-    env, fs,
-    fs::File,
+    env,
+    fs::{self, File},
     io::{BufRead as _, BufReader},
     process::Stdio,
     time::Duration,
@@ -23,10 +23,9 @@ use tokio::{
 use super::{
     cli::{Shape, Testnet, TestnetCommand, Up},
     control::{NodeState, Request, ask},
-    examples, layout,
-    layout::{Folder, Manifest},
-    summary,
-    summary::{obstacles, print_nodes},
+    examples,
+    layout::{self, Folder, Manifest},
+    summary::{self, obstacles, print_nodes},
     supervisor::Supervisor,
 };
 

@@ -1,8 +1,7 @@
 //! A testnet's folder, its ports, and the settings of its nodes.
 
 use std::{
-    fs,
-    fs::{File, TryLockError},
+    fs::{self, File, TryLockError},
     io,
     net::{Ipv4Addr, SocketAddr, TcpListener},
     path::{Path, PathBuf},
@@ -17,7 +16,7 @@ use aether_node_frame::{
     terminal::output,
 };
 use aether_node_stores::jobs::key::KeyFlag;
-use aether_store::{files, files::Readers};
+use aether_store::files::{self, Readers};
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 

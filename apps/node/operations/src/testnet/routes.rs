@@ -8,18 +8,15 @@ use aether_node_api::{
 };
 use aether_node_frame::{
     feature::Feature,
-    server,
-    server::{Routes, Tag},
+    server::{self, Routes, Tag},
 };
 use axum::{Json, extract::State, http::StatusCode};
 use tokio::time::sleep;
 use utoipa_axum::routes;
 
 use super::{
-    control,
-    control::{NodeState, Request},
-    layout,
-    layout::{Folder, Listener},
+    control::{self, NodeState, Request},
+    layout::{self, Folder, Listener},
 };
 
 const TAG: Tag = Tag::new("testnet", "The testnet that this node belongs to, and its faults.");

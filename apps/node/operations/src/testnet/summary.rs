@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use aether_node_api::{client::Client, testnet::TestnetProcess as Process};
 use aether_node_chains::ledgers::commands::dev;
-use aether_node_frame::terminal::{Output, output, output::quote};
+use aether_node_frame::terminal::{
+    Output,
+    output::{self, quote},
+};
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -12,8 +15,7 @@ use tokio::time::timeout;
 use super::{
     control::NodeState,
     examples::EXAMPLES,
-    layout,
-    layout::{ACCOUNTS, COINS, Folder, Listener, Manifest},
+    layout::{self, ACCOUNTS, COINS, Folder, Listener, Manifest},
 };
 
 /// How long a node may take to say whether it is ready.

@@ -1,12 +1,19 @@
 //! The process that owns a testnet's nodes.
 
-use std::{env, fs, fs::File, net::Ipv4Addr, path::PathBuf, process::Stdio, time::Duration};
+use std::{
+    env,
+    fs::{self, File},
+    net::Ipv4Addr,
+    path::PathBuf,
+    process::Stdio,
+    time::Duration,
+};
 
 use aether_mesh::identity;
 use aether_node_api::testnet::TestnetProcess as Process;
 use aether_node_frame::system::Signals;
 use aether_process::ProcessGroup;
-use aether_store::{files, files::Readers};
+use aether_store::files::{self, Readers};
 use anyhow::{Context as _, Error, ensure};
 use futures::future::join_all;
 use tokio::{
@@ -18,8 +25,7 @@ use tokio::{
 
 use super::{
     cli::Shape,
-    control,
-    control::{Contact, NodeState, Reply, Request},
+    control::{self, Contact, NodeState, Reply, Request},
     layout::{Folder, MAX_NODES, Manifest, SUPERVISED},
     node::Faults,
 };

@@ -7,8 +7,7 @@ mod version;
 mod watch;
 
 use std::{
-    io,
-    io::{IsTerminal as _, Write as _},
+    io::{self, IsTerminal as _, Write as _},
     path::Path,
 };
 

@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use aether_mesh::PeerId;
 use aether_node_api::pmaps::{Level, client::PmapCall};
-use aether_node_frame::{
-    terminal,
-    terminal::{Remote, time},
-};
+use aether_node_frame::terminal::{self, Remote, time};
 use clap::{Args, Subcommand};
 
 /// Arguments that select a partitioned map.

@@ -1,9 +1,6 @@
 //! `aether pmap`.
 
-use aether_node_api::{
-    pmaps as types,
-    pmaps::{NewPmap, PmapStatus},
-};
+use aether_node_api::pmaps::{self as types, NewPmap, PmapStatus};
 use aether_node_frame::terminal::{
     Common, Connected, Output, input::read_value, output, read_ticket, scan::ScanPrinter,
     until_stopped,

@@ -7,10 +7,7 @@ use std::{
 
 use aether_mesh::PeerId;
 use aether_node_api::spaces::{SpaceAccess, SpaceRole};
-use aether_node_frame::{
-    terminal,
-    terminal::{Remote, time},
-};
+use aether_node_frame::terminal::{self, Remote, time};
 use clap::{Args, Subcommand, ValueEnum};
 
 /// Commands of `aether space`.

@@ -3,8 +3,7 @@
 mod archive;
 
 use std::{
-    io,
-    io::{BufRead as _, IsTerminal as _},
+    io::{self, BufRead as _, IsTerminal as _},
     time::Duration,
 };
 

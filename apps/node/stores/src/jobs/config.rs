@@ -3,8 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
-    path,
-    path::PathBuf,
+    path::{self, PathBuf},
     time::Duration,
 };
 

@@ -3,7 +3,7 @@
 use std::{env, path::PathBuf};
 
 use aether_core::SecretKey;
-use aether_mesh::{identity, identity::IdentityError};
+use aether_mesh::identity::{self, IdentityError};
 use aether_node_frame::{settings::values::expand_home, system};
 use anyhow::Context as _;
 use clap::Args;

@@ -6,8 +6,7 @@ use aether_mesh::PeerId;
 use aether_node_api::kv::DEFAULT_STORE;
 use aether_node_frame::{
     settings::Flags,
-    terminal,
-    terminal::{Remote, size, time},
+    terminal::{self, Remote, size, time},
 };
 use clap::{Args, Subcommand};
 

@@ -9,18 +9,22 @@ use aether_node_api::{
     replication::kind::{Cluster, Kind},
 };
 use aether_node_frame::terminal::{
-    Common, Connected, Output, Remote, output, output::print_value, read_stdin,
+    Common, Connected, Output, Remote,
+    output::{self, print_value},
+    read_stdin,
 };
 use indicatif::HumanBytes;
 use serde::Serialize;
 
 use super::{
     cli::{Kv, NewStoreArgs},
-    maps,
-    maps::{cli::KvMap, commands::MapBackup},
+    maps::{self, cli::KvMap, commands::MapBackup},
     scan,
 };
-use crate::raft::{backup, backup::Contents, commands};
+use crate::raft::{
+    backup::{self, Contents},
+    commands,
+};
 
 pub(crate) async fn kv(common: &Common, command: Kv) -> anyhow::Result<()> {
     match (command.remote(), &command) {

@@ -17,7 +17,10 @@ use axum::{
 };
 use bytes::Bytes;
 use clap::Args;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
+use futures::{
+    Stream, StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use serde::Deserialize;
 
 use super::{Api, routes::read_problem};

@@ -12,10 +12,7 @@ use aether_node_api::{
 };
 use aether_node_frame::replication::{Stopped, Subject};
 
-use crate::{
-    raft,
-    raft::{LocalStatus, RaftApp, SingleGroup},
-};
+use crate::raft::{self, LocalStatus, RaftApp, SingleGroup};
 
 /// Describes the error that a store or map returns once it has stopped.
 pub(super) fn stopped_by(error: Error) -> Stopped {

@@ -3,8 +3,8 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use aether_jobs::{
-    Map, pipelines,
-    pipelines::{Condition, Window},
+    Map,
+    pipelines::{self, Condition, Window},
 };
 use aether_node_frame::terminal::{Remote, size, time};
 use anyhow::{Context as _, ensure};

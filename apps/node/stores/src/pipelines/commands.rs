@@ -1,25 +1,24 @@
 //! `aether pipeline`.
 
 use std::{
-    io,
-    io::{IsTerminal as _, Write as _},
+    io::{self, IsTerminal as _, Write as _},
     time::Duration,
 };
 
-use aether_jobs::{pipelines, pipelines::SUBJECT_FIELD};
+use aether_jobs::pipelines::{self, SUBJECT_FIELD};
 use aether_node_api::pipelines::{Pipeline, PipelineCounts, PipelineMessage};
 use aether_node_frame::terminal::{
-    Common, Connected, Output, exit::Usage, output, output::sanitize, until_stopped, watch_for,
+    Common, Connected, Output,
+    exit::Usage,
+    output::{self, sanitize},
+    until_stopped, watch_for,
 };
 use anyhow::Context as _;
 use data_encoding::BASE64;
 use futures::StreamExt as _;
 use indicatif::HumanBytes;
 
-use super::{
-    cli,
-    cli::{Create, PipelineCommand, Tail},
-};
+use super::cli::{self, Create, PipelineCommand, Tail};
 
 /// How often `tail` checks that the pipeline runs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);

@@ -11,10 +11,7 @@ use aether_node_api::{
 use aether_node_frame::replication::{Stopped, Subject};
 use aether_queue::{Broker, Error, OpenError, Options};
 
-use crate::{
-    raft,
-    raft::{LocalStatus, RaftApp, SingleGroup},
-};
+use crate::raft::{self, LocalStatus, RaftApp, SingleGroup};
 
 impl RaftApp for Broker {
     const KIND: &'static Kind = &BROKER;

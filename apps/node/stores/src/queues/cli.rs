@@ -8,8 +8,7 @@ use aether_mesh::PeerId;
 use aether_node_api::queues::{TaskState, WorkerSignal};
 use aether_node_frame::{
     settings::Flags,
-    terminal,
-    terminal::{Remote, size, time},
+    terminal::{self, Remote, size, time},
 };
 use clap::{Args, Subcommand, builder::Resettable, error::ErrorKind};
 

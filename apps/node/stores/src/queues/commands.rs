@@ -15,7 +15,9 @@ use aether_node_api::{
     queues::{NewTask, QueueSettings, TaskCount, TaskState},
 };
 use aether_node_frame::terminal::{
-    Common, Connected, Output, TimedOut, output, output::print_value, read_stdin,
+    Common, Connected, Output, TimedOut,
+    output::{self, print_value},
+    read_stdin,
 };
 use aether_queue::MAX_PAYLOAD;
 use anyhow::bail;

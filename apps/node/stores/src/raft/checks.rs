@@ -2,10 +2,7 @@
 
 use std::{error::Error, fs::File, path::PathBuf};
 
-use aether_consensus::{
-    raft,
-    raft::{Health, MemberState},
-};
+use aether_consensus::raft::{self, Health, MemberState};
 use aether_mesh::{Closed, identity::peer_id};
 use aether_node_api::{errors::error_chain, problem::Problem};
 use aether_node_frame::replication::Subject;

@@ -1,13 +1,16 @@
 //! Operations on an application that is one Raft group: status, member changes and recovery.
 
-use aether_consensus::{raft, raft::Health};
+use aether_consensus::raft::{self, Health};
 use aether_core::PublicKey;
 use aether_mesh::identity::{peer_id, public_key};
 use aether_node_api::{problem::Problem, raft::KvMember};
 use aether_node_frame::server::parse_peer;
 use axum::http::StatusCode;
 
-use super::{LocalStatus, Registry, SingleGroup, checks, checks::Leave};
+use super::{
+    LocalStatus, Registry, SingleGroup,
+    checks::{self, Leave},
+};
 
 /// This node's view of a group, including which members respond.
 #[derive(Debug, Default)]

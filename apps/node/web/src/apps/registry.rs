@@ -13,7 +13,7 @@ use aether_node_api::{
     apps::{AppGrant, AppSource},
     problem::Problem,
 };
-use aether_store::{files, files::Readers};
+use aether_store::files::{self, Readers};
 use anyhow::{Context as _, ensure};
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};

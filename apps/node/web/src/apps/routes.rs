@@ -25,10 +25,9 @@ use utoipa_axum::routes;
 use super::{
     Api, LOOKUP_TIMEOUT,
     grants::{MAX_GRANTS, Target},
-    invalid, origin,
-    origin::guard::host,
-    pins,
-    pins::Pin,
+    invalid,
+    origin::{self, guard::host},
+    pins::{self, Pin},
     registry::Record,
     ticket::{Offer, Ticket},
 };

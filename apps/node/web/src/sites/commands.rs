@@ -2,7 +2,11 @@
 
 mod status;
 
-use std::{collections::BTreeSet, io, io::IsTerminal as _, path::Path};
+use std::{
+    collections::BTreeSet,
+    io::{self, IsTerminal as _},
+    path::Path,
+};
 
 use aether_cdn::hosting::SiteHost;
 use aether_node_api::sites::{

@@ -1,6 +1,10 @@
 //! Files exported from a group: proofs and state snapshots.
 
-use std::{fs, fs::OpenOptions, io::Write as _, path::Path};
+use std::{
+    fs::{self, OpenOptions},
+    io::Write as _,
+    path::Path,
+};
 
 use aether_consensus::{
     Ticket, TicketTarget,

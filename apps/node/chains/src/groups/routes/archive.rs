@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use aether_consensus::{Group, SubmitError};
 use aether_light::{GroupId, Proof};
-use aether_node_api::{errors::error_chain, groups as types, groups::NewGroup, problem::Problem};
+use aether_node_api::{
+    errors::error_chain,
+    groups::{self as types, NewGroup},
+    problem::Problem,
+};
 use aether_node_frame::server::parse_peer;
 use aether_registry::{Archive, Registry, RegistryInit, query};
 use axum::{

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use aether_mesh::{
     Multiaddr, PeerId,
     access::{Invite, Membership, PublicKey, Role, Wall, wall_now},
-    identity,
-    identity::peer_id,
+    identity::{self, peer_id},
 };
 use aether_node_api::node::{Peer, PeerState};
 use aether_node_frame::{

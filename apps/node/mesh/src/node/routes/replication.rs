@@ -7,7 +7,7 @@ use aether_node_api::{
     problem::Problem,
     replication::{Replication, ReplicationKind, kind::Cluster},
 };
-use aether_node_frame::{replication, replication::Subject};
+use aether_node_frame::replication::{self, Subject};
 use axum::{
     Json,
     extract::{Query, State},

@@ -4,10 +4,8 @@
 //! requests, or with writes, can't push a change out of the log.
 
 use std::{
-    fs,
-    fs::File,
-    io,
-    io::{Read as _, Seek as _, SeekFrom, Write as _},
+    fs::{self, File},
+    io::{self, Read as _, Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
 };
 

@@ -5,8 +5,7 @@ use std::{path::Path, time::Duration};
 
 use aether_node_api::client::ClientError;
 use aether_node_frame::{
-    settings,
-    settings::Sources,
+    settings::{self, Sources},
     terminal::{Common, Connected, Remote, output},
 };
 use anyhow::{Context as _, ensure};

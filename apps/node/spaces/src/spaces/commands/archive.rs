@@ -1,10 +1,8 @@
 //! Export and import of space archives.
 
 use std::{
-    fs,
-    fs::File,
-    io,
-    io::{IsTerminal as _, Read, Write as _},
+    fs::{self, File},
+    io::{self, IsTerminal as _, Read, Write as _},
     path::Path,
     sync::{Arc, Mutex, PoisonError},
 };

@@ -4,11 +4,9 @@ mod rows;
 
 use std::{
     collections::BTreeMap,
-    fs,
-    fs::File,
+    fs::{self, File},
     hash::{DefaultHasher, Hash as _, Hasher as _},
-    io,
-    io::{BufRead as _, BufWriter, IsTerminal as _, Read, Write},
+    io::{self, BufRead as _, BufWriter, IsTerminal as _, Read, Write},
     path::Path,
 };
 

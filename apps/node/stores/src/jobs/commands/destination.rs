@@ -1,12 +1,9 @@
 //! Where a result goes: to stdout, or to a file or folder that appears whole or not at all.
 
 use std::{
-    fs,
-    fs::File,
-    io,
-    io::{BufWriter, IsTerminal as _, Write},
-    path,
-    path::{Path, PathBuf},
+    fs::{self, File},
+    io::{self, BufWriter, IsTerminal as _, Write},
+    path::{self, Path, PathBuf},
 };
 
 use aether_node_frame::terminal::{Output, output};

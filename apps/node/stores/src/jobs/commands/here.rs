@@ -3,8 +3,8 @@
 use std::{pin::pin, sync::Arc};
 
 use aether_jobs::{
-    Job, engine,
-    engine::{Output, Task},
+    Job,
+    engine::{self, Output, Task},
 };
 use aether_node_frame::{
     system::Signals,

@@ -1,14 +1,15 @@
 //! Turns a job's arguments into local files. Pipes, blobs and earlier results are copied first.
 
 use std::{
-    fs,
-    fs::File,
-    io,
-    io::IsTerminal as _,
+    fs::{self, File},
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
 };
 
-use aether_jobs::{JobId, engine, engine::SourceFile};
+use aether_jobs::{
+    JobId,
+    engine::{self, SourceFile},
+};
 use aether_mesh::{BlobId, blobs::Collection};
 use aether_node_api::{blobs::BlobFile, jobs::files_of};
 use aether_node_frame::terminal::{exit::Usage, output};

@@ -16,8 +16,7 @@ use tokio::time::timeout;
 
 use super::{
     destination::Destination,
-    follow,
-    follow::Failed,
+    follow::{self, Failed},
     here,
     input::LocalFiles,
     link::{Link, refusal},

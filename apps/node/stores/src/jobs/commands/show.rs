@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use aether_jobs::{Counters, Key, TaskError};
 use aether_mesh::Clock;
 use aether_node_api::jobs::{Job, JobLogEntry, JobMessage, JobNode, JobTask};
-use aether_node_frame::terminal::{output, output::sanitize};
+use aether_node_frame::terminal::output::{self, sanitize};
 use comfy_table::{Cell, Color};
 use indicatif::{HumanBytes, HumanCount};
 

@@ -4,13 +4,15 @@ use std::{
     collections::BTreeMap,
     fmt,
     fs::File,
-    io,
-    io::Write,
+    io::{self, Write},
     path::PathBuf,
     sync::{Arc, OnceLock},
 };
 
-use aether_jobs::{Blob, Input, Job, JobId, engine, engine::Split};
+use aether_jobs::{
+    Blob, Input, Job, JobId,
+    engine::{self, Split},
+};
 use aether_node_api::client::Client;
 use aether_node_frame::{server::chunks, terminal::output};
 use anyhow::{Context as _, anyhow, ensure};

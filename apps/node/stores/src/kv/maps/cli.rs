@@ -3,10 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use aether_mesh::PeerId;
-use aether_node_frame::{
-    terminal,
-    terminal::{Remote, size, time},
-};
+use aether_node_frame::terminal::{self, Remote, size, time};
 use clap::{Args, Subcommand};
 
 use crate::kv::scan::ScanArgs;

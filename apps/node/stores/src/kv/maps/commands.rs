@@ -12,13 +12,19 @@ use aether_node_api::{
         kind::{Cluster, Kind},
     },
 };
-use aether_node_frame::terminal::{Common, Connected, Output, output, output::print_value};
+use aether_node_frame::terminal::{
+    Common, Connected, Output,
+    output::{self, print_value},
+};
 use serde::Serialize;
 
 use super::cli::{KvMap, KvMapArgs};
 use crate::{
     kv::{commands::value_or_stdin, scan},
-    raft::{backup, backup::Contents, commands, commands::WithHealth},
+    raft::{
+        backup::{self, Contents},
+        commands::{self, WithHealth},
+    },
 };
 
 pub(crate) async fn run(common: &Common, node: &Connected, command: KvMap) -> anyhow::Result<()> {

@@ -1,6 +1,6 @@
 //! The health of a sharded map: the Raft group of its shard table, and that of each shard.
 
-use aether_consensus::{raft, raft::MemberState};
+use aether_consensus::raft::{self, MemberState};
 use aether_kv::sharded::Health;
 use aether_mesh::{PeerId, identity::peer_id};
 use aether_node_api::replication::{Replica, ReplicaState, Replication, ReplicationState};

@@ -14,7 +14,10 @@ use serde::Serialize;
 
 use crate::{
     queues::cli::BrokerCommand,
-    raft::{backup, backup::Contents, commands},
+    raft::{
+        backup::{self, Contents},
+        commands,
+    },
 };
 
 pub(super) async fn run(

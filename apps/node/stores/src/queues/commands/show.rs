@@ -4,7 +4,10 @@ use aether_mesh::Clock;
 use aether_node_api::queues::{
     MessageStream, Queue, QueueSettings, Schedule, Task, TaskContent, TaskState, Worker,
 };
-use aether_node_frame::terminal::{Common, Output, output, output::sanitize};
+use aether_node_frame::terminal::{
+    Common, Output,
+    output::{self, sanitize},
+};
 use indicatif::HumanBytes;
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! JSON objects as the rows of a table: an array of them, or one on each line.
 
-use std::{io, io::Read as _};
+use std::io::{self, Read as _};
 
 use aether_tables::{Error, Text, exact_json};
 use serde_json::{Value, json};
