@@ -95,7 +95,8 @@ impl Sources {
             None => Vec::new(),
         };
         let known = [&keys::all(schemas), secrets::FILE_KEYS].concat();
-        let layers = [from_file, layers::from_environment(&known, environment)?, flags];
+        let (defaults, flags) = flags.into_iter().partition(|flag| flag.is_default);
+        let layers = [defaults, from_file, layers::from_environment(&known, environment)?, flags];
         for value in layers.iter().flatten() {
             layers::check_key(&known, value)?;
         }

@@ -50,6 +50,27 @@ fn the_last_release_is_said_to_know_as_many_settings_as_it_had() {
 }
 
 #[test]
+fn the_settings_override_the_defaults_of_flags() {
+    let ports = |flags: &str, settings: &str| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("data = 'data'\n[cdn]\n{settings}")).unwrap();
+        let line = format!("aether cdn run --origin http://127.0.0.1:9 {flags}");
+        let cli = Cli::try_parse_from(line.split_whitespace()).unwrap();
+        let Command::Cdn(sites::cli::Cdn::Run(serve)) = cli.command else { panic!("not run") };
+        assert!(serve.node.overrides().is_empty(), "a flag of `run` has a default");
+        let loaded = crate::config::load(Some(file.path()), [], serve.flags().into_overrides());
+        let cdn = loaded.unwrap().settings.cdn;
+        [cdn.listen, cdn.redirect].map(|address| address.map(|address| address.port()))
+    };
+    let listen = "listen = '127.0.0.1:1'";
+    assert_eq!(ports("", ""), [Some(8080), None]);
+    assert_eq!(ports("", listen), [Some(1), None]);
+    assert_eq!(ports("--http 127.0.0.1:2", listen), [Some(2), None]);
+    assert_eq!(ports("--domain a.example", ""), [Some(443), Some(80)]);
+    assert_eq!(ports("--domain a.example", "redirect = '127.0.0.1:3'"), [Some(443), Some(3)]);
+}
+
+#[test]
 fn a_token_is_not_shown() {
     let line = ["aether", "status", "--token", "aether_invite1_secret"];
     let shown = format!("{:?}", Cli::try_parse_from(line).unwrap());

@@ -43,12 +43,19 @@ pub struct Override {
     /// The full name of the key.
     pub key: String,
     value: Value,
+    /// Whether this is only a flag's default, which the file and the environment override.
+    pub(super) is_default: bool,
 }
 
 impl Override {
     /// Creates a value from a command-line flag.
     pub fn flag(flag: &str, key: &str, value: impl Into<Value>) -> Self {
-        Self { origin: flag.to_owned(), key: key.to_owned(), value: value.into() }
+        Self {
+            origin: flag.to_owned(),
+            key: key.to_owned(),
+            value: value.into(),
+            is_default: false,
+        }
     }
 
     /// Returns the value, if it is text.
@@ -73,6 +80,13 @@ pub struct Flags(Vec<Override>);
 impl Flags {
     pub fn text(mut self, flag: &str, key: &str, text: &Option<String>) -> Self {
         self.0.extend(text.clone().map(|text| Override::flag(flag, key, text)));
+        self
+    }
+
+    /// Adds a flag's default. One that clap fills in would look given, and override the settings.
+    pub fn unless_set(mut self, flag: &str, key: &str, text: Option<&str>) -> Self {
+        let default = |text| Override { is_default: true, ..Override::flag(flag, key, text) };
+        self.0.extend(text.map(default));
         self
     }
 
@@ -219,7 +233,7 @@ fn flatten(
                 let offset = found.map_or(0, |(name, _)| Spanned::span(name).start);
                 // Every TOML value converts to a figment value, except dates, which no key accepts.
                 let value = Value::serialize(value).unwrap_or_else(|_| value.to_string().into());
-                given.push(Override { origin: origin(offset), key, value });
+                given.push(Override { origin: origin(offset), key, value, is_default: false });
             }
         }
     }
@@ -250,7 +264,7 @@ pub(super) fn from_environment(
             return Err(SettingsError::NotText { name: origin });
         };
         if origin != memory::VARIABLE {
-            given.push(Override { origin, key, value: value.into() });
+            given.push(Override { origin, key, value: value.into(), is_default: false });
         } else if let Err(error) = memory::parse_limit(value) {
             return Err(SettingsError::Value { origin, key, message: error.to_string() });
         }

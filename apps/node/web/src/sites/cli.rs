@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use aether_node_frame::{settings::Flags, terminal::Remote};
-use clap::{Args, Subcommand, builder::ArgPredicate::IsPresent};
+use clap::{Args, Subcommand};
 
 /// Flags that `aether cdn run` adds to `aether run`. Each sets the config key named in its help.
 #[derive(Debug, Args)]
@@ -23,11 +23,11 @@ pub struct Serve<R: Args> {
     #[arg(long, value_name = "NAME")]
     domain: Vec<String>,
     /// Address to serve the site on; with --domain, 0.0.0.0:443 by default (cdn.listen)
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]
-    #[arg(default_value_if("domain", IsPresent, "0.0.0.0:443"))]
-    http: String,
+    /// [default: 127.0.0.1:8080]
+    #[arg(long, value_name = "ADDR")]
+    http: Option<String>,
     /// Address that redirects HTTP to HTTPS; with --domain, 0.0.0.0:80 by default (cdn.redirect)
-    #[arg(long, value_name = "ADDR", default_value_if("domain", IsPresent, "0.0.0.0:80"))]
+    #[arg(long, value_name = "ADDR")]
     redirect: Option<String>,
     /// Host header to send to the origin: client, origin or auto (cdn.origin_host)
     #[arg(long, value_name = "WHOSE")]
@@ -59,12 +59,16 @@ pub struct Serve<R: Args> {
 
 impl<R: Args> Serve<R> {
     pub fn flags(&self) -> Flags {
+        let is_public = !self.domain.is_empty();
+        let listen = if is_public { "0.0.0.0:443" } else { "127.0.0.1:8080" };
         Flags::default()
+            .unless_set("--http", "cdn.listen", Some(listen))
+            .unless_set("--redirect", "cdn.redirect", is_public.then_some("0.0.0.0:80"))
             .list("--origin", "cdn.origin", &self.origin)
             .text("--health", "cdn.health", &self.health)
             .text("--site", "cdn.site", &self.site)
             .list("--domain", "cdn.domains", &self.domain)
-            .text("--http", "cdn.listen", &Some(self.http.clone()))
+            .text("--http", "cdn.listen", &self.http)
             .text("--redirect", "cdn.redirect", &self.redirect)
             .text("--origin-host", "cdn.origin_host", &self.origin_host)
             .text("--access-log", "cdn.access_log", &self.access_log)
