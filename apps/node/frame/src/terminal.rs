@@ -7,6 +7,7 @@ pub mod input;
 pub mod output;
 mod remote;
 mod running;
+mod saving;
 pub mod scan;
 pub mod system_node;
 mod waiting;
@@ -18,5 +19,6 @@ pub use self::{
     input::{read_stdin, read_ticket},
     remote::{Remote, Secret},
     running::{block_on, block_on_stdin, runtime},
+    saving::save_as,
     waiting::{until_stopped, watch_for},
 };

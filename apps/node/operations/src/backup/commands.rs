@@ -9,11 +9,10 @@ use std::{
 
 use aether_consensus::Restored;
 use aether_node_api::client::ClientError;
-use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, system_node};
-use aether_store::{
-    Options, Store,
-    files::{AtomicFile, Readers},
+use aether_node_frame::terminal::{
+    Common, Connected, Output, Remote, output, save_as, system_node,
 };
+use aether_store::{Options, Store, files::Readers};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use indicatif::HumanBytes;
@@ -96,7 +95,7 @@ fn create(
         "{} is not a regular file: give a file name, or - for stdout",
         path.display()
     );
-    let mut new = AtomicFile::create(path, Readers::Owner).with_context(failed)?;
+    let mut new = save_as(path, Readers::Owner).with_context(failed)?;
     let summary = source(&mut new)?;
     new.commit().with_context(failed)?;
     print(common, "saved", &summary)

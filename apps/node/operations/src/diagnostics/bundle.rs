@@ -2,11 +2,15 @@
 
 mod parts;
 
-use std::{fmt::Write as _, io, path::Path};
+use std::{
+    fmt::Write as _,
+    io::{self, Write as _},
+    path::Path,
+};
 
 use aether_mesh::access::wall_now;
-use aether_node_frame::terminal::{Common, Output, Remote, output};
-use aether_store::files::{self, Readers};
+use aether_node_frame::terminal::{Common, Output, Remote, output, save_as};
+use aether_store::files::Readers;
 use anyhow::{Context as _, bail, ensure};
 use flate2::{Compression, write::GzEncoder};
 use serde_json::json;
@@ -54,9 +58,12 @@ pub(super) async fn write(
     }
     found.insert(0, ("README", "", format!("{readme}\n{LEFT_OUT}")));
     let texts = found.iter().map(|(name, _, text)| (Path::new(&folder).join(name), text.as_str()));
-    let save = if args.force { files::replace } else { files::write_new };
-    save(&file, &archive(texts, now)?, Readers::Owner)
-        .with_context(|| format!("can't write {}", file.display()))?;
+    let bytes = archive(texts, now)?;
+    let saved = save_as(&file, Readers::Owner).and_then(|mut new| {
+        new.write_all(&bytes)?;
+        if args.force { new.commit() } else { new.commit_new() }
+    });
+    saved.with_context(|| format!("can't write {}", file.display()))?;
     if common.output == Output::Json {
         let missing = missing.iter().map(|(part, why)| json!({ "part": part, "why": why }));
         let missing: Vec<_> = missing.collect();

@@ -14,8 +14,8 @@ use aether_node_api::{
         kind::{Cluster, Kind},
     },
 };
-use aether_node_frame::terminal::{Common, Connected, Output, output};
-use aether_store::files::{AtomicFile, Readers};
+use aether_node_frame::terminal::{Common, Connected, Output, output, save_as};
+use aether_store::files::Readers;
 use anyhow::Context as _;
 use indicatif::HumanBytes;
 use serde::Serialize;
@@ -93,7 +93,7 @@ pub(crate) async fn save<C: Contents>(
         output::note(&format!("saved: {}", summary.text()));
         return Ok(());
     }
-    let new = AtomicFile::create(path, Readers::Owner).with_context(failed)?;
+    let new = save_as(path, Readers::Owner).with_context(failed)?;
     let summary = fill(new.as_file()).await?;
     new.commit().with_context(failed)?;
     summary.print(common, "saved")

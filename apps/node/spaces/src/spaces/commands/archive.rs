@@ -9,8 +9,8 @@ use std::{
 
 use aether_crdt::proto::archive::{ArchiveError, Contents, Decoder};
 use aether_node_api::{client::ClientError, spaces::SpaceImported};
-use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
-use aether_store::files::{AtomicFile, Readers};
+use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, save_as};
+use aether_store::files::Readers;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
@@ -32,7 +32,7 @@ pub(super) async fn export(
     }
     let node = Connected::new(common, remote)?;
     let mut bytes = node.explain(node.client.export_space(space).await)?;
-    let partial = AtomicFile::create(file, Readers::Default);
+    let partial = save_as(file, Readers::Default);
     let mut partial = partial.with_context(|| format!("failed to create {}", file.display()))?;
     let failed = || format!("failed to write {}; the partial file was deleted", file.display());
     let bar = spinner("exporting {bytes}, {bytes_per_sec}");
