@@ -3,8 +3,8 @@
 //! On the same network, two people only need to pick the same room:
 //!
 //! ```text
-//! cargo run -p aether-examples --bin chat -- --name ada --room tea
-//! cargo run -p aether-examples --bin chat -- --name bob --room tea
+//! cargo run --bin chat -- --name ada --room tea
+//! cargo run --bin chat -- --name bob --room tea
 //! ```
 //!
 //! Across networks, pass an address printed by the other side as `--seed`. Each line is sent as a

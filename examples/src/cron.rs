@@ -1,9 +1,9 @@
 //! A job that runs once per interval on exactly one of the available servers.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin cron -- --name ada
-//! cargo run -p aether-examples --bin cron -- --name bo --join TICKET
-//! cargo run -p aether-examples --bin cron -- --name cy --join TICKET
+//! cargo run --bin cron -- --name ada
+//! cargo run --bin cron -- --name bo --join TICKET
+//! cargo run --bin cron -- --name cy --join TICKET
 //! ```
 //!
 //! If you kill the server that runs the job, another takes over. If you pause it instead, it learns

@@ -1,7 +1,7 @@
 //! Sends a first message in three lines of code: two nodes in one program, without a server.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin hello
+//! cargo run --bin hello
 //! ```
 
 use aether_mesh::{Node, Preset};

@@ -2,7 +2,7 @@
 //! functions, which three nodes in this process run.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin index -- docs | grep ^quorum
+//! cargo run --bin index -- docs | grep ^quorum
 //! ```
 //!
 //! Functions can't be sent, so each worker registers them by name. On several machines, each would

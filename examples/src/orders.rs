@@ -1,7 +1,7 @@
 //! Order processing that charges each card exactly once, even if the program is killed repeatedly.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin orders -- --data shop --bank bank   # kill it; start it again
+//! cargo run --bin orders -- --data shop --bank bank   # kill it; start it again
 //! ```
 //!
 //! This needs two ids. The order id deduplicates repeated pushes of a task. An idempotency key lets

@@ -1,7 +1,7 @@
 //! A self-hosted CDN: three edge nodes that check signed URLs and resize pictures.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin pictures -- FOLDER
+//! cargo run --bin pictures -- FOLDER
 //! ```
 //!
 //! Each size of a picture is generated only once, across all edge nodes and signed URLs.

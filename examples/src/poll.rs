@@ -4,9 +4,9 @@
 //! distributes it, then each validator runs the poll. Votes are read from standard input:
 //!
 //! ```text
-//! cargo run -p aether-examples --bin poll -- key --data ada
-//! cargo run -p aether-examples --bin poll -- found tea.poll --name tea --key KEY --key KEY ...
-//! cargo run -p aether-examples --bin poll -- run tea.poll --data ada
+//! cargo run --bin poll -- key --data ada
+//! cargo run --bin poll -- found tea.poll --name tea --key KEY --key KEY ...
+//! cargo run --bin poll -- run tea.poll --data ada
 //! vote green
 //! show
 //! ```

@@ -3,9 +3,9 @@
 //! Start any number of workers, on one network or with `--seed`, then send requests:
 //!
 //! ```text
-//! cargo run -p aether-examples --bin pool -- work
-//! cargo run -p aether-examples --bin pool -- work
-//! cargo run -p aether-examples --bin pool -- ask --numbers 200
+//! cargo run --bin pool -- work
+//! cargo run --bin pool -- work
+//! cargo run --bin pool -- ask --numbers 200
 //! ```
 //!
 //! Kill and start workers freely: while one is running, each number gets exactly one answer.

@@ -1,8 +1,8 @@
 //! A page that is slow to render, behind a cache shared by all its servers.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin report -- 8081
-//! cargo run -p aether-examples --bin report -- 8082 TICKET
+//! cargo run --bin report -- 8081
+//! cargo run --bin report -- 8082 TICKET
 //! ```
 //!
 //! The page is rendered once a minute, however many requests arrive and at whichever server.

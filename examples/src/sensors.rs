@@ -2,7 +2,7 @@
 //! passes on the minutes that were too warm.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin sensors
+//! cargo run --bin sensors
 //! ```
 //!
 //! Windows go by the readings' own times, so five minutes of them take a moment. One spike raises

@@ -3,8 +3,8 @@
 //! Every server replicates all sessions, so a load balancer may send any request to any server:
 //!
 //! ```text
-//! cargo run -p aether-examples --bin sessions -- --data one create
-//! cargo run -p aether-examples --bin sessions -- --data two join TICKET
+//! cargo run --bin sessions -- --data one create
+//! cargo run --bin sessions -- --data two join TICKET
 //! curl -c jar -X POST 'http://127.0.0.1:PORT/login?user=ada'
 //! curl -b jar http://127.0.0.1:OTHER/
 //! ```

@@ -1,7 +1,7 @@
 //! A shop with four services on three servers. It stays available if any one server fails.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin shop                    # prints --join for the other two
+//! cargo run --bin shop                    # prints --join for the other two
 //! curl -X PUT http://127.0.0.1:PORT/accounts/ada/orders/1    # at any of them; safe to repeat
 //! ```
 //!

@@ -1,7 +1,7 @@
 //! A web shop on three servers, whose stock never goes below zero.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin stock
+//! cargo run --bin stock
 //! ```
 //!
 //! Sixty customers order concurrently from a stock of 25. Each sends the order to two servers, as

@@ -1,8 +1,8 @@
 //! Thumbnail generation by workers that can join and leave at any time.
 //!
 //! ```text
-//! cargo run -p aether-examples --bin thumbnails -- make --into small photos/*.jpg
-//! cargo run -p aether-examples --bin thumbnails -- work   # on any machines of the LAN
+//! cargo run --bin thumbnails -- make --into small photos/*.jpg
+//! cargo run --bin thumbnails -- work   # on any machines of the LAN
 //! ```
 //!
 //! Pictures are transferred as blobs, and tasks carry only the blob ids. A worker stopped with

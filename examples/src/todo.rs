@@ -3,9 +3,9 @@
 //! One person creates the list and gives the printed ticket to the others:
 //!
 //! ```text
-//! cargo run -p aether-examples --bin todo -- --data ada create
-//! cargo run -p aether-examples --bin todo -- --data bob join TICKET
-//! cargo run -p aether-examples --bin todo -- --data ada open
+//! cargo run --bin todo -- --data ada create
+//! cargo run --bin todo -- --data bob join TICKET
+//! cargo run --bin todo -- --data ada open
 //! ```
 //!
 //! Each replica also works offline, and the changes are merged when two of them connect.

@@ -34,7 +34,7 @@ impl Workers {
         let program = cluster.aether().with_file_name("pool");
         if !program.is_file() {
             let program = program.display();
-            bail!("program {program} not found: run cargo build -p aether-examples --bin pool");
+            bail!("program {program} not found: run cargo build --bin pool");
         }
         Ok(Self { program, running: Vec::new() })
     }

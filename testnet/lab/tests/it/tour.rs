@@ -26,7 +26,14 @@ pub(crate) fn aether() -> &'static Path {
             };
             let target = folder.parent().expect("profiles are in the target folder");
             let status = Command::new(env!("CARGO"))
-                .args(["build", "--package", "aether-node", "--profile", profile, "--target-dir"])
+                .args([
+                    "build",
+                    "--workspace",
+                    "--bin=aether",
+                    "--profile",
+                    profile,
+                    "--target-dir",
+                ])
                 .arg(target)
                 .current_dir(env!("CARGO_MANIFEST_DIR"))
                 .status();
