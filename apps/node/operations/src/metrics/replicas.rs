@@ -44,7 +44,8 @@ pub(super) async fn spaces(features: &Features, readings: &mut Readings) -> bool
     let Ok(Ok(mut all)) = timeout(TIMEOUT, feature.spaces.list()).await else { return false };
     readings.set("aether_spaces", all.len());
     all.truncate(MAX_SPACES);
-    let ask = async |space: Space| {
+    // An async closure here crashes the incremental builds of Rust 1.95.
+    let ask = |space: Space| async move {
         let answers = timeout(TIMEOUT, async { tokio::join!(space.status(), space.warnings()) });
         let answers = answers.await;
         (space, answers)
