@@ -23,7 +23,8 @@ struct Parent(Trace);
 
 /// Begins the span of a client's request.
 pub(crate) fn server(request: &mut Request<Body>) -> Span {
-    let name = format_args!("edge {}", request.method());
+    let method = request.method();
+    let name = format_args!("edge {method}");
     let mut span = match traces::current() {
         // The cache is a layer in a program that has begun the trace itself.
         Some(_) => Span::child(SpanKind::Internal, name),
