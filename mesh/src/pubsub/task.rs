@@ -5,6 +5,7 @@
 //! drained.
 
 mod delivery;
+mod early;
 mod inspection;
 mod undelivered;
 
@@ -20,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use self::{
     delivery::{Batch, EchoBuffer, has_echo},
+    early::{EarlyMessages, SUBSCRIBE_WINDOW},
     inspection::{Counts, Recordings},
 };
 pub(crate) use self::{
@@ -166,6 +168,8 @@ struct OpenTopic {
     shared: Weak<Shared>,
     name: String,
     subscribers: Vec<Subscriber>,
+    /// Messages for the first subscription, for as long as one is expected.
+    early: Option<EarlyMessages>,
     /// Local messages not yet echoed to local subscriptions.
     echo: EchoBuffer,
     /// Messages in the outbox, with their share of its quota.
@@ -263,9 +267,12 @@ impl TopicsDriver {
                 let _ = reply.send(self.open(name));
             }
             Request::Subscribe { topic, subscriber } => {
-                // The new subscriber must not receive earlier messages.
+                // The new subscriber must not receive earlier local messages.
                 self.deliver_echoes();
                 if let Some(open) = self.open.get_mut(&topic) {
+                    for early in open.early.take().unwrap_or_default().into_deliveries() {
+                        subscriber.deliver(&early.batch, early.missed, &self.metrics);
+                    }
                     open.subscribers.push(subscriber);
                 }
             }
@@ -314,6 +321,7 @@ impl TopicsDriver {
             shared: Arc::downgrade(&shared),
             name,
             subscribers: Vec::new(),
+            early: Some(EarlyMessages::default()),
             echo: EchoBuffer::default(),
             waiting: VecDeque::new(),
             handing: BTreeMap::new(),
@@ -337,6 +345,8 @@ impl TopicsDriver {
         let topic = topic.id;
         let Some(open) = self.open.get_mut(&topic) else { return };
         open.counts.published += 1;
+        // The topic was joined for publishing, so a later subscription starts from its own time.
+        open.early = None;
         let is_echoed = has_echo(&open.subscribers, client.as_ref());
         open.waiting.push_back((permit, PendingMessage { handed, large, is_echoed }));
         if is_echoed {
@@ -473,6 +483,10 @@ impl TopicsDriver {
             self.next_tick = now + TICK;
             self.leave_unused(now);
             self.recordings.expire(now);
+            for open in self.open.values_mut().filter(|open| open.opened + SUBSCRIBE_WINDOW <= now)
+            {
+                open.early = None;
+            }
             // Retry on every tick: while a subscriber's connection is being replaced, gossipsub
             // briefly sees no subscriber, but this driver gets no event.
             self.retry_unsent();
@@ -610,6 +624,9 @@ impl TopicsDriver {
                     open.counts.missed = open.counts.missed.saturating_add(missed);
                     let (batch, metrics) = (Batch::from(&envelope), &self.metrics);
                     open.subscribers.retain(|reader| reader.deliver(&batch, missed, metrics));
+                    if let Some(early) = &mut open.early {
+                        early.keep(Delivery { batch, missed });
+                    }
                 }
             }
             inbox::Output::Send { to, frame } => {

@@ -258,6 +258,9 @@ impl<T> Topic<T> {
 
     /// Subscribes to messages published from now on. Up to 16 MiB of unread messages are buffered;
     /// see [`Event::Missed`](super::Event::Missed).
+    ///
+    /// If the node has joined the topic in the last five seconds, and has neither subscribed nor
+    /// published yet, the subscription also gets the messages that have arrived since.
     pub async fn subscribe(&self) -> Result<Subscription<T>, Closed> {
         let (queue, deliveries) = mpsc::channel(MAX_UNREAD_ENVELOPES);
         let bytes = Arc::new(AtomicUsize::new(0));

@@ -23,6 +23,28 @@ async fn a_message_published_before_anyone_reads_is_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_overtakes_the_first_subscription_is_delivered_to_it_alone() {
+    let nodes = nodes("overtaken", 2).await;
+    all_know_all(&nodes).await;
+    let writer = nodes[0].topic::<u8>("t").await.unwrap();
+    writer.publish(&1).await.unwrap();
+    let topic = nodes[1].topic::<u8>("t").await.unwrap();
+    until("the message to arrive", || async {
+        let topics = nodes[1].topic_statuses().await.unwrap();
+        topics.iter().any(|topic| topic.name == "t" && topic.received == 1)
+    })
+    .await;
+    let mut first = topic.subscribe().await.unwrap();
+    let mut second = topic.subscribe().await.unwrap();
+    assert_eq!(within("the early message", first.next()).await.unwrap().value, 1);
+    // Requests are handled in order, so both subscriptions exist after this one.
+    nodes[1].topic_statuses().await.unwrap();
+    writer.publish(&2).await.unwrap();
+    assert_eq!(within("the later message", second.next()).await.unwrap().value, 2);
+    shutdown(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn everyone_gets_everything_once_and_in_each_authors_order() {
     let nodes = nodes("everyone", 5).await;
     let mut readers = Vec::new();
