@@ -18,7 +18,7 @@ fn builds(selection: &[&str]) -> BTreeSet<String> {
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let tree = String::from_utf8(output.stdout).unwrap();
+    let tree = String::from_utf8(output.stdout).expect("cargo prints UTF-8");
     tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 
