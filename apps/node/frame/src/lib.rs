@@ -18,6 +18,7 @@
 //! | `feature` | the trait that features implement |
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only the program uses this crate")]
+#![allow(rustdoc::private_intra_doc_links, reason = "its readers see the private items")]
 
 pub mod feature;
 pub mod findings;

@@ -19,6 +19,7 @@
 //! | `commands` | the entry points of the commands |
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only the program uses this crate")]
+#![allow(rustdoc::private_intra_doc_links, reason = "its readers see the private items")]
 
 pub mod backup;
 pub mod commands;

@@ -13,6 +13,8 @@
 //! | `commands` | the entry points of the commands |
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only the program uses this crate")]
+#![allow(rustdoc::private_intra_doc_links, reason = "its readers see the private items")]
+#![allow(rustdoc::bare_urls, reason = "comments on flags are their help")]
 
 pub mod apps;
 pub mod commands;
