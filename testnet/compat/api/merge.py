@@ -84,6 +84,10 @@ class Merger:
     def merge(self, root: str) -> Json:
         merged: Json = {**self.crate(root).json, "index": {}, "paths": {}}
         merged["root"] = self.new_id(root, merged["root"])
+        # The checker needs `Sized`, also where no item names it.
+        for key, summary in self.crate(root).json["paths"].items():
+            if summary["path"][:2] == ["core", "marker"]:
+                self.new_id(root, int(key))
         while self.pending:
             name, number = self.pending.pop()
             for table in ("index", "paths"):
