@@ -6,6 +6,7 @@ cargo-semver-checks doesn't follow a re-export into another crate. It would repo
 moved as removed, and would miss every later change of it.
 """
 
+import gc
 import json
 import sys
 from pathlib import Path
@@ -98,4 +99,6 @@ class Merger:
 
 
 if __name__ == "__main__":
+    # Searching millions of live objects for cycles would take most of the time.
+    gc.disable()
     print(json.dumps(Merger(Path(sys.argv[1])).merge(sys.argv[2])))
