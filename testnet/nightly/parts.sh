@@ -7,7 +7,7 @@ parts=(seeds model values kills store queue jobs evm web tour networks systems c
 # CI ends with one of these short checks. Each must have fixed seeds, take at most about two minutes,
 # and compile nothing after `cargo test --workspace`.
 slices=(seeds/mesh kills/load values/json store/histories seeds/crdt web/rolling jobs/seeds
-    store/drill values/pages seeds/consensus queue/histories evm/blocks kills/steps values/privacy
+    store/drill seeds/consensus queue/histories evm/blocks kills/steps values/privacy
     store/outage)
 
 part_seeds() {
