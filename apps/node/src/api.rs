@@ -92,7 +92,10 @@ pub use aether_node_api::{
         streams::{StreamDetails, StreamHeader, StreamLimits, StreamMessage, StreamPurged},
     },
     raft::{KvMember, KvQuota, KvTicket},
-    replication::{Replica, ReplicaState, Replication, ReplicationKind, ReplicationState},
+    replication::{
+        ConcernKind, Replica, ReplicaConcern, ReplicaCondition, ReplicaHealth, ReplicaState,
+        Replication, ReplicationKind, ReplicationState,
+    },
     services::{CalledInstance, CalledService, Instance, Item, NodeReply, Services},
     sites::{
         Site, SiteEdge, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule,

@@ -1,6 +1,7 @@
 //! API types for the health of services that are replicated by consensus.
 
 mod client;
+mod health;
 pub mod kind;
 
 use std::fmt;
@@ -8,6 +9,8 @@ use std::fmt;
 use aether_mesh::PeerId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+pub use self::health::{ConcernKind, ReplicaConcern, ReplicaCondition, ReplicaHealth};
 
 /// The health of a store, sharded map, broker, group, ledger or chain, as reported by its members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

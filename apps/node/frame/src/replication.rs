@@ -17,7 +17,8 @@ use aether_node_api::{
     errors::error_chain,
     problem::Problem,
     replication::{
-        Replica, ReplicaState, Replication, ReplicationState,
+        ConcernKind, Replica, ReplicaConcern, ReplicaCondition, ReplicaHealth, ReplicaState,
+        ReplicationState,
         kind::{Cluster, Kind, Membership, Selector},
     },
 };
@@ -26,12 +27,16 @@ use futures::future::BoxFuture;
 /// A peer is pinged after ten seconds of silence, so a silence this long is a loss.
 pub const MAX_SILENCE: Duration = Duration::from_secs(15);
 
+/// The advice for a member that has failed.
+pub const RESTART: &str = "mend the cause that the node's log names, and restart the node; if its \
+    data is damaged, run `aether repair` while it is stopped";
+
 /// A resource on this node that consensus replicates.
 pub trait Replicated: Send + Sync {
     fn cluster(&self) -> Cluster<'_>;
 
-    /// Whether the resource failed to open, or has stopped on this node. Contacts no peers.
-    fn has_stopped(&self) -> BoxFuture<'_, bool>;
+    /// Returns why the resource has stopped on this node, if it has. Contacts no peers.
+    fn halt(&self) -> BoxFuture<'_, Option<ReplicaCondition>>;
 
     /// Returns this node's view of the resource's main Raft group, if it has one that is running.
     fn raft_status(&self) -> Option<raft::Status> {
@@ -43,7 +48,7 @@ pub trait Replicated: Send + Sync {
     fn is_ready<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, bool>;
 
     /// Queries the members, and builds a health report from their responses.
-    fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, Replication>;
+    fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, ReplicaHealth>;
 }
 
 /// A replicated resource, as seen from this node.
@@ -55,17 +60,28 @@ pub struct Subject<'a> {
     pub me: PublicKey,
 }
 
-/// A health state, with a summary and a recommended action.
+/// A condition, with a summary, a recommended action, and what else is wrong.
 #[derive(Debug)]
 pub struct Verdict {
-    pub state: ReplicationState,
+    pub condition: ReplicaCondition,
     pub summary: String,
     pub advice: Option<String>,
+    pub concerns: Vec<ReplicaConcern>,
+}
+
+/// Returns a concern. Its summary should name the member, and its advice a command.
+pub fn concern(
+    kind: ConcernKind,
+    member: Option<&PublicKey>,
+    summary: String,
+    advice: String,
+) -> ReplicaConcern {
+    ReplicaConcern { kind, peer: member.map(peer_id), summary, advice, _non_exhaustive: () }
 }
 
 impl Verdict {
-    pub fn new(state: ReplicationState, summary: impl Into<String>) -> Self {
-        Self { state, summary: summary.into(), advice: None }
+    pub fn new(condition: ReplicaCondition, summary: impl Into<String>) -> Self {
+        Self { condition, summary: summary.into(), advice: None, concerns: Vec::new() }
     }
 
     pub fn advise(self, advice: impl Into<String>) -> Self {
@@ -76,7 +92,7 @@ impl Verdict {
     pub fn cut_off(leader: &PublicKey) -> Self {
         let leader = peer_id(leader);
         let summary = format!("this node can't reach the leader {leader}, but other members can");
-        Self::new(ReplicationState::Unavailable, summary).advise(format!(
+        Self::new(ReplicaCondition::CutOff, summary).advise(format!(
             "check the network between this node and {leader}, in both directions; meanwhile, use \
              another member"
         ))
@@ -110,30 +126,48 @@ impl<'a> Subject<'a> {
         }
     }
 
-    pub fn report(&self, Verdict { state, summary, advice }: Verdict) -> Replication {
-        Replication {
+    /// Returns a report without members, in which only a halted node may stop.
+    pub fn report(&self, verdict: Verdict) -> ReplicaHealth {
+        let Verdict { condition, summary, advice, concerns } = verdict;
+        let state = match condition.state() {
+            ReplicationState::Healthy if !concerns.is_empty() => ReplicationState::Degraded,
+            state => state,
+        };
+        ReplicaHealth {
             kind: self.kind.id,
             name: self.name.to_owned(),
+            id: None,
+            condition,
             state,
             summary,
             advice,
+            concerns,
             spare: 0,
             has_joined: false,
+            may_stop: condition.is_halt(),
             members: Vec::new(),
             _non_exhaustive: (),
         }
     }
 
+    /// Returns a report whose members tell whether this node may stop.
+    pub fn report_members(&self, verdict: Verdict, members: Vec<Replica>) -> ReplicaHealth {
+        let may_stop = verdict.condition.is_halt() || can_spare_self(&members);
+        ReplicaHealth { may_stop, members, ..self.report(verdict) }
+    }
+
     /// Returns the health report of a resource that has stopped on this node, or could not be
     /// opened.
-    pub fn stopped(&self, why: &str) -> Replication {
+    pub fn stopped(&self, why: &str) -> ReplicaHealth {
         self.report(self.stopped_verdict(why, None))
     }
 
     pub fn stopped_verdict(&self, why: &str, successor: Option<PeerId>) -> Verdict {
-        let verdict =
-            Verdict::new(ReplicationState::Stopped, format!("stopped on this node: {why}"));
-        let Some(successor) = successor else { return verdict };
+        let summary = format!("stopped on this node: {why}");
+        let Some(successor) = successor else {
+            return Verdict::new(ReplicaCondition::Failed, summary).advise(RESTART);
+        };
+        let verdict = Verdict::new(ReplicaCondition::Superseded, summary);
         verdict.advise(format!(
             "get the new ticket by running {} on {successor}, then run {} on this node; joining \
              deletes this node's old data, which you can save first with {}",
@@ -145,7 +179,7 @@ impl<'a> Subject<'a> {
 
     /// Returns the health state of a joining node to which no member has responded yet.
     pub fn unanswered(&self) -> Verdict {
-        Verdict::new(ReplicationState::Joining, "joining: no member has responded yet").advise(
+        Verdict::new(ReplicaCondition::Joining, "joining: no member has responded yet").advise(
             format!(
                 "check that a member is running and listed by `aether peers`; to cancel, run {}",
                 { self.forget_command() }
@@ -237,6 +271,12 @@ pub const fn replica_state(state: MemberState) -> ReplicaState {
         MemberState::Down => ReplicaState::Down,
         _ => ReplicaState::Unknown,
     }
+}
+
+/// Whether the members of a store, map or broker can do without this node.
+pub fn can_spare_self(members: &[Replica]) -> bool {
+    // No members are listed if they couldn't be asked.
+    members.iter().find(|member| member.is_self).map_or(!members.is_empty(), |own| own.may_stop)
 }
 
 /// Describes how many more member failures can be tolerated.

@@ -3,7 +3,7 @@
 use reqwest::Method;
 
 use super::{
-    Replication,
+    ReplicaHealth, Replication,
     kind::{Cluster, Selector},
 };
 use crate::client::{Client, ClientError, Query, TIMEOUT};
@@ -12,6 +12,20 @@ impl Client {
     /// Returns the health of everything that the node replicates by consensus.
     pub async fn replication(&self) -> Result<Vec<Replication>, ClientError> {
         self.json(self.request(Method::GET, &["replication"], &[])?.timeout(TIMEOUT)).await
+    }
+
+    /// Like [`replication`](Self::replication), with typed conditions and concerns. A node of an
+    /// earlier release answers with 404.
+    pub async fn replica_health(&self) -> Result<Vec<ReplicaHealth>, ClientError> {
+        let request = self.request(Method::GET, &["replication", "health"], &[])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Returns the health of one group, ledger or chain, by its id or name. A node of an earlier
+    /// release answers with 404.
+    pub async fn group_health(&self, group: &str) -> Result<ReplicaHealth, ClientError> {
+        let request = self.request(Method::GET, &["groups", group, "health"], &[])?;
+        self.json(request.timeout(TIMEOUT)).await
     }
 
     /// Returns the health of one cluster, or `None` if the node isn't in it.
