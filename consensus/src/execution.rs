@@ -12,6 +12,7 @@ pub(crate) mod parts;
 #[cfg(feature = "net")]
 pub(crate) mod pool;
 pub mod proto;
+pub(crate) mod quorum_rules;
 #[cfg(feature = "net")]
 pub(crate) mod read_rows;
 #[cfg(feature = "net")]

@@ -7,11 +7,11 @@
 //! into [`parts`]. [`checkpoints`] decide when to take a [`snapshot`], [`elections`] track the
 //! validator set, and [`ballots`] let validators vote on changing it. The first validators agree on
 //! a genesis through the [`founding`] protocol. [`absences`] decide which leaders to skip, and
-//! [`uncommitted`] when records are written.
+//! [`uncommitted`] when records are written. A block may state the [`quorum_rules`].
 
 pub use crate::{
     elections::proto::{ballots, epochs as elections},
-    execution::{parts::proto as parts, proto as sessions},
+    execution::{parts::proto as parts, proto as sessions, quorum_rules::proto as quorum_rules},
     founding::proto as founding,
     light::proto as tree,
     simplex::proto::{

@@ -2,7 +2,9 @@
 
 #![no_main]
 
-use aether_consensus::proto::{checkpoints::Checkpoints, item::Item, snapshot::SnapshotDecoder};
+use aether_consensus::proto::{
+    checkpoints::Checkpoints, item::Item, quorum_rules::QuorumRules, snapshot::SnapshotDecoder,
+};
 use aether_core::Hash;
 use aether_light::GroupId;
 use libfuzzer_sys::fuzz_target;
@@ -15,6 +17,9 @@ fuzz_target!(|data: &[u8]| {
     }
     if let Ok(item) = Item::decode(data) {
         assert_eq!(item.encode(), data);
+    }
+    if let Some(stated) = QuorumRules::decode(data) {
+        assert_eq!(stated.encode(), data);
     }
     let _ = Checkpoints::decode(data);
 });

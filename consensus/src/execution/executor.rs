@@ -3,6 +3,7 @@
 mod apply;
 mod checkpoints;
 mod proposals;
+mod rules;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,6 +20,7 @@ use super::{
     machine::{StateMachine, View},
     parts::proto::{Assembler, MAX_LARGE_COMMAND},
     proto::{Sessions, Skipped},
+    quorum_rules::proto::QuorumRules,
     reader::Reader,
     replies::{Completion, QueryFn},
     subscriber::Subscriber,
@@ -76,6 +78,8 @@ pub(crate) struct Execution<S: StateMachine> {
     /// The keys whose pre-images were saved for the snapshot being built.
     preimages: BTreeSet<Vec<u8>>,
     sessions: Sessions,
+    /// The newest rules that a quorum has, by the validators' reports.
+    quorum_rules: Option<QuorumRules>,
     /// The equivocating validators that were reported to the application.
     offenders: BTreeSet<(u64, u16)>,
     /// Evidence not yet reported to the application, by epoch and validator index.
@@ -110,6 +114,7 @@ impl<S: StateMachine> Execution<S> {
             grace_ends: None,
             preimages: BTreeSet::new(),
             sessions: Sessions::default(),
+            quorum_rules: None,
             offenders: BTreeSet::new(),
             evidence: BTreeMap::new(),
             unverified: Vec::new(),

@@ -147,6 +147,26 @@ pub trait StateMachine: Send + 'static {
     fn end(&self, context: &Context<'_>, state: &mut State<'_>) {
         let _ = (context, state);
     }
+
+    /// Whether the block that this member is about to propose, with these `commands`, should
+    /// [state](crate::proto::quorum_rules) that a quorum has the [rules](Self::rules) up to
+    /// `version`. `state` may lack the last few blocks. Never called under Raft.
+    fn wants_quorum_rules(
+        &self,
+        version: u64,
+        commands: &mut dyn Iterator<Item = Self::Command>,
+        state: &View<'_>,
+    ) -> bool {
+        let _ = (version, commands, state);
+        false
+    }
+
+    /// Called after [`end`](Self::end), if the block states that a quorum has the rules up to
+    /// `version`. A quorum has vouched for that by its votes, though it may have later rules too.
+    /// Use it to let new rules wait until enough validators can execute them.
+    fn on_quorum_rules(&self, context: &Context<'_>, version: u64, state: &mut State<'_>) {
+        let _ = (context, version, state);
+    }
 }
 
 /// A hook that [prepares](StateMachine::prepare) commands for execution.

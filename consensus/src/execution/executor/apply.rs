@@ -13,6 +13,7 @@ use crate::{
         batch::{FinalBatch, notify},
         machine::{Context, State, StateMachine, View},
         pool::Pool,
+        quorum_rules::proto::QuorumRules,
         replies::Completion,
     },
     light::proto::TreeError,
@@ -125,6 +126,9 @@ impl<S: StateMachine> Execution<S> {
             }
         }
         self.machine.end(&context, &mut state);
+        if let Some(stated) = block.items().next().and_then(QuorumRules::decode) {
+            self.machine.on_quorum_rules(&context, stated.version(), &mut state);
+        }
         let changes = state.finish()?;
         self.write_sessions(header.time, &changed, batch);
         self.apply_changes(stored, changes, batch)?;

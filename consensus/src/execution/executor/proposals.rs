@@ -8,7 +8,7 @@ use aether_light::{Applied, Evidence};
 use super::{Execution, VerifyRequest};
 use crate::{
     env::{now, wall},
-    execution::{machine::StateMachine, pool::Pool},
+    execution::{machine::StateMachine, pool::Pool, quorum_rules::proto::QuorumRules},
     simplex::proto::{
         block::{Block, Payload},
         item::{CommandBatchId, Item},
@@ -66,6 +66,7 @@ impl<S: StateMachine> Execution<S> {
         // If too many ancestors have not been applied yet, propose an empty block.
         if (parent + 1).saturating_sub(self.height) <= MAX_BACKLOG {
             self.fill(&mut payload, ancestors, pool, time);
+            payload = self.state_rules(payload);
         }
         let wants_state = ancestors.is_empty() && self.wants_block();
         let snapshot = self.next_snapshot(&self.parent_snapshot(ancestors));
@@ -151,7 +152,8 @@ impl<S: StateMachine> Execution<S> {
                 set.is_some_and(|set| evidence.verify(&self.group, set, &aether_light::Strict))
             }
             Ok(_) => true,
-            Err(_) => false,
+            Err(_) => QuorumRules::decode(item)
+                .is_some_and(|stated| stated.is_met_by(self.machine.rules())),
         }
     }
 }

@@ -58,6 +58,11 @@ impl Payload {
         fits
     }
 
+    /// Iterates over the items and their leaf hashes, in order.
+    pub fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &Hash)> {
+        self.items.iter().zip(&self.leaves)
+    }
+
     /// Returns the number of items.
     pub fn len(&self) -> usize {
         self.leaves.len()

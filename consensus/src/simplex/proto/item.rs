@@ -28,6 +28,7 @@ pub struct CommandBatchId {
 /// | 1 | command batch: session (16), number (8), expiry (8), and [`Commands`] |
 /// | 2 | barrier: session (16), number (8), expiry (8) |
 /// | 3 | [`Evidence`] |
+/// | 4 | [the rules that a quorum has](crate::proto::quorum_rules), which is no `Item` |
 ///
 /// Integers are big endian. Expiries are in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
