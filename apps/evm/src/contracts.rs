@@ -16,6 +16,7 @@ pub const GOVERNANCE: Address = address!("0x000000000000000000000000000000000000
 pub(crate) const GOVERNOR_SLOT: U256 = U256::ZERO;
 pub(crate) const NEXT_RULES_SLOT: U256 = U256::from_limbs([1, 0, 0, 0]);
 pub(crate) const NEXT_BLOCK_SLOT: U256 = U256::from_limbs([2, 0, 0, 0]);
+pub(crate) const EARLIER_RULES_SLOT: U256 = U256::from_limbs([3, 0, 0, 0]);
 
 const CREATE2_DEPLOYER: Address = address!("0x4e59b44847b379578588920cA78FbF26c0B4956C");
 const SAFE_FACTORY: Address = address!("0x914d7Fec6aaC8cd542e72Bca78B30650d45643d7");

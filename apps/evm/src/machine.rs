@@ -5,12 +5,13 @@
 //! block of the chain is then valid by Ethereum's rules.
 //!
 //! The chain numbers its own blocks. A block of the group seals one only if a transaction was
-//! executed or a tick was due.
+//! executed, a tick was due, or an upgrade had to be moved.
 
 mod block;
 mod changes;
 mod history;
 mod logs;
+mod rules;
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -18,10 +19,9 @@ use aether_consensus::{Context, Elective, Prepare, State, StateMachine, View};
 use alloy_primitives::{Bytes, U256};
 use serde::{Deserialize, Serialize};
 
-use self::block::OpenBlock;
+use self::{block::OpenBlock, rules::Schedule};
 use crate::{
     config::ChainConfig,
-    contracts::{GOVERNANCE, NEXT_BLOCK_SLOT, NEXT_RULES_SLOT},
     refusal::Refusal,
     rows::{self, Head},
     transaction::MAX_TRANSACTION,
@@ -108,12 +108,30 @@ impl StateMachine for Machine {
         matches!(key.first(), Some(&(rows::ACCOUNT | rows::SLOT | rows::HEADER)))
     }
 
+    fn rules(&self) -> u64 {
+        RULES
+    }
+
+    fn wants_quorum_rules(
+        &self,
+        version: u64,
+        _: &mut dyn Iterator<Item = Command>,
+        state: &View<'_>,
+    ) -> bool {
+        Schedule::read(&self.vm, state).is_some_and(|schedule| schedule.is_changed_by(version))
+    }
+
+    fn on_quorum_rules(&self, _: &Context<'_>, version: u64, state: &mut State<'_>) {
+        if Schedule::read(&self.vm, state).is_some_and(|schedule| schedule.is_changed_by(version)) {
+            state.put(rows::QUORUM_RULES, alloy_rlp::encode(version));
+        }
+    }
+
     fn knows(&self, _: &Context<'_>, state: &View<'_>) -> Result<(), String> {
-        let Some(head) = rows::read::<Head>(state, rows::HEAD) else { return Ok(()) };
-        let slot = |slot| self.vm.state(state).slot(&GOVERNANCE, slot);
-        let rules = slot(NEXT_RULES_SLOT);
-        let block = slot(NEXT_BLOCK_SLOT);
-        if rules > U256::from(RULES) && block <= U256::from(head.number + 1) {
+        let Some(schedule) = Schedule::read(&self.vm, state) else { return Ok(()) };
+        let rules = schedule.rules();
+        let block = schedule.coming;
+        if rules > U256::from(RULES) {
             return Err(format!(
                 "block {block} needs rules version {rules}, but this release has only {RULES}: \
                  upgrade Aether"
@@ -124,7 +142,13 @@ impl StateMachine for Machine {
 
     fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
         let head = rows::read(state, rows::HEAD);
-        let head = head.unwrap_or_else(|| OpenBlock::genesis(&self.vm, context, state));
+        let mut head = head.unwrap_or_else(|| OpenBlock::genesis(&self.vm, context, state));
+        if let Some(from) = Schedule::read(&self.vm, state).and_then(|schedule| schedule.moved()) {
+            // The change gets an empty block, since traces replay only a block's transactions.
+            let mut block = OpenBlock::after(&self.vm, head, context);
+            block.move_upgrade(from);
+            head = block.seal(&self.vm, context, state);
+        }
         self.open.replace(Some(OpenBlock::after(&self.vm, head, context)));
     }
 

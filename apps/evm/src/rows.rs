@@ -17,6 +17,7 @@
 //! | `q`, number | the keys that have such a row for that block | |
 //! | `H` | the [`Head`] | |
 //! | `v` | the election of validators | |
+//! | `u` | the newest rules that a quorum was stated to have; no row for 1 | |
 //!
 //! Structured values are RLP.
 
@@ -35,6 +36,7 @@ pub(crate) const SLOT: u8 = b's';
 pub(crate) const HEADER: u8 = b'h';
 pub(crate) const HEAD: &[u8] = b"H";
 pub(crate) const ELECTION: &[u8] = b"v";
+pub(crate) const QUORUM_RULES: &[u8] = b"u";
 pub(crate) const TRANSACTIONS: &[u8] = b"t";
 
 /// The number of transactions in a row. Fewer rows cost less to write, and shorter ones to read.

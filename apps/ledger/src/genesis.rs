@@ -3,11 +3,7 @@
 use aether_light::{Genesis, GenesisError};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    address::Address,
-    params::{Params, Staking},
-    staking::NodeKey,
-};
+use crate::{address::Address, params::Staking, staking::NodeKey};
 
 /// A ledger's initial state and parameters, stored as CBOR in its group's genesis.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,11 +59,6 @@ impl Prices {
 }
 
 impl GenesisConfig {
-    /// Returns the parameters that call execution depends on.
-    pub(crate) const fn params(&self) -> Params {
-        Params { staking: self.staking, governor: self.governor, is_dry_run: false }
-    }
-
     /// Encodes the configuration for a genesis.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();

@@ -80,6 +80,15 @@ pub trait Application: Send + 'static {
     /// The latest version of the execution rules that this program supports: see [`Upgrade`].
     const RULES: u32 = 1;
 
+    /// The latest version that begins at its height without a block's confirmation that a quorum
+    /// has it. Once set, it must be the same in all programs of a ledger, for ever.
+    ///
+    /// With `None`, leaders hold back an upgrade that no quorum has, which takes an honest leader of
+    /// this release before its height. A new application should say `Some(1)`, and then relies on no
+    /// leader. If a ledger has halted before rules that no program has, give the version that was in
+    /// force: it then goes on under that version.
+    const UNCONFIRMED_RULES: Option<u32> = None;
+
     /// Returns a call's units of work, which determine its [price](crate::Prices).
     fn cost(&self, call: &Self::Call) -> u64 {
         let _ = call;
@@ -172,6 +181,16 @@ impl<A: Application> Ledger<A> {
         &self.config
     }
 
+    /// Returns the parameters that call execution depends on.
+    const fn params(&self) -> Params {
+        Params {
+            staking: self.config.staking,
+            governor: self.config.governor,
+            unconfirmed_rules: A::UNCONFIRMED_RULES,
+            is_dry_run: false,
+        }
+    }
+
     /// Returns an account's balance and next nonce.
     pub fn account(&self, view: &View<'_>, address: &Address) -> Account {
         self.read(view, |rows| account(rows, address))
@@ -212,7 +231,7 @@ impl<A: Application> Ledger<A> {
 
     /// Returns the rules version of the next block, and the most recently scheduled upgrade.
     pub fn rules(&self, view: &View<'_>) -> (u32, Option<Upgrade>) {
-        (upgrades::rules(view, view.height() + 1), upgrades::newest(view))
+        (upgrades::rules(view, view.height() + 1, A::UNCONFIRMED_RULES), upgrades::newest(view))
     }
 
     /// Checks that a transaction may be proposed, either now or after its account's earlier
@@ -299,7 +318,7 @@ impl<A: Application> Ledger<A> {
         rows: &dyn ReadRows,
         at: (BlockInfo, &Address),
     ) -> Result<Executed, Refused<A::Error>> {
-        self.execute_with(transaction, rows, at, self.config.params())
+        self.execute_with(transaction, rows, at, self.params())
     }
 
     fn execute_with(
@@ -348,7 +367,7 @@ impl<A: Application> Ledger<A> {
     ) -> Result<(), Refused<A::Error>> {
         // The block's proposer, who receives the fee, is not known yet. Assume that it isn't the
         // sender, so that the call can't spend the fee.
-        let params = Params { is_dry_run: true, ..self.config.params() };
+        let params = Params { is_dry_run: true, ..self.params() };
         let at = (moment, &null_caller().sender);
         let executed = self.execute_with(transaction, rows, at, params);
         executed.map(drop).or_else(allow_nonce_gap)
@@ -378,7 +397,7 @@ impl<A: Application> Ledger<A> {
         rows: &dyn ReadRows,
         moment: BlockInfo,
     ) -> Effects {
-        let mut host = Host::new(rows, self.config.params(), null_caller(), moment);
+        let mut host = Host::new(rows, self.params(), null_caller(), moment);
         host.slash(offender);
         host.finish()
     }
@@ -493,13 +512,40 @@ impl<A: Application> StateMachine for Ledger<A> {
         matches!(key.first(), Some(&(host::ACCOUNTS | RECEIPTS | staking::STAKES | host::APP_ROWS)))
     }
 
+    fn rules(&self) -> u64 {
+        A::RULES.into()
+    }
+
+    fn wants_quorum_rules(
+        &self,
+        version: u64,
+        commands: &mut dyn Iterator<Item = Transaction>,
+        state: &View<'_>,
+    ) -> bool {
+        let Some(governor) = self.config.governor else { return false };
+        let mut senders = commands.map(|transaction| transaction.sender());
+        // The governor may name the very next block, so its own block must be able to hold that.
+        upgrades::reschedule(state, state.height(), version, A::UNCONFIRMED_RULES).is_some()
+            || (A::UNCONFIRMED_RULES.is_none() && senders.any(|sender| sender == governor))
+    }
+
+    fn on_quorum_rules(&self, context: &Context<'_>, version: u64, state: &mut State<'_>) {
+        if let Some(row) =
+            upgrades::reschedule(state, context.height, version, A::UNCONFIRMED_RULES)
+        {
+            state.put(upgrades::RULES, row);
+        }
+    }
+
     fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String> {
-        let (rules, known) = (upgrades::rules(state, context.height), A::RULES);
+        let rules = upgrades::rules(state, context.height, A::UNCONFIRMED_RULES);
+        let known = A::RULES;
         let height = context.height;
         let reason = || {
             format!(
                 "the ledger uses rules version {rules} from block {height} on, but this program \
-                 supports only up to version {known}: upgrade it"
+                 supports only up to version {known}: upgrade it. If no program has that version, \
+                 set `Application::UNCONFIRMED_RULES` to the version in force, on all members"
             )
         };
         if rules <= known { Ok(()) } else { Err(reason()) }

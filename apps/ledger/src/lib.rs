@@ -21,7 +21,7 @@
 //! - [`Address`], [`Signers`], [`Transaction`]: building transactions by hand, for multisig.
 //! - [`Ledger`], [`Receipt`], [`Event`], [`Refused`]: the results of transactions.
 //! - [`Staking`]: validators chosen by stake. [`tell_ballots`]: validators chosen by election.
-//! - [`Upgrade`]: switching all members to new rules at a given block.
+//! - [`Upgrade`]: switching all members to new rules at a given block, once a quorum has them.
 //! - [`GenesisConfig`], [`Prices`]: the contents of the genesis.
 //! - [`transactions`]: the transactions of a block, for code that follows the chain.
 //! - [`Account::row`], [`Receipt::row`] and [`row_key`]: the keys of

@@ -21,6 +21,8 @@ pub struct Staking {
 pub(crate) struct Params {
     pub(crate) staking: Option<Staking>,
     pub(crate) governor: Option<Address>,
+    /// The application's [`UNCONFIRMED_RULES`](crate::Application::UNCONFIRMED_RULES).
+    pub(crate) unconfirmed_rules: Option<u32>,
     /// Whether this is a dry run of a call that has not been proposed yet.
     pub(crate) is_dry_run: bool,
 }

@@ -16,6 +16,7 @@ use crate::{
     refused::Refused,
     staking::{self, NodeKey},
     transaction::Transaction,
+    upgrades,
 };
 
 const KEY: Domain = Domain::new("aether 2026-12 ledger sandbox key v1");
@@ -137,6 +138,10 @@ impl<A: Application> Sandbox<A> {
         self.moment = next;
         let done = done?;
         self.apply_changes(done.changes);
+        // This program is the whole quorum.
+        let row =
+            upgrades::reschedule(&self.rows, next.height, A::RULES.into(), A::UNCONFIRMED_RULES);
+        self.rows.extend(row.map(|row| (upgrades::RULES.to_vec(), row)));
         Ok(done.receipt)
     }
 

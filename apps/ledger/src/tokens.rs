@@ -133,6 +133,9 @@ impl Application for Tokens {
     /// or is more than 100 years away.
     const RULES: u32 = 2;
 
+    /// Released programs begin version 2 at its height. This stays 2 when later versions come.
+    const UNCONFIRMED_RULES: Option<u32> = Some(2);
+
     /// A call costs one unit of work per payee, 100 units for a name operation, and one unit
     /// otherwise.
     fn cost(&self, call: &Call) -> u64 {

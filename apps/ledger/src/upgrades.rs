@@ -2,8 +2,13 @@
 //!
 //! All members must execute transactions identically, so installing a different program must not
 //! change a ledger's behavior by itself. A program that supports new rules follows the old ones
-//! until the activation height, which the ledger's governor account sets. A member whose program
-//! lacks the new rules halts before that block, and resumes there once the program is upgraded.
+//! until the activation height, which the ledger's governor account sets. While blocks
+//! [state](aether_consensus::proto::quorum_rules) that no quorum has the new rules, the upgrade is
+//! held, and the old rules go on past that height. A member whose program lacks rules that have
+//! begun halts before their first block, and resumes there once the program is upgraded.
+//!
+//! Earlier releases began every upgrade at its height, and their blocks state nothing. So a hold is
+//! recorded, and an upgrade that a quorum has in time leaves the same rows as it did then.
 
 use aether_consensus::ReadRows;
 use serde::{Deserialize, Serialize};
@@ -11,14 +16,15 @@ use serde::{Deserialize, Serialize};
 use crate::{address::Address, host::Host};
 
 /// The row key of the most recently scheduled upgrade.
-const RULES: &[u8] = b"u";
+pub(crate) const RULES: &[u8] = b"u";
 
 /// A rules version and its activation height.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
     /// The rules version. A ledger starts at version 1.
     pub rules: u32,
-    /// The first block executed under these rules.
+    /// The first block executed under these rules, if a quorum of the validators has them by then.
+    /// Otherwise they begin once it has.
     pub height: u64,
 }
 
@@ -27,6 +33,35 @@ pub struct Upgrade {
 struct Schedule {
     before: u32,
     next: Upgrade,
+    /// Whether the upgrade waits for a quorum, once a block has changed that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    is_held: Option<bool>,
+}
+
+/// `unconfirmed` is the application's [`UNCONFIRMED_RULES`](crate::Application::UNCONFIRMED_RULES).
+impl Schedule {
+    fn is_held(&self, unconfirmed: Option<u32>) -> bool {
+        self.is_held.unwrap_or(unconfirmed.is_some_and(|newest| self.next.rules > newest))
+    }
+
+    fn rules(&self, height: u64, unconfirmed: Option<u32>) -> u32 {
+        let has_begun = height >= self.next.height && !self.is_held(unconfirmed);
+        if has_begun { self.next.rules } else { self.before }
+    }
+
+    /// Whether it may be cancelled at `height`. Earlier releases refuse every cancellation, so this
+    /// holds only in states that they never reach.
+    fn may_cancel(&self, height: u64, unconfirmed: Option<u32>) -> bool {
+        self.next.rules > self.before
+            && self.is_held(unconfirmed)
+            && (self.is_held.is_some() || height >= self.next.height)
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        ciborium::into_writer(self, &mut bytes).expect("writing to a Vec cannot fail");
+        bytes
+    }
 }
 
 /// An error scheduling an upgrade.
@@ -61,12 +96,27 @@ fn read_schedule(rows: &dyn ReadRows) -> Option<Schedule> {
 }
 
 /// Returns the rules version at `height`.
-pub(crate) fn rules(rows: &dyn ReadRows, height: u64) -> u32 {
-    match read_schedule(rows) {
-        Some(Schedule { next, .. }) if height >= next.height => next.rules,
-        Some(Schedule { before, .. }) => before,
-        None => 1,
+pub(crate) fn rules(rows: &dyn ReadRows, height: u64, unconfirmed: Option<u32>) -> u32 {
+    read_schedule(rows).map_or(1, |schedule| schedule.rules(height, unconfirmed))
+}
+
+/// Holds or releases the pending upgrade, after block `height` has stated that a quorum has the
+/// rules up to `quorum`. Returns the new value of the row [`RULES`], if it changes.
+pub(crate) fn reschedule(
+    rows: &dyn ReadRows,
+    height: u64,
+    quorum: u64,
+    unconfirmed: Option<u32>,
+) -> Option<Vec<u8>> {
+    let mut schedule = read_schedule(rows)?;
+    let settled = schedule.rules(height, unconfirmed).max(unconfirmed.unwrap_or(0));
+    let must_wait = quorum < u64::from(schedule.next.rules);
+    if schedule.next.rules <= settled || must_wait == schedule.is_held(unconfirmed) {
+        return None;
     }
+    schedule.is_held = Some(must_wait);
+    schedule.next.height = schedule.next.height.max(height + 1);
+    Some(schedule.encode())
 }
 
 /// Returns the most recently scheduled upgrade.
@@ -80,7 +130,7 @@ impl Host<'_> {
     /// application that changes its behavior branches on this version, and declares the latest
     /// version that it supports in [`RULES`](crate::Application::RULES).
     pub fn rules(&self) -> u32 {
-        rules(self, self.block().height)
+        rules(self, self.block().height, self.params.unconfirmed_rules)
     }
 
     /// Whether to enforce a restriction that was introduced in version `rules`. Returns `true` once
@@ -92,8 +142,8 @@ impl Host<'_> {
     }
 
     /// Schedules new rules for a future block, if the sender is the governor. Replaces any upgrade
-    /// that is not active yet. Leave enough blocks for all members to update their programs:
-    /// outdated members halt at that height, and the ledger waits until a quorum has updated.
+    /// that is not active yet. The rules wait beyond that block until a quorum has them, and members
+    /// that lack them then halt. The current version cancels an upgrade that is overdue.
     ///
     /// # Errors
     /// The sender is not the governor, or the height or version is not above the current one.
@@ -106,13 +156,55 @@ impl Host<'_> {
             return Err(UpgradeError::Late { height: next.height });
         }
         let before = self.rules();
-        if next.rules <= before {
+        let may_cancel = read_schedule(self).is_some_and(|schedule| {
+            schedule.may_cancel(self.block().height, self.params.unconfirmed_rules)
+        });
+        if next.rules < before || (next.rules == before && !may_cancel) {
             return Err(UpgradeError::Old { rules: before });
         }
-        let mut bytes = Vec::new();
-        let schedule = Schedule { before, next };
-        ciborium::into_writer(&schedule, &mut bytes).expect("writing to a Vec cannot fail");
-        self.set_row(RULES.to_vec(), Some(bytes));
+        let schedule = Schedule { before, next, is_held: None };
+        self.set_row(RULES.to_vec(), Some(schedule.encode()));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    /// The row of released programs, for version 3 from block 3.
+    const RELEASED: &[u8] = b"\xa2\x66before\x01\x64next\xa2\x65rules\x03\x66height\x03";
+
+    #[test]
+    fn a_new_schedule_is_stored_as_released_programs_store_it() {
+        let next = Upgrade { rules: 3, height: 3 };
+        assert_eq!(Schedule { before: 1, next, is_held: None }.encode(), RELEASED);
+    }
+
+    #[test]
+    fn rules_begin_when_due_and_last_stated_to_be_known_and_never_end() {
+        for unconfirmed in [None, Some(2), Some(3)] {
+            // Each of six blocks states nothing, too little, or enough.
+            for case in 0..3_u64.pow(6) {
+                let mut rows = BTreeMap::from([(RULES.to_vec(), RELEASED.to_vec())]);
+                let mut is_known = unconfirmed != Some(2);
+                let mut was_held = false;
+                let mut has_begun = false;
+                for (height, digit) in (1..).zip(0..6) {
+                    has_begun |= height >= 3 && is_known;
+                    was_held |= !has_begun && !is_known;
+                    assert_eq!(rules(&rows, height, unconfirmed) == 3, has_begun, "{case}");
+                    assert!(was_held || rows[RULES] == RELEASED, "{case}");
+                    let quorum = 1 + case / 3_u64.pow(digit) % 3;
+                    if quorum > 1 {
+                        is_known = quorum == 3 || unconfirmed == Some(3);
+                        let changed = reschedule(&rows, height, quorum, unconfirmed);
+                        rows.extend(changed.map(|row| (RULES.to_vec(), row)));
+                    }
+                }
+            }
+        }
     }
 }

@@ -67,6 +67,11 @@ impl OpenBlock {
         block.seal(vm, context, state)
     }
 
+    /// Sets the block from which the scheduled rules apply.
+    pub(super) fn move_upgrade(&mut self, from: U256) {
+        self.changes.set_slot(contracts::GOVERNANCE, contracts::NEXT_BLOCK_SLOT, from);
+    }
+
     fn number(&self) -> u64 {
         self.env.number.to()
     }

@@ -2,7 +2,7 @@
 
 use aether_consensus::Options;
 use aether_evm::{
-    Chain, GOVERNANCE, Rpc, U256,
+    Chain, Rpc, U256,
     proofs::{Fact, Subject},
 };
 use aether_light::LightClient;
@@ -131,26 +131,4 @@ async fn balances_slots_and_receipts_are_proved_from_the_genesis_alone() {
             "{part}"
         );
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_stops_before_rules_that_it_lacks() {
-    let member = Member::start("upgrade", 1, &config()).await.remove(0);
-    let selector = keccak256("schedule(uint256,uint256)");
-    let schedule = |nonce| {
-        let input = [&selector[..4], word(2).as_slice(), word(16).as_slice()].concat();
-        TxEip1559 { gas_limit: 200_000, ..call(nonce, GOVERNANCE, &input) }
-    };
-    assert_eq!(member.send(1, schedule(0)).await["status"], "0x0", "only the governor may");
-    assert_eq!(member.send(0, schedule(0)).await["status"], "0x1");
-    let chain = member.0.chain();
-    let mut nonce = 0;
-    let has_stopped = async || {
-        nonce += 1;
-        drop(chain.submit(vec![sign(0, pay(nonce))]).await);
-        assert!(chain.block_number() < Some(16));
-        chain.block_number().is_none()
-    };
-    until("the member to stop", has_stopped).await;
-    assert!(member.error("eth_blockNumber", json!([])).await.starts_with("-32000"));
 }

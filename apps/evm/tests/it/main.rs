@@ -4,4 +4,5 @@ mod chain;
 mod machine;
 mod otterscan;
 mod rpc;
+mod rules;
 mod support;

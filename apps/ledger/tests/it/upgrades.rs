@@ -91,32 +91,123 @@ async fn a_signer_may_refuse_and_has_to_sign_what_it_is_asked_for() {
     assert_eq!(sign(2).await, Ok(true));
 }
 
-#[tokio::test]
-async fn a_program_that_does_not_know_the_rules_stops_and_one_that_does_goes_on() {
-    let node = Node::spawn(Preset::Local).await.unwrap();
-    let key = SecretKey::from_bytes([1; 32]);
-    let governor = Some(Signers::one(key.public()).address());
-    let me = Validator { key: node.secret_key().public(), stake: 1 };
+#[test]
+fn no_version_or_height_ends_the_old_rules_and_an_overdue_upgrade_can_be_cancelled() {
+    let governor = Sandbox::new(Tokens, []).address(0);
+    for rules in [3, 200, u32::MAX] {
+        for height in [2, 3, u64::MAX] {
+            let mut chain = Sandbox::with(Tokens, [10], |config| config.governor = Some(governor));
+            assert_eq!(ask(&mut chain, 0, rules, height), Ok(()));
+            assert_eq!(ask(&mut chain, 0, 0, 9), Err(UpgradeError::Old { rules: 1 }));
+            assert_eq!(ask(&mut chain, 0, 1, 9).is_ok(), height == 2);
+            assert_eq!(ask(&mut chain, 0, 2, 9), Ok(()));
+        }
+    }
+}
+
+fn governor() -> SecretKey {
+    SecretKey::from_bytes([1; 32])
+}
+
+/// Starts the validators' nodes of a ledger without fees.
+pub(crate) async fn found(count: usize) -> (Vec<Node>, Genesis) {
+    let mut nodes = Vec::new();
+    let mut seeds = Vec::new();
+    for _ in 0..count {
+        let builder = Node::builder(Preset::Local).mesh("rules").seeds(seeds.clone());
+        let node = builder.spawn().await.unwrap();
+        seeds.extend(node.addresses().await.unwrap());
+        nodes.push(node);
+    }
+    let governor = Some(Signers::one(governor().public()).address());
+    let validator = |node: &Node| Validator { key: node.secret_key().public(), stake: 1 };
     let genesis = Genesis {
-        mesh: node.mesh(),
+        mesh: nodes[0].mesh(),
         name: "rules".to_owned(),
         time: 0,
-        validators: Validators::new([me]).unwrap(),
+        validators: Validators::new(nodes.iter().map(validator)).unwrap(),
         application: GenesisConfig { governor, ..GenesisConfig::default() }.encode(),
     };
-    let old = Ledger::new(Program::<1>, &genesis).unwrap();
-    let old = Group::open(&node, &genesis, old, Options::default()).await.unwrap();
-    let mut wallet = Wallet::new(old.clone(), key.clone());
-    wallet.call(&true).await.unwrap();
-    assert!(wallet.call(&false).await.is_err(), "it knows no such rules");
-    drop(wallet);
-    old.shutdown().await;
+    (nodes, genesis)
+}
 
-    let new = Ledger::new(Program::<2>, &genesis).unwrap();
-    let new = Group::open(&node, &genesis, new, Options::default()).await.unwrap();
-    Wallet::new(new.clone(), key).call(&false).await.unwrap();
-    let rules = new.query(|ledger, view| {
-        (ledger.rules(view).0, view.read::<u32>(&aether_ledger::row_key(b"rules")))
-    });
-    assert_eq!(rules.await.unwrap(), (2, Some(2)));
+pub(crate) async fn open<A: Application>(
+    node: &Node,
+    genesis: &Genesis,
+    program: A,
+) -> Group<Ledger<A>> {
+    let ledger = Ledger::new(program, genesis).unwrap();
+    Group::open(node, genesis, ledger, Options::default()).await.unwrap()
+}
+
+/// Makes a call, and returns the version that it ran under.
+async fn run<const RULES: u32>(member: &Group<Ledger<Program<RULES>>>, upgrades: bool) -> u32 {
+    Wallet::new(member.clone(), governor()).call(&upgrades).await.unwrap();
+    let rules = member.query_local(|_, view| view.read(&aether_ledger::row_key(b"rules")));
+    rules.await.unwrap().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_wait_for_a_quorum_and_then_a_program_without_them_stops_until_it_is_upgraded() {
+    let (nodes, genesis) = found(4).await;
+    let mut old = Vec::new();
+    for node in &nodes {
+        old.push(open(node, &genesis, Program::<1>).await);
+    }
+    for member in &old {
+        run(member, false).await;
+    }
+    run(&old[0], true).await;
+    let mut new = Vec::new();
+    for node in &nodes[..3] {
+        for member in &new {
+            assert_eq!(run(member, false).await, 1);
+        }
+        assert_eq!(run(&old[0], false).await, 1);
+        old.remove(0).shutdown().await;
+        new.push(open(node, &genesis, Program::<2>).await);
+    }
+    let begun = async { while run(&new[2], false).await == 1 {} };
+    tokio::time::timeout(std::time::Duration::from_secs(120), begun).await.unwrap();
+
+    let outdated = old.remove(0);
+    let refused = Wallet::new(outdated.clone(), governor()).call(&false).await;
+    assert!(refused.is_err(), "it knows no such rules");
+    outdated.shutdown().await;
+    let last = open(&nodes[3], &genesis, Program::<2>).await;
+    assert_eq!(run(&last, false).await, 2);
+    assert_eq!(last.query(|ledger, view| ledger.rules(view).0).await.unwrap(), 2);
+}
+
+/// A program with version 1, whose upgrades up to `UNCONFIRMED` begin without a quorum.
+struct Unconfirmed<const UNCONFIRMED: u32>;
+
+impl<const UNCONFIRMED: u32> Application for Unconfirmed<UNCONFIRMED> {
+    type Call = bool;
+    type Error = UpgradeError;
+
+    const UNCONFIRMED_RULES: Option<u32> = Some(UNCONFIRMED);
+
+    fn execute(&self, upgrades: bool, host: &mut Host<'_>) -> Result<(), UpgradeError> {
+        Program::<1>.execute(upgrades, host)
+    }
+}
+
+#[tokio::test]
+async fn a_ledger_that_halted_as_earlier_releases_do_goes_on_with_or_without_the_new_rules() {
+    for has_rules in [true, false] {
+        let (nodes, genesis) = found(1).await;
+        let old = open(&nodes[0], &genesis, Unconfirmed::<{ u32::MAX }>).await;
+        let mut wallet = Wallet::new(old.clone(), governor());
+        wallet.call(&true).await.unwrap();
+        assert!(wallet.call(&false).await.is_err(), "it knows no such rules");
+        old.shutdown().await;
+        if has_rules {
+            assert_eq!(run(&open(&nodes[0], &genesis, Program::<2>).await, false).await, 2);
+        } else {
+            let new = open(&nodes[0], &genesis, Unconfirmed::<1>).await;
+            Wallet::new(new.clone(), governor()).call(&false).await.unwrap();
+            assert_eq!(new.query(|ledger, view| ledger.rules(view).0).await.unwrap(), 1);
+        }
+    }
 }
