@@ -1,6 +1,6 @@
 //! The environment in which an application executes a call.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{cell::RefCell, collections::BTreeMap, ops::Range};
 
 use aether_consensus::{KeyValues, ReadRows};
 use aether_core::wire::{Reader, Writer};
@@ -12,6 +12,10 @@ use crate::{address::Address, events::MAX_TAG, params::Params, transaction::Tran
 pub(crate) const ACCOUNTS: u8 = b'a';
 
 pub(crate) const APP_ROWS: u8 = b'x';
+
+/// The limits of [`State::put`](aether_consensus::State::put), in bytes.
+const MAX_KEY: usize = 1024;
+const MAX_VALUE: usize = 256 << 20;
 
 /// Changed rows: the new value, or `None` for a removed row.
 pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -71,6 +75,8 @@ pub struct Host<'a> {
     events: Vec<(Vec<u8>, Vec<u8>)>,
     /// Whether any stake has changed.
     pub(crate) stakes_changed: bool,
+    /// In a dry run, the keys of the rows that were found, and whether any read understood them.
+    understood: RefCell<BTreeMap<Vec<u8>, bool>>,
 }
 
 /// The sender and transaction id of a call.
@@ -96,7 +102,16 @@ impl<'a> Host<'a> {
         block: BlockInfo,
     ) -> Self {
         let changes = Changes::new();
-        Self { rows, changes, caller, block, params, events: Vec::new(), stakes_changed: false }
+        Self {
+            rows,
+            changes,
+            caller,
+            block,
+            params,
+            events: Vec::new(),
+            stakes_changed: false,
+            understood: RefCell::new(BTreeMap::new()),
+        }
     }
 
     /// Returns the account that made the call.
@@ -163,12 +178,38 @@ impl<'a> Host<'a> {
 
     /// Returns the value of an application row.
     pub fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.row(&row_key(key))
+        self.row(&row_key(key)).inspect(|_| self.note_read(key, true))
     }
 
     /// Decodes a row stored by [`write`](Self::write); `None` if it is missing or not a `T`.
+    ///
+    /// A call that takes an undecodable row for a missing one, and replaces or removes it, is
+    /// [refused](crate::Refused::Misread) by wallets and mempools. To replace such a row on purpose,
+    /// also read it as its old type, or by [`get`](Self::get). Validators don't enforce this, so use
+    /// `get` to decide whether a row exists.
     pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
-        ciborium::from_reader(&self.get(key)?[..]).ok()
+        let value: Option<T> = ciborium::from_reader(&self.row(&row_key(key))?[..]).ok();
+        self.note_read(key, value.is_some());
+        value
+    }
+
+    fn note_read(&self, key: &[u8], is_understood: bool) {
+        if self.params.is_dry_run && !self.changes.contains_key(&row_key(key)) {
+            *self.understood.borrow_mut().entry(key.to_vec()).or_default() |= is_understood;
+        }
+    }
+
+    /// Returns the key of a row that a dry run has changed after failing to decode it.
+    pub(crate) fn take_misread(&self) -> Option<Vec<u8>> {
+        let failed = self.understood.take().into_iter().filter(|(_, is_understood)| !is_understood);
+        failed.map(|(key, _)| key).find(|key| self.changes.contains_key(&row_key(key)))
+    }
+
+    /// Whether all written rows are small enough to be stored.
+    pub(crate) fn is_storable(&self) -> bool {
+        self.changes.iter().all(|(key, value)| {
+            value.as_ref().is_none_or(|value| key.len() <= MAX_KEY && value.len() <= MAX_VALUE)
+        })
     }
 
     /// Collects all application rows with this key prefix into memory, in ascending order.
@@ -177,7 +218,7 @@ impl<'a> Host<'a> {
         found.into_iter().map(|(key, value)| (key[1..].to_vec(), value)).collect()
     }
 
-    /// Sets a row. A key has at most 1,023 bytes.
+    /// Sets a row. A key of more than 1,023 bytes, or a value above 256 MiB, refuses the call.
     pub fn put(&mut self, key: &[u8], value: Vec<u8>) {
         self.changes.insert(row_key(key), Some(value));
     }

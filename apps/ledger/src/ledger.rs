@@ -1,15 +1,10 @@
 //! The ledger state machine: authorization, nonce ordering and fees.
 
+mod calls;
 pub(crate) mod elections;
 pub(crate) mod request_index;
 
-use std::{
-    cell::Cell,
-    cmp::Ordering,
-    collections::BTreeMap,
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
-};
+use std::{cell::Cell, cmp::Ordering, collections::BTreeMap, sync::Arc};
 
 use aether_consensus::{Context, Prepare, ReadRows, State, StateMachine, View};
 use aether_core::{
@@ -277,10 +272,10 @@ impl<A: Application> Ledger<A> {
     }
 
     /// Returns the minimum fee for a signed or unsigned transaction, or `None` if the application
-    /// does not recognize the call.
+    /// does not recognize the call, or panics over it.
     pub fn least_fee(&self, transaction: &Transaction) -> Option<u64> {
-        let call = ciborium::from_reader(&transaction.call[..]).ok()?;
-        Some(self.price(transaction, self.application.cost(&call)))
+        let (_, units) = self.decode_call(transaction).ok()?;
+        Some(self.price(transaction, units))
     }
 
     fn price(&self, transaction: &Transaction, work: u64) -> u64 {
@@ -302,8 +297,7 @@ impl<A: Application> Ledger<A> {
         if transaction.expires != 0 && transaction.expires < time {
             return Err(Refused::Expired);
         }
-        let call = ciborium::from_reader(&transaction.call[..]).map_err(|_| Refused::Unknown)?;
-        let units = self.application.cost(&call);
+        let (call, units) = self.decode_call(transaction)?;
         let (fee, least) = (transaction.fee, self.price(transaction, units));
         if fee < least {
             return Err(Refused::Fee { fee, least });
@@ -348,12 +342,7 @@ impl<A: Application> Ledger<A> {
         host.set_account(&caller.sender, account);
         let paid = host.pay(&caller.sender, proposer, fee);
         paid.map_err(|poor| Refused::Poor { has: poor.has, fee })?;
-        let execute = AssertUnwindSafe(|| self.application.execute(call, &mut host));
-        match catch_unwind(execute) {
-            Ok(result) => result.map_err(Refused::Application)?,
-            // The call's partial changes are dropped with the host.
-            Err(_) => return Err(Refused::Failed),
-        }
+        self.run_call(call, &mut host)?;
         let receipt = Receipt { id, height, time };
         Ok(finish_transaction(receipt, host.finish(), work))
     }

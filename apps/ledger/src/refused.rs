@@ -74,10 +74,20 @@ pub enum Refused<E> {
          `unstake`"
     )]
     Staked,
-    /// The application panicked.
+    /// The application panicked, or wrote a row that is too large to store.
     #[error("the application panicked while executing the call")]
     Failed,
     /// The application refused the call.
     #[error(transparent)]
     Application(E),
+    /// The call would replace a row that it [failed to decode](crate::Host::read).
+    #[error(
+        "the call would replace the row \"{}\", which the application failed to decode: give new \
+         fields a default, or also read the row as its old type",
+        key.escape_ascii()
+    )]
+    Misread {
+        /// The key of the application's row.
+        key: Vec<u8>,
+    },
 }

@@ -79,14 +79,21 @@ impl<A: Application, S: Signer> Wallet<A, S> {
         let (asked, address) = (transaction.clone(), self.address());
         // Catch up with all final blocks, so that the call isn't refused on stale state.
         let known = self.group.query(move |ledger, view| {
-            (ledger.account(view, &address).nonce, ledger.least_fee(&asked))
+            (
+                ledger.account(view, &address).nonce,
+                ledger.least_fee(&asked),
+                ledger.misread_by(view, &asked),
+            )
         });
-        let (nonce, fee) = known.await?;
+        let (nonce, fee, misread) = known.await?;
         (transaction.nonce, transaction.fee) = (nonce, fee.unwrap_or_default());
         let mut tries = 0..MAX_RETRIES;
         loop {
             if deduplicate && let Some(receipt) = find_receipt(&self.group, &transaction).await? {
                 return Ok(receipt);
+            }
+            if let Some(key) = &misread {
+                return Err(Refused::Misread { key: key.clone() }.into());
             }
             transaction.signatures.clear();
             transaction.sign_by(&chain, &mut self.signer).await?;

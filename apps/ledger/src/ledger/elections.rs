@@ -114,7 +114,7 @@ impl<A: Application> Ledger<A> {
     /// Returns a transaction's ballots, unless it also decodes as an application call.
     pub(crate) fn ballots(&self, transaction: &Transaction) -> Option<Vec<Ballot>> {
         let ballots = told_ballots(transaction)?;
-        let is_call = ciborium::from_reader::<A::Call, _>(&transaction.call[..]).is_ok();
+        let is_call = self.decode_call(transaction).is_ok();
         (!is_call).then_some(ballots)
     }
 

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
 mod browser;
+mod bugs;
 mod chain;
 mod escrow;
 mod mempool;
