@@ -179,7 +179,7 @@ fn describe_rules(rules: &LedgerRules) -> String {
     let LedgerRules { version, supported, upgrade, .. } = rules;
     let Some(next) = upgrade else { return format!("version {version}") };
     let advice = match next.version > *supported {
-        true => "this program stops there unless it is upgraded",
+        true => "it waits until a quorum has it; this program lacks it",
         false => "an idle ledger makes no blocks",
     };
     format!("version {version}; {} from block {} ({advice})", next.version, next.height)
