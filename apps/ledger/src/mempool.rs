@@ -211,12 +211,13 @@ impl<A: Application> Mempool<A> {
         let (reply, answer) = tokio::sync::oneshot::channel();
         let id = *id;
         let request = Request::Find { id, reply };
-        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
-        if let Ok(Ok(Some(pending))) = answer.await {
-            return Ok(Some(pending));
-        }
+        // If the task has ended, the query below says why.
+        let _ = self.requests.send(request).await;
+        let remembered = answer.await.ok().and_then(Result::ok).flatten();
+        // The state decides: a remembered failure may have succeeded through another member since,
+        // and a member that has halted vouches for nothing.
         let receipt = self.group.query_local(move |ledger, view| ledger.receipt(view, &id));
-        Ok(receipt.await?.map(|receipt| Pending::resolved(id, Ok(receipt))))
+        Ok(receipt.await?.map(|receipt| Pending::resolved(id, Ok(receipt))).or(remembered))
     }
 }
 

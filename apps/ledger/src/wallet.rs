@@ -102,10 +102,16 @@ impl<A: Application, S: Signer> Wallet<A, S> {
                 Err(error @ SubmitError::Refused { .. }) => error.into(),
                 answer => return Ok(answer?.reply?),
             };
-            // The transaction had no effect. If another transaction has used its nonce, it can
-            // never take effect.
-            let next = self.group.query(move |ledger, view| ledger.account(view, &address).nonce);
-            let next = next.await?;
+            // A transaction that this member refused may still have reached a block. If it hasn't,
+            // and another transaction has used its nonce, it can never take effect.
+            let sent = transaction.id(&chain);
+            let known = self.group.query(move |ledger, view| {
+                (ledger.receipt(view, &sent), ledger.account(view, &address).nonce)
+            });
+            let next = match known.await? {
+                (Some(receipt), _) => return Ok(receipt),
+                (None, next) => next,
+            };
             if next == transaction.nonce || tries.next().is_none() {
                 return Err(error);
             }
