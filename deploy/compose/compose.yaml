@@ -9,7 +9,7 @@ x-settings: &settings
   AETHER_NETWORK__MDNS: "false"
   AETHER_NETWORK__SEEDS: /dns4/node1/udp/4001/quic-v1,/dns4/node2/udp/4001/quic-v1,/dns4/node3/udp/4001/quic-v1
   AETHER_CLUSTER__SECRET_FILE: /run/secrets/cluster
-  # Never change this list after the first start. A further node joins without being in it.
+  # The same list on all nodes. A further node joins without being in it.
   AETHER_CLUSTER__MEMBERS: node1,node2,node3
   AETHER_CLUSTER__STORES: default
   # Every container on this network, and every user of this machine, can change the store.

@@ -35,7 +35,7 @@
 {{- fail (printf "settings.%s is set by the chart: remove it" .) }}
 {{- end }}
 {{- end }}
-{{- range list "access.invite" "nats.credentials" "queue.faktory_password" "traces.headers" }}
+{{- range list "access.invite" "cluster.first_secret" "nats.credentials" "queue.faktory_password" "traces.headers" }}
 {{- $path := splitList "." . }}
 {{- if dig (first $path) (last $path) "" $settings }}
 {{- fail (printf "settings.%s would be stored in a ConfigMap: use secretMounts and settings.%s_file" . .) }}
@@ -66,7 +66,7 @@
 {{- $before := dig "metadata" "annotations" "aether/founded" "" $installed | splitList " " }}
 {{- range include "aether.founded" . | splitList " " | compact }}
 {{- if not (has . $before) }}
-{{- fail (printf "%s is new, and no pod would become ready before all have restarted: upgrade with adding=true, and then with adding=false" .) }}
+{{- fail (printf "%s is new, and is only founded once all pods have restarted: upgrade with adding=true, and then with adding=false" .) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -28,7 +28,8 @@ pub(crate) struct EvmFeature {
 impl EvmFeature {
     pub(crate) async fn open(start: &mut Startup<'_>, groups: &Groups) -> anyhow::Result<Self> {
         for (name, chain) in config::founded(start.settings)? {
-            groups.found(&start.founding, &application::CHAIN, &name, chain.encode()).await?;
+            let kind = &application::CHAIN;
+            groups.found(&start.founding, kind, &name, chain.encode(), config::terms).await?;
         }
         let url = listener::listen(groups, start.settings.section()?, start.listeners).await?;
         Ok(Self { groups: groups.clone(), url })

@@ -54,7 +54,8 @@ impl GroupsFeature {
         let groups = Groups::open(start.node, options, applications).await;
         let groups = groups.context("failed to open the groups")?;
         for name in &start.founding.settings.groups {
-            groups.found(&start.founding, &GROUP, name, RegistryInit::default().encode()).await?;
+            let application = RegistryInit::default().encode();
+            groups.found(&start.founding, &GROUP, name, application, |_| None).await?;
         }
         start.listeners.spawn(groups.clone().run(start.listeners.stop()));
         Ok(Self { groups })

@@ -11,7 +11,7 @@ pub mod wallet_page;
 use aether_ledger::GenesisConfig;
 use aether_node_frame::{
     feature::Feature,
-    founding::Founding,
+    founding::{Founding, Terms},
     server::{self, Routes},
 };
 
@@ -30,10 +30,17 @@ impl LedgersFeature {
         let accounts = accounts.into_iter().collect();
         let config = GenesisConfig { accounts, ..GenesisConfig::default() };
         for name in &founding.settings.ledgers {
-            groups.found(founding, &application::LEDGER, name, config.encode()).await?;
+            groups.found(founding, &application::LEDGER, name, config.encode(), terms).await?;
         }
         Ok(Self { groups: groups.clone() })
     }
+}
+
+/// Returns the settings of a cluster that would found a ledger with this configuration.
+fn terms(application: &[u8]) -> Option<Terms> {
+    let accounts = GenesisConfig::decode(application).ok()?.accounts.into_iter();
+    let term = |(address, coins)| (format!("cluster.accounts for {address}"), format!("{coins}"));
+    Some(accounts.map(term).collect())
 }
 
 impl Feature for LedgersFeature {

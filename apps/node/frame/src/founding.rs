@@ -1,53 +1,78 @@
 //! Founding from settings: the nodes of a cluster found or join what `[cluster]` lists.
 //!
 //! Each feature [adds](Founding::add) its resources. `proto.rs` decides what to do with one,
-//! `entry.rs` does it, and this file exchanges the nodes' answers.
+//! `entry.rs` does it, `exchange.rs` asks the other nodes, `rounds.rs` repeats that, and
+//! `notice.rs` words the result.
 
 mod entry;
+mod exchange;
 mod members;
+mod notice;
 mod proto;
+mod rounds;
 
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use aether_core::PublicKey;
-use aether_mesh::{Call, Closed, Failure, Node, Service, identity};
+use aether_mesh::Node;
 use aether_node_api::{
     problem::Problem,
     replication::{ReplicationState, kind::Kind},
 };
-use futures::future::{BoxFuture, join_all};
+use aether_store::{Batch, Durability};
+use futures::future::{BoxFuture, FutureExt as _};
 
-pub use self::members::{node_key, prepare_key};
-use self::{
-    entry::Entry,
-    proto::{Answer, Role},
+use self::{entry::Entry, proto::survey::Survey};
+pub use self::{
+    members::{node_key, prepare_key},
+    notice::Notice,
+    proto::terms::Terms,
 };
 use crate::{server::Listeners, settings::cluster::ClusterSettings};
 
-const SERVICE: &str = "aether-cluster";
-const COPIES: &str = "copies";
-const MEMBERS: &str = "members";
-
-/// How long a member may take to answer.
-const DEADLINE: Duration = Duration::from_secs(1);
-/// The pause between rounds. There are none once everything is open.
-const PAUSE: Duration = Duration::from_millis(100);
-
-/// A member's answers, by label.
-type Answers = BTreeMap<String, Answer>;
+const KEYSPACE: &str = "cluster-stages";
+/// The row with the fingerprint of the first secret. No label looks like it.
+const FINGERPRINT: &str = "fingerprint";
 
 /// Something that exists once in a cluster, and that nodes join by ticket.
 pub trait Resource: Send + Sync {
     /// Returns the id and the ticket of this node's copy, if it has one.
     fn ticket(&self) -> BoxFuture<'_, Result<Option<(String, String)>, Problem>>;
 
+    /// Whether clients find a copy on this node, even one that has stopped. This must be cheap.
+    fn is_held(&self) -> BoxFuture<'_, bool>;
+
+    /// Returns the settings that this node would found the resource with.
+    fn terms(&self) -> Terms {
+        Terms::new()
+    }
+
+    /// Returns the settings that the resource of a ticket was founded with. If it `is_new`, all
+    /// else in it that this node wouldn't have chosen is included.
+    fn terms_of(&self, _ticket: &str, _is_new: bool) -> Terms {
+        Terms::new()
+    }
+
     fn found(&self) -> BoxFuture<'_, Result<(), Problem>>;
 
     fn join<'a>(&'a self, ticket: &'a str) -> BoxFuture<'a, Result<(), Problem>>;
+
+    /// Joins in place of a lost copy, as an operator would. The resource isn't withheld.
+    fn rejoin<'a>(&'a self, ticket: &'a str) -> BoxFuture<'a, Result<(), Problem>>;
+
+    /// Lets this node vote, because it took part in the founding. Called just before the opening.
+    fn start_voting(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        async { Ok(()) }.boxed()
+    }
+
+    /// Warns if the open resource, which this many nodes hold, has too few voters.
+    fn check_voters(&self, holders: usize) -> BoxFuture<'_, Option<Notice>>;
 
     /// Deletes this node's copy, if it has one.
     fn discard(&self) -> BoxFuture<'_, Result<(), Problem>>;
@@ -62,13 +87,6 @@ pub trait Resource: Send + Sync {
     fn open(&self) -> BoxFuture<'_, ()>;
 }
 
-/// Why resources aren't open yet.
-#[derive(Clone, Debug)]
-pub struct Pending {
-    pub labels: Vec<String>,
-    pub why: String,
-}
-
 /// This node's part in its cluster.
 pub struct Founding {
     pub settings: ClusterSettings,
@@ -76,19 +94,41 @@ pub struct Founding {
     /// The members' keys, in the order of the settings.
     members: Vec<PublicKey>,
     entries: Mutex<Vec<Arc<Entry>>>,
-    pending: Mutex<Option<Pending>>,
+    notices: Mutex<Vec<Notice>>,
+    is_known_new: AtomicBool,
 }
 
 impl Founding {
     pub fn new(node: &Node, settings: ClusterSettings) -> Arc<Self> {
-        let key = |member: &String| Some(members::public_key(&settings.secret()?, member));
+        let key = |member: &String| Some(members::public_key(&settings.first_secret()?, member));
         let members = settings.members.iter().filter_map(key).collect();
-        let entries = Mutex::default();
-        Arc::new(Self { settings, node: node.clone(), members, entries, pending: Mutex::default() })
+        Arc::new(Self {
+            settings,
+            node: node.clone(),
+            members,
+            entries: Mutex::default(),
+            notices: Mutex::default(),
+            is_known_new: AtomicBool::new(false),
+        })
+    }
+
+    /// Promises that no other node has what an only member lacks, so that it founds at once.
+    pub fn set_known_new(&self) {
+        self.is_known_new.store(true, Ordering::Relaxed);
+    }
+
+    fn is_known_new(&self) -> bool {
+        self.is_known_new.load(Ordering::Relaxed)
     }
 
     pub fn members(&self) -> &[PublicKey] {
         &self.members
+    }
+
+    /// Whether some member's key follows from the secret. If none does, the members' operators need
+    /// not trust each other.
+    pub fn has_named_members(&self) -> bool {
+        self.settings.members.iter().any(|member| members::given_key(member).is_none())
     }
 
     /// Returns the number of voters for a Raft group: five, three or one.
@@ -102,52 +142,32 @@ impl Founding {
 
     pub async fn add(
         &self,
-        kind: &Kind,
+        kind: &'static Kind,
         name: &str,
         resource: impl Resource + 'static,
     ) -> anyhow::Result<()> {
-        let label = format!("{} {name}", kind.id.as_str());
-        let entry = Entry::load(&self.node, label, Box::new(resource)).await?;
+        let entry = Entry::load(&self.node, kind, name, Box::new(resource)).await?;
         self.entries.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::new(entry));
         Ok(())
     }
 
-    /// Returns what isn't open yet, if anything.
-    pub fn pending(&self) -> Option<Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Returns what the operator should know, as of the latest round.
+    pub fn notices(&self) -> Vec<Notice> {
+        self.notices.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Answers the other nodes from now on, and asks them until all resources are open.
+    /// Answers and asks the other nodes from now on.
     pub async fn start(self: &Arc<Self>, listeners: &mut Listeners) -> anyhow::Result<()> {
         let Some(secret) = self.settings.secret() else { return Ok(()) };
-        let founding = Arc::downgrade(self);
-        let handler = move |call: Call<String>| {
-            let founding = founding.upgrade();
-            async move {
-                let caller = identity::public_key(&call.caller);
-                let proof = caller.map(|caller| members::proof(&secret, &caller));
-                if proof.is_none() || proof != call.value.parse().ok() {
-                    return Err(Failure::new(1, "the nodes differ in cluster.secret"));
-                }
-                Ok(founding.ok_or(Closed)?.answers().await)
-            }
-        };
-        let list = members::list_hash(&secret, &self.members).to_string();
-        let list = move |_: Call<()>| std::future::ready(Ok::<_, Failure>(list.clone()));
-        let service = Service::new().endpoint(COPIES, handler).endpoint(MEMBERS, list);
-        self.node.serve(SERVICE, service).await?.detach();
-        self.note_pending("asking the other members".to_owned()).await;
+        self.serve(&secret).await?;
+        let changed = self.check_first_secret().await?;
+        let standing: Vec<_> = self.sample_notice().into_iter().chain(changed).collect();
+        let unasked = Survey { settings: self.terms(), members: Vec::new(), guests: Vec::new() };
+        let notices = self.notices_after(&unasked, "asking the other members", false).await;
+        self.publish([standing.clone(), notices].concat());
         let founding = Arc::clone(self);
-        let mut stop = Box::pin(listeners.stop());
-        let proof = members::proof(&secret, &self.node.secret_key().public()).to_string();
-        listeners.spawn(async move {
-            while founding.pending().is_some() {
-                tokio::select! {
-                    () = founding.round(&proof) => {}
-                    () = &mut stop => break,
-                }
-            }
-        });
+        let stop = listeners.stop();
+        listeners.spawn(async move { founding.run(&standing, stop).await });
         Ok(())
     }
 
@@ -155,76 +175,39 @@ impl Founding {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    async fn answers(&self) -> Answers {
-        let entries = self.entries();
-        let answers = join_all(entries.iter().map(|entry| entry.answer())).await;
-        entries.iter().map(|entry| entry.label.clone()).zip(answers).collect()
+    /// Returns the settings that all members must share, besides those of each resource.
+    fn terms(&self) -> Terms {
+        let spaces: BTreeSet<_> = self.settings.spaces.iter().map(String::as_str).collect();
+        let terms = [
+            ("cluster.first_secret", format!("fingerprint {}", self.fingerprint())),
+            ("cluster.members", format!("[{}]", self.settings.members.join(", "))),
+            ("cluster.spaces", format!("[{}]", Vec::from_iter(spaces).join(", "))),
+        ];
+        terms.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
-    async fn ask(&self, member: &PublicKey, proof: &str) -> Option<Answers> {
-        let call = self.node.client(SERVICE).call::<Answers>(COPIES, &proof);
-        call.peer(&identity::peer_id(member)).deadline(DEADLINE).idempotent().await.ok()
+    fn fingerprint(&self) -> String {
+        self.settings.first_secret().as_ref().map(members::fingerprint).unwrap_or_default()
     }
 
-    /// Names a member whose list of members differs from this node's.
-    async fn find_mismatch(&self) -> Option<String> {
-        let own = &members::list_hash(&self.settings.secret()?, &self.members).to_string();
-        let check = async |(name, key): (&String, &PublicKey)| {
-            let call = self.node.client(SERVICE).call::<String>(MEMBERS, &());
-            let theirs = call.peer(&identity::peer_id(key)).deadline(DEADLINE).await.ok()?;
-            (theirs != *own).then(|| {
-                format!("member {name} has other cluster.members, or lists them in another order")
-            })
-        };
-        let checks = self.settings.members.iter().zip(&self.members).map(check);
-        join_all(checks).await.into_iter().flatten().next()
+    fn sample_notice(&self) -> Option<Notice> {
+        let is_current = self.settings.is_secret_a_sample();
+        let are_keys_public = self.has_named_members() && self.settings.is_first_secret_a_sample();
+        (is_current || are_keys_public).then_some(Notice::SampleSecret { is_current })
     }
 
-    async fn round(&self, proof: &str) {
-        let me = self.node.secret_key().public();
-        let role = match self.members.iter().position(|member| *member == me) {
-            Some(0) => Role::First,
-            Some(_) => Role::Member,
-            None => Role::Guest,
-        };
-        let others = self.settings.members.iter().zip(&self.members);
-        let (names, keys): (Vec<&String>, Vec<_>) = others.filter(|(_, key)| **key != me).unzip();
-        let replies = join_all(keys.into_iter().map(|key| self.ask(key, proof))).await;
-        let step = async |entry: Arc<Entry>| {
-            let answer = |reply: &Option<Answers>| reply.as_ref()?.get(&entry.label).cloned();
-            let answers = replies.iter().map(|reply| answer(reply).unwrap_or(Answer::Unknown));
-            let answers: Vec<_> = answers.collect();
-            if entry.is_open().await {
-                return None;
-            }
-            let label = &entry.label;
-            if let Err(error) = entry.step(role, &answers).await {
-                return Some(format!("failed to set up the {label}: {error:#}"));
-            }
-            let silent = names.iter().zip(&answers).filter(|(_, said)| **said == Answer::Unknown);
-            let silent: Vec<&str> = silent.map(|(name, _)| name.as_str()).collect();
-            (!silent.is_empty()).then(|| format!("no answer from {}", silent.join(", ")))
-        };
-        let why = join_all(self.entries().into_iter().map(step)).await.into_iter().flatten().next();
-        let why = match why {
-            None => self.find_mismatch().await,
-            why => why,
-        };
-        self.note_pending(why.unwrap_or_else(|| "the members are joining".to_owned())).await;
-        tokio::time::sleep(PAUSE).await;
-    }
-
-    async fn note_pending(&self, why: String) {
-        let mut labels = Vec::new();
-        for entry in self.entries() {
-            if !entry.is_open().await {
-                labels.push(entry.label.clone());
-            }
+    /// Compares the first secret with the one that this node first ran with.
+    async fn check_first_secret(&self) -> anyhow::Result<Option<Notice>> {
+        let rows = self.node.store().keyspace(KEYSPACE)?;
+        let fingerprint = self.fingerprint();
+        if let Some(stored) = rows.get(FINGERPRINT.as_bytes())? {
+            let notice = Notice::OtherFirstSecret { has_spaces: !self.settings.spaces.is_empty() };
+            return Ok((stored[..] != *fingerprint.as_bytes()).then_some(notice));
         }
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
-        if !labels.is_empty() && pending.as_ref().is_none_or(|before| before.why != why) {
-            tracing::info!("waiting for the cluster: {why}");
-        }
-        *pending = (!labels.is_empty()).then_some(Pending { labels, why });
+        let mut batch = Batch::new();
+        batch.put(&rows, FINGERPRINT, fingerprint.as_bytes());
+        // A full disk must not keep the node from starting. The next start tries again.
+        let _ = self.node.store().commit(batch, Durability::Synced).await;
+        Ok(None)
     }
 }

@@ -27,7 +27,7 @@ impl SpacesFeature {
     pub async fn open(node: &Node, cluster: &ClusterSettings) -> anyhow::Result<Self> {
         let spaces = Spaces::open(node).await.context("failed to open the spaces")?;
         for name in &cluster.spaces {
-            let secret = cluster.secret().expect("the settings were checked");
+            let secret = cluster.first_secret().expect("the settings were checked");
             if matches!(spaces.find(name).await, Err(OpenError::NotFound { .. })) {
                 spaces.open_shared(name, &secret).await?;
             }

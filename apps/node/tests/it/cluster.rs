@@ -185,3 +185,133 @@ async fn members_in_another_order_are_named() {
     let second = start("b", ["a", "b"], &["--seed", &seed]).await;
     second.until_logged("member a has other cluster.members").await;
 }
+
+/// Returns the settings of a cluster with a store, a ledger and a space.
+fn small(members: &[&str]) -> String {
+    let is_dropped = |line: &str| {
+        ["listen", "sharded", "broker", "groups"].iter().any(|key| line.starts_with(key))
+    };
+    settings(members).lines().filter(|line| !is_dropped(line)).collect::<Vec<_>>().join("\n")
+}
+
+/// Starts a node, on the disk of `before` if that is given.
+async fn start(before: Option<Node>, name: &str, text: &str, seed: Option<&Node>) -> Node {
+    let home = match before {
+        Some(Node { mut program, home, .. }) => {
+            program.signal("TERM");
+            program.ended().await;
+            home
+        }
+        None => TempDir::new().expect("there is room"),
+    };
+    start_in(home, name, text, seed).await
+}
+
+async fn start_in(home: TempDir, name: &str, text: &str, seed: Option<&Node>) -> Node {
+    fs::write(home.path().join("all.toml"), text).expect("there is room");
+    let mut flags = vec!["--config", "all.toml", "--name", name];
+    let address;
+    if let Some(seed) = seed {
+        address = seed.client.status().await.expect("it runs").addresses[0].to_string();
+        flags.extend(["--seed", &address]);
+    }
+    Node::start_in(home, "cluster", &flags).await
+}
+
+async fn is_ready(node: &Node) -> bool {
+    node.client.health().await.expect("it runs").ok
+}
+
+async fn until_doctor_says(node: &Node, text: &str) {
+    node.until_logged(text).await;
+    until(text, || async { stdout(&run(node, "doctor")).contains(text) }).await;
+}
+
+#[tokio::test]
+async fn settings_are_compared_at_the_founding_and_afterwards() {
+    let text = small(&["a", "b"]);
+    let edited = text.replace("=9", "=8");
+    let a = start(None, "a", &edited, None).await;
+    let b = start(None, "b", &text, Some(&a)).await;
+    until_doctor_says(&b, "(8 there, 9 here)").await;
+    until_doctor_says(&a, "(9 there, 8 here)").await;
+    assert!(a.logged("founding the ledger").is_empty() && !is_ready(&b).await);
+
+    let a = start(Some(a), "a", &text, Some(&b)).await;
+    until("both to be ready", || async { is_ready(&a).await && is_ready(&b).await }).await;
+    until_doctor_says(&a, "has 2 validators").await;
+
+    let edited = edited.replace("'default'", "'default', 'added'");
+    let a = start(Some(a), "a", &edited, Some(&b)).await;
+    until_doctor_says(&a, "the ledger coins was founded with other cluster.accounts").await;
+    until_doctor_says(&a, "member b doesn't list the store added").await;
+    until("the node to serve the rest", || is_ready(&a)).await;
+}
+
+#[tokio::test]
+async fn a_wiped_only_member_joins_what_others_hold_or_says_that_it_has_not() {
+    let text = small(&["a"]);
+    let a = start(None, "a", &text, None).await;
+    let b = start(None, "b", &text, Some(&a)).await;
+    until_doctor_says(&b, "was founded with one voter").await;
+    until_doctor_says(&b, "has one validator").await;
+    drop(a);
+    let a = start(None, "a", &text, Some(&b)).await;
+    a.until_logged("the ledger coins is open").await;
+    a.until_logged("the store default is open").await;
+    assert!(a.logged("founding the").is_empty());
+
+    drop(a);
+    let a = start(None, "a", &text, None).await;
+    until("the second founding", || is_ready(&a)).await;
+    let a = start(Some(a), "a", &text, Some(&b)).await;
+    until_doctor_says(&a, "the ledger coins exists twice").await;
+    assert!(!is_ready(&a).await);
+}
+
+#[tokio::test]
+async fn a_changed_secret_keeps_keys_and_spaces_and_shuts_the_old_one_out() {
+    let old = small(&["a"]);
+    let new = old.replace("secret =", "secret = 'the second for this test'\nfirst_secret =");
+    let a = start(None, "a", &old, None).await;
+    until("a write", || async { run(&a, "kv put key kept").status.success() }).await;
+    a.until_logged("the ledger coins is open").await;
+    let a = start(Some(a), "a", &new, None).await;
+    let b = start(None, "b", &old, Some(&a)).await;
+    until_doctor_says(&b, "member a has another cluster.secret").await;
+    assert!(b.logged("joining the").is_empty());
+    let c = start(None, "c", &new, Some(&a)).await;
+    until("the store", || async { stdout(&run(&c, "kv get key")) == "kept" }).await;
+    let space = a.client.spaces().await.unwrap().spaces.remove(0).id;
+    assert_eq!(c.client.spaces().await.unwrap().spaces[0].id, space);
+}
+
+#[tokio::test]
+async fn the_sample_secret_founds_nothing() {
+    let sample = aether_node::config::KEYS.iter().find(|key| key.name == "cluster.secret").unwrap();
+    let text = small(&["a"]).replace("'only for this very test'", sample.example);
+    let node = start(None, "a", &text, None).await;
+    until_doctor_says(&node, "nothing is founded with a sample secret").await;
+    assert!(node.logged("founding the").is_empty() && !is_ready(&node).await);
+}
+
+#[tokio::test]
+async fn a_lost_copy_is_joined_again_and_one_that_was_left_is_not() {
+    let text = small(&["a"]);
+    let a = start(None, "a", &text, None).await;
+    let mut b = start(None, "b", &text, Some(&a)).await;
+    until("the node to join", || is_ready(&b)).await;
+    assert!(run(&b, "kv leave --force").status.success());
+    b.program.signal("TERM");
+    b.program.ended().await;
+    fs::remove_file(b.data().join("store/logs/group-list.log")).unwrap();
+
+    a.program.signal("STOP");
+    let b = start_in(b.home, "b", &text, None).await;
+    until_doctor_says(&b, "has lost its copy of the ledger coins").await;
+    assert!(!is_ready(&b).await);
+    a.program.signal("CONT");
+    b.until_logged("joined the ledger coins again").await;
+    until("the node to be ready", || is_ready(&b)).await;
+    until_doctor_says(&b, "list the store default, but this node is no longer in it").await;
+}

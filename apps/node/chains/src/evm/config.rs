@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
 use aether_evm::{
     Address, ChainConfig, ConfigError, U256,
-    text::{parse_address, parse_amount},
+    text::{format_amount, parse_address, parse_amount},
 };
-use aether_node_frame::settings::{
-    Key, Section, SettingsError, Sources, cluster::ClusterSettings, key, values,
+use aether_node_frame::{
+    founding::Terms,
+    settings::{Key, Section, SettingsError, Sources, cluster::ClusterSettings, key, values},
 };
 use serde::{Deserialize, Serialize};
 
@@ -120,6 +121,16 @@ pub(super) fn sum_balances(
             sum.checked_add(wei).ok_or_else(|| format!("the balance of {address} is too large"))?;
     }
     Ok(accounts)
+}
+
+/// Returns the settings of a cluster that would found a chain with this configuration.
+pub(super) fn terms(application: &[u8]) -> Option<Terms> {
+    let config = ChainConfig::decode(application).ok()?;
+    let mut terms = Terms::from([("chain id".to_owned(), config.chain_id.to_string())]);
+    for (address, wei) in config.accounts {
+        terms.insert(format!("cluster.chain_accounts for {address}"), format_amount(wei));
+    }
+    Some(terms)
 }
 
 /// Returns the chains that the cluster founds, with their names.

@@ -1,19 +1,26 @@
 //! One resource of the cluster: its stored stage, and the steps that change it.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use aether_mesh::Node;
-use aether_node_api::{problem::Problem, replication::ReplicationState};
+use aether_node_api::{
+    problem::Problem,
+    replication::{ReplicationState, kind::Kind},
+};
 use aether_store::{Batch, Durability, Keyspace};
 use anyhow::anyhow;
+use serde::{Deserialize, Serialize};
 use tokio::{
     sync::Mutex,
     time::{Instant, timeout},
 };
 
 use super::{
-    Resource,
-    proto::{Answer, Copy, Progress, Role, Stage, Step, View},
+    KEYSPACE, Notice, Resource, Terms,
+    proto::{Answer, Copy, Progress, Role, Stage, Step, View, survey::Survey, terms::difference},
 };
 
 /// How long a new resource may have no majority, with all members up, before it is founded anew.
@@ -21,9 +28,39 @@ const STUCK_AFTER: Duration = Duration::from_secs(15);
 /// How long an answer waits for a step to end.
 const STEP_WAIT: Duration = Duration::from_millis(300);
 
+/// What all resources' steps in one round are decided by.
+#[derive(Clone, Copy)]
+pub(super) struct Round<'a> {
+    pub(super) role: Role,
+    pub(super) survey: &'a Survey,
+    /// The number of members.
+    pub(super) members: usize,
+    /// Why this node must take part in no founding now.
+    pub(super) veto: Option<&'a str>,
+}
+
+/// What is stored besides the stage, in a row that earlier releases don't read.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Record {
+    /// Whether the node took part in the founding of the copy that it has yet to open.
+    is_founder: bool,
+    /// The id of the copy that the node founded as the only member.
+    founded_alone: Option<String>,
+    /// Whether the node has an open copy. One that goes while the node runs was given up by an
+    /// operator, and one that goes in between is lost.
+    is_held: bool,
+}
+
 pub(super) struct Entry {
     /// The kind and the name, such as `store default`. It is the key on disk and between nodes.
     pub(super) label: String,
+    pub(super) kind: &'static Kind,
+    pub(super) terms: Terms,
+    /// Whether the resource was open when the node started.
+    pub(super) was_open: bool,
+    is_lost: AtomicBool,
+    record: Mutex<Record>,
     resource: Box<dyn Resource>,
     node: Node,
     stages: Keyspace,
@@ -36,25 +73,47 @@ fn failed(problem: Problem) -> anyhow::Error {
     anyhow!(problem.detail)
 }
 
+fn record_key(label: &str) -> String {
+    format!("record of {label}")
+}
+
 impl Entry {
     pub(super) async fn load(
         node: &Node,
-        label: String,
+        kind: &'static Kind,
+        name: &str,
         resource: Box<dyn Resource>,
     ) -> anyhow::Result<Self> {
-        let stages = node.store().keyspace("cluster-stages")?;
+        let label = format!("{} {name}", kind.id.as_str());
+        let stages = node.store().keyspace(KEYSPACE)?;
+        let record: Record = match stages.get(record_key(&label).as_bytes())? {
+            Some(stored) => serde_json::from_slice(&stored)?,
+            None => Record::default(),
+        };
         let stage = match stages.get(label.as_bytes())? {
             Some(stored) => serde_json::from_slice(&stored)?,
             // A copy without a stage was made by hand, and must never be discarded.
-            None if !matches!(resource.ticket().await, Ok(None)) => Stage::Open,
+            None if record.is_held || !matches!(resource.ticket().await, Ok(None)) => Stage::Open,
             None => Stage::Joining,
         };
         if stage != Stage::Open {
             resource.withhold().await;
         }
-        let stage = Mutex::new(stage);
-        let unavailable_since = Mutex::default();
-        Ok(Self { label, resource, node: node.clone(), stages, stage, unavailable_since })
+        let was_open = stage == Stage::Open;
+        let is_lost = AtomicBool::new(was_open && record.is_held && !resource.is_held().await);
+        Ok(Self {
+            label,
+            kind,
+            terms: resource.terms(),
+            was_open,
+            is_lost,
+            record: Mutex::new(record),
+            resource,
+            node: node.clone(),
+            stages,
+            stage: Mutex::new(stage),
+            unavailable_since: Mutex::default(),
+        })
     }
 
     pub(super) async fn is_open(&self) -> bool {
@@ -66,43 +125,132 @@ impl Entry {
         let Ok(stage) = timeout(STEP_WAIT, self.stage.lock()).await else { return Answer::Unknown };
         match self.resource.ticket().await {
             Ok(Some((id, ticket))) => Answer::Has(Copy { id, ticket, stage: *stage }),
-            // An operator has taken this node out of the resource, which may well go on.
+            // This node has left or lost the resource, which may well go on.
             Ok(None) if *stage == Stage::Open => Answer::Unknown,
             Ok(None) => Answer::Nothing,
             Err(_) => Answer::Unknown,
         }
     }
 
-    /// Takes the step that follows from the other members' answers.
-    pub(super) async fn step(&self, role: Role, others: &[Answer]) -> anyhow::Result<()> {
+    /// Takes the step that follows from a round, and returns what is in the way, if anything.
+    pub(super) async fn advance(&self, round: Round<'_>) -> Option<String> {
+        let stepped = match self.is_open().await {
+            false => self.step(round).await,
+            true if self.is_lost.load(Ordering::Relaxed) => self.rejoin(round).await,
+            true => return None,
+        };
+        let label = &self.label;
+        stepped.unwrap_or_else(|error| Some(format!("failed to set up the {label}: {error:#}")))
+    }
+
+    async fn step(&self, round: Round<'_>) -> anyhow::Result<Option<String>> {
+        let label = &self.label;
         let stage = *self.stage.lock().await;
         let own = self.resource.ticket().await.map_err(failed)?;
         let own = own.map(|(id, ticket)| Copy { id, ticket, stage });
-        let view = View { role, own: own.as_ref(), others };
+        let others = &round.survey.answers(label, &self.terms);
+        let guests = &round.survey.guests_answers(label);
+        let view = View { role: round.role, own: own.as_ref(), others, guests };
         let step = view.next(self.progress(view).await);
+        let veto = round.veto.map(str::to_owned);
         let mut stage = self.stage.lock().await;
-        let label = &self.label;
         match step {
-            Step::Wait => Ok(()),
+            Step::Wait => return Ok(round.survey.obstacle(label, &self.terms).or(veto)),
+            Step::Found if veto.is_some() => return Ok(veto),
+            Step::Join(_) if veto.is_some() && view.is_founding() => return Ok(veto),
             Step::Found => {
-                self.start_over(&mut stage).await?;
+                self.start_over(&mut stage, true).await?;
                 tracing::info!("founding the {label}");
-                self.resource.found().await.map_err(failed)
+                self.resource.found().await.map_err(failed)?;
             }
             Step::Join(copy) => {
-                self.start_over(&mut stage).await?;
-                tracing::info!("joining the {label}");
-                self.resource.join(&copy.ticket).await.map_err(failed)
-            }
-            Step::Mark(next) => {
-                self.store(&mut stage, next).await?;
-                if next == Stage::Open {
-                    self.resource.open().await;
-                    tracing::info!("the {label} is open");
+                if let Some(refusal) = self.refusal(copy, round) {
+                    return Ok(Some(refusal));
                 }
-                Ok(())
+                self.start_over(&mut stage, view.is_founding()).await?;
+                tracing::info!("joining the {label}");
+                self.resource.join(&copy.ticket).await.map_err(failed)?;
             }
+            Step::Mark(Stage::Open) => {
+                let alone = own.as_ref().filter(|_| others.is_empty()).map(|own| own.id.clone());
+                self.open(&mut stage, alone).await?;
+            }
+            Step::Mark(next) => self.store(&mut stage, next).await?,
         }
+        Ok(None)
+    }
+
+    /// `alone` is the copy's id if the cluster has no other member.
+    async fn open(&self, stage: &mut Stage, alone: Option<String>) -> anyhow::Result<()> {
+        let is_founder = self.record.lock().await.is_founder;
+        if is_founder {
+            self.resource.start_voting().await.map_err(failed)?;
+        }
+        let founded_alone = alone.filter(|_| is_founder);
+        self.remember(Record { is_founder: false, founded_alone, is_held: true }).await?;
+        self.store(stage, Stage::Open).await?;
+        self.resource.open().await;
+        tracing::info!("the {} is open", self.label);
+        Ok(())
+    }
+
+    /// Returns why a copy isn't joined: it has other settings, which most members haven't accepted.
+    fn refusal(&self, copy: &Copy, round: Round<'_>) -> Option<String> {
+        let label = &self.label;
+        let theirs = self.resource.terms_of(&copy.ticket, copy.stage != Stage::Open);
+        let what = difference(&theirs, &self.terms)?;
+        let is_accepted = round.survey.is_accepted(label, &copy.id, round.members);
+        (!is_accepted).then(|| format!("the {label} that another node offers has {what}"))
+    }
+
+    /// Replaces a lost copy. It is never founded again.
+    async fn rejoin(&self, round: Round<'_>) -> anyhow::Result<Option<String>> {
+        let Some(&(_, copy)) = round.survey.open_copies(&self.label).first() else {
+            return Ok(Some("no node that answers has a copy".to_owned()));
+        };
+        let refusal = self.refusal(copy, round);
+        if refusal.is_none() && !self.resource.is_held().await {
+            self.resource.rejoin(&copy.ticket).await.map_err(failed)?;
+            tracing::info!("joined the {} again", self.label);
+        }
+        Ok(refusal)
+    }
+
+    /// Stores whether the node has an open copy, if that has changed.
+    pub(super) async fn note_holding(&self) -> anyhow::Result<()> {
+        if !self.is_open().await {
+            return Ok(());
+        }
+        let is_held = self.resource.is_held().await;
+        let was_lost = self.is_lost.fetch_and(!is_held, Ordering::Relaxed);
+        let record = self.record.lock().await.clone();
+        self.remember(Record { is_held: is_held || was_lost, ..record }).await
+    }
+
+    /// Returns the notices about an open resource. `why` explains why a lost one isn't back.
+    pub(super) async fn notices(&self, survey: &Survey, why: &str) -> Vec<Notice> {
+        let label = self.label.clone();
+        let command = self.kind.command;
+        if !self.resource.is_held().await {
+            return vec![match self.is_lost.load(Ordering::Relaxed) {
+                true => Notice::Lost { label, command, why: why.to_owned() },
+                false => Notice::Left { label, command },
+            }];
+        }
+        let Ok(Some((id, _))) = self.resource.ticket().await else { return Vec::new() };
+        let copies = survey.open_copies(&label);
+        let holders = 1 + copies.iter().filter(|(_, copy)| copy.id == id).count();
+        let is_second =
+            holders == 1 && self.record.lock().await.founded_alone.as_ref() == Some(&id);
+        let other = copies.iter().find(|(_, copy)| copy.id != id);
+        let twice = other.map(|&(name, _)| Notice::Twice { label, holder: name.into(), is_second });
+        twice.into_iter().chain(self.resource.check_voters(holders).await).collect()
+    }
+
+    /// Describes how this node's copy differs from its settings, if it does.
+    pub(super) async fn edits(&self) -> Option<String> {
+        let (_, ticket) = self.resource.ticket().await.ok()??;
+        difference(&self.resource.terms_of(&ticket, false), &self.terms)
     }
 
     #[expect(clippy::disallowed_methods, reason = "the driver owns the clock")]
@@ -120,9 +268,21 @@ impl Entry {
         }
     }
 
-    async fn start_over(&self, stage: &mut Stage) -> anyhow::Result<()> {
+    async fn start_over(&self, stage: &mut Stage, is_founder: bool) -> anyhow::Result<()> {
         self.store(stage, Stage::Joining).await?;
-        self.resource.discard().await.map_err(failed)
+        self.resource.discard().await.map_err(failed)?;
+        self.remember(Record { is_founder, ..Record::default() }).await
+    }
+
+    async fn remember(&self, next: Record) -> anyhow::Result<()> {
+        let mut record = self.record.lock().await;
+        if *record != next {
+            let mut batch = Batch::new();
+            batch.put(&self.stages, record_key(&self.label), &serde_json::to_vec(&next)?);
+            self.node.store().commit(batch, Durability::Synced).await?;
+            *record = next;
+        }
+        Ok(())
     }
 
     async fn store(&self, stage: &mut Stage, next: Stage) -> anyhow::Result<()> {

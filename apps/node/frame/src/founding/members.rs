@@ -10,6 +10,7 @@ use crate::settings::{Sources, cluster::ClusterSettings};
 
 const NODE_KEY: Domain = Domain::new("aether 2026-12 cluster node key v1");
 const LIST: Domain = Domain::new("aether 2026-12 cluster members v1");
+const FINGERPRINT: Domain = Domain::new("aether 2026-12 cluster fingerprint v1");
 const PROOF: Domain = Domain::new("aether 2026-12 cluster caller v1");
 
 /// Derives the key of a named node, so that the node keeps its place when it loses its disk.
@@ -19,7 +20,7 @@ pub fn node_key(secret: &[u8; 32], name: &str) -> SecretKey {
 }
 
 /// Returns the key in a member's entry, if that is a peer id and not a name.
-fn given_key(member: &str) -> Option<PublicKey> {
+pub(super) fn given_key(member: &str) -> Option<PublicKey> {
     identity::public_key(&member.parse().ok()?)
 }
 
@@ -38,10 +39,15 @@ pub(super) fn list_hash(secret: &[u8; 32], members: &[PublicKey]) -> Hash {
     LIST.hasher().update(secret).update(&keys).finish()
 }
 
+/// Returns a few digits by which two secrets can be told apart in a message.
+pub(super) fn fingerprint(secret: &[u8; 32]) -> String {
+    data_encoding::HEXLOWER.encode(&FINGERPRINT.hash(secret).as_bytes()[..4])
+}
+
 /// Writes the key file of a named node, or checks the one that exists.
 pub fn prepare_key(settings: &Sources, file: &Path) -> anyhow::Result<()> {
     let cluster: ClusterSettings = settings.section()?;
-    let Some(secret) = cluster.secret() else { return Ok(()) };
+    let Some(secret) = cluster.first_secret() else { return Ok(()) };
     let Some(name) = &cluster.node else {
         if file.exists() || cluster.members.iter().all(|member| given_key(member).is_some()) {
             return Ok(());
@@ -55,8 +61,11 @@ pub fn prepare_key(settings: &Sources, file: &Path) -> anyhow::Result<()> {
             let stored = identity::load(file)?.public();
             ensure!(
                 stored == key.public(),
-                "{} is not the key of node {name:?} with this cluster.secret: check both; to keep \
-                 this key, unset cluster.node and list {} in cluster.members",
+                "{} is not the key of node {name:?} with this cluster.secret: check both; if you \
+                 are changing the secret, set cluster.first_secret to the one that the cluster \
+                 began with; if the secret or the name was wrong at the first start, empty the \
+                 data folder; to keep a key from `aether key new`, unset cluster.node and list {} \
+                 in cluster.members",
                 file.display(),
                 identity::peer_id(&stored)
             );

@@ -20,6 +20,8 @@ const MAX_NAME: usize = 48;
 pub struct ClusterSettings {
     #[serde(serialize_with = "values::hidden")]
     secret: Option<String>,
+    #[serde(serialize_with = "values::hidden")]
+    first_secret: Option<String>,
     #[serde(deserialize_with = "values::words")]
     pub members: Vec<String>,
     pub node: Option<String>,
@@ -49,6 +51,20 @@ impl ClusterSettings {
         self.secret.as_deref().map(derive_secret)
     }
 
+    /// Returns the key that named nodes' keys, spaces and sites follow from. It stays the same when
+    /// the secret is changed.
+    pub fn first_secret(&self) -> Option<[u8; 32]> {
+        self.first_secret.as_deref().map(derive_secret).or_else(|| self.secret())
+    }
+
+    pub(crate) fn is_secret_a_sample(&self) -> bool {
+        self.secret.as_deref().is_some_and(is_sample)
+    }
+
+    pub(crate) fn is_first_secret_a_sample(&self) -> bool {
+        self.first_secret.as_deref().is_some_and(is_sample)
+    }
+
     /// Returns the initial balances of the ledgers.
     pub fn accounts(&self) -> Result<BTreeMap<Address, u64>, String> {
         let mut accounts = BTreeMap::new();
@@ -67,6 +83,11 @@ impl ClusterSettings {
 
 pub fn derive_secret(text: &str) -> [u8; 32] {
     *SECRET.hash(text.trim().as_bytes()).as_bytes()
+}
+
+/// Whether a secret is one of the published samples, or a command that no shell has expanded.
+fn is_sample(secret: &str) -> bool {
+    secret.contains("openssl rand") || secret.trim().starts_with("replace with")
 }
 
 /// Rejects names that are repeated, or that a store couldn't have.
@@ -94,6 +115,12 @@ impl Section for ClusterSettings {
             "A random text that all nodes of the cluster share. Whoever knows it can read and \
              change all that the cluster has. Default: none, and the node founds nothing.",
             "\"replace with: openssl rand -hex 16\"",
+        ),
+        key(
+            "cluster.first_secret",
+            "The secret that the cluster began with, once `secret` has been changed. The keys of \
+             named nodes, spaces and sites follow from it. Default: `secret`.",
+            "\"replace with the first secret\"",
         ),
         key(
             "cluster.members",

@@ -13,6 +13,7 @@ const MAX_SIZE: u64 = 64 << 10;
 /// The file form of each secret key.
 pub const FILE_KEYS: &[Key] = &[
     key("access.invite_file", "", ""),
+    key("cluster.first_secret_file", "", ""),
     key("cluster.secret_file", "", ""),
     key("nats.credentials_file", "", ""),
     key("queue.faktory_password_file", "", ""),

@@ -1,11 +1,12 @@
-//! Reports what the node's cluster has yet to found.
+//! Reports the notices about the node's cluster.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
     feature::{Feature, Report},
-    founding::{Founding, Pending},
+    findings,
+    founding::{Founding, Notice},
     server::{Routes, Tag},
 };
 use futures::future::{BoxFuture, FutureExt as _};
@@ -20,24 +21,14 @@ impl Feature for ClusterFeature {
     }
 
     fn report(&self) -> BoxFuture<'_, Report> {
-        let failure = |_| "waiting for the cluster's members: see `aether doctor`".to_owned();
-        let failures = self.0.pending().map(failure).into_iter().collect();
+        let failures: BTreeSet<_> = self.0.notices().iter().filter_map(Notice::failure).collect();
+        let failures = failures.into_iter().map(str::to_owned).collect();
         async { Report { failures, ..Report::default() } }.boxed()
     }
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
-        let finding = |Pending { labels, why }| Finding {
-            about: "cluster".to_owned(),
-            hinders: true,
-            critical: false,
-            says: format!("not founded or joined yet: {}; {why}", labels.join(", ")),
-            advice: Some(
-                "start all of cluster.members with the same [cluster] settings, and with seeds \
-                 by which they find each other"
-                    .to_owned(),
-            ),
-        };
-        async move { self.0.pending().map(finding).into_iter().collect() }.boxed()
+        let all = self.0.notices().iter().map(Notice::finding).collect();
+        async { findings::limited(all, "aether status") }.boxed()
     }
 
     /// The founding holds handles of Raft groups.

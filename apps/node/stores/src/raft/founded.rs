@@ -3,9 +3,10 @@
 use aether_consensus::raft::{OpenError, Ticket};
 use aether_node_api::{
     problem::Problem,
-    replication::{ReplicaState, ReplicationState},
+    raft::KvTicket,
+    replication::{ReplicaState, ReplicationKind, ReplicationState},
 };
-use aether_node_frame::founding::{Founding, Resource};
+use aether_node_frame::founding::{Founding, Notice, Resource};
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::Mutex;
 
@@ -50,6 +51,10 @@ impl<A: RaftApp> Resource for Founded<A> {
         .boxed()
     }
 
+    fn is_held(&self) -> BoxFuture<'_, bool> {
+        async { self.registry.find(&self.name).is_ok() }.boxed()
+    }
+
     fn found(&self) -> BoxFuture<'_, Result<(), Problem>> {
         async {
             let handle = A::create(self.registry.node(), &self.name, self.voters).await?;
@@ -64,6 +69,38 @@ impl<A: RaftApp> Resource for Founded<A> {
             let handle = A::join(self.registry.node(), &ticket.parse::<Ticket>()?).await?;
             *self.withheld.lock().await = Some(handle);
             Ok(())
+        }
+        .boxed()
+    }
+
+    fn rejoin<'a>(&'a self, ticket: &'a str) -> BoxFuture<'a, Result<(), Problem>> {
+        let ticket = KvTicket { ticket: ticket.to_owned() };
+        async move { self.registry.join(&ticket).await.map(drop) }.boxed()
+    }
+
+    fn check_voters(&self, holders: usize) -> BoxFuture<'_, Option<Notice>> {
+        async move {
+            let status = self.registry.get(&self.name).ok()?.raft_status()?;
+            let kind = A::KIND;
+            let name = &self.name;
+            let command = kind.command;
+            let advice = match kind.id {
+                // A map's backup includes its number of replicas.
+                ReplicationKind::Shardmap => {
+                    format!("for three, move its keys to a new one from `{command} create`")
+                }
+                _ => format!(
+                    "for three, stop the writers, save it with `{command} backup`, load that with \
+                     `{command} restore --replace`, and join the new ticket on the others"
+                ),
+            };
+            (status.membership.target == 1 && holders > 1).then(|| Notice::FewVoters {
+                says: format!(
+                    "the {kind} {name} is on {holders} nodes, but was founded with one voter: it \
+                     stops when that node does"
+                ),
+                advice,
+            })
         }
         .boxed()
     }

@@ -93,7 +93,7 @@ fn options(
 ) -> anyhow::Result<HostOptions> {
     let SiteSettings { cdn, edge, data, cluster } = settings;
     let mut options = HostOptions::new(listen);
-    options.cluster_secret = cluster.secret();
+    options.cluster_secret = cluster.first_secret();
     options.cache.memory = cdn.memory.unwrap_or(options.cache.memory);
     options.cache.disk = cdn.disk.unwrap_or(options.cache.disk);
     options.cache.eviction = cdn.eviction.into();

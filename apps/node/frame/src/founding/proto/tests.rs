@@ -20,6 +20,8 @@ struct World {
     nodes: Vec<Node>,
     founded: usize,
     opened: BTreeSet<String>,
+    /// The nodes that have ever opened a copy, on any disk.
+    openers: BTreeSet<usize>,
 }
 
 impl World {
@@ -50,7 +52,15 @@ impl World {
         let others = std::mem::take(&mut self.nodes[at].answers);
         let own = self.nodes[at].disk.clone();
         let joining = |id: String| Copy { id, ticket: String::new(), stage: Stage::Joining };
-        let copy = match (View { role, own: own.as_ref(), others: &others }).next(progress) {
+        let guest = Some(&self.nodes[self.members]).filter(|node| node.is_up && at < self.members);
+        let guests = Vec::from_iter(guest.and_then(|node| node.disk.clone()).map(Answer::Has));
+        let view = View { role, own: own.as_ref(), others: &others, guests: &guests };
+        let step = view.next(progress);
+        if matches!(step, Step::Found | Step::Join(_)) && view.is_founding() {
+            assert!(!self.openers.contains(&at), "seed {}: {at} would vote twice", self.seed);
+        }
+        self.openers.extend((step == Step::Mark(Stage::Open)).then_some(at));
+        let copy = match step {
             Step::Wait => return,
             Step::Found => {
                 self.founded += 1;
@@ -66,13 +76,36 @@ impl World {
 }
 
 #[test]
+fn an_only_member_founds_only_what_no_guest_may_have() {
+    let open = Copy { id: "1".to_owned(), ticket: String::new(), stage: Stage::Open };
+    for (answer, step) in [
+        (Answer::Nothing, Step::Found),
+        (Answer::Unknown, Step::Wait),
+        (Answer::Has(open.clone()), Step::Join(&open)),
+    ] {
+        let guests = [Answer::Nothing, answer];
+        let view = View { role: Role::First, own: None, others: &[], guests: &guests };
+        assert_eq!(view.next(Progress::Pending), step);
+        assert_eq!(view.is_founding(), step == Step::Found);
+    }
+}
+
+#[test]
 fn exactly_one_is_opened_in_any_order_with_kills_and_a_lost_disk() {
     let mut founded_again = 0;
     for seed in 0..20_000 {
         let members = [2, 3, 5][seed % 3];
         let nodes = (0..=members).map(|_| Node::default()).collect();
         let opened = BTreeSet::new();
-        let mut world = World { seed: seed as u64, draws: 0, members, nodes, founded: 0, opened };
+        let mut world = World {
+            seed: seed as u64,
+            draws: 0,
+            members,
+            nodes,
+            founded: 0,
+            opened,
+            openers: BTreeSet::new(),
+        };
         let wipe_at = world.below(20 * members);
         for turn in 0..30 * members {
             let at = world.below(members + 1);

@@ -1,0 +1,155 @@
+//! The service by which the nodes of a cluster ask each other.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use aether_mesh::{Call, CallFailed, Closed, Failure, PeerId, Service, identity};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{
+    Founding, members,
+    proto::{
+        Answer,
+        survey::{Heard, Peer, Statement, Survey},
+        terms::shorten,
+    },
+};
+
+const SERVICE: &str = "aether-cluster";
+const STATEMENT: &str = "statement";
+/// The endpoints of earlier releases.
+const COPIES: &str = "copies";
+const MEMBERS: &str = "members";
+
+/// The code of the failure that answers a wrong proof.
+const OTHER_SECRET: u32 = 1;
+/// How long a node may take to answer. A founding needs all answers in one round, also on a busy
+/// machine.
+const DEADLINE: Duration = Duration::from_secs(5);
+/// The most nodes outside the members that are asked in a round.
+const MAX_GUESTS: usize = 64;
+
+#[derive(Serialize, Deserialize)]
+struct Reply {
+    /// Shows that the replying node knows the secret too: any node can offer the service.
+    proof: String,
+    name: Option<String>,
+    statement: Statement,
+}
+
+impl Founding {
+    pub(super) async fn serve(self: &Arc<Self>, secret: &[u8; 32]) -> anyhow::Result<()> {
+        let founding = Arc::downgrade(self);
+        let statement = move |call: Call<String>| {
+            let founding = founding.upgrade();
+            async move { founding.ok_or(Closed)?.reply(call.caller, &call.value).await }
+        };
+        let whole = statement.clone();
+        let copies = move |call: Call<String>| {
+            let reply = whole(call);
+            async move { reply.await.map(|reply| reply.statement.answers) }
+        };
+        let list = members::list_hash(secret, &self.members).to_string();
+        let list = move |_: Call<()>| std::future::ready(Ok::<_, Failure>(list.clone()));
+        let service = Service::new().endpoint(STATEMENT, statement);
+        let service = service.endpoint(COPIES, copies).endpoint(MEMBERS, list);
+        self.node.serve(SERVICE, service).await?.detach();
+        Ok(())
+    }
+
+    fn own_proof(&self) -> String {
+        let me = self.node.secret_key().public();
+        let proof = self.settings.secret().map(|secret| members::proof(&secret, &me).to_string());
+        proof.unwrap_or_default()
+    }
+
+    fn is_proof_of(&self, peer: PeerId, text: &str) -> bool {
+        let known = self.settings.secret().zip(identity::public_key(&peer));
+        known.is_some_and(|(secret, key)| Some(members::proof(&secret, &key)) == text.parse().ok())
+    }
+
+    async fn reply(&self, caller: PeerId, proof: &str) -> Result<Reply, Failure> {
+        if !self.is_proof_of(caller, proof) {
+            return Err(Failure::new(OTHER_SECRET, "the nodes differ in cluster.secret"));
+        }
+        let entries = self.entries();
+        let answers = join_all(entries.iter().map(|entry| entry.answer())).await;
+        let mut statement = Statement { settings: Some(self.terms()), ..Statement::default() };
+        for (entry, answer) in entries.iter().zip(answers) {
+            if answer.open_copy().is_none() {
+                statement.terms.insert(entry.label.clone(), entry.terms.clone());
+            }
+            statement.answers.insert(entry.label.clone(), answer);
+        }
+        Ok(Reply { proof: self.own_proof(), name: self.settings.node.clone(), statement })
+    }
+
+    /// Asks the other members, and the other nodes that offer the service.
+    pub(super) async fn survey(&self) -> Survey {
+        let me = self.node.id();
+        let ids: Vec<_> = self.members.iter().map(identity::peer_id).collect();
+        let members = ids.iter().zip(&self.settings.members).filter(|(id, _)| **id != me);
+        let members: Vec<_> = members.map(|(id, name)| self.ask(*id, Some(name))).collect();
+        let instances = self.node.client(SERVICE).instances().await.unwrap_or_default();
+        let guests = instances.into_iter().map(|instance| instance.peer);
+        let guests = guests.filter(|id| *id != me && !ids.contains(id)).take(MAX_GUESTS);
+        let guests: Vec<_> = guests.map(|id| self.ask(id, None)).collect();
+        let (members, guests) = tokio::join!(join_all(members), join_all(guests));
+        Survey { settings: self.terms(), members, guests }
+    }
+
+    /// `member` is the peer's entry in the list of members, if it has one.
+    async fn ask(&self, peer: PeerId, member: Option<&String>) -> Peer {
+        let mut name = member.cloned();
+        let heard = match self.call::<Reply>(peer, STATEMENT).await {
+            Ok(reply) if self.is_proof_of(peer, &reply.proof) => {
+                name = name.or(reply.name.as_deref().map(shorten));
+                Ok(Heard::Statement(reply.statement))
+            }
+            Ok(_) => Ok(Heard::OtherSecret),
+            Err(CallFailed::Refused(_)) => self.ask_earlier_release(peer, member.is_some()).await,
+            Err(error) => Err(error),
+        };
+        let heard = heard.unwrap_or_else(|error| match error {
+            CallFailed::Service(failure) if failure.code == OTHER_SECRET => Heard::OtherSecret,
+            _ => Heard::Silence,
+        });
+        Peer { name: name.unwrap_or_else(|| peer.to_string()), heard }
+    }
+
+    /// Such a node sends no proof. So its tickets are taken only if it has a member's key, and that
+    /// key can't follow from a secret that has been replaced.
+    async fn ask_earlier_release(
+        &self,
+        peer: PeerId,
+        is_member: bool,
+    ) -> Result<Heard, CallFailed> {
+        let mut answers: BTreeMap<String, Answer> = self.call(peer, COPIES).await?;
+        if !is_member || self.settings.secret() != self.settings.first_secret() {
+            let copies = answers.values_mut().filter(|answer| **answer != Answer::Nothing);
+            copies.for_each(|answer| *answer = Answer::Unknown);
+        }
+        let list = self
+            .node
+            .client(SERVICE)
+            .call::<String>(MEMBERS, &())
+            .peer(&peer)
+            .deadline(DEADLINE)
+            .await?;
+        let own = self.settings.secret().map(|secret| members::list_hash(&secret, &self.members));
+        let mut settings = self.terms();
+        if own != list.parse().ok() {
+            settings.insert("cluster.members".to_owned(), "another list".to_owned());
+        }
+        let terms = BTreeMap::new();
+        Ok(Heard::Statement(Statement { answers, settings: Some(settings), terms }))
+    }
+
+    async fn call<R>(&self, peer: PeerId, endpoint: &str) -> Result<R, CallFailed>
+    where
+        R: DeserializeOwned + Send + 'static,
+    {
+        let call = self.node.client(SERVICE).call::<R>(endpoint, &self.own_proof());
+        call.peer(&peer).deadline(DEADLINE).idempotent().await
+    }
+}
