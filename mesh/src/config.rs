@@ -156,6 +156,8 @@ pub struct Config {
     pub dns_server: Option<SocketAddr>,
     /// Whether to discover nodes on the local network by mDNS.
     pub mdns: bool,
+    /// Whether to dial the addresses at which earlier runs reached peers. Default: true.
+    pub remembers_peers: bool,
     /// Rendezvous nodes to register with and query, including their peer ids.
     pub rendezvous: Vec<Multiaddr>,
     /// Relays to listen through, including their peer ids.
@@ -218,6 +220,7 @@ impl Config {
             dns: Vec::new(),
             dns_server: None,
             mdns: preset == Preset::Lan,
+            remembers_peers: true,
             rendezvous: Vec::new(),
             relays: Vec::new(),
             roles: Roles::default(),

@@ -80,6 +80,7 @@ async fn start_inner(
     // Members of a closed mesh must find each other even after all were offline for months.
     let is_closed = access.is_some();
     let max_age = if is_closed { access::RENEWABLE } else { address_book::MAX_AGE };
+    let max_age = if config.remembers_peers { max_age } else { std::time::Duration::ZERO };
     let unreadable = |source: Box<dyn std::error::Error + Send + Sync>| SpawnError::Store {
         path: config.data.clone().unwrap_or_default(),
         source,

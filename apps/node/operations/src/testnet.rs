@@ -18,6 +18,7 @@ mod routes;
 mod summary;
 mod supervisor;
 
+use aether_mesh::Config;
 use aether_node_frame::feature::Startup;
 
 use self::{
@@ -25,11 +26,19 @@ use self::{
     routes::TestnetFeature,
 };
 
+/// Keeps a testnet's node to its seeds. After a move, its former ports may belong to a testnet with
+/// the same keys: a copy of the folder, or another one that an earlier release made.
+pub fn configure(config: &mut Config) {
+    config.remembers_peers &= Folder::of_supervisor().is_none();
+}
+
 /// Adds the routes that inflict faults, if this node belongs to a testnet.
 pub(crate) fn open(start: &mut Startup<'_>) {
     let Some(folder) = Folder::of_supervisor() else { return };
     if let Some(node) = (1..=MAX_NODES).find(|node| folder.data(*node) == start.settings.node.data)
     {
+        // `restart --wipe` is refused for an only founder that others have joined.
+        start.founding.set_known_new();
         start.add(TestnetFeature { folder, node });
     }
 }

@@ -90,7 +90,11 @@ async fn run_node(
     let api_url = settings::api::url(socket.local_addr()?, api.is_tls());
     // Install the handlers before the node starts, so that even an early stop is graceful.
     let mut signals = Signals::catch_for_server()?;
-    let node = spawn(&settings.node, limit_handshakes).await.map_err(suggest_repair)?;
+    let configure = |config: &mut Config| {
+        limit_handshakes(config);
+        aether_node_operations::testnet::configure(config);
+    };
+    let node = spawn(&settings.node, configure).await.map_err(suggest_repair)?;
     let (stop, stopping) = Shutdown::new();
     let mut listeners = Listeners::new(stopping.clone());
     let (mut features, server) = open(&node, settings, &mut listeners, stopping).await?;

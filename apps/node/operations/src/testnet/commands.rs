@@ -97,8 +97,8 @@ fn check_wipe(manifest: &Manifest, node: u8) -> anyhow::Result<()> {
     let founders = manifest.founders;
     ensure!(
         founders >= 4 || node > founders || manifest.nodes == 1,
-        "wiping node {node} would stop the ledger for good: surviving that takes four founders, \
-         and this testnet has {founders}; see `aether testnet reset` and `up -n 4`"
+        "wiping node {node} would stop the ledger until `aether ledger recover`: going on takes \
+         four founders, and this testnet has {founders}; see `aether testnet reset` and `up -n 4`"
     );
     Ok(())
 }

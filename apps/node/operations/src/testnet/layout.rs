@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use aether_core::Hash;
 use aether_mesh::{PeerId, identity};
 use aether_node_chains::ledgers::commands::dev;
 use aether_node_frame::{
@@ -26,8 +27,9 @@ pub(super) const MAX_NODES: u8 = 30;
 const DEFAULT_NODES: u8 = 5;
 const DEFAULT_PORT: u16 = 7100;
 
-/// The cluster's secret. It is public, so that the nodes have the same keys each time.
-const SECRET: &str = "the public secret of every testnet";
+/// The secret and the mesh of all testnets that have no [`Identity`].
+const SHARED_SECRET: &str = "the public secret of every testnet";
+const SHARED_MESH: &str = "testnet";
 
 pub(super) const ACCOUNTS: [&str; 4] = ["main", "alice", "bob", "carol"];
 pub(super) const COINS: u64 = 1_000_000;
@@ -37,7 +39,10 @@ pub(super) const COINS: u64 = 1_000_000;
 pub(super) const SUPERVISED: &str = "SUPERVISING_AETHER_TESTNET";
 
 const MANIFEST: &str = "testnet.json";
-const VERSION: u32 = 1;
+/// Version 1 has no identity. A release that knows none must not rewrite a manifest without it.
+const VERSION: u32 = 2;
+/// The file that the nodes' keys follow from. It outlasts `reset`.
+const FOLDER_KEY: &str = "testnet.key";
 
 /// A node's listeners. Node `n` has the port `port + 100 * listener + n`.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +70,13 @@ impl Listener {
     ];
 }
 
+/// What keeps a testnet apart from all others, even on their ports.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Identity {
+    secret: [u8; 32],
+    mesh: u32,
+}
+
 /// What stays the same from one `up` to the next.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -73,9 +85,25 @@ pub(super) struct Manifest {
     pub(super) founders: u8,
     pub(super) nodes: u8,
     pub(super) port: u16,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    identity: Option<Identity>,
 }
 
 impl Manifest {
+    fn secret(&self) -> String {
+        let own = self.identity.map(|own| Hash::from_bytes(own.secret).to_string());
+        own.unwrap_or_else(|| SHARED_SECRET.to_owned())
+    }
+
+    fn mesh(&self) -> String {
+        let own = self.identity.map(|own| format!("{SHARED_MESH}-{:08x}", own.mesh));
+        own.unwrap_or_else(|| SHARED_MESH.to_owned())
+    }
+
+    pub(super) fn peer(&self, node: u8) -> PeerId {
+        identity::peer_id(&node_key(&cluster::derive_secret(&self.secret()), &name(node)).public())
+    }
+
     pub(super) fn address(&self, node: u8, listener: Listener) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port + 100 * listener as u16 + u16::from(node)).into()
     }
@@ -117,13 +145,14 @@ impl Manifest {
         let mesh =
             |node| format!("/ip4/127.0.0.1/tcp/{}", self.address(node, Listener::Mesh).port());
         let others = (1..=self.founders).filter(|other| *other != node);
-        let seeds: Vec<_> = others.map(|to| format!("{}/p2p/{}", mesh(to), peer(to))).collect();
+        let seeds: Vec<_> =
+            others.map(|to| format!("{}/p2p/{}", mesh(to), self.peer(to))).collect();
         let members: Vec<_> = (1..=self.founders).map(name).collect();
         let accounts = ACCOUNTS.map(|name| format!("{}={COINS}", dev::address(name))).to_vec();
         let spaces: Vec<_> = EXAMPLES.iter().map(|app| app.name).chain(["notes"]).collect();
         let table = toml::toml! {
             preset = "local"
-            mesh = "testnet"
+            mesh = (self.mesh())
             network = { listen = (vec![mesh(node)]), seeds = seeds, mdns = false }
             api = { listen = (at(Listener::Api)) }
             kv = { etcd = (vec![at(Listener::Etcd)]) }
@@ -133,7 +162,7 @@ impl Manifest {
             jobs = jobs
 
             [cluster]
-            secret = SECRET
+            secret = (self.secret())
             node = (name(node))
             members = members
             stores = ["default"]
@@ -148,8 +177,8 @@ impl Manifest {
     }
 }
 
-/// Returns the section `jobs`. Anyone can derive a testnet's keys, and every user of the machine
-/// can reach its APIs, so only the user's own key may run commands.
+/// Returns the section `jobs`. Every user of the machine can reach a testnet's APIs, so only the
+/// user's own key may run commands.
 fn job_settings(logs: &Path) -> toml::Table {
     match KeyFlag::usual().load_or_create() {
         Ok(key) => toml::toml! {
@@ -177,10 +206,6 @@ fn with_chain(mut table: toml::Table, listen: String) -> toml::Table {
 
 pub(super) fn name(node: u8) -> String {
     format!("node{node}")
-}
-
-pub(super) fn peer(node: u8) -> PeerId {
-    identity::peer_id(&node_key(&cluster::derive_secret(SECRET), &name(node)).public())
 }
 
 /// The folder of a testnet.
@@ -266,7 +291,7 @@ impl Folder {
             read => read.with_context(unreadable)?,
         };
         let manifest: Manifest = serde_json::from_slice(&bytes).with_context(unreadable)?;
-        ensure!(manifest.version == VERSION, "{} is of a later release", path.display());
+        ensure!(manifest.version <= VERSION, "{} is of a later release", path.display());
         Ok(Some(manifest))
     }
 
@@ -275,11 +300,26 @@ impl Folder {
         self.read_manifest()?.with_context(missing)
     }
 
+    fn new_identity(&self) -> anyhow::Result<Identity> {
+        let file = self.0.join(FOLDER_KEY);
+        if !file.exists() {
+            identity::save(&file, &identity::generate()?)?;
+        }
+        let [a, b, c, d, ..] = identity::generate()?.to_bytes();
+        let mesh = u32::from_be_bytes([a, b, c, d]);
+        Ok(Identity { secret: identity::load(&file)?.to_bytes(), mesh })
+    }
+
     /// Returns the stored manifest with the flags applied, or else a new one.
     pub(super) fn plan(&self, shape: Shape) -> anyhow::Result<Manifest> {
         let nodes = shape.nodes.unwrap_or(DEFAULT_NODES);
-        let new = Manifest { version: VERSION, founders: nodes, nodes, port: DEFAULT_PORT };
-        let mut manifest = self.read_manifest()?.unwrap_or(new);
+        let mut manifest = match self.read_manifest()? {
+            Some(stored) => stored,
+            None => {
+                let identity = Some(self.new_identity()?);
+                Manifest { version: VERSION, founders: nodes, nodes, port: DEFAULT_PORT, identity }
+            }
+        };
         ensure!(
             shape.nodes.is_none() || nodes == manifest.nodes || nodes == manifest.founders,
             "the testnet has {} nodes, not {nodes}: see `aether testnet add` and `reset`",

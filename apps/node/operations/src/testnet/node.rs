@@ -5,10 +5,11 @@ use std::{io, thread, time::Duration};
 
 use aether_mesh::{Call, Failure, Node, Service};
 use aether_node_frame::terminal::output;
+use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use super::layout::{MAX_NODES, peer};
+use super::layout::{Folder, MAX_NODES, Manifest};
 
 /// All faults that apply from now on. The node prints `number` once they do.
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,12 +31,13 @@ pub async fn start(node: &Node) -> anyhow::Result<()> {
             .ok_or_else(|| Failure::new(1, "the sum is too large"))
     };
     node.serve("math", Service::new().endpoint("add", add)).await?.detach();
-    follow_supervisor(node);
+    let folder = Folder::of_supervisor().context("no supervisor: run `aether testnet up`")?;
+    follow_supervisor(node, folder.manifest()?);
     Ok(())
 }
 
 /// Applies faults until the node stops. Ends the process if the supervisor is gone.
-fn follow_supervisor(node: &Node) {
+fn follow_supervisor(node: &Node, manifest: Manifest) {
     let (sender, mut receiver) = mpsc::channel::<Faults>(1);
     thread::spawn(move || {
         let lines = io::stdin().lines().map_while(Result::ok);
@@ -48,7 +50,7 @@ fn follow_supervisor(node: &Node) {
     node.runtime().spawn(async move {
         let applying = async {
             while let Some(faults) = receiver.recv().await {
-                if let Err(error) = apply(&own, &faults).await {
+                if let Err(error) = apply(&own, &manifest, &faults).await {
                     tracing::warn!(%error, "failed to apply the testnet's faults");
                 }
             }
@@ -60,7 +62,8 @@ fn follow_supervisor(node: &Node) {
     });
 }
 
-async fn apply(node: &Node, faults: &Faults) -> anyhow::Result<()> {
+async fn apply(node: &Node, manifest: &Manifest, faults: &Faults) -> anyhow::Result<()> {
+    let peer = |node| manifest.peer(node);
     node.simulate_latency(faults.delay);
     node.store().simulate_full_disk(faults.disk_full);
     let unheard: Vec<_> = faults.unheard.iter().copied().map(peer).collect();

@@ -47,7 +47,7 @@ impl TestnetFeature {
         let describe = |state: &NodeState| TestnetNode {
             node: state.node,
             name: layout::name(state.node),
-            peer: layout::peer(state.node),
+            peer: manifest.peer(state.node),
             api: format!("http://{}", manifest.address(state.node, Listener::Api)),
             process: state.process,
             side: state.side,

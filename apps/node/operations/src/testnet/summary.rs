@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::{
     control::NodeState,
     examples::EXAMPLES,
-    layout::{self, ACCOUNTS, COINS, Folder, Listener, Manifest},
+    layout::{ACCOUNTS, COINS, Folder, Listener, Manifest},
 };
 
 /// How long a node may take to say whether it is ready.
@@ -64,7 +64,7 @@ fn node_json(folder: &Folder, manifest: &Manifest, state: &NodeState, reasons: &
     let at = |listener| manifest.address(state.node, listener);
     json!({
         "node": state.node,
-        "peer": layout::peer(state.node).to_string(),
+        "peer": manifest.peer(state.node).to_string(),
         "process": state.process,
         "pid": state.pid,
         "ready": reasons.is_empty(),

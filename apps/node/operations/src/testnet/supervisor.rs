@@ -3,6 +3,7 @@
 use std::{
     env,
     fs::{self, File},
+    io,
     net::Ipv4Addr,
     path::PathBuf,
     process::Stdio,
@@ -34,6 +35,8 @@ use super::{
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a client may take to send its request, and a node to confirm its faults.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the supervisor checks that its folder is still there.
+const FOLDER_INTERVAL: Duration = Duration::from_millis(500);
 
 struct Child {
     group: ProcessGroup,
@@ -87,6 +90,23 @@ impl Slot {
     }
 }
 
+/// Waits until no command can find the supervisor with this token: its folder has been deleted or
+/// moved, and may belong to another testnet by now.
+async fn until_abandoned(folder: &Folder, token: &str) {
+    loop {
+        sleep(FOLDER_INTERVAL).await;
+        let is_abandoned = match fs::read(folder.control()) {
+            Ok(bytes) => {
+                serde_json::from_slice::<Contact>(&bytes).is_ok_and(|found| found.token != token)
+            }
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        if is_abandoned {
+            return;
+        }
+    }
+}
+
 pub(super) struct Supervisor {
     /// This program's path, as it was at the start. Linux changes it when the file is replaced.
     program: PathBuf,
@@ -134,13 +154,14 @@ impl Supervisor {
         Ok(supervisor)
     }
 
-    /// Serves requests until `down` or a signal, and then stops the nodes.
+    /// Serves requests until `down`, a signal or the loss of the folder, and then stops the nodes.
     pub(super) async fn run(mut self) {
         loop {
             let accepted = tokio::select! {
-                accepted = self.listener.accept() => accepted,
-                _ = self.signals.next() => break,
-            };
+                            accepted = self.listener.accept() => accepted,
+                            _ = self.signals.next() => break,
+            () = until_abandoned(&self.folder, &self.token) => break,
+                        };
             let Ok((stream, _)) = accepted else { break };
             if self.serve(stream).await == Some(Request::Down) {
                 break;
