@@ -133,6 +133,34 @@ pub enum SubmitError {
     /// This node is no longer a member of the Raft group. The command's outcome is unknown.
     #[error("this node was removed from the group: join it again with a ticket")]
     Removed,
+    /// This member of a Raft group has halted, because the leader lacks entries that it has
+    /// committed. It keeps its data. The command's outcome is unknown.
+    #[error(
+        "the leader {peer} lacks writes that this member had committed by entry {index}, so a disk \
+         has lost data: back up this copy, delete it, and join again"
+    )]
+    LogDiffers {
+        /// The leader.
+        peer: PeerId,
+        /// The last entry that this member has committed.
+        index: u64,
+    },
+    /// This member of a Raft group has halted, because its state differs from other voters': the
+    /// state machine isn't deterministic, or a disk has lost data. The outcome is unknown.
+    #[error(
+        "this member's state differs from that of {peer} after entry {index}: back up this copy, \
+         delete it, and join again"
+    )]
+    StateDiffers {
+        /// One of those voters.
+        peer: PeerId,
+        /// The entry after which the states were compared.
+        index: u64,
+    },
+    /// This member of a Raft group has halted until it is reopened. The command's outcome is
+    /// unknown.
+    #[error("another process runs with this node's key: stop both, and start only one of them")]
+    KeyInUse,
     /// Another Raft group has replaced this one, and this member has stopped permanently. It keeps
     /// its data. The command's outcome is unknown.
     #[error("the group was superseded by a recovered or restored one: get a new ticket from {by}")]

@@ -47,11 +47,15 @@
 //!
 //! Outside the Raft protocol, a node can ask another for a status `report` on its replicas
 //! (`inquiry`). A `survey` collects the reports of all members to determine a group's [`Health`].
+//! Each replica also asks the voters every second, and compares its state and its clock with
+//! theirs. What differs becomes a [`Halt`] or a [`Concern`].
 
 #[cfg(feature = "net")]
 pub mod backup;
 pub mod proto;
 
+#[cfg(feature = "net")]
+mod concerns;
 #[cfg(feature = "net")]
 mod condition;
 #[cfg(feature = "net")]
@@ -99,10 +103,12 @@ mod ticket;
 #[cfg(feature = "net")]
 mod transfer;
 
+pub use self::proto::halt::Halt;
 #[cfg(feature = "net")]
 pub(crate) use self::storage::reincarnate_all;
 #[cfg(feature = "net")]
 pub use self::{
+    concerns::Concern,
     condition::Condition,
     error::OpenError,
     handle::{MAX_COMMAND, Options, RaftGroup, check_successor, forget, list},

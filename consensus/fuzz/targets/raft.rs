@@ -1,10 +1,10 @@
-//! Checks that Raft's messages, entries and bases survive being encoded again.
+//! Checks that Raft's messages, entries, bases and vitals survive being encoded again.
 
 #![no_main]
 
 use std::fmt::Debug;
 
-use aether_consensus::raft::proto::{Base, Entry, Message};
+use aether_consensus::raft::proto::{Base, Entry, Message, Vitals};
 use aether_core::wire::{Reader, WireError, Writer};
 use libfuzzer_sys::fuzz_target;
 
@@ -27,4 +27,5 @@ fuzz_target!(|data: &[u8]| {
     check(data, Message::read, Message::write);
     check(data, Entry::read, Entry::write);
     check(data, Base::read, Base::write);
+    check(data, Vitals::read, Vitals::write);
 });

@@ -7,14 +7,14 @@ use std::{
     sync::Arc,
 };
 
-use aether_core::{Domain, Hash};
+use aether_core::{Domain, Hash, wire::Writer};
 use aether_light::{GroupId, Validator, Validators};
 use aether_store::Batch;
 
 use super::{
     error::OpenError,
     proposals::{AnyReply, CommandBatch, Proposals, Reply},
-    proto::{Entry, LogId, Membership, Payload},
+    proto::{Comparison, Digest, Entry, LogId, Membership, Payload, write_bytes},
     published::{Layer, Layered},
     storage::{APPLICATION, Head, SESSIONS, Slot, Storage, encode, row_key},
 };
@@ -25,10 +25,11 @@ use crate::{
         machine::{Applied, Context, State, StateMachine, View},
         proto::{Sessions, Skipped},
     },
-    storage::source::Span,
+    storage::source::{Changes, Span},
 };
 
 const ENTRY: Domain = Domain::new("aether 2026-12 raft entry id v1");
+const EFFECT: Domain = Domain::new("aether 2026-12 raft entry effect v1");
 /// The maximum length of a row's key, below the store's own limit.
 const MAX_KEY: usize = 60_000;
 /// The maximum number of unwritten layers. Further changes are merged into a copy of the newest
@@ -89,6 +90,7 @@ pub(super) struct Executor {
     group: GroupId,
     machine: Arc<dyn Machine>,
     pub(super) head: Head,
+    pub(super) comparison: Comparison,
     /// The voters, as the state machine sees them.
     validators: Option<Validators>,
     sessions: Sessions,
@@ -108,6 +110,21 @@ fn validators(membership: &Membership) -> Option<Validators> {
     Validators::unchecked(keys.into_iter().map(|key| Validator { key, stake: 1 }).collect()).ok()
 }
 
+/// Hashes an entry's place and time, and the rows that it has changed. All releases must agree on
+/// this hash.
+fn effect(id: LogId, time: u64, changes: &Changes) -> u64 {
+    let sizes = changes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
+    // BLAKE3 is fastest on one long input.
+    let mut writer = Writer::with_capacity(28 + 8 * changes.len() + sizes.sum::<usize>());
+    id.write(writer.u64(time));
+    for (key, value) in changes {
+        write_bytes(writer.u8(value.is_some().into()), key);
+        value.iter().for_each(|value| write_bytes(&mut writer, value));
+    }
+    let hash = EFFECT.hash(&writer.finish());
+    u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+}
+
 fn unreadable(error: impl ToString) -> SubmitError {
     SubmitError::Read { reason: error.to_string() }
 }
@@ -125,8 +142,10 @@ impl Executor {
             let (key, value) = row?;
             sessions.restore(key.try_into().map_err(|_| OpenError::Corrupt)?, &value)?;
         }
+        let digest = head.digest.unwrap_or(Digest::starting_at(head.applied.last.index));
         Ok(Self {
             group,
+            comparison: Comparison::new(digest),
             changes: ChangeLog::new(machine.change_history(), head.applied.last.index),
             machine,
             validators: validators(&head.applied.membership),
@@ -160,6 +179,7 @@ impl Executor {
         proposals: &mut Proposals,
     ) -> Result<(), SubmitError> {
         let (id, time) = (LogId { term: entry.term, index }, entry.time.max(self.head.time));
+        let mut hash = None;
         match &entry.payload {
             Payload::Blank => {}
             Payload::Membership(membership) => {
@@ -171,23 +191,28 @@ impl Executor {
                     unreadable("unsupported log entry from a newer release: upgrade Aether")
                 })?;
                 match self.sessions.check(&batch.id, batch.expires, time) {
-                    Ok(()) => self.apply_batch(storage, (id, time), &batch, proposals)?,
+                    Ok(()) => {
+                        hash = Some(self.apply_batch(storage, (id, time), &batch, proposals)?)
+                    }
                     Err(Skipped::Expired) => proposals.requeue(&batch),
                     Err(_) => {}
                 }
             }
         }
         (self.head.applied.last, self.head.time, self.is_unwritten) = (id, time, true);
+        self.comparison.record(hash.unwrap_or_else(|| effect(id, time, &Changes::new())));
+        self.head.digest = Some(self.comparison.digest());
         Ok(())
     }
 
+    /// Applies the commands of an entry, and returns the hash of their effect.
     fn apply_batch(
         &mut self,
         storage: &Storage,
         (id, time): (LogId, u64),
         batch: &CommandBatch<'_>,
         proposals: &mut Proposals,
-    ) -> Result<(), SubmitError> {
+    ) -> Result<u64, SubmitError> {
         let validators =
             self.validators.as_ref().ok_or_else(|| unreadable("the group has no voters"))?;
         let context =
@@ -209,6 +234,7 @@ impl Executor {
         drop(rows);
 
         self.changes.record(id.index, &changes);
+        let hash = effect(id, time, &changes);
         let mut layer = Layer { rows: changes, ..Layer::default() };
         self.sessions.note(&batch.id, time);
         layer.sessions.insert(batch.id.session.to_vec(), self.sessions.encode(&batch.id.session));
@@ -225,7 +251,7 @@ impl Executor {
                 self.results.push((caller, reply.map(applied)));
             }
         }
-        Ok(())
+        Ok(hash)
     }
 
     fn entry_hash(&self, id: LogId) -> Hash {

@@ -67,6 +67,9 @@ impl Default for Options {
 /// Nodes join as learners, and are promoted as they catch up, until there are as many voters as the
 /// founder asked for.
 ///
+/// **Halts.** A member whose log or state differs from the others' [halts](super::Halt). Either
+/// [`forget`] its copy and join again, or [`recover`](Self::recover) the group from that copy.
+///
 /// **Cost.** A command takes one round trip and one sync if it is submitted on the leader, and one
 /// more round trip on any other member. All Raft groups of a node run their state machines on one
 /// thread, so a command that takes a second to apply causes elections in all these groups.
@@ -381,6 +384,14 @@ impl<S> RaftGroup<S> {
     pub fn status(&self) -> Result<Status, SubmitError> {
         let published = self.opened.published.borrow();
         published.stopped.clone().map_or_else(|| Ok(published.status.clone()), Err)
+    }
+
+    /// Returns the time with which this member would stamp an entry, in milliseconds since 1970.
+    /// That is this node's clock, unless it is more than five seconds from the median of the
+    /// voters'. Use it for any time that goes into a command.
+    pub fn clock(&self) -> u64 {
+        let (time, read) = self.opened.published.borrow().clock;
+        time.saturating_add(read.elapsed().as_millis().try_into().unwrap_or(u64::MAX))
     }
 
     /// Waits, without a timeout, until the status satisfies a condition. To watch for state

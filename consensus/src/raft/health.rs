@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use aether_core::PublicKey;
 
 use super::{
+    Halt,
+    concerns::{self, Concern},
     inquiry::Finding,
     proto::{LogId, ReplicaId},
     report::Report,
@@ -26,6 +28,8 @@ pub struct Health {
     /// A leader that didn't answer this node, although some members still follow it. The group
     /// probably works for them.
     pub unreachable_leader: Option<PublicKey>,
+    /// What the members have found by comparing themselves with each other.
+    pub concerns: Vec<Concern>,
 }
 
 /// A member in a [`Health`].
@@ -191,7 +195,16 @@ impl Health {
             successor: successor.map(|(node, _)| *node),
             copies: reports.map(|report| (report.replica.node, report.last)).collect(),
             unreachable_leader: leader.unreachable().map(|id| id.node),
+            concerns: concerns::find(findings, &membership),
         }
+    }
+
+    /// Returns the reason for which a node has halted, if it has.
+    pub fn halt_of(&self, node: &PublicKey) -> Option<Halt> {
+        self.concerns.iter().find_map(|concern| match concern {
+            Concern::Halted(halted, halt) if halted == node => Some(*halt),
+            _ => None,
+        })
     }
 
     /// Returns the voters.
@@ -233,8 +246,14 @@ impl Health {
         let Some(member) = self.members.iter().rfind(|member| member.id.node == *node) else {
             return true;
         };
-        let others = self
-            .count_voters(|voter| voter.id.node != *node && voter.state == MemberState::Current);
+        let stays = |voter: &Member| voter.id.node != *node && voter.state == MemberState::Current;
+        let is_cut =
+            |a: PublicKey, b: PublicKey| self.concerns.contains(&Concern::Cut(a.min(b), a.max(b)));
+        // One of the remaining voters must lead, and only those that it reaches can follow.
+        let reach = |leader: &Member| {
+            self.count_voters(|voter| stays(voter) && !is_cut(leader.id.node, voter.id.node))
+        };
+        let others = self.voters().filter(|voter| stays(voter)).map(reach).max().unwrap_or(0);
         let voters = self.voters().count();
         let is_promoted_next = !member.is_voter && voters < self.target.into();
         2 * others > voters + usize::from(is_promoted_next)
@@ -260,9 +279,14 @@ impl Health {
     }
 
     /// Returns the node with the most complete log: one that has every committed entry found in any
-    /// of the [`copies`](Self::copies). Ties go to `preferred`.
+    /// of the [`copies`](Self::copies). Ties go to `preferred`. A copy whose state differs from
+    /// the others' comes last.
     pub fn best_copy(&self, preferred: &PublicKey) -> Option<PublicKey> {
-        let best = self.copies.iter().max_by_key(|(node, last)| (**last, *node == preferred));
+        let is_sound = |node| !matches!(self.halt_of(node), Some(Halt::StateDiffers { .. }));
+        let best = self
+            .copies
+            .iter()
+            .max_by_key(|&(node, last)| (is_sound(node), *last, node == preferred));
         best.map(|(node, _)| *node)
     }
 }

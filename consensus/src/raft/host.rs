@@ -5,6 +5,7 @@
 //! flight. Writes that arrive during a commit share the next commit, across all groups.
 
 mod commit;
+mod halts;
 mod inquiries;
 mod opening;
 mod tables;
@@ -42,7 +43,7 @@ use super::{
     links::{self, Envelope, Event, Greeting, Links},
     metrics::Families,
     proposals::Reply,
-    proto::{Input, Mark, ReplicaId},
+    proto::{Input, Mark, ReplicaId, twins::Twins},
     reads::Waiter,
     replica::{Io, Replica, ReplicaRun},
     report::Report,
@@ -93,6 +94,7 @@ struct Host {
     clock: Clock,
     io: Io,
     witness: Witness,
+    twins: Twins,
     /// All groups on the disk.
     groups: BTreeMap<Slot, Invitation>,
     successions: BTreeMap<Slot, Succession>,
@@ -201,6 +203,7 @@ impl Host {
             clock: Clock::start(),
             io: Io { storage, links, metrics, journal, batch, syncs, garbage, fetches },
             witness,
+            twins: Twins::default(),
             groups,
             successions,
             last_reports: BTreeMap::new(),
@@ -369,6 +372,10 @@ impl Host {
         let Some(seen) = greeting.seen.filter(|seen| !self.witness.covers(seen)) else {
             return true;
         };
+        if self.twins.on_loss(self.clock.now(), *peer, greeting.nonce) {
+            self.yield_to_twin();
+            return false;
+        }
         tracing::warn!(
             witness = %aether_mesh::identity::peer_id(peer),
             "this node has lost writes, for example by restoring a backup: it rejoins its Raft \

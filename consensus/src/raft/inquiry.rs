@@ -62,6 +62,7 @@ pub(crate) struct Question {
 pub(crate) struct Answer(Held);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "nearly every answer has a report")]
 enum Held {
     Nothing,
     Other { is_superseded: bool, predecessors: Vec<Tombstone> },
@@ -70,6 +71,7 @@ enum Held {
 
 /// The result of asking one node about one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "nearly every answer has a report")]
 pub(super) enum Finding {
     /// The node has not answered.
     Down,
@@ -287,7 +289,8 @@ mod tests {
 
     use super::*;
     use crate::raft::{
-        proto::{LogId, Membership, ReplicaId},
+        Halt,
+        proto::{LogId, Membership, ReplicaId, Vitals},
         report::Follower,
         storage::Succession,
     };
@@ -311,6 +314,12 @@ mod tests {
             commit: 299,
             membership: Arc::new(Membership { voters: [replica, id].into(), ..Default::default() }),
             followers: vec![Follower { id, matched: 9, is_active: true, is_current: false }],
+            vitals: Some(Vitals {
+                skew: -7,
+                unreachable: [key(3)].into(),
+                halt: Some(Halt::LogDiffers { peer: key(3), index: 299 }),
+                ..Vitals::default()
+            }),
         }
     }
 

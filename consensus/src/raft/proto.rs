@@ -27,17 +27,33 @@
 //! [incarnation](ReplicaId::incarnation), as in Kafka's KIP-853. The new incarnation is not a
 //! voter, and the leader replaces the old incarnation through ordinary membership changes.
 //! [`Lineage`] detects a restored backup.
+//!
+//! A loss that no peer can show may cost committed entries. A replica that still has them ignores
+//! all input once it meets a leader without them (`replica/conflicts`).
 
+#[cfg(feature = "net")]
+pub(super) mod clocks;
+mod comparison;
 mod config;
+pub(super) mod halt;
 mod lineage;
 mod log;
 mod membership;
 mod message;
 mod progress;
 mod replica;
+#[cfg(feature = "net")]
+pub(super) mod twins;
+mod vitals;
 
 #[cfg(feature = "net")]
 pub(crate) use self::log::{read_bytes, unknown_tag, write_bytes};
+// For the simulator and the fuzzer. These are not stable.
+#[doc(hidden)]
+pub use self::{
+    comparison::{Comparison, Digest},
+    vitals::Vitals,
+};
 pub use self::{
     config::{Config, ConfigError},
     lineage::{Lineage, Mark},

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aether_store::{Keyspace, ReadError};
+use tokio::time::Instant;
 
 use super::{
     proto::{Membership, ReplicaId},
@@ -72,6 +73,8 @@ pub(super) struct Published {
     /// Oldest first.
     pub(super) layers: Vec<Arc<Layer>>,
     pub(super) changes: ChangeReader,
+    /// The time by the voters' clocks, and when they were read.
+    pub(super) clock: (u64, Instant),
     /// The reason for which the replica has stopped.
     pub(super) stopped: Option<SubmitError>,
 }

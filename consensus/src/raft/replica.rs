@@ -1,5 +1,6 @@
 //! One open group: its protocol, connected to its state machine, its callers and the shared I/O.
 
+mod comparing;
 mod inquiries;
 mod logging;
 
@@ -11,6 +12,7 @@ use tokio::sync::watch;
 
 use self::{inquiries::RecentCommit, logging::Logged};
 use super::{
+    Halt,
     error::OpenError,
     executor::{Executor, Machine},
     handle::Options,
@@ -18,13 +20,19 @@ use super::{
     links::{Envelope, Links},
     metrics::{Families, Metrics, State},
     proposals::{Proposals, Reply},
-    proto::{Body, Input, Message, Output, Raft, ReplicaId, Write},
+    proto::{
+        Body, Input, Message, Output, Raft, ReplicaId, Role, Write,
+        clocks::{Clocks, Reading},
+    },
     published::{Published, Status},
     reads::Reads,
     storage::{Head, Slot, Storage, Table},
     ticket::Invitation,
 };
-use crate::{env::random_number, error::SubmitError};
+use crate::{
+    env::{self, random_number},
+    error::SubmitError,
+};
 
 /// The interval at which a replica that is not yet a member asks to join.
 const JOIN_INTERVAL: Duration = Duration::from_millis(200);
@@ -81,6 +89,14 @@ pub(super) struct Replica {
     /// Whether an inquiry has confirmed the group since it was opened: the leader has answered or,
     /// if this replica is the leader, another member has.
     is_confirmed: bool,
+    /// Whether the replica was reopened as the only voter of a group that wants more.
+    was_alone: bool,
+    /// The voters that didn't answer the last inquiry.
+    unreachable: BTreeSet<PublicKey>,
+    clocks: Clocks,
+    reading: Reading,
+    /// The reason for which the replica stops when it is next driven.
+    pub(super) halt: Option<Halt>,
     logged: Logged,
     /// The tracing span that names the group. All groups share one thread, so each has its own.
     pub(super) span: tracing::Span,
@@ -95,12 +111,23 @@ impl Replica {
         now: Time,
     ) -> Result<Self, OpenError> {
         let (stored, head) = storage.load(slot)?;
-        let raft = Raft::new(me, options.raft, stored, random_number(), now);
+        let mut raft = Raft::new(me, options.raft, stored, random_number(), now);
+        let was_alone = raft.await_witnesses();
+        let halt = storage.halt(slot, &group.secret)?;
+        let clocks = Clocks::new(now);
+        let reading = clocks.read(now, env::wall(), head.time);
         let executor = Executor::open(storage, group.secret.id(), machine, head.clone())?;
         let status = status(&raft, &head);
         let changes = executor.changes.reader();
         let logged = Logged::new(&status, now);
-        let published = Published { status, head, layers: Vec::new(), changes, stopped: None };
+        let published = Published {
+            status,
+            head,
+            layers: Vec::new(),
+            changes,
+            clock: (reading.time, env::now()),
+            stopped: halt.map(Into::into),
+        };
         Ok(Self {
             slot,
             run: random_number(),
@@ -120,11 +147,19 @@ impl Replica {
             recent_commit: RecentCommit::default(),
             found: BTreeSet::new(),
             is_confirmed: false,
+            was_alone,
+            unreachable: BTreeSet::new(),
+            clocks,
+            reading,
+            halt,
             logged,
         })
     }
 
     pub(super) fn submit(&mut self, command: Vec<u8>, reply: Reply) {
+        if self.raft.is_only_voter() {
+            self.clocks.confirm();
+        }
         self.proposals.submit(command, reply, self.max_waiting);
     }
 
@@ -144,7 +179,14 @@ impl Replica {
 
     /// Runs the timers that are due.
     pub(super) fn on_tick(&mut self, now: Time, links: &mut Links) {
-        self.raft.handle(now, Input::Timeout);
+        if self.halt.is_some() {
+            return;
+        }
+        // A replica that doubts its clock asks another voter before it campaigns.
+        if !self.reading.is_doubted || self.raft.is_only_voter() || self.raft.role() == Role::Leader
+        {
+            self.raft.handle(now, Input::Timeout);
+        }
         self.raft.handle(now, Input::Compact);
         self.ticked_log_end = self.raft.log().indexes().end;
         self.proposals.prune();
@@ -199,7 +241,13 @@ impl Replica {
     /// # Errors
     /// The replica must stop.
     pub(super) fn drive(&mut self, now: Time, wall: u64, io: &mut Io) -> Result<(), SubmitError> {
-        self.raft.handle(now, Input::Wall(wall));
+        self.check_halt(now, io).inspect_err(|_| self.discard_fetched(io))?;
+        self.reading = self.clocks.read(now, wall, self.executor.head.time);
+        self.published.send_if_modified(|published| {
+            published.clock = (self.reading.time, env::now());
+            false
+        });
+        self.raft.handle(now, Input::Wall(self.reading.time));
         let mut result = Ok(());
         loop {
             self.pass_requests(now);
@@ -213,9 +261,7 @@ impl Replica {
                 break;
             }
         }
-        if let Some(unused) = self.fetched.take() {
-            io.discard(unused.table);
-        }
+        self.discard_fetched(io);
         self.publish();
         self.logged.update(now, &self.group.name, &self.published.borrow().status);
         let applied = self.executor.head.applied.last.index;
@@ -227,14 +273,26 @@ impl Replica {
         result
     }
 
+    fn discard_fetched(&mut self, io: &mut Io) {
+        if let Some(unused) = self.fetched.take() {
+            io.discard(unused.table);
+        }
+    }
+
     /// Returns the time at which local requests that were held back are due.
     pub(super) fn next_request_at(&self) -> Option<Time> {
-        self.raft.leader()?;
+        self.addressee()?;
         self.proposals.next_at().into_iter().chain(self.reads.next_at()).min()
     }
 
+    /// Returns the leader, once this replica has a state. Until then it may need a snapshot, which
+    /// would cost the commands in flight their replies.
+    fn addressee(&self) -> Option<ReplicaId> {
+        self.raft.leader().filter(|_| self.executor.head.applied.last.index > 0)
+    }
+
     fn pass_requests(&mut self, now: Time) {
-        let Some(leader) = self.raft.leader() else { return };
+        let Some(leader) = self.addressee() else { return };
         let current = Some((self.raft.term(), leader));
         let is_new = std::mem::replace(&mut self.addressed, current) != current;
         if is_new {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aether_core::wire::{Reader, WireError, Writer};
 
-use super::proto::{LogId, Membership, ReplicaId};
+use super::proto::{LogId, Membership, ReplicaId, Vitals};
 
 /// A replica's report on its own status.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +22,7 @@ pub(super) struct Report {
     pub(super) membership: Arc<Membership>,
     /// The other members, if the replica is the leader.
     pub(super) followers: Vec<Follower>,
+    pub(super) vitals: Option<Vitals>,
 }
 
 /// A leader's view of another member.
@@ -55,6 +56,12 @@ impl Report {
         self.is_running && self.leader == Some(self.replica)
     }
 
+    /// Whether the replica has lost writes, and no leader has taken it back yet.
+    pub(super) fn is_stranded(&self) -> bool {
+        let is_known = self.membership.members().any(|id| id.node == self.replica.node);
+        is_known && !self.membership.contains(&self.replica) && self.leader.is_none()
+    }
+
     /// Encodes the fields in order. Each flag takes one byte, including the flag that says whether
     /// `leader` is set.
     pub(super) fn write(&self, writer: &mut Writer) {
@@ -70,6 +77,7 @@ impl Report {
             writer.varint(follower.matched);
             writer.u8(follower.is_active.into()).u8(follower.is_current.into());
         }
+        self.vitals.iter().for_each(|vitals| vitals.write(writer));
     }
 
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
@@ -90,6 +98,7 @@ impl Report {
                     is_current: read_flag(reader)?,
                 })
             })?,
+            vitals: Vitals::read(reader).ok(),
         })
     }
 }

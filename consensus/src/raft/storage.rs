@@ -15,6 +15,7 @@
 //! | 4, slot, 2 | its state's [`Head`] |
 //! | 4, slot, 3, index | an [`Entry`] |
 //! | 4, slot, 4 | its [`Succession`], if it has one |
+//! | 4, slot, 5 | its secret (16) and its [`Halt`], if it has halted |
 //! | 5, table | nothing: the table is to be deleted |
 //!
 //! A *slot* is the random number under which this node stores a group. The replica's incarnation is
@@ -32,9 +33,10 @@ use aether_core::{
 use aether_store::{Batch, Keyspace, Slice, Store};
 
 use super::{
+    Halt,
     error::OpenError,
     journal::Journal,
-    proto::{Base, Entry, HardState, Lineage, Log, Mark, ReplicaId, Stored},
+    proto::{Base, Digest, Entry, HardState, Lineage, Log, Mark, ReplicaId, Stored},
     ticket::{Invitation, MAX_PREDECESSORS, Secret, Tombstone},
 };
 use crate::env::random_number;
@@ -63,6 +65,7 @@ const BASE: u8 = 1;
 const HEAD: u8 = 2;
 const ENTRIES: u8 = 3;
 const SUCCESSION: u8 = 4;
+const HALT: u8 = 5;
 
 /// The key prefix of the state machine's rows within a table.
 pub(super) const APPLICATION: u8 = 0;
@@ -87,15 +90,23 @@ pub(super) struct Head {
     pub(super) time: u64,
     /// The last applied entry, and the membership at that entry.
     pub(super) applied: Base,
+    /// The checksum of the state, which earlier releases neither write nor read.
+    pub(super) digest: Option<Digest>,
 }
 
 impl Head {
     pub(super) fn write(&self, writer: &mut Writer) {
         self.applied.write(writer.u64(self.table).u64(self.time));
+        self.digest.iter().for_each(|digest| digest.write(writer));
     }
 
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
-        Ok(Self { table: reader.u64()?, time: reader.u64()?, applied: Base::read(reader)? })
+        Ok(Self {
+            table: reader.u64()?,
+            time: reader.u64()?,
+            applied: Base::read(reader)?,
+            digest: Digest::read(reader).ok(),
+        })
     }
 }
 
@@ -288,6 +299,19 @@ impl Storage {
     pub(super) fn put_succession(&self, batch: &mut Batch, slot: Slot, succession: &Succession) {
         let bytes = encode(|writer| succession.write(writer));
         batch.put(&self.meta, numbered(REPLICAS, slot, &[SUCCESSION]), &bytes);
+    }
+
+    pub(super) fn put_halt(&self, batch: &mut Batch, slot: Slot, secret: &Secret, halt: Halt) {
+        let bytes = encode(|writer| Halt::write(Some(halt), writer.array(&secret.0)));
+        batch.put(&self.meta, numbered(REPLICAS, slot, &[HALT]), &bytes);
+    }
+
+    /// Returns a replica's halt, unless a recovery has since given the group another secret.
+    pub(super) fn halt(&self, slot: Slot, secret: &Secret) -> Result<Option<Halt>, OpenError> {
+        match self.get(slot, HALT)?.as_deref().and_then(|bytes| bytes.strip_prefix(&secret.0)) {
+            Some(bytes) => Ok(Halt::read(&mut Reader::new(bytes))?),
+            None => Ok(None),
+        }
     }
 
     pub(super) fn put_head(&self, batch: &mut Batch, slot: Slot, head: &Head) {

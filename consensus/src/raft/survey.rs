@@ -15,6 +15,7 @@ use super::{
     health::Health,
     host,
     inquiry::{self, Finding, MAX_QUESTIONS},
+    report::Report,
     ticket::{Invitation, Secret, Ticket},
 };
 use crate::env::random_nonce;
@@ -52,11 +53,16 @@ pub(super) async fn health_of(
     let mut findings = vec![BTreeMap::new(); groups.len()];
     let mut asked = BTreeSet::from_iter(skipped);
     peers.retain(|peer| !asked.contains(peer));
-    peers.insert(node.secret_key().public());
+    let me = node.secret_key().public();
+    peers.insert(me);
     let given_up = tokio::time::sleep(LEADER_GIVEN_UP);
     for _ in 0..MAX_ROUNDS {
         asked.extend(&peers);
         for (peer, found) in ask_all(node, std::mem::take(&mut peers), groups).await? {
+            // A restored copy may be older than all of the group's current members.
+            if peer == me && found.iter().filter_map(Finding::report).any(Report::is_stranded) {
+                peers.extend(mesh_nodes(node).await?.difference(&asked).take(MAX_ASKED));
+            }
             for (all, finding) in findings.iter_mut().zip(found) {
                 if let Some(report) = finding.report() {
                     let named = report.membership.members().chain(&report.leader);

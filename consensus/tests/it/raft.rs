@@ -1,5 +1,7 @@
 //! Raft groups on real nodes, over loopback.
 
+mod comparison;
+
 use std::{fs, path::Path, time::Duration};
 
 use aether_consensus::{

@@ -13,7 +13,7 @@ use aether_core::Time;
 use aether_sim::{Fault, Limits, NodeId, Outcome, Run, Runner, Scenario, Schedule, World};
 
 use self::{
-    checks::{has_converged, watch},
+    checks::{has_converged, survivors_agree, watch},
     group::{Cluster, Command},
 };
 
@@ -81,8 +81,7 @@ impl Trial {
             max_retain: bytes(&[300, 100_000]),
         };
         let cluster = Cluster::new(config, nodes, target);
-        let mut world = World::new(run, scenario, cluster.clone());
-        watch(&mut world, &cluster);
+        let world = World::new(run, scenario, cluster.clone());
         Self { world, cluster, serial: 0 }
     }
 
@@ -158,7 +157,32 @@ impl Trial {
         }
     }
 
+    /// Breaks what Raft assumes: state machines miscount, and disks go back unnoticed.
+    fn run_broken(mut self) -> Outcome {
+        let miscounts = self.world.draw().chance(0.5);
+        while self.world.now() < self.world.heals() {
+            let node = self.any_node();
+            self.use_group(node);
+            match self.world.draw().below(60) {
+                0 if miscounts => _ = self.world.command(node, Command::Miscount),
+                0..3 if !miscounts => {
+                    self.world.fault(Fault::Crash(node));
+                    self.world.fault(Fault::Restore { node, but: Vec::new() });
+                    self.world.fault(Fault::Start { node, wiped: false });
+                }
+                3..9 => self.world.fault(Fault::Copy(node)),
+                9..15 => self.disturb(Trouble::None),
+                _ => {}
+            }
+            self.pause();
+        }
+        self.world.run_for(30 * ELECTION);
+        self.world.eventually("those that differ halt", 30 * ELECTION, survivors_agree);
+        self.world.finish()
+    }
+
     fn run(mut self, trouble: Trouble) -> Outcome {
+        watch(&mut self.world, &self.cluster);
         let rate = *self.world.draw().pick(&[0.03, 0.1, 0.3]).unwrap();
         while self.world.now() < self.world.heals() {
             let node = self.any_node();
@@ -208,4 +232,12 @@ fn a_group_agrees_though_disks_are_wiped_or_restored() {
     let names =
         ["a voter was removed", "sim: restart with a wiped disk", "sim: disk restored from a copy"];
     search("a_group_agrees_though_disks_are_wiped_or_restored", Trouble::LostDisks, &names);
+}
+
+#[test]
+fn replicas_that_differ_halt() {
+    Runner::new("aether-mesh-consensus", "raft::replicas_that_differ_halt")
+        .seeds(40)
+        .sometimes(&["a log differed", "a state differed"])
+        .run(|run| Trial::new(run).run_broken());
 }

@@ -1,7 +1,10 @@
 use std::sync::Arc;
 
 use super::{MemberState::*, *};
-use crate::raft::{proto::Membership, report::Follower};
+use crate::raft::{
+    proto::{Membership, Vitals},
+    report::Follower,
+};
 
 fn key(node: u8) -> PublicKey {
     PublicKey::from_bytes([node; 32])
@@ -31,6 +34,7 @@ impl Group {
             commit: 10,
             membership: Arc::clone(&membership),
             followers: if *replica == id(0) { followers.clone() } else { Vec::new() },
+            vitals: None,
         };
         let copy = |id| Finding::Copy { predecessors: Vec::new(), report: Some(report(id)) };
         Self(membership.members().map(|id| (id.node, copy(id))).collect())
@@ -154,4 +158,31 @@ fn the_best_copy_has_the_latest_term_before_the_longest_log() {
     assert_eq!(group.health().best_copy(&key(1)), Some(key(1)));
     let group = group.reporting(1, |report| report.last = LogId { term: 1, index: 99 });
     assert_eq!(group.health().best_copy(&key(1)), Some(key(2)));
+}
+
+#[test]
+fn a_leader_may_not_stop_while_its_followers_cannot_reach_each_other() {
+    let missing = |node| Some(Vitals { unreachable: [key(node)].into(), ..Vitals::default() });
+    let group = three().reporting(1, |report| report.vitals = missing(2));
+    assert_eq!(stoppable(&group.health()), [0, 1, 2]);
+    let health = group.reporting(2, |report| report.vitals = missing(1)).health();
+    assert_eq!(health.concerns, [Concern::Cut(key(1), key(2))]);
+    assert_eq!(stoppable(&health), [1, 2]);
+}
+
+#[test]
+fn halts_and_wrong_times_are_named() {
+    let halt = Halt::StateDiffers { peer: key(0), index: 9 };
+    let hour = std::time::Duration::from_secs(3600);
+    let cases = [
+        (Vitals { halt: Some(halt), ..Vitals::default() }, Concern::Halted(key(0), halt)),
+        (Vitals { skew: -9000, ..Vitals::default() }, Concern::Clock { node: key(0), skew: -9000 }),
+        (Vitals { ahead: 3_600_000, ..Vitals::default() }, Concern::TimeAhead(hour)),
+    ];
+    for (vitals, concern) in cases {
+        let is_sound = vitals.halt.is_none();
+        let health = three().reporting(0, |report| report.vitals = Some(vitals)).health();
+        assert_eq!(health.concerns, [concern]);
+        assert_eq!(health.best_copy(&key(0)) == Some(key(0)), is_sound);
+    }
 }

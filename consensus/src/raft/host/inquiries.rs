@@ -1,5 +1,6 @@
 //! The host's side of [inquiries](crate::raft::inquiry). The host answers other nodes' inquiries,
-//! and sends its own for groups that may have lost contact with their members or been superseded.
+//! and sends its own: to the voters of all groups, and to further nodes for groups that may have
+//! lost contact with their members or been superseded.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,14 +16,14 @@ use crate::{
     error::SubmitError,
     raft::{
         inquiry::{self, Answer, Finding, MAX_QUESTIONS, Parties, Question},
-        replica::ReplicaRun,
+        replica::{Replica, ReplicaRun},
         storage::Slot,
         survey,
         ticket::Tombstone,
     },
 };
 
-/// The interval between inquiries to the known members of a group whose status is in doubt.
+/// The interval between inquiries to the known members of a group.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 /// The initial interval between inquiries to other nodes of the mesh. It doubles up to
 /// `LONGEST_MESH_INTERVAL`.
@@ -74,8 +75,7 @@ impl Host {
         }
         if now >= self.inquiries.next_members {
             self.inquiries.next_members = now + MEMBERS_INTERVAL;
-            let doubtful = self.replicas.values().filter(|replica| replica.is_in_doubt());
-            let members = doubtful.flat_map(|replica| replica.known_nodes()).collect();
+            let members = self.replicas.values().flat_map(Replica::nodes_to_ask).collect();
             self.ask(members);
         }
         if now >= self.inquiries.next_mesh {
@@ -101,18 +101,22 @@ impl Host {
         self.ask(nodes.into_iter().take(MESH_SAMPLE).collect());
     }
 
-    /// Asks nodes about all groups that may have lost contact with their members or been
-    /// superseded.
+    /// Asks nodes about the groups in which they vote, and about all groups that are in doubt.
     fn ask(&mut self, mut peers: BTreeSet<PublicKey>) {
-        let doubtful = self.replicas.iter().filter(|(_, replica)| replica.is_in_doubt());
-        let (runs, groups): (Vec<_>, Vec<_>) =
-            doubtful.map(|(slot, replica)| ((*slot, replica.run), replica.group.clone())).unzip();
         peers.remove(&self.node.secret_key().public());
-        peers.retain(|peer| !groups.is_empty() && self.inquiries.asked.insert(*peer));
         for peer in peers {
+            let concerned = self
+                .replicas
+                .iter()
+                .filter(|(_, replica)| replica.raft.compares_with(&peer) || replica.is_in_doubt());
+            let (runs, groups): (Vec<_>, Vec<_>) = concerned
+                .map(|(slot, replica)| ((*slot, replica.run), replica.group.clone()))
+                .unzip();
+            if groups.is_empty() || !self.inquiries.asked.insert(peer) {
+                continue;
+            }
             let node = self.node.clone();
             let host = self.requests.clone();
-            let (runs, groups) = (runs.clone(), groups.clone());
             self.tasks.spawn(async move {
                 let mut findings = Vec::new();
                 for groups in groups.chunks(MAX_QUESTIONS) {
@@ -129,9 +133,12 @@ impl Host {
         findings: Vec<((Slot, ReplicaRun), Finding)>,
     ) {
         self.inquiries.asked.remove(&peer);
+        let now = self.clock.now();
         for ((slot, run), finding) in findings {
             let Some(replica) = self.replica(slot, run) else { continue };
             replica.on_finding(peer, &finding);
+            replica.compare(now, peer, &finding);
+            self.replicas[&slot].seek_witness(&finding, &mut self.io.links);
             match finding {
                 Finding::Successor => self.on_superseded(slot, peer),
                 Finding::Copy { predecessors, .. } => self.learn_predecessors(slot, &predecessors),

@@ -94,3 +94,25 @@ async fn a_group_that_is_closed_during_a_checkpoint_opens_after_the_next() {
     // The new leader has added an entry of its own.
     assert_eq!(host.replicas[&group.slot].raft.log().indexes().end, end + 1);
 }
+
+/// A full disk keeps a commit from completing.
+#[tokio::test]
+async fn a_lone_voter_shows_nothing_of_a_command_until_its_commit_completes() {
+    let (mut host, group) = Host::with_group("host-durable").await;
+    let shown = || {
+        let published = group.published.borrow();
+        let snapshot = crate::raft::Snapshot::new(&group.storage, &published).unwrap();
+        (published.status.applied, snapshot.read(|view| view.scan(&[]).len()).unwrap())
+    };
+    let (applied, _) = shown();
+    let mut reply = Box::pin(host.submit(&group, 1));
+    for _ in 0..3 {
+        host.finish_round();
+        host.on_tick();
+        assert_eq!(futures::FutureExt::now_or_never(&mut reply), None);
+        assert_eq!(shown(), (applied, 0));
+    }
+    host.settle().await;
+    assert!(reply.await);
+    assert_eq!(shown(), (applied + 1, 1));
+}

@@ -1,5 +1,6 @@
 //! A replica: its state, and the dispatch of inputs.
 
+mod conflicts;
 mod early_commit;
 mod election;
 mod persistence;
@@ -13,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-use aether_core::{Protocol, Time};
+use aether_core::{Protocol, PublicKey, Time};
 
 pub use self::types::{HardState, Input, Output, Replication, Role, Stored, StoredError, Write};
 use self::{persistence::Disk, reads::PendingRead};
@@ -42,6 +43,8 @@ pub struct Raft {
     leader_synced: LogId,
     /// The id and index of each answered read whose index isn't committed here yet.
     answered_reads: VecDeque<(u64, u64)>,
+    /// A leader that lacks a committed entry. Once it is set, all input is ignored.
+    contradicted_by: Option<PublicKey>,
     now: Time,
     wall: u64,
     /// The time of the next heartbeat if this replica is the leader, and of the next election
@@ -100,6 +103,7 @@ impl Raft {
             disk: Disk::new(log.last().index),
             leader_synced: LogId::default(),
             answered_reads: VecDeque::new(),
+            contradicted_by: None,
             log,
             state: State::Follower { leader: None },
             now,
@@ -109,10 +113,29 @@ impl Raft {
             is_dirty: false,
             outputs: VecDeque::new(),
         };
-        if !raft.log.membership().has_quorum(|id| *id == me) {
+        if !raft.is_only_voter() {
             raft.reset_election_timer();
         }
         raft
+    }
+
+    pub(crate) fn is_only_voter(&self) -> bool {
+        self.log.membership().has_quorum(|id| *id == self.me)
+    }
+
+    /// Makes a founder that restarts alone, in a group that is meant to grow, wait an election
+    /// timeout before it leads. Its disk may be an old copy, which later members can show
+    /// meanwhile. Returns whether it waits.
+    #[cfg(any(feature = "net", test))]
+    pub(crate) fn await_witnesses(&mut self) -> bool {
+        let last = self.log.entry(self.log.last().index);
+        let is_new = last.is_some_and(|entry| matches!(entry.payload, Payload::Membership(_)))
+            && self.log.membership().learners.is_empty();
+        let waits = self.is_only_voter() && self.log.membership().target > 1 && !is_new;
+        if waits {
+            self.reset_election_timer();
+        }
+        waits
     }
 
     /// Continues with the same log under a new incarnation, after the disk was found to have lost
@@ -196,6 +219,11 @@ impl Raft {
     /// Handles a message of the current term.
     fn on_current(&mut self, from: ReplicaId, body: Body) {
         match body {
+            _ if self.contradicts(&body) => {
+                self.contradicted_by = Some(from.node);
+                self.answered_reads.clear();
+                self.step_down();
+            }
             Body::PreVote { last } => self.on_pre_vote(from, last),
             Body::PreVoteGranted => self.on_pre_vote_granted(from),
             Body::Vote { last, .. } => self.on_vote(from, last),
@@ -263,6 +291,7 @@ impl Protocol for Raft {
     fn handle(&mut self, now: Time, input: Input) {
         (self.now, self.is_dirty) = (now, true);
         match input {
+            _ if self.contradicted_by.is_some() => {}
             Input::Message { from, .. } if from == self.me => {}
             Input::Message { from, message } => self.on_message(from, message),
             Input::Propose(data) => self.request(Body::Propose { data }),
@@ -287,7 +316,7 @@ impl Protocol for Raft {
     }
 
     fn poll_timeout(&self) -> Option<Time> {
-        Some(self.deadline)
+        self.contradicted_by.is_none().then_some(self.deadline)
     }
 }
 

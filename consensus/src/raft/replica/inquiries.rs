@@ -58,13 +58,15 @@ impl Replica {
             commit: self.raft.commit(),
             membership: Arc::clone(membership),
             followers: self.raft.replication().into_iter().map(follower).collect(),
+            vitals: Some(self.vitals()),
         }
     }
 
-    /// Whether the replica has no leader, or is a leader with unresponsive members. The other
-    /// members may then have changed the membership without it, or moved to a new group.
+    /// Whether the replica has no leader, has restarted alone, or leads unresponsive members. The
+    /// other members may then have changed the membership without it, or moved to a new group.
     pub(in crate::raft) fn is_out_of_touch(&self) -> bool {
         self.raft.leader().is_none()
+            || self.may_be_outgrown()
             || self.raft.replication().iter().any(|follower| !follower.is_active)
     }
 
@@ -73,8 +75,18 @@ impl Replica {
         !self.is_confirmed || self.is_out_of_touch()
     }
 
+    /// Returns the nodes to ask each second: those that the replica compares itself with, or all
+    /// members if it is in doubt.
+    pub(in crate::raft) fn nodes_to_ask(&self) -> BTreeSet<PublicKey> {
+        let mut nodes = self.known_nodes();
+        if !self.is_in_doubt() {
+            nodes.retain(|node| self.raft.compares_with(node));
+        }
+        nodes
+    }
+
     /// Returns the nodes that are members as far as this replica knows.
-    pub(in crate::raft) fn known_nodes(&self) -> BTreeSet<PublicKey> {
+    fn known_nodes(&self) -> BTreeSet<PublicKey> {
         let members = self.raft.log().membership().members().map(|id| id.node);
         let nodes: BTreeSet<_> = members.chain(self.raft.leader().map(|id| id.node)).collect();
         if nodes.is_empty() { self.group.contacts.iter().copied().collect() } else { nodes }

@@ -176,6 +176,7 @@ pub(super) fn watch(world: &mut World<Cluster>, cluster: &Cluster) {
             }
             history.on_event(world, *node, event)?;
         }
+        ensure(world.nodes().all(|(_, member)| member.halt.is_none()), "no sound replica halts")?;
         world.touched().map_or(Ok(()), |node| history.check_leader(world, node))
     });
 }
@@ -193,4 +194,19 @@ pub(super) fn has_converged(world: &World<Cluster>, cluster: &Cluster) -> bool {
             let is_complete = applied.index == history.committed.len() as u64;
             is_complete && raft.log().last() == applied && raft.leader() == leader
         })
+}
+
+/// Whether each replica that has applied as much as its leader has the leader's state, unless one
+/// of the two has halted.
+pub(super) fn survivors_agree(world: &World<Cluster>) -> bool {
+    let running = || {
+        world.nodes().map(|(_, member)| member).filter(|one| one.halt.is_none() && !one.is_removed)
+    };
+    running().all(|member| {
+        let leader = running().find(|leader| member.raft.leader() == Some(leader.raft.id()));
+        leader.is_none_or(|leader| {
+            leader.machine.applied.last.index != member.machine.applied.last.index
+                || leader.machine.digest == member.machine.digest
+        })
+    })
 }

@@ -6,7 +6,7 @@
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
-use aether_consensus::raft::proto::{Base, Entry, HardState, Log, LogId, Stored, Write};
+use aether_consensus::raft::proto::{Base, Digest, Entry, HardState, Log, LogId, Stored, Write};
 use aether_core::{
     Time,
     wire::{Reader, Writer},
@@ -26,15 +26,22 @@ pub(super) struct Machine {
     pub(super) applied: Base,
     /// A digest of all applied entries.
     pub(super) digest: u64,
+    /// The checksum that members compare.
+    pub(super) compared: Digest,
 }
 
 impl Machine {
     pub(super) fn write(&self, writer: &mut Writer) {
         self.applied.write(writer.u64(self.digest));
+        self.compared.write(writer);
     }
 
     pub(super) fn read(reader: &mut Reader<'_>) -> Self {
-        Self { digest: reader.u64().unwrap(), applied: Base::read(reader).unwrap() }
+        Self {
+            digest: reader.u64().unwrap(),
+            applied: Base::read(reader).unwrap(),
+            compared: Digest::read(reader).unwrap(),
+        }
     }
 
     pub(super) fn row(&self) -> Change {

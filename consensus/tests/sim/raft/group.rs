@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
-use aether_consensus::raft::proto::{Config, Input, Message, Raft, ReplicaId};
+use aether_consensus::raft::proto::{Config, Digest, Input, Message, Raft, ReplicaId};
 use aether_core::{
     PublicKey,
     wire::{Reader, Writer},
@@ -19,7 +19,7 @@ pub(super) fn node_of(id: ReplicaId) -> NodeId {
     NodeId(id.node.as_bytes()[0].into())
 }
 
-fn replica(node: u8, incarnation: u64) -> ReplicaId {
+pub(super) fn replica(node: u8, incarnation: u64) -> ReplicaId {
     ReplicaId { node: PublicKey::from_bytes([node; 32]), incarnation }
 }
 
@@ -48,6 +48,8 @@ pub(super) enum Packet {
     Fetch,
     /// The sender's term and state.
     Snapshot(u64, Machine),
+    /// The sender's checksum, unless it has halted.
+    Digest(Option<Digest>),
 }
 
 impl Packet {
@@ -59,6 +61,10 @@ impl Packet {
             }
             Self::Fetch => _ = writer.u8(1),
             Self::Snapshot(term, machine) => machine.write(writer.u8(2).u64(*term)),
+            Self::Digest(digest) => {
+                writer.u8(3);
+                digest.iter().for_each(|digest| digest.write(writer));
+            }
         }
     }
 
@@ -70,6 +76,7 @@ impl Packet {
                 Self::Raft { from, to, message: Message::read(reader).unwrap() }
             }
             1 => Self::Fetch,
+            3 => Self::Digest(Digest::read(reader).ok()),
             _ => Self::Snapshot(reader.u64().unwrap(), Machine::read(reader)),
         }
     }
@@ -80,6 +87,8 @@ pub(super) enum Command {
     Propose(u64),
     /// Stalls the disk for this long.
     Stall(Duration),
+    /// Makes the state machine apply the next entry differently.
+    Miscount,
     Raft(Input),
 }
 

@@ -7,8 +7,12 @@ use std::{
     time::Duration,
 };
 
-use aether_consensus::raft::proto::{
-    Body, Entry, HardState, Input, LogId, Message, Output, Payload, Raft, ReplicaId, Role, Write,
+use aether_consensus::raft::{
+    Halt,
+    proto::{
+        Body, Comparison, Entry, HardState, Input, LogId, Message, Output, Payload, Raft,
+        ReplicaId, Role, Write,
+    },
 };
 use aether_core::{Protocol, Time};
 use aether_sim::{Draw, NodeId};
@@ -17,7 +21,7 @@ use super::{
     ELECTION,
     checks::Event,
     disk::{Job, Machine, Queue, rows},
-    group::{Command, Packet, node_of},
+    group::{Command, Packet, node_of, replica},
 };
 
 #[derive(Debug)]
@@ -40,7 +44,11 @@ pub(super) struct Member {
     pub(super) raft: Raft,
     pub(super) machine: Machine,
     pub(super) is_removed: bool,
+    pub(super) halt: Option<Halt>,
     pub(super) queue: Queue,
+    comparison: Comparison,
+    /// What the state machine wrongly adds to the next entry.
+    error: u64,
     nodes: usize,
     draw: Draw,
     next_tick: Time,
@@ -58,6 +66,9 @@ impl Member {
     pub(super) fn new(raft: Raft, machine: Machine, nodes: usize, draw: Draw, now: Time) -> Self {
         Self {
             synced: raft.log().last().index,
+            comparison: Comparison::new(machine.compared),
+            halt: None,
+            error: 0,
             raft,
             machine,
             is_removed: false,
@@ -83,6 +94,9 @@ impl Member {
                     self.raft.handle(now, Input::Message { from, message });
                 }
             }
+            Packet::Digest(digest) => {
+                self.comparison.observe(replica(peer.0 as u8, 0).node, digest)
+            }
             Packet::Fetch => {
                 let snapshot = Packet::Snapshot(self.raft.term(), self.machine.clone());
                 self.outputs.push_back(Out::Send(peer, snapshot));
@@ -97,6 +111,7 @@ impl Member {
     fn on_command(&mut self, now: Time, command: Command) {
         match command {
             Command::Propose(n) => self.raft.handle(now, Input::Propose(n.to_be_bytes().into())),
+            Command::Miscount => self.error = self.draw.number(1..=1 << 60),
             Command::Stall(duration) => self.queue.stalled = Some(now + duration),
             Command::Raft(input) => {
                 if let Input::Read(id) = input {
@@ -107,8 +122,16 @@ impl Member {
         }
     }
 
-    fn on_tick(&mut self, now: Time) {
+    fn send_digest(&mut self, now: Time) {
         self.next_tick = now + ELECTION;
+        let digest = self.halt.is_none().then(|| self.comparison.digest());
+        for node in (0..self.nodes).map(NodeId).filter(|node| *node != node_of(self.raft.id())) {
+            self.outputs.push_back(Out::Send(node, Packet::Digest(digest)));
+        }
+    }
+
+    fn on_tick(&mut self, now: Time) {
+        self.send_digest(now);
         self.raft.handle(now, Input::Compact);
         let me = self.raft.id();
         let is_member = self.raft.log().membership_at(self.raft.commit()).1.contains(&me);
@@ -181,6 +204,7 @@ impl Member {
         match write {
             Write::Install { .. } => {
                 self.machine = self.offered.take().unwrap();
+                self.comparison = Comparison::new(self.machine.compared);
                 rows.push(self.machine.row());
                 let (last, digest) = (self.machine.applied.last, self.machine.digest);
                 self.outputs.push_back(Out::Event(Event::Installed { last, digest }));
@@ -192,11 +216,13 @@ impl Member {
     }
 
     fn apply(&mut self, index: u64, entry: &Entry) {
-        let Machine { applied, digest } = &mut self.machine;
+        let Machine { applied, digest, compared } = &mut self.machine;
         assert_eq!(index, applied.last.index + 1, "entries are applied in order");
         let mut hasher = DefaultHasher::new();
-        (*digest, entry).hash(&mut hasher);
+        (*digest, entry, std::mem::take(&mut self.error)).hash(&mut hasher);
         (*digest, applied.last) = (hasher.finish(), LogId { term: entry.term, index });
+        self.comparison.record(*digest);
+        *compared = self.comparison.digest();
         if let Payload::Membership(membership) = &entry.payload {
             applied.membership = Arc::clone(membership);
         }
@@ -215,6 +241,12 @@ impl Protocol for Member {
 
     fn handle(&mut self, now: Time, input: In) {
         if self.is_removed {
+            return;
+        }
+        if self.halt.is_some() {
+            if now >= self.next_tick {
+                self.send_digest(now);
+            }
             return;
         }
         // Sending or installing a snapshot needs an up-to-date state machine, so handle pending
@@ -237,6 +269,9 @@ impl Protocol for Member {
             self.batch = None;
             self.drain(now);
         }
+        self.halt = self.comparison.judge(now, &self.raft);
+        self.sometimes("a log differed", matches!(self.halt, Some(Halt::LogDiffers { .. })));
+        self.sometimes("a state differed", matches!(self.halt, Some(Halt::StateDiffers { .. })));
     }
 
     fn poll_output(&mut self) -> Option<Out> {
@@ -244,6 +279,9 @@ impl Protocol for Member {
     }
 
     fn poll_timeout(&self) -> Option<Time> {
+        if self.halt.is_some() {
+            return Some(self.next_tick);
+        }
         let times = [self.raft.poll_timeout(), Some(self.next_tick), self.batch.or(self.queue.due)];
         times.into_iter().flatten().min().filter(|_| !self.is_removed)
     }

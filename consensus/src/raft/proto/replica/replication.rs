@@ -87,7 +87,7 @@ impl Raft {
         }
     }
 
-    fn committed(&self) -> LogId {
+    pub(super) fn committed(&self) -> LogId {
         self.log.id(self.commit).expect("the log is never compacted past the commit index")
     }
 
@@ -179,7 +179,7 @@ impl Raft {
         entries: Vec<Entry>,
         commit: u64,
     ) {
-        // A committed entry always matches the leader's log, even if this replica has compacted it.
+        // Committed entries were compared before: see `conflicts`.
         if prev.index > self.commit && !self.log.contains(prev) {
             let hint = self.log.last_at_most(prev).unwrap_or_else(|| self.committed());
             return self.send(leader, Body::Rejected { prev: prev.index, hint });

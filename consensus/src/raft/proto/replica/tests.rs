@@ -13,6 +13,7 @@
 //! | leadership transfer | `transfer` |
 //! | learners, membership changes, incarnations | `membership` |
 //! | asynchronous syncs, restarts, damaged stores | `disk` |
+//! | logs and states that differ | `comparison` |
 //!
 //! | does not apply | why |
 //! |---|---|
@@ -25,6 +26,7 @@
 //! | fetching entries asynchronously, paging applied entries | the log is in memory |
 //! | reports of unreachable peers | a follower that makes no progress is probed |
 
+mod comparison;
 mod disk;
 mod early_commit;
 mod election;
@@ -36,8 +38,6 @@ mod snapshots;
 mod transfer;
 
 use std::time::Duration;
-
-use aether_core::PublicKey;
 
 use super::*;
 use crate::raft::proto::{Base, Change, Entry, LogId, Membership};

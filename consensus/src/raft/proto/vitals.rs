@@ -1,0 +1,50 @@
+//! What a replica tells the others, so that they can compare themselves with it.
+
+use std::collections::BTreeSet;
+
+use aether_core::{
+    PublicKey,
+    wire::{Reader, WireError, Writer},
+};
+
+use super::{comparison::Digest, halt::Halt};
+
+/// The end of a replica's status report. Earlier releases neither send nor read it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Vitals {
+    pub(crate) digest: Digest,
+    /// The node's clock, in milliseconds since 1970.
+    pub(crate) wall: u64,
+    /// The milliseconds by which that clock is ahead of the voters', or 0 if they are close.
+    pub(crate) skew: i64,
+    /// The milliseconds by which the log's time is ahead of the voters' clocks.
+    pub(crate) ahead: u64,
+    /// The voters that didn't answer the replica's last inquiry.
+    pub(crate) unreachable: BTreeSet<PublicKey>,
+    pub(crate) halt: Option<Halt>,
+}
+
+impl Vitals {
+    /// Encodes the fields in order: numbers in eight bytes, and the keys after their count.
+    pub fn write(&self, writer: &mut Writer) {
+        self.digest.write(writer);
+        writer.u64(self.wall).u64(self.skew.cast_unsigned()).u64(self.ahead);
+        writer.varint(self.unreachable.len() as u64);
+        self.unreachable.iter().for_each(|key| _ = writer.array(key.as_bytes()));
+        Halt::write(self.halt, writer);
+    }
+
+    /// Decodes vitals. Allocates in proportion to the input.
+    pub fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        Ok(Self {
+            digest: Digest::read(reader)?,
+            wall: reader.u64()?,
+            skew: reader.u64()?.cast_signed(),
+            ahead: reader.u64()?,
+            unreachable: (0..reader.varint()?)
+                .map(|_| reader.array().map(PublicKey::from_bytes))
+                .collect::<Result<_, _>>()?,
+            halt: Halt::read(reader)?,
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! A replica's side of comparing itself with the voters: their vitals, its own, and halting.
+
+use aether_core::{PublicKey, Time};
+use aether_mesh::identity::peer_id;
+
+use super::{Io, Replica};
+use crate::{
+    env::wall,
+    error::SubmitError,
+    raft::{
+        Halt,
+        inquiry::Finding,
+        links::Links,
+        proto::{Body, Message, Vitals},
+    },
+};
+
+impl From<Halt> for SubmitError {
+    fn from(halt: Halt) -> Self {
+        match halt {
+            Halt::LogDiffers { peer, index } => Self::LogDiffers { peer: peer_id(&peer), index },
+            Halt::StateDiffers { peer, index } => {
+                Self::StateDiffers { peer: peer_id(&peer), index }
+            }
+            Halt::KeyInUse => Self::KeyInUse,
+        }
+    }
+}
+
+impl Replica {
+    pub(super) fn vitals(&self) -> Vitals {
+        Vitals {
+            digest: self.executor.comparison.digest(),
+            wall: wall(),
+            skew: self.reading.skew,
+            ahead: self.executor.head.time.saturating_sub(self.reading.time),
+            unreachable: self.unreachable.clone(),
+            halt: self.halt,
+        }
+    }
+
+    /// Compares this replica with a node's answer.
+    pub(in crate::raft) fn compare(&mut self, now: Time, peer: PublicKey, finding: &Finding) {
+        let report = finding.report().filter(|report| report.is_running);
+        let has_answered = report.is_some() || *finding == Finding::OlderRelease;
+        if has_answered && (self.raft.compares_with(&peer) || self.raft.is_only_voter()) {
+            self.clocks.confirm();
+        }
+        self.clocks.retain(|node| self.raft.compares_with(node));
+        self.unreachable.retain(|node| *node != peer && self.raft.compares_with(node));
+        if !self.raft.compares_with(&peer) {
+            return;
+        }
+        self.unreachable.extend((*finding == Finding::Down).then_some(peer));
+        if let Some(vitals) = report.and_then(|report| report.vitals.as_ref()) {
+            self.clocks.observe(now, peer, vitals.wall);
+        }
+        // A voter's node may be back as another replica, whose state has no say yet.
+        let voters = &self.raft.log().membership().voters;
+        let report = report.filter(|report| voters.contains(&report.replica) || report.leads());
+        let digest = report.and_then(|report| Some(report.vitals.as_ref()?.digest));
+        self.executor.comparison.observe(peer, digest);
+    }
+
+    /// Whether this replica may be a copy of a founder's disk, from before the others joined.
+    pub(super) fn may_be_outgrown(&self) -> bool {
+        self.was_alone && self.raft.is_only_voter()
+    }
+
+    /// Opens a link to a node with a copy of the group, whose greeting shows any lost writes.
+    pub(in crate::raft) fn seek_witness(&self, finding: &Finding, links: &mut Links) {
+        if let Some(report) = finding.report().filter(|_| self.may_be_outgrown()) {
+            self.send(links, report.replica, Message { term: 0, body: Body::Stale });
+        }
+    }
+
+    /// Fails if the replica must halt. A difference is stored, so that a restart changes nothing.
+    pub(super) fn check_halt(&mut self, now: Time, io: &mut Io) -> Result<(), SubmitError> {
+        if self.halt.is_none()
+            && let Some(halt) = self.executor.comparison.judge(now, &self.raft)
+        {
+            io.storage.put_halt(&mut io.batch, self.slot, &self.group.secret, halt);
+            self.halt = Some(halt);
+        }
+        self.halt.map_or(Ok(()), |halt| Err(halt.into()))
+    }
+}

@@ -1,0 +1,92 @@
+//! Members that differ from the others, and the ways back.
+
+use raft::Halt;
+
+use super::*;
+
+/// Stores its own number, so members with different numbers diverge.
+struct Biased(u64);
+
+impl StateMachine for Biased {
+    type Command = ();
+    type Reply = ();
+
+    fn apply(&self, _: &Context<'_>, (): (), state: &mut State<'_>) {
+        state.write(b"bias", &self.0);
+    }
+}
+
+async fn join(mesh: &Mesh, index: usize, ticket: &raft::Ticket, bias: u64) -> RaftGroup<Biased> {
+    let group = RaftGroup::join(mesh.node(index), ticket, Biased(bias), options()).await.unwrap();
+    until(&group, "it has joined", Status::has_joined).await;
+    group
+}
+
+async fn bias(group: &RaftGroup<Biased>) -> Result<Option<u64>, SubmitError> {
+    group.query(|_, view| view.read(b"bias")).await
+}
+
+/// Forms a group of three, and waits until its founder has halted with a bias of 7.
+async fn diverge(mesh: &Mesh) -> (raft::Ticket, [RaftGroup<Biased>; 2]) {
+    let odd = RaftGroup::found(mesh.node(0), "biased", 3, Biased(7), options()).await.unwrap();
+    let ticket = odd.ticket(mesh.node(0)).await.unwrap();
+    let others = [join(mesh, 1, &ticket, 0).await, join(mesh, 2, &ticket, 0).await];
+    others[0].submit(&()).await.unwrap();
+    let halted = soon("it halts", odd.wait_for(|_| false)).await;
+    assert!(matches!(halted, Err(SubmitError::StateDiffers { .. })), "{halted:?}");
+    assert_eq!(odd.last_snapshot().unwrap().read(|view| view.read(b"bias")).unwrap(), Some(7_u64));
+    (ticket, others)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_differs_stays_halted_until_it_joins_anew() {
+    let mut mesh = Mesh::new("raft-differs", 3).await;
+    let (ticket, _others) = diverge(&mesh).await;
+    stop(&mut mesh, 0).await;
+    mesh.start(0).await;
+    let odd = RaftGroup::reopen(mesh.node(0), "biased", Biased(0), options()).await.unwrap();
+    assert!(matches!(odd.local_snapshot(), Err(SubmitError::StateDiffers { .. })));
+    let halt = odd.health().await.unwrap().halt_of(&key(&mesh, 0));
+    assert!(matches!(halt, Some(Halt::StateDiffers { .. })), "{halt:?}");
+
+    raft::forget(mesh.node(0), "biased").await.unwrap();
+    assert_eq!(bias(&join(&mesh, 0, &ticket, 0).await).await.unwrap(), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_is_recovered_from_a_halted_copy_has_that_copys_state() {
+    let mesh = Mesh::new("raft-differs-recovery", 3).await;
+    drop(diverge(&mesh).await);
+    let new = RaftGroup::recover(mesh.node(0), "biased", Biased(0), options()).await.unwrap();
+    let ticket = new.ticket(mesh.node(0)).await.unwrap();
+    raft::forget(mesh.node(1), "biased").await.unwrap();
+    assert_eq!(bias(&join(&mesh, 1, &ticket, 0).await).await.unwrap(), Some(7));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_founder_that_is_restored_to_when_it_was_alone_finds_the_later_copies() {
+    let mut mesh = Mesh::new("raft-outgrown", 2).await;
+    let founder = form(&mesh, 1, options()).await.remove(0);
+    founder.submit(&1).await.unwrap();
+    let backup = tempfile::tempdir().unwrap();
+    mark_restored(&copy_cut(mesh.node(0).store(), backup.path()), Restored::Member).unwrap();
+    let ticket = founder.ticket(mesh.node(0)).await.unwrap();
+    let later = RaftGroup::join(mesh.node(1), &ticket, Counter, options()).await.unwrap();
+    until(&later, "it has joined", Status::has_joined).await;
+
+    let path = mesh.node(0).store().path().to_owned();
+    drop(founder);
+    stop(&mut mesh, 0).await;
+    until(&later, "it has no leader", |status| status.leader.is_none()).await;
+    fs::remove_dir_all(&path).unwrap();
+    copy(backup.path(), &path);
+    mesh.start(0).await;
+    let founder = reopen(&mesh, 0, options()).await;
+    let found = async {
+        while founder.health().await.unwrap().best_copy(&key(&mesh, 0)) != Some(key(&mesh, 1)) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    soon("the later copy is the best", found).await;
+    assert!(founder.ready().await.is_err());
+}
