@@ -237,8 +237,8 @@ pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
         if is_near_quota && is_worth_compacting && is_purged && meta.superseded > 0 {
             let _ = submit(&group, Op::Skip(())).await;
         }
-        // A purge uses the log timestamp, which comes from this leader's wall clock.
-        let is_due = || group.query_local(|_, view| has_garbage(view, Clock::wall_millis()));
+        // A purge uses the log timestamp, which comes from the voters' clocks.
+        let is_due = || group.query_local(|_, view| has_garbage(view, group.clock()));
         while matches!(is_due(), Ok(true))
             && clock.now() < now + 10 * COMPACTION_TICK
             && submit(&group, Op::Purge(())).await.is_ok()
