@@ -1,6 +1,9 @@
 //! The health of a sharded map: the table compared with the state that its groups report.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, PoisonError},
+};
 
 use aether_consensus::{
     SubmitError,
@@ -135,6 +138,12 @@ impl ShardedMap {
         let shards = founded.iter().map(|ticket| ticket.as_ref().and_then(|_| groups.next()));
         let shards = shards.collect();
         Ok(Health { table, shards, directory: groups.next().unwrap_or_default() })
+    }
+
+    /// Returns the reasons for which shards have stopped on this node. Contacts no peers.
+    pub fn shard_failures(&self) -> Vec<SubmitError> {
+        let replicas = self.router().replicas.read().unwrap_or_else(PoisonError::into_inner);
+        replicas.values().filter_map(|replica| replica.group.status().err()).collect()
     }
 
     /// Checks that this node is [ready](raft::RaftGroup::ready) in the directory, and in every

@@ -245,18 +245,30 @@ impl<'a> Subject<'a> {
 #[derive(Clone, Debug)]
 pub struct Stopped {
     pub why: String,
+    pub condition: ReplicaCondition,
     /// If a newer store, map or broker has superseded this one, a member of the newer one.
     pub successor: Option<PeerId>,
 }
 
 impl Stopped {
+    pub const fn failed(why: String) -> Self {
+        Self { why, condition: ReplicaCondition::Failed, successor: None }
+    }
+
     /// Describes the error that a group returns once it has stopped.
     pub fn by(error: &SubmitError) -> Self {
         let successor = match error {
             SubmitError::Superseded { by } => Some(*by),
             _ => None,
         };
-        Self { why: error_chain(error), successor }
+        let condition = match error {
+            SubmitError::Superseded { .. } => ReplicaCondition::Superseded,
+            SubmitError::LogDiffers { .. } => ReplicaCondition::Forked,
+            SubmitError::StateDiffers { .. } => ReplicaCondition::Diverged,
+            SubmitError::KeyInUse => ReplicaCondition::DuplicateKey,
+            _ => ReplicaCondition::Failed,
+        };
+        Self { why: error_chain(error), condition, successor }
     }
 }
 

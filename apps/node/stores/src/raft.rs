@@ -8,6 +8,7 @@
 pub(crate) mod backup;
 pub(crate) mod checks;
 pub(crate) mod commands;
+pub(crate) mod concerns;
 mod founded;
 pub(crate) mod health;
 mod members;
@@ -19,7 +20,7 @@ use aether_core::PublicKey;
 use aether_mesh::Node;
 use aether_node_api::{
     problem::Problem,
-    replication::{Replication, kind::Kind},
+    replication::{ReplicaHealth, kind::Kind},
 };
 use aether_node_frame::replication::{Stopped, Subject};
 
@@ -62,7 +63,7 @@ pub trait RaftApp: Clone + Send + Sync + 'static {
     fn is_ready(&self) -> impl Future<Output = bool> + Send;
 
     /// Queries the members, and builds a health report from their responses.
-    fn describe(&self, subject: Subject<'_>) -> impl Future<Output = Replication> + Send;
+    fn describe(&self, subject: Subject<'_>) -> impl Future<Output = ReplicaHealth> + Send;
 
     /// Closes the application before it is replaced or deleted, if that is necessary. Returns
     /// whether it was closed.

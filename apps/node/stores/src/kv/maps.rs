@@ -11,7 +11,7 @@ use aether_mesh::Node;
 use aether_node_api::{
     kv::maps::MAP,
     problem::Problem,
-    replication::{Replication, kind::Kind},
+    replication::{ReplicaCondition, ReplicaHealth, kind::Kind},
 };
 use aether_node_frame::replication::{Stopped, Subject};
 
@@ -48,7 +48,12 @@ impl RaftApp for ShardedMap {
     }
 
     fn stopped(&self) -> Option<Stopped> {
-        self.table().err().map(stopped_by)
+        // The map replaces shards that were moved or superseded, but not those that differ.
+        let differs = |shard: &Stopped| {
+            matches!(shard.condition, ReplicaCondition::Diverged | ReplicaCondition::Forked)
+        };
+        let shard = || self.shard_failures().iter().map(Stopped::by).find(differs);
+        self.table().err().map(stopped_by).or_else(shard)
     }
 
     async fn is_ready(&self) -> bool {
@@ -59,7 +64,7 @@ impl RaftApp for ShardedMap {
         self.table_status().ok()
     }
 
-    async fn describe(&self, subject: Subject<'_>) -> Replication {
+    async fn describe(&self, subject: Subject<'_>) -> ReplicaHealth {
         match self.health().await {
             Ok(health) => health::describe(subject, self.stopped(), &health),
             Err(error) => subject.stopped(&self.stopped().unwrap_or_else(|| stopped_by(error)).why),

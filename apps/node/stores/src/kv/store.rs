@@ -8,7 +8,7 @@ use aether_node_api::{
     errors::error_chain,
     kv::STORE,
     problem::Problem,
-    replication::{Replication, kind::Kind},
+    replication::{ReplicaHealth, kind::Kind},
 };
 use aether_node_frame::replication::{Stopped, Subject};
 
@@ -18,7 +18,7 @@ use crate::raft::{self, LocalStatus, RaftApp, SingleGroup};
 pub(super) fn stopped_by(error: Error) -> Stopped {
     match error {
         Error::Group(error) => Stopped::by(&error),
-        error => Stopped { why: error_chain(&error), successor: None },
+        error => Stopped::failed(error_chain(&error)),
     }
 }
 
@@ -61,7 +61,7 @@ impl RaftApp for Store {
         Some(self.local_status().ok()?.group)
     }
 
-    async fn describe(&self, subject: Subject<'_>) -> Replication {
+    async fn describe(&self, subject: Subject<'_>) -> ReplicaHealth {
         raft::health::describe(subject, self).await
     }
 }

@@ -6,7 +6,7 @@ use aether_mesh::Node;
 use aether_node_api::{
     problem::Problem,
     queues::BROKER,
-    replication::{Replication, kind::Kind},
+    replication::{ReplicaHealth, kind::Kind},
 };
 use aether_node_frame::replication::{Stopped, Subject};
 use aether_queue::{Broker, Error, OpenError, Options};
@@ -42,7 +42,7 @@ impl RaftApp for Broker {
 
     fn stopped(&self) -> Option<Stopped> {
         let error = self.status().err()?;
-        let unexplained = || Stopped { why: error.to_string(), successor: None };
+        let unexplained = || Stopped::failed(error.to_string());
         Some(self.stop_reason().map_or_else(unexplained, |reason| Stopped::by(&reason)))
     }
 
@@ -54,7 +54,7 @@ impl RaftApp for Broker {
         Some(self.local_status().ok()?.group)
     }
 
-    async fn describe(&self, subject: Subject<'_>) -> Replication {
+    async fn describe(&self, subject: Subject<'_>) -> ReplicaHealth {
         raft::health::describe(subject, self).await
     }
 }

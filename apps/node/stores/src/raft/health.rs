@@ -2,45 +2,48 @@
 
 use aether_consensus::raft::{Condition, Health};
 use aether_mesh::identity::peer_id;
-use aether_node_api::replication::{Replica, ReplicaState, Replication, ReplicationState};
+use aether_node_api::replication::{Replica, ReplicaCondition, ReplicaHealth, ReplicaState};
 use aether_node_frame::replication::{Stopped, Subject, Verdict, replica_state, spare_text};
 
-use super::{LocalStatus, SingleGroup};
+use super::{LocalStatus, SingleGroup, concerns};
 
 /// Returns the local replica's status, or the reason why the replica has stopped.
 pub(super) fn status<A: SingleGroup>(handle: &A) -> Result<LocalStatus, Stopped> {
-    let failed = |error: A::Error| Stopped { why: error.into().detail, successor: None };
+    let failed = |error: A::Error| Stopped::failed(error.into().detail);
     handle.local_status().map_err(|error| handle.stopped().unwrap_or_else(|| failed(error)))
 }
 
 /// Queries a group's members, and builds a health report from their responses.
-pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -> Replication {
+pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -> ReplicaHealth {
     let health = &handle.health().await.unwrap_or_default();
     let own = status(handle);
     let has_joined = own.is_ok() && health.has_joined(&subject.me);
     // If a recovery or restore has superseded this group, its members have moved to the new group.
     let is_superseded = own.as_ref().is_err_and(|stopped| stopped.successor.is_some());
-    let verdict = match own {
+    let mut verdict = match own {
         Ok(own) => match health.condition(&own.group) {
             Condition::LostVote => restored(subject),
             condition => with_usage(subject, explain(subject, health, condition), &own),
         },
-        Err(Stopped { why, successor }) => subject.stopped_verdict(&why, successor),
+        Err(stopped) => concerns::stopped(subject, &stopped, [health].into_iter()),
     };
+    verdict.concerns =
+        concerns::explain(subject, health.concerns.iter().filter(|_| !is_superseded));
     let members = health.members.iter().map(|member| Replica {
         may_stop: health.is_available() && health.may_stop(&member.id.node),
         ..subject.replica(member)
     });
     let members = members.filter(|_| !is_superseded).collect();
-    Replication { spare: health.spare(), has_joined, members, ..subject.report(verdict) }
+    ReplicaHealth { spare: health.spare(), has_joined, ..subject.report_members(verdict, members) }
 }
 
 /// Restored members answer as new replicas, so their reports would call them down or empty.
 fn restored(subject: Subject<'_>) -> Verdict {
     let summary = "no leader: restored members such as this node have no vote, and show as having \
                    no copy";
-    Verdict::new(ReplicationState::Unavailable, summary).advise(format!(
-        "start the voters that were not restored; if they are no majority, run {}",
+    Verdict::new(ReplicaCondition::LostVotes, summary).advise(format!(
+        "start the voters that were not restored, and any nodes that joined after the backup; if \
+         they are no majority, run {}",
         subject.command("recover", "")
     ))
 }
@@ -49,7 +52,6 @@ fn restored(subject: Subject<'_>) -> Verdict {
 fn explain(subject: Subject<'_>, health: &Health, condition: Condition) -> Verdict {
     let all = health.voters().count();
     let up = health.voters().filter(|voter| voter.state.is_up()).count();
-    let unavailable = |summary: &str| Verdict::new(ReplicationState::Unavailable, summary);
     let works = match usize::from(health.target) {
         target if all < target && up == all => {
             format!("works, with {all} of {target} voters: add more nodes")
@@ -61,30 +63,38 @@ fn explain(subject: Subject<'_>, health: &Health, condition: Condition) -> Verdi
         Condition::Unanswered => subject.unanswered(),
         Condition::NoMajority => {
             let needed = health.majority();
-            unavailable(&format!("no leader: {up} of {all} voters are up, but {needed} are needed"))
-                .advise(subject.lost_majority())
+            Verdict::new(
+                ReplicaCondition::NoQuorum,
+                format!("no leader: {up} of {all} voters are up, but {needed} are needed"),
+            )
+            .advise(subject.lost_majority())
         }
-        Condition::DiskFull(voter) => unavailable("writes fail, because a voter's disk is full")
-            .advise(subject.remedy(peer_id(&voter), ReplicaState::DiskFull)),
+        Condition::DiskFull(voter) => {
+            Verdict::new(ReplicaCondition::DiskFull, "writes fail, because a voter's disk is full")
+                .advise(subject.remedy(peer_id(&voter), ReplicaState::DiskFull))
+        }
         Condition::Electing => {
             let advice = "an election takes a few seconds; if this persists, check the voters' \
                           connections and disks";
-            unavailable("a majority of the voters is up, but has not agreed on a leader")
-                .advise(advice)
+            Verdict::new(
+                ReplicaCondition::Electing,
+                "a majority of the voters is up, but has not agreed on a leader",
+            )
+            .advise(advice)
         }
         Condition::Joining => {
-            Verdict::new(ReplicationState::Joining, format!("this node is catching up; {works}"))
+            Verdict::new(ReplicaCondition::Joining, format!("this node is catching up; {works}"))
         }
         Condition::Degraded(voter) => {
             let remedy = subject.remedy(peer_id(&voter.id.node), replica_state(voter.state));
-            Verdict::new(ReplicationState::Degraded, works).advise(remedy)
+            Verdict::new(ReplicaCondition::ShortOfMembers, works).advise(remedy)
         }
         Condition::TooFewVoters => {
             let advice = format!("run {} on more nodes", subject.command("join", "TICKET"));
-            Verdict::new(ReplicationState::Degraded, works).advise(advice)
+            Verdict::new(ReplicaCondition::ShortOfMembers, works).advise(advice)
         }
-        Condition::Healthy => Verdict::new(ReplicationState::Healthy, works),
-        other => unavailable(&format!("{other:?}")),
+        Condition::Healthy => Verdict::new(ReplicaCondition::Working, works),
+        other => Verdict::new(ReplicaCondition::Unknown, format!("{other:?}")),
     }
 }
 
@@ -99,12 +109,13 @@ fn with_usage(subject: Subject<'_>, verdict: Verdict, own: &LocalStatus) -> Verd
     };
     let remedy = format!("delete some data, or run {}", subject.command("quota", "SIZE"));
     Verdict {
-        state: match verdict.state {
-            ReplicationState::Healthy => ReplicationState::Degraded,
-            state => state,
+        condition: match verdict.condition {
+            ReplicaCondition::Working => ReplicaCondition::NearQuota,
+            condition => condition,
         },
         summary: format!("{}; {warning}", verdict.summary),
         advice: Some(verdict.advice.map_or(remedy.clone(), |first| format!("{first}; {remedy}"))),
+        concerns: verdict.concerns,
     }
 }
 

@@ -13,7 +13,7 @@ use aether_node_api::{
     problem::Problem,
     raft::KvTicket,
     replication::{
-        Replication,
+        ReplicaCondition, ReplicaHealth,
         kind::{Cluster, Kind, Selector},
     },
 };
@@ -383,8 +383,14 @@ impl<A: RaftApp> Replicated for Named<A> {
         Cluster { kind: A::KIND, name: &self.name }
     }
 
-    fn has_stopped(&self) -> BoxFuture<'_, bool> {
-        async { !self.entry.as_ref().is_ok_and(|handle| handle.stopped().is_none()) }.boxed()
+    fn halt(&self) -> BoxFuture<'_, Option<ReplicaCondition>> {
+        async {
+            match &self.entry {
+                Ok(handle) => handle.stopped().map(|stopped| stopped.condition),
+                Err(_) => Some(ReplicaCondition::Failed),
+            }
+        }
+        .boxed()
     }
 
     fn raft_status(&self) -> Option<Status> {
@@ -398,7 +404,7 @@ impl<A: RaftApp> Replicated for Named<A> {
         }
     }
 
-    fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, Replication> {
+    fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, ReplicaHealth> {
         match &self.entry {
             Ok(handle) => handle.describe(subject).boxed(),
             Err(why) => async move { subject.stopped(why) }.boxed(),

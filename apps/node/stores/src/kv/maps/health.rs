@@ -3,8 +3,10 @@
 use aether_consensus::raft::{self, MemberState};
 use aether_kv::sharded::Health;
 use aether_mesh::{PeerId, identity::peer_id};
-use aether_node_api::replication::{Replica, ReplicaState, Replication, ReplicationState};
+use aether_node_api::replication::{Replica, ReplicaCondition, ReplicaHealth, ReplicaState};
 use aether_node_frame::replication::{Stopped, Subject, Verdict, replica_state};
+
+use crate::raft::concerns;
 
 /// Describes a map from its nodes' health reports. If the map has stopped on this node, `stopped`
 /// gives the reason.
@@ -12,20 +14,22 @@ pub(crate) fn describe(
     subject: Subject<'_>,
     stopped: Option<Stopped>,
     health: &Health,
-) -> Replication {
+) -> ReplicaHealth {
     let has_joined = stopped.is_none() && health.has_joined(&peer_id(&subject.me));
     let is_superseded = stopped.as_ref().is_some_and(|stopped| stopped.successor.is_some());
     let nodes = health.table.nodes.iter().filter(|_| !is_superseded);
     let members: Vec<_> = nodes.map(|n| node(subject, health, n)).collect();
-    let verdict = match stopped {
-        Some(Stopped { why, successor }) => subject.stopped_verdict(&why, successor),
+    let mut verdict = match stopped {
+        Some(stopped) => concerns::stopped(subject, &stopped, health.groups()),
         None if health.table.epoch == 0 && health.directory.members.is_empty() => {
             subject.unanswered()
         }
         None if !health.is_available() => outage(subject, health),
         None => judge(subject, health, &members),
     };
-    Replication { spare: health.spare(), has_joined, members, ..subject.report(verdict) }
+    let groups = health.groups().filter(|_| !is_superseded);
+    verdict.concerns = concerns::explain(subject, groups.flat_map(|group| &group.concerns));
+    ReplicaHealth { spare: health.spare(), has_joined, ..subject.report_members(verdict, members) }
 }
 
 /// Describes a node by the state of its least healthy replica.
@@ -58,7 +62,7 @@ fn outage(subject: Subject<'_>, health: &Health) -> Verdict {
     if let Some(leader) = health.groups().find_map(|group| group.unreachable_leader) {
         return Verdict::cut_off(&leader);
     }
-    let unavailable = |summary| Verdict::new(ReplicationState::Unavailable, summary);
+    let no_quorum = |summary| Verdict::new(ReplicaCondition::NoQuorum, summary);
     let shards = || health.table.shards.iter().zip(&health.shards);
     let all = health.shards.len();
     let lost = shards().filter(|(shard, group)| {
@@ -67,28 +71,28 @@ fn outage(subject: Subject<'_>, health: &Health) -> Verdict {
     let lost = lost.count();
     let mut recovering = health.table.shards.iter().filter_map(|shard| shard.recovering);
     if !health.directory.has_majority() {
-        unavailable(format!("no majority for the shard table, nor for {lost} of {all} shards"))
+        no_quorum(format!("no majority for the shard table, nor for {lost} of {all} shards"))
             .advise(subject.lost_majority())
     } else if lost > 0 {
-        unavailable(format!("no majority for {lost} of {all} shards"))
-            .advise(subject.lost_majority())
+        no_quorum(format!("no majority for {lost} of {all} shards")).advise(subject.lost_majority())
     } else if let Some(node) = recovering.next() {
         let join = subject.command("join", "TICKET");
-        unavailable(format!("{} of {all} shards are being recovered", 1 + recovering.count()))
+        let summary = format!("{} of {all} shards are being recovered", 1 + recovering.count());
+        Verdict::new(ReplicaCondition::Recovering, summary)
             .advise(format!("if this persists, run {join} on {node}, which has a replica"))
     } else {
         let leaderless = health.groups().filter(|group| !group.is_available()).count();
-        unavailable(format!("no leader in {leaderless} of the map's {} Raft groups", all + 1))
-            .advise(
-                "an election takes a few seconds; if this persists, check the nodes' connections \
+        let summary = format!("no leader in {leaderless} of the map's {} Raft groups", all + 1);
+        Verdict::new(ReplicaCondition::Electing, summary).advise(
+            "an election takes a few seconds; if this persists, check the nodes' connections \
                  and disks",
-            )
+        )
     }
 }
 
 fn judge(subject: Subject<'_>, health: &Health, nodes: &[Replica]) -> Verdict {
     let table = &health.table;
-    let degraded = |summary: String| Verdict::new(ReplicationState::Degraded, summary);
+    let degraded = |summary: String| Verdict::new(ReplicaCondition::ShortOfMembers, summary);
     let moving = table.shards.iter().filter(|s| !s.joining.is_empty() || !s.leaving.is_empty());
     let splitting = table.shards.iter().filter(|shard| shard.is_splitting).count();
     let work = format!("{} shards are moving, {splitting} splitting", moving.count());
@@ -109,17 +113,17 @@ fn judge(subject: Subject<'_>, health: &Health, nodes: &[Replica]) -> Verdict {
             .advise(subject.remedy(node.peer, node.state))
     } else if !table.nodes.contains(&me) || health.missing(&me) > 0 {
         let summary = format!("this node is fetching {} shards; {work}", health.missing(&me));
-        Verdict::new(ReplicationState::Joining, summary)
+        Verdict::new(ReplicaCondition::Joining, summary)
     } else if short > 0 {
         degraded(format!("{short} of {} shards are missing a replica; {work}", health.shards.len()))
             .advise("wait until shards have stopped moving before you stop a node")
     } else if !health.is_settled() {
-        Verdict::new(ReplicationState::Healthy, work)
+        Verdict::new(ReplicaCondition::Working, work)
     } else if table.nodes.len() < table.replicas.into() {
         let copies = format!("{} of {} replicas", table.nodes.len(), table.replicas);
         degraded(format!("settled, with {copies}: add more nodes"))
             .advise(format!("run {} on more nodes", subject.command("join", "TICKET")))
     } else {
-        Verdict::new(ReplicationState::Healthy, "settled")
+        Verdict::new(ReplicaCondition::Working, "settled")
     }
 }

@@ -1,0 +1,107 @@
+//! Words and advice for what the members of a Raft group find by comparing themselves.
+
+use std::time::Duration;
+
+use aether_consensus::raft::{Concern, Halt, Health};
+use aether_mesh::identity::peer_id;
+use aether_node_api::{
+    queues::BROKER,
+    replication::{ConcernKind, ReplicaConcern, ReplicaCondition},
+};
+use aether_node_frame::replication::{Stopped, Subject, Verdict, concern};
+use indicatif::HumanDuration;
+
+const ONE_KEY: &str = "stop both processes that have this key, and start only one of them; a \
+    further node needs a key and a data folder of its own";
+
+/// Returns the verdict of a member that has stopped, with its way back.
+pub(crate) fn stopped<'a>(
+    subject: Subject<'_>,
+    stopped: &Stopped,
+    mut groups: impl Iterator<Item = &'a Health>,
+) -> Verdict {
+    let usual = subject.stopped_verdict(&stopped.why, stopped.successor);
+    let verdict = Verdict { condition: stopped.condition, ..usual };
+    match stopped.condition {
+        ReplicaCondition::Diverged | ReplicaCondition::Forked => {
+            // The copy must not be deleted while a recovery may need it.
+            let goes_on = groups.all(|group| group.has_majority() || group.successor.is_some());
+            verdict.advise(if goes_on { rejoin(subject) } else { subject.lost_majority() })
+        }
+        ReplicaCondition::DuplicateKey => verdict.advise(ONE_KEY),
+        _ => verdict,
+    }
+}
+
+fn rejoin(subject: Subject<'_>) -> String {
+    format!(
+        "run {}, since writes that only this copy has will be lost, then {} and {}",
+        subject.command("backup", "FILE"),
+        subject.forget_command(),
+        subject.command("join", "TICKET"),
+    )
+}
+
+/// Describes concerns. Those that several groups of a map share are listed once.
+pub(crate) fn explain<'a>(
+    subject: Subject<'_>,
+    concerns: impl Iterator<Item = &'a Concern>,
+) -> Vec<ReplicaConcern> {
+    let mut all = Vec::<ReplicaConcern>::new();
+    for new in concerns.filter_map(|found| describe(subject, found)) {
+        if !all.iter().any(|known| known.kind == new.kind && known.peer == new.peer) {
+            all.push(new);
+        }
+    }
+    all
+}
+
+fn describe(subject: Subject<'_>, found: &Concern) -> Option<ReplicaConcern> {
+    Some(match found {
+        // This node's own halt is its condition.
+        Concern::Halted(node, _) if *node == subject.me => return None,
+        Concern::Halted(node, Halt::KeyInUse) => {
+            let summary = format!("two processes run with the key of {}", peer_id(node));
+            concern(ConcernKind::Halted, Some(node), summary, ONE_KEY.to_owned())
+        }
+        Concern::Halted(node, _) => {
+            let peer = peer_id(node);
+            let summary = format!("{peer} has halted, because its copy differs");
+            let advice =
+                format!("run {} on {peer} for the way back", subject.command("status", ""));
+            concern(ConcernKind::Differs, Some(node), summary, advice)
+        }
+        Concern::Clock { node, skew } => {
+            let peer = peer_id(node);
+            let by = HumanDuration(Duration::from_millis(skew.unsigned_abs()));
+            let side = if *skew > 0 { "ahead of" } else { "behind" };
+            let summary = format!("the clock of {peer} is {by} {side} the other voters'");
+            let advice = "set the members' clocks, for example with NTP";
+            concern(ConcernKind::Clock, Some(node), summary, advice.to_owned())
+        }
+        Concern::TimeAhead(by) => {
+            let summary = format!("the log's time is {} ahead of the clocks", HumanDuration(*by));
+            concern(ConcernKind::BlockTime, None, summary, reset_time(subject))
+        }
+        Concern::Cut(one, other) => {
+            let pair = format!("{} and {}", peer_id(one), peer_id(other));
+            let advice = format!("check the network between {pair}, in both directions");
+            concern(ConcernKind::Cut, Some(one), format!("{pair} can't reach each other"), advice)
+        }
+        _ => return None,
+    })
+}
+
+fn reset_time(subject: Subject<'_>) -> String {
+    if subject.kind.id == BROKER.id {
+        return "check the clocks; if they are right, leases, delays and schedules go on, but tasks \
+                for a fixed date run early: give them a delay instead, or move to a new broker"
+            .to_owned();
+    }
+    format!(
+        "check the clocks; if they are right, request ids use up quota until that time: wait, or \
+         stop the writers and run {} and {}",
+        subject.command("backup", "FILE"),
+        subject.command("restore", "FILE --replace"),
+    )
+}
