@@ -28,7 +28,7 @@ async function everyPage(tab) {
   await follow("Spaces", "notes");
   await tab.shows(panel("Contents"), MARKUP);
   await sees("", "Replicas", "node2", "nothing");
-  await sees("groups", "Members of", "node2", "validator");
+  await sees("groups", "Members of", "node2", "validator", "working");
   await sees("stores", "Store default", "leader", "current");
   await sees("", "Locks", MARKUP);
   await sees("jobs", "Pipelines", "hot", "running");

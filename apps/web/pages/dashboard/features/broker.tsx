@@ -13,7 +13,7 @@ export const useBroker = <T,>(list: string) => useSource<T[]>(`${list}?stale=tru
 
 /** Says when that copy can't be up to date. */
 export const BrokerNotice = () => (
-  <Answer source={useSource<Replication[]>("replication?kind=broker")}>
+  <Answer source={useSource<Replication[]>("replication/health?kind=broker")}>
     {([broker]) =>
       broker &&
       !["healthy", "degraded"].includes(broker.state) && (

@@ -27,17 +27,11 @@ interface Agreed {
   liars: { peer: string }[];
 }
 
-const KINDS = ["group", "ledger", "chain"];
-
 export function Groups({ chosen }: { chosen?: string }) {
   const source = useGather<{ groups: Group[] }>("groups");
   const own = useSource<{ groups: Group[] }>("groups").value?.groups;
-  const states = useSource<Replication[]>("replication").value;
-  // Replication knows groups by name, which identifies them only among this node's own.
-  const stateOf = ({ id, name }: Group) =>
-    own?.some((group) => group.id === id)
-      ? states?.find((one) => one.name === name && KINDS.includes(one.kind))
-      : undefined;
+  const states = useSource<Replication[]>("replication/health").value;
+  const stateOf = ({ id }: Group) => states?.find((one) => one.id === id);
   const kindOf = (group: Group) => {
     const kind = group.is_ledger ? "ledger" : (stateOf(group)?.kind ?? "group");
     const explorer = {
@@ -90,6 +84,14 @@ export function Groups({ chosen }: { chosen?: string }) {
 
 function Members({ id, name }: { id: string; name: string }) {
   const source = useGather<{ agreed: Maybe<Agreed> }>(route`groups/${id}`);
+  const healths = useGather<Replication>(route`groups/${id}/health`).value;
+  const conditionOf = ({ from }: { from: string }) => {
+    const health = healths?.find((one) => one.peer === from && !one.stale)?.body;
+    if (typeof health?.condition !== "string") return NONE;
+    // A concern about another member says nothing about this one.
+    const state = health.condition === "working" ? "healthy" : health.state;
+    return <State of={state} cause={health.condition} />;
+  };
   const rows = ({ agreed }: { agreed: Maybe<Agreed> }) =>
     agreed ? withText([{ ...agreed, liars: withText(agreed.liars, "peer") }], "leader") : [];
   return (
@@ -116,6 +118,7 @@ function Members({ id, name }: { id: string; name: string }) {
                 ),
               ],
               ["Role", ({ is_validator }) => (is_validator ? "validator" : "follower")],
+              ["Condition", conditionOf],
               ["Its leader", ({ leader }) => <NodeLink peer={leader} />],
               ["View", ({ view }) => count(view), "number"],
               ["Height", ({ height }) => count(height), "number"],

@@ -15,9 +15,12 @@ import { useSource } from "../source.js";
 export interface Replication {
   kind: string;
   name: string;
+  id: Maybe<string>;
+  condition: string;
   state: string;
   summary: string;
   advice: Maybe<string>;
+  concerns: { summary: string; advice: string }[];
   members: Member[];
 }
 
@@ -47,11 +50,17 @@ const KINDS: Record<string, string> = { store: "Store", shardmap: "Sharded map",
 export const Summary = ({ of }: { of: Replication }) => (
   <>
     <State of={of.state} /> <Prose text={of.advice ? `${of.summary}: ${of.advice}` : of.summary} />
+    {of.concerns.map(({ summary, advice }) => (
+      <span key={summary}>
+        <br />
+        <Mark tone="warn">concern</Mark> <Prose text={`${summary}: ${advice}`} />
+      </span>
+    ))}
   </>
 );
 
 export function Stores() {
-  const source = useSource<Replication[]>("replication");
+  const source = useSource<Replication[]>("replication/health");
   const none = <Empty type="aether kv create">This node is not a member of a store.</Empty>;
   return (
     <>

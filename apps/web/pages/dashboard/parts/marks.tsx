@@ -19,9 +19,9 @@ export const Mark = ({ tone, children }: { tone: Tone; children: ComponentChildr
   <span class={`mark ${tone}`}>{children}</span>
 );
 
-/** A state by its name in the API. */
-export const State = ({ of }: { of: string }) => (
-  <Mark tone={toneOf(of) ?? "plain"}>{`${of}`.replaceAll("_", " ")}</Mark>
+/** A state by its name in the API, or its cause in the state's tone. */
+export const State = ({ of, cause }: { of: string; cause?: string }) => (
+  <Mark tone={toneOf(of) ?? "plain"}>{`${cause ?? of}`.replaceAll("_", " ")}</Mark>
 );
 
 export function Bar(props: { part: number; whole: number; children: ComponentChildren }) {

@@ -2,7 +2,7 @@
 // Unlike the ledgers' pages, these verify nothing: `aether evm prove` does that.
 
 import { json } from "./ask.js";
-import { askForToken, listenToSearch, notify } from "./frame.js";
+import { askForToken, listenToSearch, notify, watchHealth } from "./frame.js";
 import { age, card, count, date, facts, link, make, named, row, table, tile } from "./parts.js";
 
 const PULSE_MS = 2000;
@@ -233,6 +233,7 @@ async function watch(chain, isLive) {
 
 async function load(signal) {
   const [id, kind, what = ""] = location.hash.replace(/^#?\/?/, "").split("/");
+  watchHealth(id, signal);
   if (!id) return home(signal);
   const chain = new Chain(await json(`chains/${id}`, { signal }), signal);
   const where = document.getElementById("where");

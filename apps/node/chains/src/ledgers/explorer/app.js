@@ -5,7 +5,7 @@
 
 import { json } from "./ask.js";
 import { account, block, findToken, token, transaction } from "./details.js";
-import { askForToken, listenToSearch, notify } from "./frame.js";
+import { askForToken, listenToSearch, notify, watchHealth } from "./frame.js";
 import { Unproved } from "./light.js";
 import * as lists from "./lists.js";
 import { labelled, loadNames } from "./names.js";
@@ -74,7 +74,9 @@ async function watchNode(ledger, signal) {
       // Once the node answers that it has no such ledger, the page says that.
       if (error.status === 401 || error.status === 404) return show();
       isDown = true;
-      notify("The node doesn't answer. This page may be out of date.");
+      // A halted member refuses to list blocks, and its health says why.
+      const isHalted = error.status && document.querySelector("#health.stopped");
+      notify(isHalted ? "" : "The node doesn't answer. This page may be out of date.");
     }
     await new Promise((done) => setTimeout(done, PULSE_MS));
   }
@@ -93,6 +95,7 @@ async function load(page) {
     .split("/")
     .map(decodeURIComponent);
   const where = document.getElementById("where");
+  watchHealth(encodeURIComponent(id), page.signal);
   if (!id) {
     where.replaceChildren();
     return home({}, page);
