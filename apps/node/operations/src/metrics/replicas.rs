@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use aether_crdt::Space;
 use aether_mesh::Node;
 use aether_node_api::replication::{
-    ReplicationState,
+    ConcernKind, ReplicaCondition, ReplicaHealth, ReplicationState,
     kind::{Cluster, Membership},
 };
 use aether_node_chains::groups::GroupsFeature;
@@ -36,6 +36,21 @@ const STATES: [ReplicationState; 5] = [
     ReplicationState::Unavailable,
     ReplicationState::Joining,
     ReplicationState::Stopped,
+];
+
+const CONCERNS: [ConcernKind; 12] = [
+    ConcernKind::Halted,
+    ConcernKind::Differs,
+    ConcernKind::Behind,
+    ConcernKind::NotVoting,
+    ConcernKind::Clock,
+    ConcernKind::Rules,
+    ConcernKind::FailingLeader,
+    ConcernKind::Equivocated,
+    ConcernKind::DuplicateKey,
+    ConcernKind::TimeJump,
+    ConcernKind::BlockTime,
+    ConcernKind::Recovered,
 ];
 
 /// Reads the open spaces, and returns whether all of them answered.
@@ -81,7 +96,8 @@ pub(super) async fn groups(node: &Node, features: &Features, readings: &mut Read
         let id = &id[..GROUP_DIGITS];
         readings.add("aether_group_info", &labels(group.cluster(), id), true);
         if let Ok(report) = report {
-            add_state(readings, group.cluster(), id, report.state);
+            add_state(readings, group.cluster(), id, report.state, report.condition);
+            add_concerns(readings, group.cluster(), id, report);
         }
     }
     reports.iter().all(Result::is_ok)
@@ -114,7 +130,7 @@ pub(super) async fn raft(
     let reports = join_all(kv.into_iter().chain(queues)).await;
     let views = RaftView::of_all(registry);
     for replica in reports.into_iter().flat_map(|report| report.replicas) {
-        let has_stopped = replica.has_stopped().await;
+        let halt = replica.halt().await;
         let cluster = replica.cluster();
         let group = cluster.kind.namespace.and_then(|own| own.group(cluster.name).ok());
         let Some(group) = group else { continue };
@@ -123,15 +139,13 @@ pub(super) async fn raft(
         let lacks_voters = replica.raft_status().filter(|_| is_one_group).is_some_and(|status| {
             status.membership.voters.len() < usize::from(status.membership.target)
         });
-        let state = match views.get(group.as_str()).map(RaftView::state) {
-            _ if has_stopped => ReplicationState::Stopped,
-            Some(ReplicationState::Healthy) if lacks_voters || is_disk_full => {
-                ReplicationState::Degraded
+        let condition = match halt.or_else(|| views.get(group.as_str()).map(RaftView::condition)) {
+            Some(ReplicaCondition::Working) if lacks_voters || is_disk_full => {
+                ReplicaCondition::ShortOfMembers
             }
-            Some(state) => state,
-            None => ReplicationState::Joining,
+            condition => condition.unwrap_or(ReplicaCondition::Joining),
         };
-        add_state(readings, cluster, &group, state);
+        add_state(readings, cluster, &group, condition.state(), condition);
     }
 }
 
@@ -139,11 +153,29 @@ fn labels<'a>(cluster: Cluster<'a>, group: &'a str) -> Vec<(&'static str, &'a st
     vec![("kind", cluster.kind.id.as_str()), ("name", cluster.name), ("group", group)]
 }
 
-fn add_state(readings: &mut Readings, cluster: Cluster<'_>, group: &str, now: ReplicationState) {
+fn add_state(
+    readings: &mut Readings,
+    cluster: Cluster<'_>,
+    group: &str,
+    now: ReplicationState,
+    condition: ReplicaCondition,
+) {
     for state in STATES {
         let name = state.to_string();
         let labels = [labels(cluster, group), vec![("state", &name)]].concat();
         readings.add("aether_replica_state", &labels, state == now);
+    }
+    let name = condition.to_string();
+    let labels = [labels(cluster, group), vec![("condition", &name)]].concat();
+    readings.add("aether_replica_condition", &labels, true);
+}
+
+fn add_concerns(readings: &mut Readings, cluster: Cluster<'_>, group: &str, now: &ReplicaHealth) {
+    for kind in CONCERNS {
+        let name = kind.to_string();
+        let labels = [labels(cluster, group), vec![("concern", &name)]].concat();
+        let count = now.concerns.iter().filter(|concern| concern.kind == kind).count();
+        readings.add("aether_group_concerns", &labels, count);
     }
 }
 
@@ -175,19 +207,55 @@ impl RaftView {
         views
     }
 
-    const fn state(&self) -> ReplicationState {
+    const fn condition(&self) -> ReplicaCondition {
         match self {
-            Self { has_members: false, .. } => ReplicationState::Joining,
-            Self { lacks_leader: true, .. } => ReplicationState::Unavailable,
-            Self { misses_member: true, .. } => ReplicationState::Degraded,
-            _ => ReplicationState::Healthy,
+            Self { has_members: false, .. } => ReplicaCondition::Joining,
+            Self { lacks_leader: true, .. } => ReplicaCondition::NoQuorum,
+            Self { misses_member: true, .. } => ReplicaCondition::ShortOfMembers,
+            _ => ReplicaCondition::Working,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use aether_core::PublicKey;
+    use aether_node_frame::replication::{Verdict, concern};
+    use serde::de::DeserializeOwned;
+    use serde_json::json;
+    use utoipa::PartialSchema;
+
     use super::*;
+
+    fn variants<T: PartialSchema + DeserializeOwned>() -> Vec<T> {
+        serde_json::from_value(json!(T::schema())["enum"].take()).unwrap()
+    }
+
+    #[test]
+    fn every_condition_and_concern_has_a_series() {
+        let cluster = Cluster::BROKER;
+        let me = PublicKey::from_bytes([1; 32]);
+        let subject = Subject { kind: cluster.kind, name: cluster.name, me };
+        let mut kinds = variants::<ConcernKind>();
+        kinds.retain(|kind| *kind != ConcernKind::Unknown);
+        for condition in variants::<ReplicaCondition>() {
+            for kind in &kinds {
+                let concerns = vec![concern(*kind, None, String::new(), String::new())];
+                let health = subject.report(Verdict { concerns, ..Verdict::new(condition, "") });
+                let mut readings = Readings::default();
+                add_state(&mut readings, cluster, "g", health.state, condition);
+                add_concerns(&mut readings, cluster, "g", &health);
+                let text = readings.into_text();
+                for label in [
+                    format!("condition=\"{condition}\""),
+                    format!("concern=\"{kind}\""),
+                    format!("state=\"{}\"", health.state),
+                ] {
+                    assert!(text.contains(&format!("{label}}} 1")), "{label}: {text}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn a_map_is_as_healthy_as_its_worst_shard() {
@@ -206,8 +274,10 @@ mod tests {
             }
         }
         let views = RaftView::of_all(&registry);
-        let states: Vec<_> =
-            views.iter().map(|(group, view)| format!("{group} {}", view.state())).collect();
+        let states: Vec<_> = views
+            .iter()
+            .map(|(group, view)| format!("{group} {}", view.condition().state()))
+            .collect();
         let expected =
             ["kv/new joining", "kv/short degraded", "map/a unavailable", "map/ab healthy"];
         assert_eq!(states, expected);
