@@ -83,7 +83,7 @@ pub struct GroupAgreed {
     pub block: String,
     /// Hash of the state after that block, equal on all members at the same height.
     pub root: String,
-    /// Number of changes to the registry; 0 for a ledger.
+    /// Number of changes to the registry; 0 for a ledger, and at a member that has halted.
     pub version: u64,
     /// Whether the group's initial state is still being restored.
     pub is_restoring: bool,
@@ -97,7 +97,7 @@ pub struct GroupAgreed {
     /// Whether this node is a validator.
     pub is_validator: bool,
     /// Whether this node is voting. After a validator starts, it waits to hear from a quorum before
-    /// it votes.
+    /// it votes. One that has halted or lost its votes is not voting.
     pub is_voting: bool,
     /// Validators connected to this node.
     #[schema(value_type = Vec<String>)]
@@ -122,9 +122,9 @@ pub struct GroupLiar {
     pub peer: PeerId,
     /// The epoch of the equivocation.
     pub epoch: u64,
-    /// The view of the equivocation.
+    /// The view of the equivocation. Only a registry records it; otherwise it is 0.
     pub view: u64,
-    /// Height of the block with the evidence.
+    /// Height of the block with the evidence. Only a registry records it; otherwise it is 0.
     pub height: u64,
 }
 

@@ -5,6 +5,8 @@
 //! report. A feature queries the members of its cluster, and builds the report from their responses
 //! with [`Subject`].
 
+pub mod readers;
+
 use std::time::Duration;
 
 use aether_consensus::{
@@ -23,6 +25,8 @@ use aether_node_api::{
     },
 };
 use futures::future::BoxFuture;
+
+use crate::terminal::output;
 
 /// A peer is pinged after ten seconds of silence, so a silence this long is a loss.
 pub const MAX_SILENCE: Duration = Duration::from_secs(15);
@@ -112,8 +116,8 @@ impl<'a> Subject<'a> {
             _ if verb == "join" => String::new(),
             Selector::Single => String::new(),
             Selector::Flag { default, .. } if name == default => String::new(),
-            Selector::Flag { flag, .. } => format!(" {flag} {name}"),
-            Selector::Argument => format!(" {name}"),
+            Selector::Flag { flag, .. } => format!(" {flag} {}", output::quote(name)),
+            Selector::Argument => format!(" {}", output::quote(name)),
         };
         format!("`{}`", format!("{} {verb}{selector} {arguments}", kind.command).trim_end())
     }

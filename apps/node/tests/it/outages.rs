@@ -333,6 +333,16 @@ async fn a_group_that_needs_a_wiped_validator_is_unavailable_though_all_are_conn
         assert_eq!(probe(node, "/health/ready").await, 503);
         assert_eq!(run(node, "doctor").status.code(), Some(5));
     }
+    let named = format!("{} doesn't vote", peer(&nodes[2]).await);
+    for line in ["doctor", "group status sales"] {
+        until(line, || async {
+            let said = stdout(&run(&nodes[0], line));
+            said.contains(&named) && said.contains("`aether group recover sales`")
+        })
+        .await;
+    }
+    assert!(!nodes[0].client.group_health("sales").await.unwrap().may_stop);
+    assert!(!ok(&nodes[2], "group status sales").contains("voting validator"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -368,6 +378,10 @@ async fn a_quorum_that_started_over_is_found_out_and_the_survivor_restores_the_g
     for node in &empty {
         until("the fork to show", || async { is_truthful(health(node).await.summary) }).await;
         assert_eq!(probe(node, "/health/ready").await, 503);
+        let status = ok(node, "group status sales");
+        let has_halted = status.contains("`aether group resync sales` on this node");
+        assert_eq!(status.contains("halted validator"), has_halted, "{status}");
+        ok(node, "group members sales");
     }
 
     let homes: Vec<_> = empty.into_iter().map(wipe).collect();

@@ -77,6 +77,8 @@ pub enum ReplicaCondition {
     Recovering,
     /// It has halted, because its state differs from that of other members.
     Diverged,
+    /// It serves nothing, because no quorum shares its state.
+    Disputed,
     /// It has halted, because other members have a different history.
     Forked,
     /// It has halted at rules that this release doesn't have.
@@ -122,7 +124,7 @@ pub enum ConcernKind {
     Behind,
     /// A validator runs, but doesn't vote.
     NotVoting,
-    /// A member's clock differs from this node's.
+    /// A member's clock differs from the others'.
     Clock,
     /// A member lacks rules that others have.
     Rules,
@@ -130,8 +132,16 @@ pub enum ConcernKind {
     FailingLeader,
     /// A validator has signed conflicting votes.
     Equivocated,
-    /// The time of blocks is far from this node's clock.
+    /// Two nodes run with the key of one validator.
+    DuplicateKey,
+    /// This node's clock has jumped ahead, and an operator has to confirm that.
+    TimeJump,
+    /// The latest block or log entry is dated in the future.
     BlockTime,
+    /// A validator has recovered the group, and this node hasn't accepted that.
+    Recovered,
+    /// Two voters can't reach each other.
+    Cut,
     /// A concern of a later release.
     #[serde(other)]
     Unknown,
@@ -157,6 +167,7 @@ impl ReplicaCondition {
             | Self::Recovering
             | Self::Unknown => ReplicationState::Unavailable,
             Self::Diverged
+            | Self::Disputed
             | Self::Forked
             | Self::UnknownRules
             | Self::DuplicateKey

@@ -89,12 +89,17 @@ async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
 async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;
     let chain = node.explain(node.client.chain(&target.group).await)?;
-    let health = node.explain(node.client.replication().await)?;
-    let health =
-        health.into_iter().find(|one| one.kind.waits_for_founders() && one.name == chain.name);
+    let health = groups::status::health(&node, &chain.id).await?;
+    // A node of an earlier release has only the shorter report.
+    let earlier = match health {
+        Some(_) => Vec::new(),
+        None => node.explain(node.client.replication().await)?,
+    };
+    let earlier =
+        earlier.iter().find(|one| one.kind.waits_for_founders() && one.name == chain.name);
     if common.output == Output::Json {
         let mut object = json!(chain);
-        object["health"] = json!(health);
+        object["health"] = health.map_or(json!(earlier), |health| json!(health));
         return Ok(output::json(&object)?);
     }
     let no_listener = "none: start the node with --evm 127.0.0.1:8545";
@@ -104,7 +109,12 @@ async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         ("chain id", chain.chain_id.to_string()),
         ("currency symbol", "ETH".to_owned()),
         ("block", block_text(&chain)),
-        ("status", health.map_or("-".to_owned(), |health| output::sanitize(&health.summary))),
+    ] {
+        table.add_row([name, &value]);
+    }
+    table.add_rows(health.iter().flat_map(groups::status::health_rows));
+    table.add_rows(earlier.map(|one| ["status".to_owned(), output::sanitize(&one.summary)]));
+    for (name, value) in [
         ("gas price", format_amount(U256::from(chain.gas_price))),
         ("block gas limit", chain.gas_limit.to_string()),
         (

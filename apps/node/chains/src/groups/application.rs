@@ -9,7 +9,7 @@ use aether_consensus::{
     Elective, Group, Health, Options, Progress, Status, SubmitError,
     proto::ballots::{Election, Motion},
 };
-use aether_light::Genesis;
+use aether_light::{Genesis, Handover};
 use aether_mesh::Node;
 use aether_node_api::replication::kind::Kind;
 use futures::future::{BoxFuture, FutureExt as _};
@@ -51,6 +51,9 @@ pub trait Member: Any + Send + Sync {
     /// Returns whether the group makes progress.
     fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>>;
 
+    /// Returns the changes of the validator set, from the first.
+    fn handovers(&self) -> BoxFuture<'_, Result<Vec<Handover>, SubmitError>>;
+
     /// Returns the group's health, given the node that this member runs on.
     fn health<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<Health, SubmitError>>;
 
@@ -88,6 +91,10 @@ impl<M: ElectiveMember> Member for M {
 
     fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>> {
         self.group().progress().boxed()
+    }
+
+    fn handovers(&self) -> BoxFuture<'_, Result<Vec<Handover>, SubmitError>> {
+        self.group().handovers().boxed()
     }
 
     fn health<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<Health, SubmitError>> {

@@ -4,24 +4,21 @@ pub(super) mod archive;
 mod events;
 pub(super) mod items;
 mod members;
+mod status;
 
 use std::time::Duration;
 
-use aether_consensus::{FoundingError, Status, SubmitError};
+use aether_consensus::{FoundingError, SubmitError};
 use aether_core::PublicKey;
-use aether_mesh::{
-    PeerId,
-    access::Role,
-    identity::{peer_id, public_key},
-};
+use aether_mesh::{PeerId, access::Role, identity::public_key};
 use aether_node_api::{
     errors::error_chain,
-    groups::{Group, GroupAgreed, GroupLiar, GroupStatus, GroupTicket, Groups, NewGroup},
+    groups::{Group, GroupTicket, Groups, NewGroup},
     problem::Problem,
     replication::ReplicationKind,
 };
 use aether_node_frame::server::{Input, Routes, Tag};
-use aether_registry::{Archive, MAX_ARCHIVE, RegistryInit, query};
+use aether_registry::{Archive, MAX_ARCHIVE, RegistryInit};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -43,7 +40,8 @@ const TAG: Tag =
 pub(super) fn table() -> Routes {
     Routes::new(&TAG)
         .reader(routes!(list))
-        .reader(routes!(status))
+        .reader(routes!(status::status))
+        .reader(routes!(status::health))
         .reader(routes!(members::members))
         .reader(routes!(items::page))
         .reader(routes!(items::value))
@@ -147,68 +145,6 @@ async fn ticket(
     Ok(Json(GroupTicket { ticket, follow: false }))
 }
 
-/// Returns a group's status on this node.
-#[utoipa::path(get, path = "/v1/groups/{group}",
-    params(("group" = String, Path, description = "The id, or the name if it is unique.")),
-    responses(
-        (status = 200, body = GroupStatus),
-        (status = 404, description = "Not found.", body = Problem),
-        (status = 409, description = "Ambiguous name, or the node has left.", body = Problem),
-    ))]
-async fn status(
-    State(api): State<Api>,
-    Path(group): Path<String>,
-) -> Result<Json<GroupStatus>, Problem> {
-    let joined = api.groups.get(&group).await.map_err(group_problem)?;
-    let mut agreed = match joined.registry() {
-        Ok(group) => {
-            let status =
-                joined.status().await.ok_or(SubmitError::Closed).map_err(submit_problem)?;
-            let known = group.query_local(|machine, view| {
-                (machine.version(view), machine.next_part(view).is_some(), query::offenders(view))
-            });
-            let (version, is_restoring, offenders) = known.await.map_err(submit_problem)?;
-            Some(consensus_status(&status, version, is_restoring, &offenders))
-        }
-        Err(_) => joined.status().await.map(|status| consensus_status(&status, 0, false, &[])),
-    };
-    if let Some(agreed) = &mut agreed {
-        agreed.is_voting &= !joined.progress().await.is_abstaining;
-    }
-    Ok(Json(GroupStatus { group: describe(&joined).await, agreed }))
-}
-
-fn consensus_status(
-    status: &Status,
-    version: u64,
-    is_restoring: bool,
-    offenders: &[query::Offender],
-) -> GroupAgreed {
-    let offenders = offenders.iter().map(|offender| {
-        let query::Offender { key, epoch, view, height, .. } = offender;
-        GroupLiar { peer: peer_id(key), epoch: *epoch, view: *view, height: *height }
-    });
-    let peer = |place: u16| status.validators.get(place).map(|validator| peer_id(&validator.key));
-    GroupAgreed {
-        height: status.height,
-        block: status.block.to_string(),
-        root: status.root.to_string(),
-        version,
-        is_restoring,
-        epoch: status.epoch,
-        view: status.view,
-        leader: peer(status.leader).expect("the leader is in the validator set"),
-        is_validator: status.place.is_some(),
-        is_voting: status.is_voting,
-        linked: status.linked.iter().filter_map(|place| peer(*place)).collect(),
-        followers: status.followers,
-        waiting: status.waiting,
-        snapshot: status.checkpoint,
-        begins_after: status.begins_after,
-        liars: offenders.collect(),
-    }
-}
-
 /// Query parameters for leaving a group.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -292,7 +228,9 @@ pub(crate) fn submit_problem(error: SubmitError) -> Problem {
         SubmitError::Expired | SubmitError::UnknownGroup { .. } | SubmitError::ReplyLost => {
             StatusCode::GATEWAY_TIMEOUT
         }
-        SubmitError::Busy => StatusCode::SERVICE_UNAVAILABLE,
+        SubmitError::Busy | SubmitError::Halted { .. } | SubmitError::Unadmitted => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         SubmitError::Closed => StatusCode::CONFLICT,
         SubmitError::Read { .. } | SubmitError::Panicked { .. } => {
             StatusCode::INTERNAL_SERVER_ERROR

@@ -15,7 +15,7 @@ use aether_ledger::{
     tokens::{self, Tokens},
     told_ballots, transactions,
 };
-use aether_light::Genesis;
+use aether_light::{Genesis, Handover};
 use aether_mesh::Node;
 use aether_node_api::{
     errors::error_chain,
@@ -76,6 +76,10 @@ impl Member for LedgerMember {
 
     fn progress(&self) -> BoxFuture<'_, Result<Progress, SubmitError>> {
         self.group().progress().boxed()
+    }
+
+    fn handovers(&self) -> BoxFuture<'_, Result<Vec<Handover>, SubmitError>> {
+        self.group().handovers().boxed()
     }
 
     fn health<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<Health, SubmitError>> {

@@ -149,8 +149,10 @@ async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let ledger = node.explain(node.client.ledger(&target.group).await)?;
     // Nodes of earlier releases don't report the rules.
     let rules = node.client.ledger_rules(&target.group).await.ok();
+    let health = groups::status::health(&node, &ledger.id).await?;
     if common.output == Output::Json {
         let mut object = serde_json::to_value(&ledger)?;
+        object["health"] = json!(health);
         object["rules"] = json!(rules);
         return Ok(output::json(&object)?);
     }
@@ -172,6 +174,7 @@ async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     ] {
         table.add_row([name, &value]);
     }
+    table.add_rows(health.iter().flat_map(groups::status::health_rows));
     Ok(output::line(&table.trim_fmt())?)
 }
 
@@ -205,6 +208,11 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         };
         return Ok(turns.map(turn).try_for_each(|turn| output::json(&turn))?);
     }
+    let health = groups::status::health(&node, &ledger.id).await?;
+    let own = members.iter().flat_map(|all| &all.members).find(|member| member.is_self);
+    let trouble = |peer: &PeerId| {
+        members::trouble(health.as_ref()?, peer, own.is_some_and(|own| own.peer == *peer))
+    };
     let mut table = output::table(&["VALIDATOR", "UPTIME", "BLOCKS", "MISSED", "STATUS"]);
     for (peer, led, missed) in turns {
         let uptime = (100 * led).checked_div(led + missed).unwrap_or(100);
@@ -213,7 +221,11 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
             format!("{uptime} %"),
             led.to_string(),
             missed.to_string(),
-            if lost.contains(&peer) { "not linked".to_owned() } else { "up".to_owned() },
+            if lost.contains(&peer) {
+                "not linked".to_owned()
+            } else {
+                trouble(peer).unwrap_or_else(|| "up".to_owned())
+            },
         ]);
     }
     output::note(&format!("uptime over the last {} blocks", blocks.len()));

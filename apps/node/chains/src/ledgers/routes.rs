@@ -150,7 +150,14 @@ async fn describe(joined: &GroupEntry) -> Result<Ledger, Problem> {
     let group = mempool_of(joined)?.group();
     let status = group.status().await.map_err(submit_problem)?;
     let prices = group.query_local(|ledger, _| ledger.beginning().prices);
-    let Prices { base, byte, work, .. } = prices.await.map_err(submit_problem)?;
+    let Prices { base, byte, work, .. } = match prices.await {
+        Ok(prices) => prices,
+        // A halted member answers no queries. Decoding is slower, as it reads the first accounts.
+        Err(error) => {
+            let config = GenesisConfig::decode(&group.genesis().application);
+            config.map_err(|_| submit_problem(error))?.prices
+        }
+    };
     Ok(Ledger {
         id: group.id().to_string(),
         name: joined.name().to_owned(),

@@ -3,7 +3,7 @@
 use aether_mesh::{Direction, access::Wall};
 use aether_node_api::{
     node::{Access, Peer, PeerPath, PeerState, Status},
-    replication::Replication,
+    replication::{Replication, ReplicationState},
 };
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
 use comfy_table::{Cell, Color};
@@ -51,7 +51,7 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
         return Ok(output::json(&StatusOutput { status, replication: replicated })?);
     }
     let mut health = node.explain(health)?;
-    let impaired = replicated.iter().filter(|one| doctor::replication_finding(one).hinders);
+    let impaired = replicated.iter().filter(|one| is_impaired(one));
     health
         .reasons
         .extend(impaired.map(|one| format!("{} {} is {}", one.kind, one.name, one.state)));
@@ -83,6 +83,12 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
         ]);
     }
     Ok(output::line(&table.trim_fmt())?)
+}
+
+/// A group that waits for its first validators is still being set up, which is no problem.
+fn is_impaired(Replication { kind, state, .. }: &Replication) -> bool {
+    let is_founding = *state == ReplicationState::Joining && kind.waits_for_founders();
+    *state != ReplicationState::Healthy && !is_founding
 }
 
 fn access(access: Option<&Access>) -> String {

@@ -12,10 +12,7 @@ use aether_mesh::{
     Closed, Egress, Member, Multiaddr, NameServer, NetworkStatus, Node, Reachability,
     access::wall_now,
 };
-use aether_node_api::{
-    diagnosis::{Diagnosis, Finding},
-    replication::{Replication, ReplicationState},
-};
+use aether_node_api::diagnosis::{Diagnosis, Finding};
 use aether_node_frame::{
     findings::{info, problem},
     terminal::output,
@@ -291,21 +288,6 @@ pub(crate) fn why_relayed(facts: &RelayFacts) -> String {
     };
     let reasons = ports.into_iter().chain(udp).map(str::to_owned);
     reasons.chain([punching]).collect::<Vec<_>>().join("; ")
-}
-
-/// Returns the `aether doctor` finding on the health of one replicated resource.
-pub(crate) fn replication_finding(replication: &Replication) -> Finding {
-    let Replication { kind, name, state, summary, advice, .. } = replication;
-    // A group that is waiting for its initial validators is still being set up, which is not a
-    // problem.
-    let is_founding = *state == ReplicationState::Joining && kind.waits_for_founders();
-    Finding {
-        about: kind.to_string(),
-        hinders: *state != ReplicationState::Healthy && !is_founding,
-        critical: *state == ReplicationState::Unavailable,
-        says: format!("{name}: {summary}"),
-        advice: advice.clone(),
-    }
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use aether_node_api::{
 };
 use aether_node_frame::{
     findings,
-    replication::Subject,
+    replication::{Subject, readers},
     server::{Routes, Tag, openapi},
     settings::parse_address,
 };
@@ -47,6 +47,7 @@ pub(super) fn table() -> Routes {
         .reader(routes!(doctor))
         .reader(routes!(member_events))
         .reader(routes!(replication::list))
+        .reader(routes!(replication::health))
         .admin(routes!(dial))
         .admin(routes!(replication::namesakes))
         .public(routes!(openapi::document))
@@ -114,7 +115,7 @@ async fn doctor(
         join_all(replicas.iter().map(|one| one.describe(Subject::new(one.cluster(), api.node()))));
     let of_features = findings::IS_BRIEF.scope(brief, async { api.features.diagnose().await });
     let (replicated, of_features) = tokio::join!(replicated, of_features);
-    findings.extend(replicated.iter().map(doctor::replication_finding));
+    findings.extend(replicated.iter().flat_map(readers::findings));
     findings.extend(of_features);
     Ok(Json(doctor::conclude(findings)))
 }

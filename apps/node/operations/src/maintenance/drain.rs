@@ -7,13 +7,17 @@ use std::{collections::BTreeSet, time::Duration};
 
 use aether_node_api::{
     client::ClientError,
-    groups::GroupMembers,
+    groups::{Group, GroupMembers},
     replication::{
-        Replication, ReplicationState,
+        ReplicaCondition, ReplicaHealth, Replication, ReplicationKind, ReplicationState,
         kind::{Cluster, Kind, Membership},
     },
 };
-use aether_node_frame::terminal::{Common, Connected, Output, TimedOut, output, until_stopped};
+use aether_node_frame::{
+    replication::{can_spare_self, readers},
+    terminal::{Common, Connected, Output, TimedOut, output, until_stopped},
+};
+use futures::future::try_join_all;
 
 use super::cli::Drain;
 
@@ -63,23 +67,11 @@ struct Draining<'a> {
 impl Draining<'_> {
     /// Takes the next steps, and returns what there is to wait for.
     async fn obstacles(&mut self) -> anyhow::Result<Vec<String>> {
-        let reports = match self.node.client.replication().await {
-            Err(ClientError::Refused(problem)) if problem.status == 404 => anyhow::bail!(
-                "the node runs a release that can't tell whether it may stop: check with `aether \
-                 kv status` and `aether queue status` that all members are up"
-            ),
-            reports => self.node.explain(reports)?,
-        };
         let mut obstacles = Vec::new();
-        for report in &reports {
+        for report in &self.reports().await? {
             let why = match self.raft_kinds.iter().find(|kind| kind.id == report.kind) {
                 Some(kind) if self.leaves => self.leave(kind, report).await?,
-                Some(_) => need_of_member(report),
-                None => self
-                    .seats(report)
-                    .await?
-                    .iter()
-                    .find_map(|seat| need_of_validator(seat, report)),
+                _ => readers::need(report),
             };
             let name = format!("{} {}", report.kind, report.name);
             obstacles.extend(why.map(|why| output::sanitize(&format!("{name}: {why}"))));
@@ -87,12 +79,55 @@ impl Draining<'_> {
         Ok(obstacles)
     }
 
+    async fn reports(&self) -> anyhow::Result<Vec<ReplicaHealth>> {
+        match self.node.client.replica_health().await {
+            Err(ClientError::Refused(problem)) if problem.status == 404 => {}
+            reports => return self.node.explain(reports),
+        }
+        let earlier = match self.node.client.replication().await {
+            Err(ClientError::Refused(problem)) if problem.status == 404 => anyhow::bail!(
+                "the node runs a release that can't tell whether it may stop: check with `aether \
+                 kv status` and `aether queue status` that all members are up"
+            ),
+            reports => self.node.explain(reports)?,
+        };
+        try_join_all(earlier.into_iter().map(|report| self.complete(report))).await
+    }
+
+    /// Completes the report of an earlier release, which knows other validators only by its links.
+    async fn complete(&self, report: Replication) -> anyhow::Result<ReplicaHealth> {
+        let Replication { kind, name, state, summary, advice, members, .. } = report;
+        let may_stop = if state == ReplicationState::Stopped {
+            true
+        } else if kind.waits_for_founders() {
+            let seats = self.seats(kind, &name).await?;
+            seats.iter().all(|seat| state != ReplicationState::Unavailable && links_quorum(seat))
+        } else {
+            can_spare_self(&members)
+        };
+        Ok(ReplicaHealth {
+            kind,
+            name,
+            id: None,
+            condition: ReplicaCondition::Unknown,
+            state,
+            summary,
+            advice,
+            concerns: Vec::new(),
+            spare: report.spare,
+            has_joined: report.has_joined,
+            may_stop,
+            members,
+            _non_exhaustive: (),
+        })
+    }
+
     /// Asks to leave, and returns why the node is still a member, if it is. The other members
     /// refuse a removal that would cost their majority.
     async fn leave(
         &mut self,
         kind: &'static Kind,
-        report: &Replication,
+        report: &ReplicaHealth,
     ) -> anyhow::Result<Option<String>> {
         let client = &self.node.client;
         let name = &report.name;
@@ -119,13 +154,14 @@ impl Draining<'_> {
     }
 
     /// Returns the members of each running group of this name in which the node is a validator.
-    async fn seats(&self, report: &Replication) -> anyhow::Result<Vec<GroupMembers>> {
+    async fn seats(&self, kind: ReplicationKind, name: &str) -> anyhow::Result<Vec<GroupMembers>> {
         let mut seats = Vec::new();
-        if !report.kind.waits_for_founders() || report.state == ReplicationState::Stopped {
+        if !kind.waits_for_founders() {
             return Ok(seats);
         }
         let groups = self.node.explain(self.node.client.groups().await)?.groups;
-        for group in groups.iter().filter(|group| group.name == report.name && group.has_begun) {
+        let is_open = |group: &Group| group.has_begun && group.next.is_none();
+        for group in groups.iter().filter(|group| group.name == name && is_open(group)) {
             seats.push(self.node.explain(self.node.client.group_members(&group.id).await)?);
         }
         seats.retain(|seat| seat.members.iter().any(|member| member.is_self));
@@ -133,8 +169,12 @@ impl Draining<'_> {
     }
 
     async fn warn_of_seats(&self) -> anyhow::Result<()> {
-        for report in self.node.explain(self.node.client.replication().await)? {
-            if !self.seats(&report).await?.is_empty() {
+        for report in self.reports().await? {
+            let seats = match self.seats(report.kind, &report.name).await {
+                Err(_) if report.state == ReplicationState::Stopped => continue,
+                seats => seats?,
+            };
+            if !seats.is_empty() {
                 output::note(&format!(
                     "warning: this node is still a validator of the {} {}, which counts it as \
                      failed until the validators remove it: see `aether group expel --help`",
@@ -147,27 +187,8 @@ impl Draining<'_> {
     }
 }
 
-/// Returns why a store, map or broker needs this node now, if it does.
-fn need_of_member(report: &Replication) -> Option<String> {
-    let may_stop = match report.members.iter().find(|member| member.is_self) {
-        _ if report.state == ReplicationState::Stopped => true,
-        Some(own) => own.may_stop,
-        // No members are listed if they couldn't be asked.
-        None => !report.members.is_empty(),
-    };
-    let advice = report.advice.as_ref().map(|advice| format!("; {advice}")).unwrap_or_default();
-    (!may_stop).then(|| format!("it can't spare this node ({}{advice})", report.summary))
-}
-
-/// Returns why a group needs this validator now, if it does.
-fn need_of_validator(seat: &GroupMembers, report: &Replication) -> Option<String> {
+/// Whether the other validators that a node is connected to have a quorum.
+fn links_quorum(seat: &GroupMembers) -> bool {
     let others = seat.members.iter().filter(|member| member.is_linked && !member.is_self);
-    let stake: u64 = others.map(|member| member.stake).sum();
-    if stake < seat.quorum {
-        return Some(format!(
-            "the other connected validators have a stake of {stake}, but a quorum is {}",
-            seat.quorum
-        ));
-    }
-    (report.state == ReplicationState::Unavailable).then(|| report.summary.clone())
+    others.map(|member| member.stake).sum::<u64>() >= seat.quorum
 }

@@ -38,7 +38,7 @@ const STATES: [ReplicationState; 5] = [
     ReplicationState::Stopped,
 ];
 
-const CONCERNS: [ConcernKind; 12] = [
+const CONCERNS: [ConcernKind; 13] = [
     ConcernKind::Halted,
     ConcernKind::Differs,
     ConcernKind::Behind,
@@ -51,6 +51,7 @@ const CONCERNS: [ConcernKind; 12] = [
     ConcernKind::TimeJump,
     ConcernKind::BlockTime,
     ConcernKind::Recovered,
+    ConcernKind::Cut,
 ];
 
 /// Reads the open spaces, and returns whether all of them answered.

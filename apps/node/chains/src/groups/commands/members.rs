@@ -1,7 +1,10 @@
 //! A group's validators, and votes to change them.
 
 use aether_mesh::PeerId;
-use aether_node_api::groups::{GroupMember, GroupMembers, GroupMotion, GroupSupport};
+use aether_node_api::{
+    groups::{GroupMember, GroupMembers, GroupMotion, GroupSupport},
+    replication::ReplicaHealth,
+};
 use aether_node_frame::terminal::{Common, Connected, Output, output};
 use comfy_table::{Cell, Color};
 
@@ -15,17 +18,22 @@ pub(super) async fn vote(
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.target.remote)?;
     let voted = node.client.vote_group(&args.target.group, motion, args.call(false)).await;
-    show(common, &node.explain(voted)?)
+    show(common, &node.explain(voted)?, None)
 }
 
-pub(super) fn show(common: &Common, members: &GroupMembers) -> anyhow::Result<()> {
+pub(super) fn show(
+    common: &Common,
+    members: &GroupMembers,
+    health: Option<&ReplicaHealth>,
+) -> anyhow::Result<()> {
     if common.output == Output::Json {
         return Ok(output::json(members)?);
     }
     let mut table = output::table(&["PEER ID", "STAKE", "SINCE EPOCH", "STATUS"]);
     for member in &members.members {
         let GroupMember { peer, stake, since, .. } = member;
-        table.add_row([Cell::new(peer), Cell::new(stake), Cell::new(since), status_cell(member)]);
+        let status = status_cell(member, health);
+        table.add_row([Cell::new(peer), Cell::new(stake), Cell::new(since), status]);
     }
     output::line(&table.trim_fmt())?;
     motions(members)
@@ -46,7 +54,21 @@ pub(crate) fn motions(members: &GroupMembers) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn status_cell(member: &GroupMember) -> Cell {
+/// Returns what is wrong with a member, in a few words.
+pub(crate) fn trouble(health: &ReplicaHealth, peer: &PeerId, is_self: bool) -> Option<String> {
+    let name = if is_self && health.condition.is_outage() {
+        format!("this node, {}", health.condition)
+    } else {
+        health.concerns.iter().find(|concern| concern.peer == Some(*peer))?.kind.to_string()
+    };
+    Some(format!("{}: see `aether group status`", name.replace('_', " ")))
+}
+
+fn status_cell(member: &GroupMember, health: Option<&ReplicaHealth>) -> Cell {
+    let trouble = health.and_then(|health| trouble(health, &member.peer, member.is_self));
+    if let Some(trouble) = trouble.filter(|_| !member.has_lied) {
+        return Cell::new(trouble).fg(Color::Red);
+    }
     match member {
         GroupMember { has_lied: true, .. } => {
             Cell::new("misbehaved: see `aether group status`").fg(Color::Red)

@@ -14,7 +14,6 @@ use aether_node_api::{
     groups::{GroupMember, GroupMembers, GroupMotion, GroupSupport},
     problem::Problem,
 };
-use aether_registry::query;
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -24,7 +23,9 @@ use axum::{
 use super::{
     group_problem,
     items::{WriteQuery, with_deadline},
-    key_of, submit_problem,
+    key_of,
+    status::{offenders, or_default_if_halted},
+    submit_problem,
 };
 use crate::groups::{Api, GroupEntry};
 
@@ -87,17 +88,11 @@ async fn list_members(api: &Api, joined: &GroupEntry) -> Result<GroupMembers, Pr
     }
     let running = joined.member().map_err(group_problem)?;
     let status = joined.status().await.ok_or(SubmitError::Closed).map_err(submit_problem)?;
-    let election = running.election(status.epoch).await.map_err(submit_problem)?;
-    let offenders = match joined.registry() {
-        Ok(group) => {
-            group.query_local(|_, view| query::offenders(view)).await.map_err(submit_problem)?
-        }
-        // Only the registry records equivocators.
-        Err(_) => Vec::new(),
-    };
+    let election = or_default_if_halted(running.election(status.epoch).await)?;
+    let offenders = offenders(joined, &status).await?;
     let validators = &status.validators;
     let members = (0_u16..).zip(validators.iter()).map(|(place, Validator { key, stake })| {
-        let has_lied = offenders.iter().any(|offender| offender.key == *key);
+        let has_lied = offenders.iter().any(|offender| offender.peer == peer_id(key));
         GroupMember {
             stake: *stake,
             since: election.since(key),

@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use aether_mesh::{Closed, NetworkStatus};
-use aether_node_api::{node::Health, problem::Problem};
+use aether_node_api::{node::Health, problem::Problem, replication::ReplicaCondition};
 use aether_node_frame::{
     feature::{MIN_FREE_SPACE, Report},
-    replication::{Replicated, Subject},
+    replication::{Replicated, Subject, readers},
 };
 use aether_store::CommitError;
 use axum::{
@@ -110,30 +110,27 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
         }
         if !config.seeds.is_empty() && status.connections.is_empty() {
             let seeds = config.seeds.len();
-            reasons.push(format!("not connected to any peer yet; trying {seeds} seeds"));
+            reasons.push(format!(
+                "not connected to any peer yet; trying {seeds} seeds (if they are gone for good, \
+                 restart the node without them)"
+            ));
         }
     }
     respond(reasons)
 }
 
-/// Returns why a replica keeps the node from being ready, if it does. The reason omits the
-/// replica's name, because the route is unauthenticated.
+/// Returns why a replica keeps the node from being ready, if it does.
 async fn check_replica(api: &Api, replica: &dyn Replicated, is_local: bool) -> Option<String> {
     let subject = Subject::new(replica.cluster(), api.node());
-    let kind = subject.kind;
+    let unconfirmed = if is_local { ReplicaCondition::Working } else { ReplicaCondition::Behind };
     let check = async {
-        if replica.has_stopped().await {
-            return Err(format!("a {kind} has stopped on this node"));
+        match replica.halt().await {
+            Some(halt) => halt,
+            None if is_local || replica.is_ready(subject).await => ReplicaCondition::Working,
+            None => unconfirmed,
         }
-        Ok(is_local || replica.is_ready(subject).await)
     };
-    match timeout(READY_TIMEOUT, check).await.unwrap_or(Ok(is_local)) {
-        Ok(true) => None,
-        Ok(false) => {
-            Some(format!("a {kind} has no majority, or this node has not caught up with it"))
-        }
-        Err(stopped) => Some(stopped),
-    }
+    readers::unready(subject.kind.id, timeout(READY_TIMEOUT, check).await.unwrap_or(unconfirmed))
 }
 
 /// Alias of `/health/ready`.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use aether_mesh::{Multiaddr, PeerId};
 use aether_node_api::{
     problem::Problem,
-    replication::{Replication, ReplicationKind, kind::Cluster},
+    replication::{ReplicaHealth, Replication, ReplicationKind, kind::Cluster},
 };
 use aether_node_frame::replication::{self, Subject};
 use axum::{
@@ -33,7 +33,7 @@ pub(super) struct Selection {
 }
 
 /// Returns the health of everything that matches a selection.
-async fn describe(api: &Api, only: &Selection) -> Result<Vec<Replication>, Problem> {
+async fn describe(api: &Api, only: &Selection) -> Result<Vec<ReplicaHealth>, Problem> {
     let mut replicas = api.features.report().await.replicas;
     replicas.retain(|replica| {
         let Cluster { kind, name } = replica.cluster();
@@ -64,6 +64,18 @@ pub(super) async fn list(
     State(api): State<Api>,
     Query(only): Query<Selection>,
 ) -> Result<Json<Vec<Replication>>, Problem> {
+    let _permit = api.work_permit().await?;
+    Ok(Json(describe(&api, &only).await?.into_iter().map(Replication::from).collect()))
+}
+
+/// Like `/v1/replication`, with typed causes: the condition of this node's member, concerns about
+/// any member, and whether this node may stop.
+#[utoipa::path(get, path = "/v1/replication/health", operation_id = "listReplicaHealth",
+    params(Selection), responses((status = 200, body = Vec<ReplicaHealth>)))]
+pub(super) async fn health(
+    State(api): State<Api>,
+    Query(only): Query<Selection>,
+) -> Result<Json<Vec<ReplicaHealth>>, Problem> {
     let _permit = api.work_permit().await?;
     describe(&api, &only).await.map(Json)
 }
