@@ -4,7 +4,7 @@ use aether_light::GenesisError;
 use aether_mesh::PeerId;
 use aether_store::{CommitError, KeyspaceError, LogError, ReadError};
 
-use crate::simplex::proto::record::RecordError;
+use crate::{comparison::proto::Halt, simplex::proto::record::RecordError};
 
 /// An error opening a group.
 #[derive(Debug, thiserror::Error)]
@@ -171,6 +171,18 @@ pub enum SubmitError {
     /// The member has stopped. The command's outcome is unknown.
     #[error("the group is closed on this node")]
     Closed,
+    /// This member can't trust its own state or key. The command's outcome is unknown.
+    #[error("this member doesn't serve, because {halt}")]
+    Halted {
+        /// The reason.
+        halt: Halt,
+    },
+    /// This validator has no memory, and reaches no other member. The command's outcome is unknown.
+    #[error(
+        "this validator has joined or was restored, and finds no other member to admit it: start \
+         the others, or if there are none, see `aether group recover --help`"
+    )]
+    Unadmitted,
 }
 
 /// Returns the text of a caught panic.

@@ -75,6 +75,7 @@
 //! | `env` | the clock and entropy |
 //! | `permits` | waiting for room in the channel of a driver's requests |
 //! | `simplex` | agreement on the order of blocks |
+//! | `comparison` | reports between members, and what follows from them |
 //! | `error` | errors of opening and using a group |
 //! | `storage` | finalized blocks and state rows on disk |
 //! | `elections` | changes of the validator set |
@@ -88,6 +89,7 @@
 //! | `conformance` | the determinism check |
 //! | `proto` | the public paths of the pure protocols |
 
+mod comparison;
 mod elections;
 mod execution;
 mod founding;
@@ -118,6 +120,7 @@ pub use aether_light::{Genesis, GroupId, Validator, Validators};
 pub use self::restored::{Restored, mark_restored};
 #[cfg(feature = "net")]
 pub use self::{
+    comparison::proto::{Activity, Concern, Halt, Report},
     error::{OpenError, SubmitError},
     execution::{
         changes::{ChangeSet, ChangesError, RowChanges},
@@ -139,7 +142,7 @@ pub use self::{
         health::{Condition, Health},
         joining::PendingGroup,
         options::Options,
-        status::{Halt, Progress, Status},
+        status::{Progress, Status},
         subscriptions::{AppliedCommands, Blocks},
     },
 };

@@ -7,9 +7,11 @@
 //! into [`parts`]. [`checkpoints`] decide when to take a [`snapshot`], [`elections`] track the
 //! validator set, and [`ballots`] let validators vote on changing it. The first validators agree on
 //! a genesis through the [`founding`] protocol. [`absences`] decide which leaders to skip, and
-//! [`uncommitted`] when records are written. A block may state the [`quorum_rules`].
+//! [`uncommitted`] when records are written. A block may state the [`quorum_rules`]. Members check
+//! themselves by [`comparison`].
 
 pub use crate::{
+    comparison::proto as comparison,
     elections::proto::{ballots, epochs as elections},
     execution::{parts::proto as parts, proto as sessions, quorum_rules::proto as quorum_rules},
     founding::proto as founding,

@@ -24,9 +24,9 @@ pub enum Restored {
 /// Prepares a restored store, before a node first opens it.
 ///
 /// Each Raft replica gets a new incarnation: it keeps its data, but has no vote until a leader
-/// promotes it or the group is recovered. Each validator forgets its incarnation, so that the
-/// others refuse its next one, and it abstains as after the loss of its log. With
-/// [`Restored::WholeMesh`] it also forgets theirs, so that validators accept each other.
+/// promotes it or the group is recovered. Each validator forgets its incarnation, so that it only
+/// follows until the others admit it, and then abstains as after the loss of its log. With
+/// [`Restored::WholeMesh`] it also forgets theirs, and votes once it has the blocks of all of them.
 ///
 /// # Errors
 /// The store can't be read or written.
@@ -41,6 +41,7 @@ pub fn mark_restored(store: &Store, how: Restored) -> Result<(), Box<dyn Error +
             Some(&Record::KNOWN) => how == Restored::Member,
             _ => true,
         });
+        opened.records.push(Record::restored(how == Restored::WholeMesh).encode());
         let mut batch = Batch::new();
         batch.rewrite(&opened.log, opened.records);
         store.commit(batch, Durability::Synced).wait()?;
@@ -69,7 +70,11 @@ mod tests {
                 store.commit(batch, Durability::Synced).wait().unwrap();
             }
             mark_restored(&store, how).unwrap();
-            assert_eq!(store.log_apart(&votes).unwrap().records, all[forgotten..]);
+            let mark = [Record::restored(how == Restored::WholeMesh).encode()];
+            assert_eq!(
+                store.log_apart(&votes).unwrap().records,
+                [&all[forgotten..], &mark].concat()
+            );
             assert_eq!(store.log_apart("group-list").unwrap().records, all);
         }
     }

@@ -5,4 +5,6 @@ pub(crate) mod proto;
 mod task;
 
 #[cfg(feature = "net")]
-pub(crate) use self::task::{Offer, SnapshotEvent, Snapshots, build, encode_preimage, install};
+pub(crate) use self::task::{
+    Offer, SnapshotEvent, Snapshots, build, encode_preimage, install, rewind,
+};

@@ -2,7 +2,9 @@
 
 #![no_main]
 
-use aether_consensus::proto::{compact::Compact, elections::Elections, message::Message};
+use aether_consensus::proto::{
+    compact::Compact, comparison::Report, elections::Elections, message::Message,
+};
 use aether_core::Hash;
 use aether_light::GroupId;
 use libfuzzer_sys::fuzz_target;
@@ -15,6 +17,9 @@ fuzz_target!(|data: &[u8]| {
     if let Ok(compact) = Compact::decode(data) {
         assert_eq!(compact.encode(), data);
         let _ = compact.block(&group, |_| None);
+    }
+    if let Ok(report) = Report::decode(data) {
+        assert_eq!(Report::decode(&report.encode()), Ok(report));
     }
     let _ = Elections::decode(data);
 });

@@ -14,6 +14,7 @@ use aether_light::{Evidence, Genesis, GroupId, StateRoot, sparse::SparseProof};
 use aether_store::{Batch, ReadError, Store};
 use tokio::time::Instant;
 
+pub(crate) use self::apply::ApplyError;
 use super::{
     batch::accepted_part,
     changes::ChangeLog,
@@ -32,7 +33,7 @@ use crate::{
     light::{proto::TreeError, state_tree::StateTree},
     simplex::proto::{
         block::Block,
-        item::{CommandBatchId, MAX_COMMAND, Session},
+        item::{CommandBatchId, Commands, MAX_COMMAND, Session},
     },
     snapshots::proto::checkpoints::Checkpoints,
     storage::{
@@ -182,6 +183,21 @@ impl<S: StateMachine> Execution<S> {
         Ok(())
     }
 
+    /// Goes back to the first validators, which no row holds.
+    pub(crate) fn forget_elections(&mut self, genesis: &Genesis) {
+        self.elections = Elections::new(0, genesis.validators.clone());
+    }
+
+    /// Returns the newest rules that the state machine has.
+    pub(crate) fn rules(&self) -> u64 {
+        self.machine.rules()
+    }
+
+    /// Whether there is evidence, final or not, against a validator of an epoch.
+    pub(crate) fn has_equivocated(&self, epoch: u64, index: u16) -> bool {
+        self.offenders.contains(&(epoch, index)) || self.evidence.contains_key(&(epoch, index))
+    }
+
     /// Returns the number of commands and barriers applied since this member started.
     pub(crate) const fn applied(&self) -> u64 {
         self.applied
@@ -246,10 +262,19 @@ impl<S: StateMachine> Execution<S> {
         self.machine.check(&command, &view).map_err(|reason| SubmitError::Refused { reason })
     }
 
-    /// Whether a command from a peer is worth proposing.
-    pub(crate) fn accepts(&self, bytes: &[u8]) -> bool {
-        accepted_part(&self.machine, bytes, &View::new(&self.rows, self.height)).is_some()
-            || self.check(bytes).is_ok()
+    /// Returns the first command's fault, if none in a peer's batch is worth proposing.
+    pub(crate) fn refusal_of(&self, commands: Commands<'_>) -> Option<String> {
+        let mut first = None;
+        for bytes in commands.iter() {
+            if accepted_part(&self.machine, bytes, &View::new(&self.rows, self.height)).is_some() {
+                return None;
+            }
+            first = first.or(Some(self.check(bytes).err()?));
+        }
+        Some(match first {
+            Some(SubmitError::Refused { reason }) => reason,
+            _ => "the validators can't decode the command; they may need an upgrade".to_owned(),
+        })
     }
 
     /// Checks that the state machine accepts a command of this length in the next block.

@@ -19,8 +19,8 @@ const MAX_KEY: usize = 1024;
 ///
 /// All members apply the same commands in the same order, and must reach the same rows.
 /// [`apply`](Self::apply) may therefore depend only on its arguments and the rows it reads: no
-/// clock, no randomness, no hash map iteration order. Members whose rows diverge detect that at a
-/// later block and don't vote for it; the group halts unless a quorum has the same state.
+/// clock, no randomness, no hash map iteration order. A member whose rows diverge stops
+/// serving, and executes the blocks again when it is reopened.
 /// [`conformance`](crate::conformance) tests for this.
 ///
 /// ```
@@ -116,6 +116,12 @@ pub trait StateMachine: Send + 'static {
     fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String> {
         let _ = (context, state);
         Ok(())
+    }
+
+    /// Returns the version of the newest rules that this program has. Members report it to each
+    /// other, so that operators see who has yet to upgrade.
+    fn rules(&self) -> u64 {
+        0
     }
 
     /// Called at the start of each block, before its commands.

@@ -1,5 +1,7 @@
 //! The pool of pending commands, and the callers waiting for them.
 
+mod refusals;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -11,10 +13,11 @@ use aether_core::{
     wire::{Reader, WireError, Writer},
 };
 use aether_light::GroupId;
-use aether_store::CommitError;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::time::Instant;
 
+pub(crate) use self::refusals::Refusal;
+use self::refusals::Refused;
 use super::{
     executor::Execution,
     machine::StateMachine,
@@ -114,6 +117,7 @@ pub(crate) struct Pool<S: StateMachine> {
     /// The reply channel and submission time of each command in a batch, in order.
     replies: BTreeMap<CommandBatchId, Vec<(Reply<S>, Instant)>>,
     queries: BTreeMap<CommandBatchId, Vec<QueryFn<S>>>,
+    refused: BTreeMap<CommandBatchId, Refused>,
     /// The barrier shared by concurrent queries.
     barrier: Option<CommandBatchId>,
     /// The latency of local commands.
@@ -134,6 +138,7 @@ impl<S: StateMachine> Pool<S> {
             unsent: VecDeque::new(),
             replies: BTreeMap::new(),
             queries: BTreeMap::new(),
+            refused: BTreeMap::new(),
             barrier: None,
             finality,
         }
@@ -243,15 +248,16 @@ impl<S: StateMachine> Pool<S> {
         self.count += 1;
     }
 
-    /// Adds a peer's commands. Drops a batch if the state machine refuses all its commands, or if
-    /// it exceeds the quota; the peer will resend it.
+    /// Adds a peer's commands. Returns the batches of which the state machine refuses all
+    /// commands. Drops a batch that exceeds the quota; the peer will resend it.
     pub(crate) fn on_commands(
         &mut self,
         (from, validators): (Peer, usize),
         bytes: &[u8],
         execution: &Execution<S>,
         time: u64,
-    ) -> Result<(), WireError> {
+    ) -> Result<Vec<Refusal>, WireError> {
+        let mut refusals = Vec::new();
         let votes = usize::try_from(from.0).is_ok_and(|place| place < validators);
         let source = if votes { Source::Validator(from) } else { Source::Follower };
         for item in items(bytes) {
@@ -263,17 +269,15 @@ impl<S: StateMachine> Pool<S> {
             if !is_new || !self.quota.fits(source, bytes.len(), validators) {
                 continue;
             }
-            let is_taken = match &item {
-                Item::Lot { commands, .. } => {
-                    commands.iter().any(|command| execution.accepts(command))
-                }
-                Item::Barrier { .. } | Item::Evidence(_) => true,
-            };
-            if is_taken {
+            if let Item::Lot { commands, .. } = item
+                && let Some(reason) = execution.refusal_of(commands)
+            {
+                refusals.push(Refusal::new(id, execution.state().0, &reason));
+            } else {
                 self.insert(source, id, expires, bytes);
             }
         }
-        Ok(())
+        Ok(refusals)
     }
 
     /// Takes the local commands that have not been sent yet, as frames.
@@ -313,6 +317,7 @@ impl<S: StateMachine> Pool<S> {
     }
 
     fn remove(&mut self, id: &CommandBatchId) {
+        self.refused.remove(id);
         if let Some(entry) = self.entries.remove(id) {
             self.quota.release(entry.source, entry.bytes.len());
             self.order.remove(&entry.order);
@@ -380,14 +385,15 @@ impl<S: StateMachine> Pool<S> {
         (self.session, self.next) = (session, 0);
     }
 
-    /// Fails all local requests, because nothing more will be finalized.
-    pub(crate) fn fail(&mut self, error: &CommitError) {
+    /// Fails all local requests.
+    pub(crate) fn fail(&mut self, error: &SubmitError) {
+        self.barrier = None;
         self.seal_batches(0);
         let waiting: Vec<CommandBatchId> =
             self.replies.keys().chain(self.queries.keys()).copied().collect();
         for id in waiting {
             self.remove(&id);
-            self.reply_error(&id, &error.clone().into());
+            self.reply_error(&id, error);
         }
     }
 

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use aether_core::SecretKey;
+use aether_core::{PublicKey, SecretKey};
 use aether_light::{Genesis, GroupId, Handover, Proof, RowProof};
 use aether_mesh::{
     Node, Running,
@@ -24,6 +24,7 @@ use super::{
     task::{self, requests::Request},
 };
 use crate::{
+    comparison::proto::Report,
     error::{OpenError, SubmitError, panic_message},
     execution::{
         changes::ChangeReader,
@@ -52,7 +53,7 @@ const MAX_REQUESTS: usize = 4096;
 /// acknowledged command is on the disks of a quorum. Commands are finalized while a quorum of
 /// validators can communicate; without a quorum there is no progress, but nothing is lost.
 ///
-/// **Cost.** A command is final three message delays and three syncs after it reaches the leader.
+/// **Cost.** A command is final three message delays and four syncs after it reaches the leader.
 /// Under heavy load it takes up to 10 ms longer, because votes then share their syncs.
 /// With `n` validators, a view takes about `2n²` messages of about 150 bytes, and one signature
 /// verification per message. A snapshot of the state is written to the node's blobs whenever new
@@ -120,6 +121,9 @@ impl<S: StateMachine> Group<S> {
     /// Opens a group, resuming from the node's store or starting from the genesis. The node must be
     /// able to reach the validators by their ids. The genesis must be identical on all members:
     /// [`found`](Self::found) and [`join`](Self::join) take care of that.
+    ///
+    /// On an empty store, a validator takes the group for new unless a connected node has blocks.
+    /// After a lost disk, [`join`](Self::join) by a ticket instead, which never does.
     ///
     /// # Errors
     /// The genesis is for another mesh, the group is already open, or storage fails.
@@ -210,7 +214,7 @@ impl<S: StateMachine> Group<S> {
     /// thread that votes, so use a [`reader`](Self::reader) for one that may take long.
     ///
     /// # Errors
-    /// The member stopped.
+    /// The member stopped, or its state differs from that of the validators.
     pub async fn query_local<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&S, &View<'_>) -> T + Send + 'static,
@@ -322,9 +326,37 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn health(&self, node: &Node) -> Result<Health, SubmitError> {
-        let status = self.status().await?;
-        let progress = self.progress().await?;
-        Ok(Health::observe(node, status, progress).await)
+        let (status, progress, concerns) = self.request(Request::Health).await?;
+        Ok(Health::observe(node, status, progress, concerns).await)
+    }
+
+    /// Returns this member's report, and then the latest one of each peer that it hears from.
+    /// Those are up to two seconds old. Halted members report too.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn reports(&self) -> Result<Vec<(PublicKey, Report)>, SubmitError> {
+        self.request(Request::Reports).await
+    }
+
+    /// Lets this validator vote although it has [no memory](Progress::is_unadmitted) and the others
+    /// haven't admitted it. Returns whether it was waiting for that.
+    ///
+    /// This forks the group if a later history exists anywhere.
+    ///
+    /// # Errors
+    /// The member has halted or stopped, or it knows of blocks that it lacks.
+    pub async fn admit(&self) -> Result<bool, SubmitError> {
+        self.request(Request::Admit).await?
+    }
+
+    /// Confirms that the clock is right after a [large jump](crate::Concern::TimeJump), so that
+    /// blocks follow it. Block time can't be set back afterwards. Returns whether it had jumped.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn confirm_time(&self) -> Result<bool, SubmitError> {
+        self.request(Request::ConfirmTime).await
     }
 
     /// Sends a request to the task, and waits for its reply.

@@ -5,13 +5,14 @@ use std::{collections::BTreeSet, time::Duration};
 use aether_core::PublicKey;
 use aether_mesh::{Node, PeerId, identity::peer_id};
 
-use super::status::{Halt, Progress, Status};
+use super::status::{Progress, Status};
+use crate::comparison::proto::{Concern, Halt};
 
 /// A peer is pinged after ten seconds of silence, so a silence this long is a loss.
 const MAX_SILENCE: Duration = Duration::from_secs(15);
 
 /// The health of a [`Group`](crate::Group) at one moment, as one member sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Health {
     /// What the member does, or why it can't.
@@ -26,10 +27,14 @@ pub struct Health {
     pub has_joined: bool,
     /// Whether this validator has [lost votes](Progress::is_abstaining).
     pub is_abstaining: bool,
+    /// Whether the group doesn't need this member: it is a follower, or a quorum votes without it.
+    pub may_stop: bool,
+    /// What is wrong with the validators or the clocks.
+    pub concerns: Vec<Concern>,
 }
 
 /// The state of a member in its [`Health`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Condition {
     /// This validator votes, and is linked to a quorum.
@@ -44,7 +49,8 @@ pub enum Condition {
     /// Only this many validators are linked to this follower or alive in the mesh's roster, and
     /// they are no quorum.
     TooFewUp(usize),
-    /// The linked validators are no quorum.
+    /// The linked validators that vote are no quorum.
+    #[default]
     NoQuorum,
     /// This validator has lost its votes, and the other linked validators are no quorum.
     LostVotes,
@@ -54,6 +60,14 @@ pub enum Condition {
     Behind(Duration),
     /// This member has halted.
     Halted(Halt),
+    /// This member lacks this many blocks, and is fetching them.
+    CatchingUp(u64),
+    /// This validator [waits to be admitted](Progress::is_unadmitted).
+    Unadmitted,
+    /// No quorum [shares this member's state](Progress::is_disputed).
+    Disputed,
+    /// This member [waits for its disk](Progress::is_waiting_for_disk).
+    WaitingForDisk,
 }
 
 impl Status {
@@ -77,48 +91,67 @@ impl Health {
         matches!(self.condition, Voting | NotVotingYet | Following | FollowingFew)
     }
 
-    /// Whether the group is available, but lacks the vote of this validator or of an absent one.
-    pub const fn is_degraded(&self) -> bool {
+    /// Whether the group is available, but lacks the vote of this validator or of another.
+    pub fn is_degraded(&self) -> bool {
         match self.condition {
             Condition::NotVotingYet => true,
-            Condition::Voting => !self.absent.is_empty(),
+            Condition::Voting => {
+                !self.absent.is_empty()
+                    || self.concerns.iter().any(|concern| non_voter(concern).is_some())
+            }
             _ => false,
         }
     }
 
     /// Judges a member by its own reports, and by what its node knows of the validators.
-    pub(super) async fn observe(node: &Node, mut status: Status, progress: Progress) -> Self {
+    pub(super) async fn observe(
+        node: &Node,
+        mut status: Status,
+        progress: Progress,
+        concerns: Vec<Concern>,
+    ) -> Self {
         status.unlink_silent(node);
         // A follower may be unable to reach validators that work, so it asks the mesh's roster.
         let roster = if status.place.is_none() { node.members().await.ok() } else { None };
         let alive = roster.map(|members| members.iter().map(|member| member.peer).collect());
-        Self::judge(&status, progress, alive.as_ref())
+        Self::judge(&status, progress, concerns, alive.as_ref())
     }
 
-    fn judge(status: &Status, progress: Progress, alive: Option<&BTreeSet<PeerId>>) -> Self {
-        let health = Self::by_links(status, progress);
-        let out_of_step = progress.halt.map(Condition::Halted);
-        let out_of_step = out_of_step.or(progress.behind_for.map(Condition::Behind));
-        match out_of_step.or_else(|| too_few_up(status, alive?)) {
+    fn judge(
+        status: &Status,
+        progress: Progress,
+        concerns: Vec<Concern>,
+        alive: Option<&BTreeSet<PeerId>>,
+    ) -> Self {
+        let health = Self::by_voters(status, progress, concerns);
+        match out_of_step(progress).or_else(|| too_few_up(status, alive?)) {
             Some(condition) => Self { condition, spare: 0, has_joined: false, ..health },
             None => health,
         }
     }
 
-    fn by_links(status: &Status, progress: Progress) -> Self {
+    fn by_voters(status: &Status, progress: Progress, concerns: Vec<Concern>) -> Self {
         let Progress { is_abstaining, stalled_for, .. } = progress;
         let is_follower = status.place.is_none();
         let is_voting = status.is_voting && !is_abstaining;
         let (linked, absent): (Vec<_>, Vec<_>) = (0..)
             .zip(status.validators.iter())
             .partition(|(index, _)| status.place == Some(*index) || status.linked.contains(index));
-        let voters =
-            linked.iter().filter(|(index, _)| !is_abstaining || status.place != Some(*index));
-        let stakes = voters.map(|(_, validator)| validator.stake).collect();
+        let non_voters: Vec<PublicKey> = concerns.iter().filter_map(non_voter).collect();
+        let others = linked.iter().filter(|(index, validator)| {
+            status.place != Some(*index) && !non_voters.contains(&validator.key)
+        });
+        let mut stakes: Vec<u64> = others.map(|(_, validator)| validator.stake).collect();
+        let is_needed = stakes.iter().sum::<u64>() < status.validators.quorum();
+        let own = status.place.filter(|_| !is_abstaining);
+        stakes.extend(own.map(|index| status.validators.stake(index)));
+        let unseen = absent.iter().map(|(_, validator)| &validator.stake);
+        let may_have_quorum =
+            !stakes.is_empty() && unseen.chain(&stakes).sum::<u64>() >= status.validators.quorum();
         let spare = spare(stakes, status.validators.quorum());
         let condition = match (spare, stalled_for) {
             (None, _) if is_abstaining => Condition::LostVotes,
-            (None, None) if is_follower && !linked.is_empty() => Condition::FollowingFew,
+            (None, None) if is_follower && may_have_quorum => Condition::FollowingFew,
             (None, _) => Condition::NoQuorum,
             (Some(_), Some(waited)) => Condition::Stalled(waited),
             (Some(_), None) if is_follower => Condition::Following,
@@ -132,7 +165,33 @@ impl Health {
             spare: spare.filter(|_| stalled_for.is_none()).unwrap_or(0),
             has_joined: is_follower || is_voting,
             is_abstaining,
+            may_stop: is_follower || (!is_needed && stalled_for.is_none()),
+            concerns,
         }
+    }
+}
+
+/// Returns the gravest reason why a member can't serve, whatever the others do.
+fn out_of_step(progress: Progress) -> Option<Condition> {
+    let reasons = [
+        progress.halt.map(Condition::Halted),
+        progress.is_disputed.then_some(Condition::Disputed),
+        progress.is_waiting_for_disk.then_some(Condition::WaitingForDisk),
+        progress.behind_for.map(Condition::Behind),
+        progress.behind_by.map(Condition::CatchingUp),
+        progress.is_unadmitted.then_some(Condition::Unadmitted),
+    ];
+    reasons.into_iter().flatten().next()
+}
+
+/// Returns the validator whose vote is lacking by this concern.
+const fn non_voter(concern: &Concern) -> Option<PublicKey> {
+    match *concern {
+        Concern::Halted { validator, .. }
+        | Concern::Differs { validator, .. }
+        | Concern::NotVoting { validator, .. }
+        | Concern::DuplicateKey { validator } => Some(validator),
+        _ => None,
     }
 }
 

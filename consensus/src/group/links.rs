@@ -11,9 +11,17 @@
 //! | 1 | pending commands: [items](crate::proto::item::Item), each prefixed with its length (4) |
 //! | 2 | an [offer](crate::snapshots::Offer) of a snapshot |
 //! | 3 | a [compact](crate::proto::compact::Compact) proposal |
+//! | 4 | a [report](crate::Report) |
+//! | 5 | the [finality](aether_light::Finality) of a block that contradicts the peer's report |
+//! | 6 | a [refusal](crate::execution::pool::Refusal) of commands |
+//!
+//! Release 0.1.0 closes a link at a frame of kind 4 or above. So a member sends those only to peers
+//! that have sent the [`GREETING`], and itself ignores kinds that it doesn't know.
+
+mod peers;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -24,21 +32,17 @@ use std::{
 use aether_core::PublicKey;
 use aether_light::{GroupId, Validators};
 use aether_mesh::{Incoming, Node, PeerId, Stream, identity::peer_id};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
     task::JoinSet,
+    time::{Instant, timeout},
 };
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
 use tracing::Instrument as _;
 
-use crate::{
-    simplex::proto::{
-        message::MAX_MESSAGE,
-        replica::{Peer, To},
-    },
-    storage::short_id,
-};
+pub(super) use self::peers::Peers;
+use crate::{env::now, simplex::proto::message::MAX_MESSAGE, storage::short_id};
 
 /// The first byte of a frame with a message.
 pub(super) const MESSAGE: u8 = 0;
@@ -48,6 +52,14 @@ pub(super) const COMMANDS: u8 = 1;
 pub(super) const OFFER: u8 = 2;
 /// The first byte of a frame with a compact proposal.
 pub(super) const COMPACT: u8 = 3;
+/// The first byte of a frame with a report.
+pub(super) const REPORT: u8 = 4;
+/// The first byte of a frame with a finality proof.
+pub(super) const FINALITY: u8 = 5;
+/// The first byte of a frame with a refusal.
+pub(super) const REFUSAL: u8 = 6;
+/// The first frame on a link. To release 0.1.0 it is an empty list of commands.
+pub(super) const GREETING: &[u8] = &[COMMANDS];
 
 /// The maximum frame length.
 pub(super) const MAX_FRAME: usize = 1 + MAX_MESSAGE;
@@ -58,10 +70,10 @@ const MAX_UNSENT: (usize, usize) = (4096, 16 << 20);
 const MAX_INBOUND: usize = 2 * MAX_FRAME;
 /// The maximum command frames awaiting preparation. Reading from the peer pauses at the limit.
 const MAX_UNPREPARED: usize = 64;
-/// The maximum number of links to followers.
-const MAX_FOLLOWERS: usize = 64;
 /// The maximum number of nodes probed for membership per round.
 const MAX_PROBES: usize = 16;
+/// The time that a connected node has to answer a search for members.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The initial and maximum reconnection delay.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
@@ -92,21 +104,28 @@ pub(super) enum Event {
         peer: PeerId,
         number: u64,
     },
+    /// The search is over, and has found these members.
+    Searched(Vec<PeerId>),
 }
 
 /// The driver's end of a link.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(crate) struct Link {
     /// The number that distinguishes this link from others to the same peer.
     number: u64,
     frames: mpsc::Sender<Bytes>,
     /// The number of bytes queued.
     unsent: Arc<AtomicUsize>,
+    has_greeted: bool,
+    opened: Instant,
 }
 
 impl Link {
     /// Queues a frame. Returns `false` if there is no capacity for it.
     fn send(&self, bytes: &Bytes) -> bool {
+        if !self.has_greeted && bytes.first() >= Some(&REPORT) {
+            return true;
+        }
         let before = self.unsent.fetch_add(bytes.len(), Relaxed);
         before <= MAX_UNSENT.1 && self.frames.try_send(bytes.clone()).is_ok()
     }
@@ -138,6 +157,8 @@ pub(super) struct LinkTargets {
     pub(super) validators: Validators,
     /// Whether this member needs a link and has none.
     pub(super) is_alone: bool,
+    /// Whether to search once for members outside the validator set.
+    pub(super) searches: bool,
 }
 
 /// Returns the validators that this node dials.
@@ -176,6 +197,9 @@ impl Links {
         let (mut tasks, mut dialing) = (JoinSet::new(), BTreeSet::new());
         let mut number = 0_u64;
         tasks.spawn(self.dialer(self.node.id()).discover().in_current_span());
+        if self.targets.borrow().searches {
+            tasks.spawn(self.dialer(self.node.id()).search().in_current_span());
+        }
         loop {
             let set = self.targets.borrow_and_update().validators.clone();
             for peer in peers_to_dial(&set, &self.me).filter(|peer| dialing.insert(*peer)) {
@@ -243,6 +267,25 @@ impl Dialer {
         Some(self.peer)
     }
 
+    /// Links to the connected nodes outside the validator set that have the group open. They may be
+    /// the validators of a later epoch, which have no reason to dial this node.
+    async fn search(self) -> Option<PeerId> {
+        let network = self.node.status().await.ok()?;
+        let mut others: BTreeSet<PeerId> =
+            network.connections.iter().map(|open| open.peer).collect();
+        for validator in self.targets.borrow().validators.iter() {
+            others.remove(&peer_id(&validator.key));
+        }
+        let open = |peer| timeout(SEARCH_TIMEOUT, self.node.open_stream(peer, &self.name));
+        let opened = join_all(others.into_iter().map(open)).await;
+        let streams: Vec<Stream> =
+            opened.into_iter().flatten().flatten().take(MAX_PROBES).collect();
+        let found = streams.iter().map(Stream::peer).collect();
+        self.inbound.events.send(Event::Searched(found)).await.ok()?;
+        join_all(streams.into_iter().map(|stream| run_link(stream, 0, self.inbound.clone()))).await;
+        None
+    }
+
     /// Probes the mesh's live nodes, a few at a time, whenever there is no link.
     async fn discover(mut self) -> Option<PeerId> {
         let mut probed = 0;
@@ -270,7 +313,9 @@ async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: Ev
     let (writer, mut reader) = stream.into_frames(MAX_FRAME);
     let (frames, unsent) = mpsc::channel::<Bytes>(MAX_UNSENT.0);
     let waiting = Arc::new(AtomicUsize::new(0));
-    let link = Link { number, frames, unsent: Arc::clone(&waiting) };
+    let link =
+        Link { number, frames, unsent: Arc::clone(&waiting), has_greeted: false, opened: now() };
+    link.send(&Bytes::from_static(GREETING));
     if events.send(Event::Up { peer, link }).await.is_err() {
         return;
     }
@@ -285,7 +330,7 @@ async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: Ev
         while let Ok(Some(bytes)) = reader.next().await {
             let len = u32::try_from(bytes.len()).expect("a frame is under 4 GiB");
             let Ok(_permit) = Arc::clone(&capacity).acquire_many_owned(len).await else { return };
-            let is_slow = prepare.is_some() && bytes.first() == Some(&COMMANDS);
+            let is_slow = prepare.is_some() && matches!(bytes[..], [COMMANDS, _, ..]);
             let event = Event::Frame { peer, number, bytes, _permit };
             let next = if is_slow { &slow } else { &events };
             if next.send(event).await.is_err() {
@@ -322,118 +367,4 @@ async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: Ev
         () = preparing => {}
     }
     let _ = events.send(Event::Down { peer, number }).await;
-}
-
-/// The driver's table of open links.
-#[derive(Debug)]
-pub(super) struct Peers {
-    validators: BTreeMap<PublicKey, Peer>,
-    links: BTreeMap<Peer, (PublicKey, Link)>,
-    followers: BTreeMap<PublicKey, Peer>,
-    next: u32,
-}
-
-impl Peers {
-    pub(super) fn new(set: &Validators) -> Self {
-        let places = (0..).map(Peer::validator);
-        let validators = set.iter().zip(places).map(|(it, peer)| (it.key, peer)).collect();
-        let next = u32::try_from(set.len()).expect("at most 256 validators");
-        Self { validators, links: BTreeMap::new(), followers: BTreeMap::new(), next }
-    }
-
-    /// Renumbers all peers for a new validator set.
-    pub(super) fn set_validators(&mut self, set: &Validators) {
-        let links = std::mem::replace(self, Self::new(set)).links;
-        for (key, link) in links.into_values() {
-            self.on_up(key, link);
-        }
-    }
-
-    fn number(&self, key: &PublicKey) -> Option<Peer> {
-        self.validators.get(key).or_else(|| self.followers.get(key)).copied()
-    }
-
-    /// Registers a link, replacing any older one. Returns `None` if there are too many followers.
-    pub(super) fn on_up(&mut self, key: PublicKey, link: Link) -> Option<Peer> {
-        let peer = match self.number(&key) {
-            Some(peer) => peer,
-            None if self.followers.len() >= MAX_FOLLOWERS => return None,
-            None => {
-                let peer = Peer(self.next);
-                self.next = self.next.wrapping_add(1).max(256);
-                self.followers.insert(key, peer);
-                peer
-            }
-        };
-        self.links.insert(peer, (key, link));
-        Some(peer)
-    }
-
-    /// Returns the peer of a link, or `None` if the link was replaced.
-    pub(super) fn find(&self, key: &PublicKey, number: u64) -> Option<Peer> {
-        let peer = self.number(key)?;
-        self.links.get(&peer).is_some_and(|(_, link)| link.number == number).then_some(peer)
-    }
-
-    pub(super) fn on_down(&mut self, key: &PublicKey, number: u64) {
-        if let Some(peer) = self.find(key, number) {
-            self.disconnect(peer);
-        }
-    }
-
-    /// Closes the link to a peer.
-    pub(super) fn disconnect(&mut self, peer: Peer) {
-        if let Some((key, _)) = self.links.remove(&peer) {
-            self.followers.remove(&key);
-        }
-    }
-
-    pub(super) fn disconnect_all(&mut self) {
-        self.links.clear();
-        self.followers.clear();
-    }
-
-    pub(super) fn send(&mut self, to: To, bytes: &Bytes) {
-        let is_meant = |peer: &Peer, key: &PublicKey| match to {
-            To::Everybody => true,
-            To::Validators => self.validators.contains_key(key),
-            To::Followers => !self.validators.contains_key(key),
-            To::Peer(one) => one == *peer,
-        };
-        let meant = self.links.iter().filter(|(peer, (key, _))| is_meant(peer, key));
-        let full = meant.filter(|(_, (_, link))| !link.send(bytes));
-        let full: Vec<Peer> = full.map(|(peer, _)| *peer).collect();
-        for peer in full {
-            tracing::debug!(?peer, "disconnecting a slow or unreachable member");
-            self.disconnect(peer);
-        }
-    }
-
-    /// Whether there is no link although other validators exist.
-    pub(super) fn is_alone(&self, me: Option<u16>) -> bool {
-        self.links.is_empty() && self.validators.len() > usize::from(me.is_some())
-    }
-
-    pub(super) fn is_linked(&self, peer: Peer) -> bool {
-        self.links.contains_key(&peer)
-    }
-
-    /// Returns any linked peer.
-    pub(super) fn first(&self) -> Option<Peer> {
-        self.links.keys().next().copied()
-    }
-
-    /// Returns the ids of all linked nodes, starting with `first`.
-    pub(super) fn nodes(&self, first: Peer) -> Vec<PeerId> {
-        let mut links: Vec<_> = self.links.iter().collect();
-        links.sort_by_key(|(peer, _)| **peer != first);
-        links.into_iter().map(|(_, (key, _))| peer_id(key)).collect()
-    }
-
-    /// Returns the indexes of the linked validators, and the number of linked followers.
-    pub(super) fn linked(&self) -> (Vec<u16>, usize) {
-        let linked = self.links.iter().filter(|(_, (key, _))| self.validators.contains_key(key));
-        let linked = linked.filter_map(|(peer, _)| u16::try_from(peer.0).ok()).collect();
-        (linked, self.followers.len())
-    }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use aether_core::{Hash, PublicKey};
 use aether_light::Validators;
 
-use crate::{elections::proto::ballots::Motion, error::SubmitError};
+use crate::{comparison::proto::Halt, elections::proto::ballots::Motion, error::SubmitError};
 
 /// The status of a group, as seen by one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The height of the latest finalized block.
+    /// The height of the latest finalized block that this member has on disk.
     pub height: u64,
     /// That block's hash, or the group id before the first block.
     pub block: Hash,
@@ -59,19 +59,19 @@ pub struct Progress {
     /// How long this member has known of later final blocks without getting the next one, if that
     /// is more than ten seconds. It may be fetching a snapshot.
     pub behind_for: Option<Duration>,
-    /// Why this member has halted, if it has. It still answers local queries.
+    /// Why this member has halted, if it has. It still answers local queries, unless its state
+    /// [may be wrong](Halt::spoils_state).
     pub halt: Option<Halt>,
-}
-
-/// The reason why a member takes no part in its group until it is reopened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Halt {
-    /// It failed to store or to apply a block. The log has the error.
-    Failure,
-    /// Other members have a different history, which a quorum has signed too. This happens if a
-    /// quorum of the validators lose their disks and start over.
-    Fork,
+    /// How many blocks this member lacks by the validators' reports, unless it is current.
+    pub behind_by: Option<u64>,
+    /// Whether this validator has joined, lost its disk or been restored, and only follows until
+    /// the others or its [operator](crate::Group::admit) admit it.
+    pub is_unadmitted: bool,
+    /// Whether so many validators have another state that no quorum shares this member's. It
+    /// serves nothing meanwhile, and executes its blocks again when it is reopened.
+    pub is_disputed: bool,
+    /// Whether this member's disk is full, or has left a write unanswered for ten seconds.
+    pub is_waiting_for_disk: bool,
 }
 
 impl Status {

@@ -3,11 +3,14 @@
 //! A single thread owns all state. Protocol outputs take effect in order: those that follow a log
 //! record wait until it is synced, while the protocol keeps running.
 
+mod admission;
 mod archive;
 mod catch_up;
 mod dissemination;
 mod finalized;
 mod frames;
+mod halts;
+mod opening;
 mod outputs;
 mod persistence;
 mod probe;
@@ -15,51 +18,54 @@ mod progress;
 mod proposal_pacing;
 mod proposals;
 mod readers;
+mod replay;
+mod reports;
 pub(super) mod requests;
+mod time;
 mod vote_log;
 
-use std::{sync::Arc, thread, time::Duration};
+use std::time::Duration;
 
-use aether_core::{Hash, Protocol as _, PublicKey, SecretKey, Signature};
+use aether_core::{Hash, Protocol as _, PublicKey, SecretKey, Signature, Time};
 use aether_light::{Genesis, Strict, Verify};
-use aether_mesh::{AcceptError, Clock, Node};
-use aether_store::{Batch, CommitError, Durability, Store};
+use aether_mesh::{Clock, Node};
+use aether_store::Store;
 use tokio::{
-    runtime,
-    sync::{mpsc, oneshot, watch},
+    sync::{mpsc, watch},
     time::Instant,
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
-use tracing::Instrument as _;
+use tokio_util::sync::DropGuard;
 
+pub(super) use self::opening::start;
 use self::{
     archive::Search,
-    frames::preparer,
+    finalized::Unlogged,
     persistence::{ChainWriter, Unsynced, next_commit},
     probe::Probe,
     proposal_pacing::ProposalPacing,
     proposals::Proposals,
     readers::Readers,
+    reports::Reporting,
     requests::Request,
+    time::Timekeeper,
     vote_log::VoteLog,
 };
 use super::{
-    exit::Exit,
     links::{self, Event, LinkTargets, Peers},
     metrics::Metrics,
     options::Options,
 };
 use crate::{
-    env::{now, random_nonce, wall},
-    error::OpenError,
-    execution::{changes::ChangeReader, executor::Execution, machine::StateMachine, pool::Pool},
+    comparison::proto::{Admission, Comparison, Halt},
+    env::{now, random_nonce},
+    error::SubmitError,
+    execution::{executor::Execution, machine::StateMachine, pool::Pool},
     simplex::proto::{
         absences::Absences,
-        record::LogState,
         replica::{Config, Input, Scheme, Simplex, To},
     },
     snapshots::Snapshots,
-    storage::{chain::Chain, log_file::LogFile},
+    storage::chain::Chain,
 };
 
 /// The interval for rechecking overdue commands and blocks that arrived early.
@@ -68,6 +74,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// group takes a few seconds to finalize a command, and cannot afford to receive every command
 /// twice.
 const RESEND_AFTER: Duration = Duration::from_secs(5);
+/// Until this time after its start, even a lone validator looks for members, who may know better.
+const LOOK_AROUND: Time = Time::from_millis(30_000);
 /// The capacity of the link event channel.
 const MAX_EVENTS: usize = 1024;
 
@@ -100,7 +108,8 @@ struct Driver<S: StateMachine> {
     snapshots: Snapshots,
     metrics: Metrics,
     store: Store,
-    log: VoteLog<S>,
+    log: VoteLog,
+    unlogged: Unlogged,
     writer: ChainWriter,
     readers: Readers,
     genesis: Genesis,
@@ -121,125 +130,22 @@ struct Driver<S: StateMachine> {
     search: Option<Search>,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
-    failed: Option<CommitError>,
+    /// Why this member has halted, and the error that requests get.
+    halt: Option<(Halt, SubmitError)>,
+    comparison: Comparison,
+    reporting: Reporting,
+    is_disputed: bool,
+    is_waiting_for_disk: bool,
+    /// Present while this member has no memory.
+    admission: Option<Admission>,
+    /// A height that the group is known to have reached.
+    required_height: u64,
+    timekeeper: Timekeeper,
     clock: Clock,
     next_tick: Instant,
 }
 
-/// Opens the stored state and starts the driver thread and links. They also stop with the node.
-pub(crate) async fn start<S: StateMachine>(
-    node: &Node,
-    genesis: Genesis,
-    machine: S,
-    options: Options,
-    requests: mpsc::Receiver<Request<S>>,
-) -> Result<(Arc<Exit>, ChangeReader), OpenError> {
-    let (name, node) = (links::stream_name(&genesis.id()?), node.beside());
-    let incoming = node.accept_streams_when_free(&name).await.map_err(|error| match error {
-        AcceptError::Taken { .. } => OpenError::Taken,
-        _ => OpenError::Closed,
-    })?;
-    let (events, events_rx) = mpsc::channel(MAX_EVENTS);
-    let (started, opened) = oneshot::channel();
-    let wanted = LinkTargets { validators: genesis.validators.clone(), is_alone: false };
-    let (wants, wanted) = watch::channel(wanted);
-    let prepare = preparer(&machine);
-    let (own, group, main) = (node.clone(), genesis.clone(), node.runtime().clone());
-    let ended = CancellationToken::new();
-    let guard = ended.clone().drop_guard();
-    let (exit, supervisor) = Exit::new();
-    let span = tracing::info_span!(parent: None, "group", name = genesis.name.as_str());
-    let links_span = span.clone();
-    let run = move || {
-        // The thread runs only this group, so the span can stay entered across awaits.
-        let _entered = span.enter();
-        let driver = match Driver::open(&own, group, machine, options, (main, wants)) {
-            Ok(driver) => driver,
-            // Report the error, unless the caller is gone.
-            Err(error) => return drop(started.send(Err(error))),
-        };
-        match runtime::Builder::new_current_thread().enable_time().build() {
-            Ok(runtime) => {
-                let _ = started.send(Ok(driver.execution.changes.reader()));
-                let task = Box::pin(driver.run(requests, events_rx, guard, &own));
-                runtime.block_on(supervisor.run(task));
-            }
-            Err(error) => drop(started.send(Err(OpenError::Thread(error)))),
-        }
-    };
-    let thread = thread::Builder::new().name("aether-group".to_owned()).spawn(run);
-    thread.map_err(OpenError::Thread)?;
-    let changes = opened.await.map_err(|_| OpenError::Closed)??;
-    let links = links::Links::new(node.clone(), name, wanted, links::EventSink { events, prepare });
-    node.runtime().spawn(links.run(incoming, ended).instrument(links_span));
-    Ok((exit, changes))
-}
-
 impl<S: StateMachine> Driver<S> {
-    fn open(
-        node: &Node,
-        genesis: Genesis,
-        machine: S,
-        options: Options,
-        (main, targets): (runtime::Handle, watch::Sender<LinkTargets>),
-    ) -> Result<Self, OpenError> {
-        let (store, key) = (node.store().clone(), node.secret_key().clone());
-        let group = genesis.id()?;
-        let (log, records) = LogFile::open(&store, &group)?;
-        let chain = Chain::open(&store, group, &genesis)?;
-        // A killed process may have left unsynced writes in OS buffers, such as an epoch's end.
-        store.commit(Batch::new(), Durability::Synced).wait()?;
-        let execution = Execution::open(machine, &chain, &genesis)?;
-        let validators = execution.elections().validators().clone();
-        targets.send_modify(|targets| targets.validators.clone_from(&validators));
-        let config = Config {
-            group,
-            epoch: execution.elections().epoch(),
-            me: validators.index(&key.public()),
-            validators,
-            pacing: options.pacing,
-            renewal: options.renewal,
-        };
-        let memory = LogState::replay(config.epoch, &records);
-        let (nonce, session) = (random_nonce(), random_nonce());
-        let (newest, public) = (chain.newest(), key.public());
-        let writer = ChainWriter::new(chain.height());
-        let simplex = Simplex::new(config.clone(), Signer(key), memory, newest, nonce);
-        let now = now();
-        let metrics = Metrics::new(node, &group);
-        Ok(Self {
-            simplex,
-            execution,
-            chain,
-            pool: Pool::new(session, options.max_waiting, metrics.finality.clone()),
-            metrics,
-            peers: Peers::new(&config.validators),
-            absences: Absences::default(),
-            probe: Probe::new(node.clone(), group),
-            targets,
-            snapshots: Snapshots::new(group, node.clone(), main),
-            store,
-            log: VoteLog::new(log),
-            writer,
-            readers: Readers::default(),
-            genesis,
-            key: public,
-            config,
-            options,
-            proposals: Proposals::new(group),
-            pacing: ProposalPacing::default(),
-            gather_until: None,
-            stalled_until: None,
-            behind_since: None,
-            waiting_since: None,
-            search: None,
-            wants_block: false,
-            failed: None,
-            clock: Clock::start(),
-            next_tick: now + TICK,
-        })
-    }
-
     async fn run(
         mut self,
         mut requests: mpsc::Receiver<Request<S>>,
@@ -249,6 +155,7 @@ impl<S: StateMachine> Driver<S> {
         node: &Node,
     ) {
         self.build_snapshot();
+        self.trust_time(self.time());
         self.drain_outputs();
         let mut stopping = std::pin::pin!(node.stopping());
         let mut flushes = self.store.flush_requests();
@@ -304,6 +211,7 @@ impl<S: StateMachine> Driver<S> {
             }
             self.drain_outputs();
             self.serve_readers();
+            self.offer_report();
         }
         self.finish().await;
     }
@@ -311,6 +219,8 @@ impl<S: StateMachine> Driver<S> {
     /// Syncs finalized blocks and waits for pending writes.
     async fn finish(&mut self) {
         self.broadcast_commands();
+        self.commit_records();
+        self.finish_writing().await;
         self.snapshots.stop();
         if let Some(Unsynced { view, .. }) = self.writer.unsynced.take() {
             self.sync(view, false);
@@ -320,14 +230,8 @@ impl<S: StateMachine> Driver<S> {
         self.finish_writing().await;
     }
 
-    /// Returns the time used for command expiry, in milliseconds since 1970: the wall clock, or the
-    /// latest block's time if clocks were set back.
-    fn time(&self) -> u64 {
-        wall().max(self.simplex.tip().time)
-    }
-
     fn deadline(&self) -> Instant {
-        if self.failed.is_some() {
+        if self.halt.is_some() {
             return self.next_tick;
         }
         let due = self.simplex.poll_timeout();
@@ -339,7 +243,7 @@ impl<S: StateMachine> Driver<S> {
     }
 
     fn step(&mut self, input: Input) {
-        if self.failed.is_none() {
+        if self.halt.is_none() {
             let now = self.clock.now();
             self.simplex.handle(now, input);
         }
@@ -353,9 +257,15 @@ impl<S: StateMachine> Driver<S> {
             self.prune_backlog();
             self.search_on_tick();
             self.note_lag();
+            self.compare();
+            self.fetch_reported_blocks();
+            self.refuse_while_stranded();
+            self.trust_time(self.time());
             let status = self.status();
             self.metrics.update(&status);
-            let is_alone = self.peers.is_alone(self.config.me);
+            let has_doubts = self.admission.is_some() || self.clock.now() < LOOK_AROUND;
+            let is_alone =
+                self.peers.is_alone(self.config.me) || (has_doubts && self.peers.first().is_none());
             self.targets.send_if_modified(|wanted| {
                 std::mem::replace(&mut wanted.is_alone, is_alone) != is_alone
             });

@@ -269,17 +269,10 @@ pub(crate) fn install(
     batch.put(&chain.rows, mark.clone(), &[]);
     store.commit(batch, Durability::Synced).wait()?;
     chain.wipe(store)?;
-    let (mut batch, mut bytes) = (Batch::new(), 0);
-    while let Some((key, value)) = reading.next_row()? {
-        bytes += key.len() + value.len();
-        batch.put(&chain.rows, row(group, ROWS, &key), &value);
-        if bytes > BATCH_BYTES {
-            store.commit(std::mem::take(&mut batch), Durability::Buffered).wait()?;
-            bytes = 0;
-        }
-    }
+    let mut batch = write_rows(group, store, &chain.rows, || reading.next_row())?;
     let meta = SnapshotMeta { snapshot: *named, size };
     write_head(group, &chain.rows, &head, meta, &mut batch);
+    batch.put(&chain.rows, row(group, BASE, &[]), &encode_base(&head.header, &head.root));
     for handover in known.iter().filter(|it| it.header.height <= head.header.height) {
         let mut writer = Writer::default();
         handover.write(&mut writer);
@@ -289,6 +282,46 @@ pub(crate) fn install(
     batch.remove(&chain.rows, mark);
     store.commit(batch, Durability::Synced).wait()?;
     Ok(true)
+}
+
+/// Takes a group's state back to a local snapshot, and keeps its blocks.
+pub(crate) fn rewind(
+    group: &GroupId,
+    store: &Store,
+    blobs: &BlobStore,
+    named: &Hash,
+    chain: &mut Chain,
+) -> Result<(), InstallError> {
+    let id = BlobId::from_bytes(*named.as_bytes());
+    let bytes = blobs.reader(&id).map_err(|error| InstallError::Blob(Box::new(error)))?;
+    let meta = SnapshotMeta { snapshot: *named, size: bytes.size() };
+    let (head, mut reading) = SnapshotDecoder::new(group, bytes)?;
+    chain.wipe_state(store)?;
+    let mut batch = write_rows(group, store, &chain.rows, || reading.next_row())?;
+    write_head(group, &chain.rows, &head, meta, &mut batch);
+    store.commit(batch, Durability::Buffered).wait()?;
+    chain.rewind_to(&head.header, head.root);
+    Ok(())
+}
+
+/// Writes a snapshot's rows. Returns a batch with the last of them, which is not committed.
+fn write_rows(
+    group: &GroupId,
+    store: &Store,
+    rows: &Keyspace,
+    mut next: impl FnMut() -> io::Result<Option<(Vec<u8>, Vec<u8>)>>,
+) -> Result<Batch, InstallError> {
+    let mut batch = Batch::new();
+    let mut bytes = 0;
+    while let Some((key, value)) = next()? {
+        bytes += key.len() + value.len();
+        batch.put(rows, row(group, ROWS, &key), &value);
+        if bytes > BATCH_BYTES {
+            store.commit(std::mem::take(&mut batch), Durability::Buffered).wait()?;
+            bytes = 0;
+        }
+    }
+    Ok(batch)
 }
 
 /// Writes the contents of a snapshot's head as rows.
@@ -309,7 +342,6 @@ fn write_head(
     batch.put(rows, row(group, ELECTIONS, &[]), &head.elections.encode());
     let checkpoints = Checkpoints::restored(&head.header, head.before, meta);
     batch.put(rows, row(group, CHECKPOINTS, &[]), &checkpoints.encode());
-    batch.put(rows, row(group, BASE, &[]), &encode_base(&head.header, &head.root));
 }
 
 /// Returns the name under which a group's snapshots are pinned.

@@ -96,10 +96,10 @@ impl BlockRow {
         self.head.header.height
     }
 
-    /// Returns the segment that has the payload, unless the payload is in the row.
-    pub(super) const fn segment(&self) -> Option<u64> {
+    /// Returns the position of the payload, unless the payload is in the row.
+    pub(super) const fn position(&self) -> Option<Position> {
         match self.body {
-            Body::Logged(position) => Some(position.segment),
+            Body::Logged(position) => Some(position),
             Body::InMemory(_) | Body::Inline(..) => None,
         }
     }

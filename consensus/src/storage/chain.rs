@@ -18,9 +18,13 @@
 //! | 9 | empty: the data is unusable, because a snapshot was being installed over it |
 //! | 10 | the validator sets: see [`Elections`](crate::proto::elections::Elections) |
 //! | 11, epoch (8) | the [handover](Handover) to this epoch |
+//! | 12 | empty if this member's state has diverged, or 1 if its history has forked |
+//! | 13 | the last time that this member has trusted (8) |
 //!
 //! Integers are big endian. The blocks finalized by one certificate are written together with all
 //! rows that they change.
+
+mod checks;
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -60,6 +64,8 @@ pub(crate) const BASE: u8 = 8;
 pub(crate) const RESTORING: u8 = 9;
 pub(crate) const ELECTIONS: u8 = 10;
 pub(crate) const HANDOVERS: u8 = 11;
+pub(crate) const HALT: u8 = 12;
+const TIME: u8 = 13;
 
 /// The target number of blocks per chunk. A chunk extends to the next certificate.
 const CHUNK_BLOCKS: usize = 64;
@@ -100,6 +106,10 @@ fn decode_base(group: &GroupId, bytes: &[u8]) -> Option<(Tip, StateRoot)> {
     let root = StateRoot::read(&mut reader).ok()?;
     reader.end().ok()?;
     Some((tip_of(&header, header.view, header.hash(group)), root))
+}
+
+fn first_tip(group: &GroupId, genesis: &Genesis) -> Tip {
+    Tip { view: 0, height: 0, hash: *group.as_hash(), time: genesis.time, applied: 0 }
 }
 
 fn tip_of(header: &Header, view: u64, hash: Hash) -> Tip {
@@ -148,8 +158,6 @@ impl Chain {
     ) -> Result<Self, OpenError> {
         let blocks = store.keyspace("group-blocks")?;
         let rows = store.keyspace("groups")?;
-        let (hash, time) = (*group.as_hash(), genesis.time);
-        let begin = Tip { view: 0, height: 0, hash, time, applied: 0 };
         let root = StateRoot::first(&group);
         let mut chain = Self {
             group,
@@ -157,7 +165,7 @@ impl Chain {
             rows,
             segments: store.segments(&log_name(&group))?,
             pruned_segment: None,
-            base: begin,
+            base: first_tip(&group, genesis),
             newest: None,
             root,
             unapplied: Vec::new(),
@@ -202,7 +210,7 @@ impl Chain {
             if block.height() > through {
                 break;
             }
-            segment = block.segment().or(segment);
+            segment = block.position().map(|position| position.segment).or(segment);
             last = Some((block.head.header, block.root));
         }
         let Some((header, root)) = last else { return Ok(()) };
@@ -232,10 +240,26 @@ impl Chain {
 
     /// Removes all of the group's stored data, except the restore marker.
     pub(crate) fn wipe(&self, store: &Store) -> Result<(), OpenError> {
-        let kinds =
-            [SESSIONS, OFFENDERS, ROWS, CHECKPOINTS, HEAD, PREIMAGES, BASE, ELECTIONS, HANDOVERS];
-        let rows = kinds.map(|kind| (&self.rows, kind));
-        for (keyspace, kind) in rows.into_iter().chain([(&self.blocks, BLOCKS)]) {
+        self.wipe_state(store)?;
+        self.remove_rows(store, &self.rows, &[BASE, HANDOVERS, HALT])?;
+        self.remove_rows(store, &self.blocks, &[BLOCKS])?;
+        remove_segments(&self.segments, u64::MAX);
+        Ok(())
+    }
+
+    /// Removes the rows that a snapshot replaces.
+    pub(crate) fn wipe_state(&self, store: &Store) -> Result<(), OpenError> {
+        let kinds = [SESSIONS, OFFENDERS, ROWS, CHECKPOINTS, HEAD, PREIMAGES, ELECTIONS];
+        self.remove_rows(store, &self.rows, &kinds)
+    }
+
+    fn remove_rows(
+        &self,
+        store: &Store,
+        keyspace: &Keyspace,
+        kinds: &[u8],
+    ) -> Result<(), OpenError> {
+        for &kind in kinds {
             let mut batch = Batch::new();
             for (at, item) in keyspace.prefix(&row(&self.group, kind, &[])).enumerate() {
                 batch.remove(keyspace, item?.0.to_vec());
@@ -245,7 +269,6 @@ impl Chain {
             }
             store.commit(batch, Durability::Buffered).wait()?;
         }
-        remove_segments(&self.segments, u64::MAX);
         Ok(())
     }
 
@@ -255,6 +278,14 @@ impl Chain {
             return (self.base, None);
         };
         (tip_of(header, *view, header.hash(&self.group)), finalization.clone())
+    }
+
+    /// Returns the height and hash of the latest durable block, which may not be applied yet.
+    pub(crate) fn durable(&self) -> (u64, Hash) {
+        match self.unapplied.last() {
+            Some(last) => (last.height(), *last.block.hash()),
+            None => (self.height(), self.newest().0.hash),
+        }
     }
 
     /// Returns the state root stored with the latest block.

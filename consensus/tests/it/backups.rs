@@ -6,10 +6,10 @@ use std::{
     path::Path,
 };
 
-use aether_consensus::{Group, Restored, mark_restored};
+use aether_consensus::{Condition, Restored, mark_restored};
 use aether_store::{Batch, Durability, Options, Store};
 
-use crate::groups::{Counter, Mesh, soon, total};
+use crate::groups::{Mesh, soon, total};
 
 /// Copies an open store as a crash could have left it.
 pub(crate) fn copy_cut(store: &Store, folder: &Path) -> Store {
@@ -41,31 +41,6 @@ async fn back_up(mesh: &Mesh, index: usize, how: Restored) {
     tokio::task::spawn_blocking(copy).await.unwrap();
 }
 
-/// Returns each member's height and view.
-async fn positions(groups: &[Group<Counter>]) -> Vec<(u64, u64)> {
-    let mut positions = Vec::new();
-    for group in groups {
-        let status = group.status().await.unwrap();
-        positions.push((status.height, status.view));
-    }
-    positions
-}
-
-/// Backs up all members until none has moved meanwhile. A quorum of older backups could otherwise
-/// finalize another block than the newest backup has.
-async fn back_up_at_rest(mesh: &Mesh, groups: &[Group<Counter>]) {
-    loop {
-        let before = positions(groups).await;
-        for index in 0..groups.len() {
-            back_up(mesh, index, Restored::WholeMesh).await;
-        }
-        let is_level = before.iter().all(|(height, _)| *height == before[0].0);
-        if is_level && positions(groups).await == before {
-            return;
-        }
-    }
-}
-
 async fn restore(mesh: &mut Mesh, index: usize) {
     let store = mesh.data(index).join("store");
     fs::remove_dir_all(&store).unwrap();
@@ -88,15 +63,17 @@ async fn a_backup_has_the_last_command_without_a_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_whole_mesh_goes_on_from_its_backups() {
+async fn a_whole_mesh_goes_on_from_its_newest_backup_though_that_starts_last() {
     let mut mesh = Mesh::new("restored", 4).await;
     let genesis = mesh.genesis(4);
     let mut groups = Vec::new();
     for index in 0..4 {
         groups.push(mesh.open(index, &genesis).await);
     }
-    soon("a command", groups[0].submit(&7)).await.unwrap();
-    soon("backups of one state", back_up_at_rest(&mesh, &groups)).await;
+    for (index, add) in [1, 1, 2, 3].into_iter().enumerate() {
+        soon("a command", groups[index].submit(&add)).await.unwrap();
+        back_up(&mesh, index, Restored::WholeMesh).await;
+    }
     soon("a command after the backups", groups[0].submit(&100)).await.unwrap();
     for index in 0..4 {
         mesh.stop(index).await;
@@ -105,6 +82,9 @@ async fn a_whole_mesh_goes_on_from_its_backups() {
     groups.clear();
     for index in 0..4 {
         restore(&mut mesh, index).await;
+        if index == 3 {
+            crate::trust::reach(mesh.node(0), &groups[0], Condition::Unadmitted).await;
+        }
         groups.push(mesh.open(index, &genesis).await);
     }
     let applied = soon("a command after the restore", groups[3].submit(&1)).await.unwrap();

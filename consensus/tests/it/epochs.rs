@@ -175,7 +175,7 @@ async fn who_comes_after_several_epochs_begins_with_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_missed_an_election_by_an_earlier_program_begins_anew() {
+async fn who_missed_an_election_by_an_earlier_program_executes_it_after_the_upgrade() {
     let mesh = Mesh::new("stragglers", 5).await;
     let genesis = mesh.genesis(4);
     let mut groups = Vec::new();
@@ -186,8 +186,14 @@ async fn who_missed_an_election_by_an_earlier_program_begins_anew() {
     let earlier = Group::open(mesh.node(3), &genesis, earlier, Options::default()).await.unwrap();
     assert_eq!(note(&earlier, 0, 1).await, 0);
     elect(&mesh, &groups[0], &[0, 1, 2, 4]).await;
-    // The outdated member falls behind without stopping the others.
-    until(&earlier, "the next epoch", |status| status.epoch == 1).await;
+    // The outdated member halts without stopping the others.
+    soon("the halt", async {
+        while earlier.progress().await.unwrap().halt != Some(aether_consensus::Halt::Diverged) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+    until(&groups[1], "the next epoch", |status| status.epoch == 1).await;
     assert_eq!(note(&groups[1], 1, 1).await, 1);
     earlier.shutdown().await;
     let newer = open(&mesh, 3, &genesis).await;

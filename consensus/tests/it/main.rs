@@ -16,3 +16,4 @@ mod raft;
 mod readers;
 mod released;
 mod snapshots;
+mod trust;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aether_core::Hash;
 use aether_light::{Choice, Vote};
-use aether_sim::{At, Boot, NodeId, World};
+use aether_sim::{At, NodeId, World};
 
 use crate::group::{Cluster, Event};
 
@@ -15,6 +15,8 @@ pub(crate) struct Model {
     pub(crate) sent: u64,
     /// The number of log records written by all nodes.
     pub(crate) records: u64,
+    /// The node whose disk is wiped or rolled back.
+    pub(crate) forgetful: Option<NodeId>,
     submitted: BTreeMap<u64, NodeId>,
     /// The agreed chain, by height.
     chain: BTreeMap<u64, Hash>,
@@ -28,11 +30,10 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    pub(crate) fn started(&mut self, node: NodeId, boot: &Boot<'_>) {
-        // The node restarts from its disk. Anything that it reports again must match its earlier
-        // reports.
-        let _ = boot;
-        self.heights.remove(&node);
+    /// Checks that a node knows, from its disk alone, every block that it has shown.
+    pub(crate) fn started(&mut self, node: NodeId, height: u64) {
+        let shown = self.heights.remove(&node).unwrap_or(0);
+        assert!(height >= shown || self.forgetful == Some(node), "{node} forgot block {shown}");
     }
 
     pub(crate) fn submitted(&mut self, at: At, command: u64) {

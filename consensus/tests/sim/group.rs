@@ -82,9 +82,9 @@ impl Cluster {
             let height = key[CHAIN.len()..].try_into().expect("eight bytes");
             (u64::from_be_bytes(height), Stored::decode(&group, bytes))
         });
-        let nonce = *boot.seed.first_chunk().expect("32 bytes");
-        let (nodes, key) = (boot.nodes, key(boot.at.node.0));
-        Member::new(config, nodes, key, &records, stored.collect(), nonce, boot.at.life)
+        let has_memory = self.model.borrow().forgetful != Some(boot.at.node)
+            || records.iter().any(|record| matches!(record, Record::Life { .. }));
+        Member::new(config, boot, &records, stored.collect(), has_memory)
     }
 }
 
@@ -95,7 +95,6 @@ impl Subject for Cluster {
 
     fn boot(&self, boot: Boot<'_>) -> Self::Node {
         let node = boot.at.node;
-        self.model.borrow_mut().started(node, &boot);
         match self.liars.get(&node) {
             Some(kind) => {
                 let twins = [self.member(&boot), self.member(&boot)];
@@ -103,6 +102,7 @@ impl Subject for Cluster {
             }
             None => {
                 let mut member = self.member(&boot);
+                self.model.borrow_mut().started(node, member.simplex.tip().height);
                 member.drain(boot.at.now);
                 member.commit_records();
                 Mixed::Honest(Box::new(member))

@@ -5,6 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
+mod admission;
 mod checks;
 mod group;
 mod liar;
@@ -205,9 +206,52 @@ fn a_validator_that_lost_its_log_never_votes_twice() {
         let unlucky = NodeId(world.draw().below(validators));
         let begin = Time::from_millis(world.draw().number(500..=9_000));
         world.run_until(begin);
+        cluster.model.borrow_mut().forgetful = Some(unlucky);
         lose_log(&mut world, unlucky);
         submit(&mut world);
         world.eventually("all have all", HOUR, |world| has_converged(world, &cluster));
+        world.finish()
+    });
+}
+
+#[test]
+fn a_group_that_grew_from_one_validator_survives_its_founders_disk() {
+    let runner = runner("a_group_that_grew_from_one_validator_survives_its_founders_disk");
+    runner.sometimes(&["admitted", "abstained"]).run(|mut run| {
+        let nodes = 4 + run.draw.below(4);
+        let scenario = Scenario::draw(&mut run.draw, &limits(nodes));
+        let cluster = Cluster::new(1, nodes - 1);
+        let mut world = World::new(run, scenario, cluster.clone());
+        watch(&mut world, &cluster);
+        let founder = NodeId(0);
+        let mut number = 0;
+        for size in 2..=nodes {
+            let has_grown = |world: &World<Cluster>| {
+                let members = world.nodes().filter_map(|(_, node)| node.honest());
+                let grown = members.filter(|member| member.config.validators.len() == size);
+                grown.filter(|member| member.simplex.is_voting()).count() == size
+            };
+            // A crash may take the request with it.
+            while !has_grown(&world) {
+                assert!(world.now() < Time::ZERO + HOUR, "the group stays below {size}");
+                let member = world.node(founder).and_then(|node| node.honest());
+                if member.is_some_and(|member| member.pool.is_empty()) {
+                    number += 1;
+                    world.command(founder, elect(number, 0..size));
+                }
+                world.run_for(Duration::from_millis(500));
+            }
+        }
+        cluster.model.borrow_mut().forgetful = Some(founder);
+        world.fault(Fault::Crash(founder));
+        world.fault(Fault::Start { node: founder, wiped: true });
+        world.command(founder, 1_000_000);
+        submit(&mut world);
+        world.eventually("all have all, and the founder votes", HOUR, |world| {
+            let founder = world.node(founder).and_then(|node| node.honest());
+            has_converged(world, &cluster)
+                && founder.is_some_and(|member| member.simplex.is_voting())
+        });
         world.finish()
     });
 }

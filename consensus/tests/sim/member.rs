@@ -10,6 +10,7 @@ use aether_consensus::proto::{
     absences::Absences,
     ballots::{Ballot, Election, Motion},
     block::{Block, Payload},
+    comparison::Report,
     elections::Elections,
     message::{Chunk, Message},
     record::{LogState, Record},
@@ -18,6 +19,9 @@ use aether_consensus::proto::{
 };
 use aether_core::{Domain, Hash, Protocol, PublicKey, SecretKey, Signature, Time};
 use aether_light::{Applied, Certificate, Evidence, GroupId, Validator, Validators, Verify, Vote};
+use aether_sim::Boot;
+
+use crate::admission::Newcomer;
 
 const ROOT: Domain = Domain::new("aether test state root v1");
 const SIGNATURE: Domain = Domain::new("aether test signature v1");
@@ -102,16 +106,19 @@ impl Scheme for Mock {
 
 /// A message between two nodes.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "few are held at once")]
 pub(crate) enum Packet {
     Simplex(Message),
     Commands(Vec<u64>),
+    AskReport,
+    Report(Report),
 }
 
 impl Packet {
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
             Self::Simplex(message) => [&[0], &message.encode()[..]].concat(),
+            Self::AskReport => vec![2],
+            Self::Report(report) => [&[3], &report.encode()[..]].concat(),
             Self::Commands(commands) => {
                 let bytes = commands.iter().flat_map(|command| command.to_be_bytes());
                 [1].into_iter().chain(bytes).collect()
@@ -125,6 +132,8 @@ impl Packet {
             (1, commands) => Some(Self::Commands(
                 commands.as_chunks().0.iter().map(|bytes| u64::from_be_bytes(*bytes)).collect(),
             )),
+            (2, _) => Some(Self::AskReport),
+            (3, report) => Report::decode(report).ok().map(Self::Report),
             _ => None,
         }
     }
@@ -262,13 +271,14 @@ fn newest(config: &Config, chain: &[Stored]) -> (Tip, Option<Certificate>) {
 pub(crate) struct Member {
     pub(crate) simplex: Simplex<Mock>,
     pub(crate) config: Config,
-    key: PublicKey,
-    nodes: usize,
+    pub(crate) key: PublicKey,
+    pub(crate) nodes: usize,
+    pub(crate) newcomer: Option<Newcomer>,
     council: Membership,
     pub(crate) chain: Vec<Stored>,
     /// Finalized blocks that are waiting for the descendant whose certificate finalizes them.
     fresh: Vec<Stored>,
-    roots: Vec<Hash>,
+    pub(crate) roots: Vec<Hash>,
     pub(crate) done: BTreeSet<u64>,
     pub(crate) pool: BTreeSet<u64>,
     /// Blocks that refer to a state that this member has not applied yet.
@@ -283,19 +293,19 @@ pub(crate) struct Member {
     /// The nodes whose connections have closed.
     unlinked: BTreeSet<usize>,
     uncommitted: Uncommitted<Out>,
-    outputs: VecDeque<Out>,
+    pub(crate) outputs: VecDeque<Out>,
 }
 
 impl Member {
     pub(crate) fn new(
         config: Config,
-        nodes: usize,
-        key: PublicKey,
+        boot: &Boot<'_>,
         records: &[Record],
         stored: BTreeMap<u64, Stored>,
-        nonce: [u8; 16],
-        incarnation: u32,
+        has_memory: bool,
     ) -> Self {
+        let key = key(boot.at.node.0);
+        let nonce: [u8; 16] = *boot.seed.first_chunk().expect("32 bytes");
         // Blocks after the last certificate are not known to be final.
         let mut chain: Vec<Stored> = stored.into_values().collect();
         while chain.last().is_some_and(|last| last.finalization.is_none()) {
@@ -306,15 +316,17 @@ impl Member {
             council.advance(&stored.block);
         }
         let config = config_of(&config, &council.elections, &key);
-        let memory = LogState::replay(config.epoch, records);
         let newest = newest(&config, &chain);
-        let simplex = Simplex::new(config.clone(), Mock(key), memory, newest, nonce);
+        let memory = LogState::replay_after((config.epoch, newest.0.view), records.to_vec());
+        let create = if has_memory { Simplex::new } else { Simplex::unadmitted };
+        let simplex = create(config.clone(), Mock(key), memory, newest, nonce);
         let mut member = Self {
             simplex,
             council: first,
             config,
             key,
-            nodes,
+            nodes: boot.nodes,
+            newcomer: None,
             chain: Vec::new(),
             fresh: Vec::new(),
             roots: vec![ROOT.hash(&[])],
@@ -325,7 +337,7 @@ impl Member {
             unwritten: Vec::new(),
             most_unwritten: usize::from(nonce[0] % MAX_UNWRITTEN) * usize::from(nonce[1] % 2),
             write: None,
-            incarnation,
+            incarnation: boot.at.life,
             absences: Absences::default(),
             unlinked: BTreeSet::new(),
             uncommitted: Uncommitted::default(),
@@ -333,6 +345,9 @@ impl Member {
         };
         for stored in chain {
             member.apply(stored);
+        }
+        if !has_memory {
+            member.await_admission(boot.at.now);
         }
         member
     }
@@ -612,12 +627,18 @@ impl Protocol for Member {
                 self.resend_at = self.resend_at.or(Some(now + RESEND_INTERVAL));
                 self.work(now);
             }
+            In::Packet(from, Packet::AskReport) => {
+                self.run(now, Input::Connected(self.peer(from)));
+                self.output_when_logged(Out::Send(from, Packet::Report(self.report())));
+            }
+            In::Packet(from, Packet::Report(report)) => self.on_report(now, from, report),
             In::Submit(command) => {
                 self.pool.insert(command);
                 self.tell(now);
                 self.work(now);
             }
             In::Timeout => {
+                self.ask_for_reports(now);
                 if self.resend_at.is_some_and(|at| now >= at) {
                     self.resend_at = None;
                     if !self.pool.is_empty() {
@@ -645,6 +666,10 @@ impl Protocol for Member {
 
     fn poll_timeout(&self) -> Option<Time> {
         let held = self.uncommitted.poll_timeout();
-        [self.simplex.poll_timeout(), held, self.resend_at, self.write].into_iter().flatten().min()
+        let ask = self.newcomer.as_ref().map(|newcomer| newcomer.ask_at);
+        [self.simplex.poll_timeout(), held, ask, self.resend_at, self.write]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }

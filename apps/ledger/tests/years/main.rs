@@ -6,6 +6,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
+#[path = "../../../../consensus/tests/sim/admission.rs"]
+mod admission;
 mod audit;
 #[path = "../../../../consensus/tests/sim/checks.rs"]
 #[expect(dead_code, reason = "not all are waited for here")]
@@ -110,6 +112,7 @@ impl Club {
             world.node(node).and_then(|it| it.honest()).is_some_and(|it| it.simplex.life().1)
         };
         world.eventually("an incarnation that others know", TIMEOUT, is_known);
+        self.cluster.model.borrow_mut().forgetful = Some(node);
         world.fault(Fault::Copy(node));
         self.work(world, WORKLOAD);
         world.fault(Fault::Crash(node));

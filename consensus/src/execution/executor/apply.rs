@@ -21,7 +21,7 @@ use crate::{
     snapshots::proto::checkpoints::Diverged,
     storage::{
         chain::{
-            APP, CHECKPOINTS, ELECTIONS, HANDOVERS, HEAD, OFFENDERS, PAGES, PARTS, SESSIONS,
+            APP, CHECKPOINTS, Chain, ELECTIONS, HANDOVERS, HEAD, OFFENDERS, PAGES, PARTS, SESSIONS,
             StoredBlock, row,
         },
         source::Changes,
@@ -63,6 +63,14 @@ pub(crate) enum ApplyError {
 }
 
 impl<S: StateMachine> Execution<S> {
+    /// Checks that this member had the state that a final header commits to, if it still knows.
+    pub(crate) fn check_root(&self, header: &Header, chain: &Chain) -> Result<(), ApplyError> {
+        match self.root_at(header.applied.height, chain) {
+            Some(own) if own.hash() != header.applied.root => Err(Diverged.into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Applies a finalized block. Changed rows stay in memory until they are
     /// [written](Self::write); everything else goes into `batch`. Returns the requests that the
     /// block completes.
@@ -108,6 +116,7 @@ impl<S: StateMachine> Execution<S> {
                 }
                 Item::Barrier { id, .. } => {
                     self.applied += 1;
+                    pool.finish_withdrawal(&id);
                     waiting.extend(pool.finish_barrier(&id));
                 }
                 Item::Evidence(evidence) => offences.push(evidence),

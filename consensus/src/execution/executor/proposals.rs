@@ -7,7 +7,8 @@ use aether_light::{Applied, Evidence};
 
 use super::{Execution, VerifyRequest};
 use crate::{
-    env::{now, wall},
+    comparison::proto::MAX_CLOCK_DRIFT,
+    env::now,
     execution::{machine::StateMachine, pool::Pool, quorum_rules::proto::QuorumRules},
     simplex::proto::{
         block::{Block, Payload},
@@ -17,11 +18,6 @@ use crate::{
     snapshots::proto::checkpoints::SnapshotVerdict,
     storage::chain::Chain,
 };
-
-/// The maximum time by which a block may be ahead of the local clock, in milliseconds, unless its
-/// parent is just as far ahead (clocks may have been set back). Verification of a block that is
-/// further ahead is delayed.
-const MAX_CLOCK_DRIFT: u64 = 5_000;
 
 impl<S: StateMachine> Execution<S> {
     /// Queues evidence for a block, unless the group already knows of the offender.
@@ -106,8 +102,9 @@ impl<S: StateMachine> Execution<S> {
     }
 
     /// Returns a verdict for each queued block that can be verified now. `newest` is the time of
-    /// the latest finalized block.
-    pub(crate) fn verdicts(&mut self, newest: u64, chain: &Chain) -> Vec<(Hash, bool)> {
+    /// the latest finalized block. A block from the future waits for the `clock`, unless its
+    /// parent is just as far ahead: clocks may have been set back.
+    pub(crate) fn verdicts(&mut self, clock: u64, newest: u64, chain: &Chain) -> Vec<(Hash, bool)> {
         let mut verdicts = Vec::new();
         let applied = self.height;
         for request in std::mem::take(&mut self.unverified) {
@@ -118,7 +115,7 @@ impl<S: StateMachine> Execution<S> {
             }
             let claimed = header.applied;
             let before = request.ancestors.last().map_or(newest, |before| before.header().time);
-            let latest = wall().saturating_add(MAX_CLOCK_DRIFT).max(before);
+            let latest = clock.saturating_add(MAX_CLOCK_DRIFT).max(before);
             if claimed.height > applied || header.time > latest {
                 self.unverified.push(request);
                 continue;

@@ -28,7 +28,7 @@ fn member(place: Option<u16>, linked: &[u16]) -> Status {
 }
 
 fn validator(linked: &[u16], progress: Progress) -> Health {
-    Health::judge(&member(Some(0), linked), progress, None)
+    Health::judge(&member(Some(0), linked), progress, Vec::new(), None)
 }
 
 #[test]
@@ -56,8 +56,15 @@ fn links_do_not_make_up_for_progress() {
     let stalled = Progress { stalled_for: Some(WAITED), ..Progress::default() };
     let behind = Progress { behind_for: Some(WAITED), ..stalled };
     let forked = Progress { halt: Some(Halt::Fork), ..behind };
-    let cases =
-        [(stalled, Stalled(WAITED)), (behind, Behind(WAITED)), (forked, Halted(Halt::Fork))];
+    let cases = [
+        (stalled, Stalled(WAITED)),
+        (behind, Behind(WAITED)),
+        (forked, Halted(Halt::Fork)),
+        (Progress { behind_by: Some(9), ..stalled }, CatchingUp(9)),
+        (Progress { is_unadmitted: true, ..stalled }, Unadmitted),
+        (Progress { is_disputed: true, ..behind }, Disputed),
+        (Progress { is_waiting_for_disk: true, ..behind }, WaitingForDisk),
+    ];
     for (progress, condition) in cases {
         let health = validator(&[1, 2, 3], progress);
         assert_eq!((health.condition, health.spare, health.is_available()), (condition, 0, false));
@@ -69,7 +76,7 @@ fn a_follower_needs_one_link_and_a_quorum_in_the_roster() {
     let follower = |linked: &[u16], alive| {
         let status = member(None, linked);
         let alive = status.validators.iter().take(alive).map(|validator| peer_id(&validator.key));
-        Health::judge(&status, Progress::default(), Some(&alive.collect())).condition
+        Health::judge(&status, Progress::default(), Vec::new(), Some(&alive.collect())).condition
     };
     assert_eq!(follower(&[0, 1, 2], 0), Following);
     assert_eq!(follower(&[3], 2), FollowingFew);
@@ -83,4 +90,19 @@ fn the_largest_stakes_are_taken_to_fail_first() {
     assert_eq!(spare(vec![1; 3], 3), Some(0));
     assert_eq!(spare(vec![1; 2], 3), None);
     assert_eq!(spare(vec![7, 1, 1, 1], 7), Some(0));
+}
+
+#[test]
+fn a_linked_validator_counts_only_if_it_votes() {
+    let judge = |place, halted| {
+        let status = member(place, &[1, 2, 3]);
+        let keys = status.validators.iter().skip(1).take(halted).map(|validator| validator.key);
+        let concerns = keys.map(|validator| Concern::Halted { validator, halt: Halt::Failure });
+        let health = Health::judge(&status, Progress::default(), concerns.collect(), None);
+        (health.condition, health.spare, health.may_stop)
+    };
+    assert_eq!(judge(Some(0), 0), (Voting, 1, true));
+    assert_eq!(judge(Some(0), 1), (Voting, 0, false));
+    assert_eq!(judge(Some(0), 2), (NoQuorum, 0, false));
+    assert_eq!(judge(None, 2), (NoQuorum, 0, true));
 }

@@ -87,7 +87,7 @@ impl<S: StateMachine> Driver<S> {
     /// on a former archive node in an idle group.
     pub(super) fn prune_backlog(&mut self) {
         let until = now() + MAX_PRUNING;
-        if self.failed.is_none() && !self.is_behind() && self.prune() {
+        if self.halt.is_none() && !self.is_behind() && self.prune() {
             while now() < until && self.prune() {}
             self.sync(self.chain.newest().0.view, false);
         }
@@ -114,7 +114,7 @@ impl<S: StateMachine> Driver<S> {
     pub(super) fn on_snapshot(&mut self, done: SnapshotEvent) {
         if let SnapshotEvent::Fetched(offer, result) = done {
             self.snapshots.on_fetched();
-            let can_install = self.failed.is_none() && self.stalled_until.is_none();
+            let can_install = self.halt.is_none() && self.stalled_until.is_none();
             match result {
                 Ok(_) if can_install && !self.waits_for_blocks(&offer) => self.install(&offer),
                 Ok(_) => {}
@@ -147,7 +147,7 @@ impl<S: StateMachine> Driver<S> {
         let wanted = wanted.filter(|height| *height <= self.writer.written_through);
         if let Some(height) = wanted
             && !self.snapshots.is_building()
-            && self.failed.is_none()
+            && self.halt.is_none()
             && now() >= self.snapshots.retry_at
         {
             self.snapshots.build(height, self.chain.rows.clone());
@@ -208,7 +208,7 @@ impl<S: StateMachine> Driver<S> {
         let gaps = self.execution.subscribers.iter_mut().filter_map(Subscriber::on_gap);
         let mut done: Vec<_> = gaps.map(Completion::Event).collect();
         done.extend(self.pool.on_snapshot(&self.execution, self.time()));
-        self.complete(done);
+        self.execution.complete(done);
         self.resume();
         // Request the blocks that follow the snapshot.
         if let Some(from) = self.peers.first() {
@@ -230,6 +230,7 @@ impl<S: StateMachine> Driver<S> {
         if let Some(Epoch { number, validators, me }) = epoch.clone() {
             tracing::info!(group = %self.config.group, epoch = number, "new epoch started");
             self.peers.set_validators(&validators);
+            self.comparison.set_validators(validators.clone());
             self.proposals.clear();
             self.absences = Absences::default();
             self.targets.send_modify(|wanted| wanted.validators.clone_from(&validators));
@@ -237,5 +238,6 @@ impl<S: StateMachine> Driver<S> {
         }
         let (tip, finalization) = self.chain.newest();
         self.step(Input::Resumed { epoch, tip, finalization });
+        self.compare();
     }
 }

@@ -4,23 +4,76 @@
 //! the build fails, for example on a full disk, the member stalls: it ignores its peers, answers
 //! local queries, and retries.
 
-use std::time::Duration;
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use super::Driver;
+use aether_light::Certificate;
+
+use super::{Driver, vote_log::Held};
 use crate::{
     env::now,
     execution::{machine::StateMachine, replies::Completion},
+    simplex::proto::block::Block,
     storage::chain::StoredBlock,
 };
 
 /// The delay before a stalled member tries again.
 const STALL_RETRY: Duration = Duration::from_secs(3);
 
+/// What a block counts against limits in bytes beside its length, so that empty ones count too.
+const BLOCK_OVERHEAD: usize = 4096;
+/// The bytes of final blocks that may wait for the log before the member ignores its peers.
+const MAX_UNLOGGED: usize = 32 << 20;
+
+/// The final blocks whose records are not synced yet.
+#[derive(Default)]
+pub(super) struct Unlogged {
+    blocks: VecDeque<(Arc<Block>, Option<Certificate>)>,
+    bytes: usize,
+}
+
+impl Unlogged {
+    pub(super) fn blocks(&self) -> impl Iterator<Item = &Arc<Block>> {
+        self.blocks.iter().map(|(block, _)| block)
+    }
+
+    /// Extends the ancestors that the protocol names by those that only it knows to be final.
+    pub(super) fn before(&self, ancestors: Vec<Arc<Block>>) -> Vec<Arc<Block>> {
+        self.blocks().cloned().chain(ancestors).collect()
+    }
+
+    pub(super) const fn is_full(&self) -> bool {
+        self.bytes > MAX_UNLOGGED
+    }
+}
+
 impl<S: StateMachine> Driver<S> {
+    pub(super) fn on_finalized(&mut self, block: Arc<Block>, finalization: Option<Certificate>) {
+        let certified = finalization.as_ref().map(|_| block.header().height);
+        self.unlogged.bytes += block.len() + BLOCK_OVERHEAD;
+        self.unlogged.blocks.push_back((block, finalization));
+        if let Some(height) = certified {
+            self.when_logged(Held::Apply(height));
+        }
+    }
+
+    /// Applies the blocks up to `height`, which the log now has.
+    pub(super) fn on_durable(&mut self, height: u64) {
+        let count =
+            self.unlogged.blocks().take_while(|block| block.header().height <= height).count();
+        for (block, finalization) in self.unlogged.blocks.drain(..count) {
+            self.unlogged.bytes -= block.len() + BLOCK_OVERHEAD;
+            // A snapshot may have overtaken the block.
+            if block.header().height > self.chain.height() && self.halt.is_none() {
+                self.chain.push(block, finalization);
+            }
+        }
+        self.apply();
+    }
+
     /// Applies the finalized blocks, if it can, and schedules them to be stored.
     pub(super) fn apply(&mut self) {
         let is_early = self.stalled_until.is_some_and(|at| now() < at);
-        if !self.chain.is_certified() || self.failed.is_some() || is_early {
+        if !self.chain.is_certified() || self.halt.is_some() || is_early {
             return;
         }
         let (mut blocks, applied) = (self.chain.take(), self.execution.applied());
@@ -31,9 +84,13 @@ impl<S: StateMachine> Driver<S> {
                 self.chain.put_back(blocks.split_off(at));
                 break;
             }
-            match self.execution.apply(stored, &mut self.writer.batch, &mut self.pool) {
+            let applied =
+                self.execution.check_root(stored.block.header(), &self.chain).and_then(|()| {
+                    self.execution.apply(stored, &mut self.writer.batch, &mut self.pool)
+                });
+            match applied {
                 Ok(mut answers) => done.append(&mut answers),
-                Err(error) => return self.fail("failed to apply a finalized block", &error),
+                Err(error) => return self.on_apply_error(&error),
             }
             let (_, root) = self.execution.state();
             self.chain.on_applied(stored.clone(), root);
@@ -46,7 +103,7 @@ impl<S: StateMachine> Driver<S> {
         if self.execution.checkpoints().height() > checkpoint && !self.snapshots.is_fetching() {
             self.snapshots.retain_only(self.execution.checkpoints().newest());
         }
-        let bytes = blocks.iter().map(|stored| stored.block.len()).sum::<usize>();
+        let bytes = blocks.iter().map(|stored| stored.block.len() + BLOCK_OVERHEAD).sum::<usize>();
         self.writer.schedule_sync(last.view, bytes);
         self.prune();
         let wanted = self.execution.checkpoints().wanted();
@@ -59,7 +116,11 @@ impl<S: StateMachine> Driver<S> {
             self.sync(last.view, true);
         }
         self.wants_block = false;
-        self.complete(done);
+        self.compare();
+        // Dropping the results tells their callers that the outcome is unknown.
+        if !self.is_disputed {
+            self.execution.complete(done);
+        }
         self.readers.serve_blocks(&self.chain);
         self.readers.serve_proofs(&self.chain, &self.execution);
         self.verify_pending();

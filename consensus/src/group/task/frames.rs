@@ -7,7 +7,11 @@ use tokio_util::bytes::Bytes;
 
 use super::Driver;
 use crate::{
-    execution::{machine::StateMachine, pool},
+    comparison::proto::Report,
+    execution::{
+        machine::StateMachine,
+        pool::{self, Refusal},
+    },
     group::links::{self, Event},
     simplex::proto::{
         compact::Compact,
@@ -31,38 +35,41 @@ impl<S: StateMachine> Driver<S> {
             }
             Event::Frame { peer, number, bytes, _permit } => {
                 let Some(key) = public_key(&peer) else { return };
-                if let Some(peer) = self.peers.find(&key, number)
-                    && !self.is_behind()
-                {
+                if let Some(peer) = self.peers.find(&key, number) {
                     self.on_frame(peer, &bytes);
                 }
             }
             Event::Down { peer, number } => {
                 if let Some(key) = public_key(&peer) {
                     self.peers.on_down(&key, number);
+                    self.compare();
                 }
+            }
+            Event::Searched(found) => {
+                if let Some(admission) = &mut self.admission {
+                    admission.on_searched(found.iter().filter_map(public_key).collect());
+                }
+                self.try_admission();
             }
         }
     }
 
     fn on_frame(&mut self, from: Peer, bytes: &[u8]) {
         match bytes.split_first() {
+            _ if bytes == links::GREETING => {
+                self.peers.on_greeting(from);
+                self.send_report(To::Peer(from));
+            }
+            Some((&links::REPORT, bytes)) => match Report::decode(bytes) {
+                Ok(report) => self.on_report(from, report),
+                Err(error) => self.penalize(from, &error.to_string()),
+            },
+            _ if self.is_behind() || self.halt.is_some() => {}
             Some((&links::MESSAGE, bytes)) => match Message::decode(&self.config.group, bytes) {
                 Ok(message) => self.on_message(from, message),
                 Err(error) => self.penalize(from, &error.to_string()),
             },
-            Some((&links::COMMANDS, bytes)) => {
-                let (time, from_of) = (self.time(), (from, self.config.validators.len()));
-                if self.pool.on_commands(from_of, bytes, &self.execution, time).is_err() {
-                    self.penalize(from, "malformed commands");
-                }
-                for (from, message) in
-                    self.proposals.complete(&self.pool, self.simplex.tip().height)
-                {
-                    self.step(Input::Message { from, message });
-                }
-                self.update_work();
-            }
+            Some((&links::COMMANDS, bytes)) => self.on_commands(from, bytes),
             Some((&links::COMPACT, bytes)) => match Compact::decode(bytes) {
                 Ok(compact) => self.on_compact(from, compact),
                 Err(error) => self.penalize(from, &error.to_string()),
@@ -71,19 +78,50 @@ impl<S: StateMachine> Driver<S> {
                 Ok(offer) => self.on_offer(from, offer),
                 Err(error) => self.penalize(from, &error.to_string()),
             },
-            _ => self.penalize(from, "unknown frame kind"),
+            Some((&links::FINALITY, bytes)) => self.on_finality(from, bytes),
+            Some((&links::REFUSAL, bytes)) => match Refusal::decode(bytes) {
+                Ok(refusal) => self.on_refusal(from, refusal),
+                Err(error) => self.penalize(from, &error.to_string()),
+            },
+            // The frame may be from a later release.
+            Some(_) => {}
+            None => self.penalize(from, "empty frame"),
+        }
+    }
+
+    fn on_commands(&mut self, from: Peer, bytes: &[u8]) {
+        let time = self.time();
+        let from_of = (from, self.config.validators.len());
+        let Ok(refusals) = self.pool.on_commands(from_of, bytes, &self.execution, time) else {
+            return self.penalize(from, "malformed commands");
+        };
+        for refusal in refusals {
+            self.send(To::Peer(from), links::frame(links::REFUSAL, &refusal.encode()));
+        }
+        for (from, message) in self.proposals.complete(&self.pool, self.simplex.tip().height) {
+            self.step(Input::Message { from, message });
+        }
+        self.update_work();
+    }
+
+    fn on_refusal(&mut self, from: Peer, refusal: Refusal) {
+        // A validator that lags may only lack what the commands build on.
+        if let Some(key) = self.peers.key(from).filter(|_| refusal.height >= self.chain.height()) {
+            self.pool.on_refusal(key, &self.config.validators, refusal);
+            self.offer_commands();
         }
     }
 
     fn on_message(&mut self, from: Peer, mut message: Message) {
         let (height, is_chunk) = (self.simplex.tip().height, matches!(message, Message::Chunk(_)));
+        self.note_older_release(from, &message);
         match message {
             Message::Block(block) => message = self.proposals.on_block(from, block),
             Message::Vote(signed) => self.absences.on_vote(&self.simplex, from, &signed.vote),
             _ => {}
         }
         self.step(Input::Message { from, message });
-        self.halt_on_fork();
+        self.halt_on_conflict();
         if is_chunk && self.simplex.tip().height > height {
             self.search_on_blocks(from);
         }
@@ -118,7 +156,7 @@ impl<S: StateMachine> Driver<S> {
     }
 
     pub(super) fn send(&mut self, to: To, bytes: Bytes) {
-        if self.failed.is_none() {
+        if self.halt.is_none() {
             self.peers.send(to, &bytes);
         }
     }

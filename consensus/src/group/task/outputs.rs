@@ -4,13 +4,13 @@ use aether_core::Protocol as _;
 
 use super::{Driver, proposal_pacing::BuildRequest};
 use crate::{
-    env::now,
+    env::{now, wall},
     execution::{executor::VerifyRequest, machine::StateMachine},
     group::links,
     simplex::proto::{
         compact::Compact,
         message::Message,
-        replica::{Input, Output, To},
+        replica::{Input, Output, Peer, To},
     },
 };
 
@@ -18,9 +18,8 @@ impl<S: StateMachine> Driver<S> {
     /// Carries out the protocol's outputs, in order.
     pub(super) fn drain_outputs(&mut self) {
         self.build();
-        if self.failed.is_none() {
-            let is_linked = |peer| self.peers.is_linked(peer);
-            self.absences.skip_absent_leader(self.clock.now(), &mut self.simplex, is_linked);
+        if self.halt.is_none() {
+            self.skip_absent_leader();
         }
         let mut has_sent = false;
         while let Some(output) = self.simplex.poll_output() {
@@ -35,8 +34,21 @@ impl<S: StateMachine> Driver<S> {
         self.offer_records();
     }
 
+    /// Skips a leader that is not linked, doesn't vote by its own report, or keeps failing.
+    fn skip_absent_leader(&mut self) {
+        let now = self.clock.now();
+        let leader = self.simplex.leader(self.simplex.view());
+        let votes = |key| !self.comparison.should_skip(now, &key);
+        let is_present = self.peers.key(Peer::validator(leader)).is_some_and(votes);
+        if !is_present {
+            self.absences.forgive(leader);
+        }
+        self.absences.skip_absent_leader(now, &mut self.simplex, |_| is_present);
+    }
+
     fn on_output(&mut self, output: Output) {
         match output {
+            _ if self.halt.is_some() => {}
             Output::Persist(record) => {
                 self.absences.on_record(&self.simplex, &record);
                 self.log.uncommitted.push(record);
@@ -49,17 +61,20 @@ impl<S: StateMachine> Driver<S> {
                 self.send_logged(to, links::frame(links::MESSAGE, &message.encode()));
             }
             Output::Build { view, ancestors, even_empty } => {
+                let ancestors = self.unlogged.before(ancestors);
                 self.pacing.schedule(now(), BuildRequest { view, ancestors, even_empty });
                 self.build();
             }
             Output::Verify { block, ancestors } => {
+                if block.header().applied.height > self.chain.height() {
+                    // The verdict needs a block whose records may be held back for this very vote.
+                    self.commit_records();
+                }
+                let ancestors = self.unlogged.before(ancestors);
                 self.execution.queue_verify(VerifyRequest { block, ancestors });
                 self.verify_pending();
             }
-            Output::Finalized { block, finalization } => {
-                self.chain.push(block, finalization);
-                self.apply();
-            }
+            Output::Finalized { block, finalization } => self.on_finalized(block, finalization),
             Output::Evidence(evidence) => {
                 self.metrics.equivocations.inc();
                 tracing::warn!(group = %self.config.group, offender = evidence.offender(),
@@ -78,9 +93,16 @@ impl<S: StateMachine> Driver<S> {
 
     /// Builds the block that the protocol requested, if it is due.
     fn build(&mut self) {
-        if let Some(BuildRequest { view, ancestors, even_empty }) = self.pacing.take(now()) {
+        if let Some(BuildRequest { view, mut ancestors, even_empty }) = self.pacing.take(now()) {
             self.broadcast_commands();
-            let draft = match self.chain.has_unapplied() {
+            let applied = self.chain.height();
+            ancestors.retain(|block| block.header().height > applied);
+            let lags =
+                ancestors.last().is_some_and(|parent| parent.header().applied.height > applied);
+            if lags {
+                self.commit_records();
+            }
+            let draft = match lags || self.chain.has_unapplied() {
                 true => None,
                 false => self.execution.draft(self.time(), &ancestors, even_empty, &self.pool),
             };
@@ -93,7 +115,10 @@ impl<S: StateMachine> Driver<S> {
         if self.chain.has_unapplied() {
             return;
         }
-        for (block, is_valid) in self.execution.verdicts(self.simplex.tip().time, &self.chain) {
+        let clock = self.clock_time().max(wall());
+        for (block, is_valid) in
+            self.execution.verdicts(clock, self.simplex.tip().time, &self.chain)
+        {
             self.step(Input::Verdict { block, is_valid });
         }
     }

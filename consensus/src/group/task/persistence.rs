@@ -43,6 +43,8 @@ pub(super) enum OnCommit {
     Stored { epoch: u64, view: u64, ends: bool, segment: Option<u64> },
     /// Everything is written that was applied when a backup asked for it.
     Flushed(FlushRequest),
+    /// A note about this member is synced.
+    Noted,
 }
 
 /// Finalized blocks that are not synced yet.
@@ -90,8 +92,7 @@ impl<S: StateMachine> Driver<S> {
         self.commit(Batch::new(), Durability::Synced, after);
     }
 
-    /// Writes the applied blocks for a backup. From the vote log alone, they could be finalized
-    /// again only with a quorum.
+    /// Writes the applied blocks for a backup.
     pub(super) fn flush(&mut self, request: FlushRequest) {
         self.commit(Batch::new(), Durability::Buffered, OnCommit::Flushed(request));
     }
@@ -112,7 +113,7 @@ impl<S: StateMachine> Driver<S> {
     /// Commits `batch` after everything applied so far. Does nothing once the group has halted,
     /// since memory may then hold a partly applied block. The vote log still has that whole block.
     pub(super) fn commit(&mut self, mut batch: Batch, durability: Durability, after: OnCommit) {
-        if self.failed.is_some() {
+        if self.halt.is_some() {
             return;
         }
         self.write();
@@ -121,9 +122,18 @@ impl<S: StateMachine> Driver<S> {
         self.writer.commits.push_back((ticket, after));
     }
 
+    /// Commits a note about this member, even if it has halted.
+    pub(super) fn commit_note(&mut self, mut note: Batch) {
+        note.wait_for_room();
+        let ticket = self.store.commit(note, Durability::Synced);
+        self.writer.commits.push_back((ticket, OnCommit::Noted));
+    }
+
     /// Whether so many commits are pending that no more blocks should be accepted.
     pub(super) fn is_behind(&self) -> bool {
-        self.writer.commits.len() > MAX_BEHIND || self.stalled_until.is_some()
+        self.writer.commits.len() > MAX_BEHIND
+            || self.unlogged.is_full()
+            || self.stalled_until.is_some()
     }
 
     /// Waits for pending commits, unless the disk is full.
@@ -140,24 +150,6 @@ impl<S: StateMachine> Driver<S> {
                 }
             }
         }
-    }
-
-    /// Halts this member until the group is reopened.
-    pub(super) fn fail(&mut self, what: &str, error: &(dyn std::error::Error + 'static)) {
-        let group = self.config.group;
-        tracing::error!(error, %group, "{what}: stopping the group on this node");
-        self.execution.close_subscriptions();
-        self.pool.fail(&CommitError::Closed);
-        self.failed = Some(CommitError::Closed);
-    }
-
-    /// Halts the member after a disk failure. No more messages may be sent.
-    pub(super) fn on_disk_error(&mut self, error: CommitError) {
-        tracing::error!(%error, group = %self.config.group,
-            "disk write failed: stopping the group until it is reopened");
-        self.execution.close_subscriptions();
-        self.pool.fail(&error);
-        self.failed = Some(error);
     }
 
     pub(super) fn on_committed(&mut self, result: Result<OnCommit, CommitError>) {
@@ -182,6 +174,7 @@ impl<S: StateMachine> Driver<S> {
                     self.update_work();
                 }
             }
+            Ok(OnCommit::Noted) => {}
             Ok(OnCommit::Flushed(request)) => drop(request),
             Err(error) => self.on_disk_error(error),
         }

@@ -1,20 +1,18 @@
-//! Noticing that the group has stalled or forked, although the validators may all be linked.
+//! What this member does, and what is wrong, although the validators may all be linked.
 
 use std::time::Duration;
 
 use super::Driver;
 use crate::{
+    comparison::proto::{Activity, Concern},
     env::now,
     execution::machine::StateMachine,
-    group::status::{Halt, Progress},
+    group::status::{Progress, Status},
+    simplex::proto::replica::Peer,
 };
 
 /// A view that has lasted less than this is never a stall.
 const MIN_STALL: Duration = Duration::from_secs(10);
-
-#[derive(Debug, thiserror::Error)]
-#[error("a quorum has signed another block at height {0}")]
-struct Fork(u64);
 
 impl<S: StateMachine> Driver<S> {
     pub(super) fn progress(&self) -> Progress {
@@ -25,13 +23,64 @@ impl<S: StateMachine> Driver<S> {
                 (waited > MIN_STALL.max(2 * timeout)).then_some(waited)
             });
         let behind_for = self.behind_since.map(|(_, since)| now() - since);
-        let halt = if self.simplex.has_seen_fork() { Halt::Fork } else { Halt::Failure };
         Progress {
             stalled_for,
             is_abstaining: self.simplex.is_abstaining(),
             behind_for: behind_for.filter(|waited| *waited > MIN_STALL),
-            halt: self.failed.as_ref().map(|_| halt),
+            halt: self.halt.as_ref().map(|(halt, _)| *halt),
+            behind_by: self.behind_by(),
+            is_unadmitted: self.is_unadmitted(),
+            is_disputed: self.is_disputed,
+            is_waiting_for_disk: self.is_waiting_for_disk,
         }
+    }
+
+    fn behind_by(&self) -> Option<u64> {
+        let height = self.chain.height();
+        let required = self.required_height.checked_sub(height).filter(|blocks| *blocks > 0);
+        self.comparison.behind_by(self.clock.now(), height).max(required)
+    }
+
+    pub(super) fn activity(&self) -> Activity {
+        match &self.halt {
+            Some((halt, _)) => Activity::Halted(*halt),
+            None if self.is_waiting_for_disk => Activity::WaitingForDisk,
+            None if self.behind_by().is_some() => Activity::CatchingUp,
+            None if self.config.me.is_none() => Activity::Following,
+            None if self.is_unadmitted() => Activity::Unadmitted,
+            None if self.simplex.is_abstaining() => Activity::Abstaining,
+            None if self.simplex.is_voting() => Activity::Voting,
+            None => Activity::Starting,
+        }
+    }
+
+    /// Returns all that health is judged by. A new link counts once the peer has spoken.
+    pub(super) fn health(&self) -> (Status, Progress, Vec<Concern>) {
+        let mut status = self.status();
+        status.linked.retain(|index| {
+            let peer = Peer::validator(*index);
+            let has_spoken =
+                self.peers.key(peer).is_some_and(|key| self.comparison.has_heard(&key));
+            has_spoken || !self.peers.is_new(peer)
+        });
+        (status, self.progress(), self.concerns())
+    }
+
+    fn concerns(&self) -> Vec<Concern> {
+        let now = self.clock.now();
+        let mut concerns = self.comparison.concerns(now, &self.report());
+        let failing = self.absences.failing_leaders(now, &self.simplex);
+        for (index, validator) in (0..).zip(self.config.validators.iter()) {
+            let validator = validator.key;
+            if failing.contains(&index) {
+                concerns.push(Concern::FailingLeader { validator });
+            }
+            if self.execution.has_equivocated(self.config.epoch, index) {
+                concerns.push(Concern::Equivocated { validator });
+            }
+        }
+        concerns.extend(self.time_concern());
+        concerns
     }
 
     /// Returns how long views have ended without a block, if more have than there are validators.
@@ -52,20 +101,15 @@ impl<S: StateMachine> Driver<S> {
         let is_waiting = self.simplex.view_timer(self.clock.now()).is_some();
         self.behind_since = self.simplex.is_behind().then(|| since(self.behind_since));
         self.waiting_since = is_waiting.then(|| since(self.waiting_since));
-    }
-
-    /// Halts on a fork, so that this member neither extends its history nor replaces it with a
-    /// snapshot of the other one. Which to keep is for the operators to say.
-    pub(super) fn halt_on_fork(&mut self) {
-        if self.simplex.has_seen_fork() && self.failed.is_none() {
-            self.fail("the group has forked", &Fork(self.simplex.tip().height));
-        }
+        self.is_waiting_for_disk = self.log.waited() > MIN_STALL
+            || self.stalled_until.is_some()
+            || self.store.check_room(1).is_err();
     }
 
     /// Gives an idle group something to agree on while this validator abstains. The others then
     /// either pass the views in which it abstains, or notice that they have no quorum without it.
     pub(super) fn request_views_while_abstaining(&mut self) {
-        if self.simplex.is_abstaining() && self.failed.is_none() && self.pool.is_empty() {
+        if self.simplex.is_abstaining() && self.halt.is_none() && self.pool.is_empty() {
             self.pool.barrier(self.expiry(), Box::new(|_| ()));
             self.offer_commands();
         }

@@ -35,11 +35,21 @@ pub(super) struct Readers {
 }
 
 impl<S: StateMachine> Driver<S> {
-    /// Hands out the readers whose height has been reached.
+    /// Hands out the readers whose height has been reached. Ends all waits on a halted member.
     pub(super) fn serve_readers(&mut self) {
+        let serving = self.check_serving();
+        if let Err(error) = &serving {
+            self.readers
+                .proofs
+                .drain(..)
+                .for_each(|(.., reply)| drop(reply.send(Err(error.clone()))));
+        }
+        if self.halt.is_some() {
+            self.readers.blocks.clear();
+        }
         for (height, reply) in std::mem::take(&mut self.readers.states) {
-            if let Some(error) = &self.failed {
-                let _ = reply.send(Err(error.clone().into()));
+            if let Err(error) = &serving {
+                let _ = reply.send(Err(error.clone()));
             } else if height <= self.execution.state().0 {
                 let _ = reply.send(Ok(self.execution.reader(&self.store)));
             } else if !reply.is_closed() {

@@ -2,14 +2,17 @@
 
 use std::{sync::Arc, time::Duration};
 
+use aether_core::PublicKey;
 use aether_light::{Handover, Proof};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
     Driver,
+    admission::AdmitReply,
     readers::{ReaderReply, RowReply},
 };
 use crate::{
+    comparison::proto::{Concern, Report},
     env::random_nonce,
     error::{OpenError, SubmitError},
     execution::{
@@ -39,6 +42,10 @@ pub(crate) enum Request<S: StateMachine> {
     Handovers(oneshot::Sender<Result<Vec<Handover>, SubmitError>>),
     Status(oneshot::Sender<Status>),
     Progress(oneshot::Sender<Progress>),
+    Health(oneshot::Sender<(Status, Progress, Vec<Concern>)>),
+    Reports(oneshot::Sender<Vec<(PublicKey, Report)>>),
+    Admit(AdmitReply),
+    ConfirmTime(oneshot::Sender<bool>),
     Shutdown(oneshot::Sender<()>),
 }
 
@@ -56,6 +63,10 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
             Self::Handovers(_) => "Handovers",
             Self::Status(_) => "Status",
             Self::Progress(_) => "Progress",
+            Self::Health(_) => "Health",
+            Self::Reports(_) => "Reports",
+            Self::Admit(_) => "Admit",
+            Self::ConfirmTime(_) => "ConfirmTime",
             Self::Shutdown(_) => "Shutdown",
         })
     }
@@ -85,19 +96,24 @@ impl<S: StateMachine> Driver<S> {
         match request {
             Request::Submit { bytes, reply } => self.on_submit(&bytes, reply),
             Request::SubmitLarge { bytes, reply } => drop(reply.send(self.submit_large(&bytes))),
-            Request::Query { is_local: true, run } => self.execution.query(run),
-            Request::Query { is_local: false, run } => match &self.failed {
-                Some(error) => run(Err(error.clone().into())),
-                None => self.pool.barrier(self.expiry(), run),
+            Request::Query { is_local: true, run } => match self.check_state() {
+                Err(error) => run(Err(error)),
+                Ok(()) => self.execution.query(run),
+            },
+            Request::Query { is_local: false, run } => match self.check_serving() {
+                Err(error) => run(Err(error)),
+                Ok(()) => self.pool.barrier(self.expiry(), run),
             },
             Request::Reader { height, reply } => self.readers.states.push((height, reply)),
+            // Dropping the reply ends the subscription.
+            Request::Blocks { .. } if self.halt.is_some() && self.check_state().is_err() => {}
             Request::Blocks { after, reply } => {
                 self.readers.blocks.push((after, reply));
                 self.readers.serve_blocks(&self.chain);
             }
-            Request::Commands { subscriber, reply } => match &self.failed {
-                Some(error) => drop(reply.send(Err(error.clone().into()))),
-                None => {
+            Request::Commands { subscriber, reply } => match self.check_serving() {
+                Err(error) => drop(reply.send(Err(error))),
+                Ok(()) => {
                     self.execution.subscribers.retain(|it| !it.is_closed());
                     self.execution.subscribers.push(subscriber);
                     let _ = reply.send(Ok(self.execution.state().0));
@@ -106,10 +122,12 @@ impl<S: StateMachine> Driver<S> {
             Request::Prove { height, index, reply } => {
                 let proof = self.chain.prove(height, index);
                 let proof = proof.map_err(|it| SubmitError::Read { reason: it.to_string() });
-                let _ = reply.send(proof);
+                let _ = reply.send(self.check_state().and(proof));
             }
             Request::ProveRow { key, reply } => {
-                if self.execution.is_proved(&key) {
+                if let Err(error) = self.check_state() {
+                    let _ = reply.send(Err(error));
+                } else if self.execution.is_proved(&key) {
                     self.readers.proofs.push((self.execution.last_nonempty(), key, reply));
                     self.readers.serve_proofs(&self.chain, &self.execution);
                 } else {
@@ -124,17 +142,21 @@ impl<S: StateMachine> Driver<S> {
             // The caller may have dropped the receiver.
             Request::Status(reply) => drop(reply.send(self.status())),
             Request::Progress(reply) => drop(reply.send(self.progress())),
+            Request::Health(reply) => drop(reply.send(self.health())),
+            Request::Reports(reply) => drop(reply.send(self.reports())),
+            Request::Admit(reply) => self.force_admission(reply),
+            Request::ConfirmTime(reply) => drop(reply.send(self.confirm_time())),
             Request::Shutdown(_) => {}
         }
     }
 
     /// Checks that this member can take commands.
-    fn check_health(&self) -> Result<(), SubmitError> {
-        match &self.failed {
-            Some(error) => Err(error.clone().into()),
-            None if self.is_behind() => Ok(self.store.check_room(1)?),
-            None => Ok(()),
+    pub(super) fn check_health(&self) -> Result<(), SubmitError> {
+        self.check_serving()?;
+        if self.is_behind() {
+            self.store.check_room(1)?;
         }
+        Ok(())
     }
 
     /// Checks that a command may join the pool. The state machine is asked last, so that an
@@ -175,17 +197,18 @@ impl<S: StateMachine> Driver<S> {
     }
 
     pub(super) fn status(&self) -> Status {
-        let (tip, view) = (self.simplex.tip(), self.simplex.view());
+        let (height, block) = self.chain.durable();
+        let view = self.simplex.view();
         let (linked, followers) = self.peers.linked();
         Status {
-            height: tip.height,
-            block: tip.hash,
+            height,
+            block,
             epoch: self.config.epoch,
             validators: self.config.validators.clone(),
             view,
             leader: self.simplex.leader(view),
             place: self.config.me,
-            is_voting: self.simplex.is_voting(),
+            is_voting: self.simplex.is_voting() && self.halt.is_none(),
             linked,
             followers,
             waiting: self.pool.len(),

@@ -4,8 +4,11 @@
 //! A member therefore votes to nullify a view immediately if it has no link to the leader. It does
 //! the same for a leader that is linked but hangs or is far behind, from the first view that this
 //! leader misses until its votes are up to date again.
+//!
+//! A leader that votes, but whose own turns keep failing, is suspended for a while. If that is true
+//! of more stake than may be faulty, the fault is this member's or the network's, and none is.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use aether_core::Time;
 use aether_light::{Choice, Vote};
@@ -15,6 +18,11 @@ use super::{
     replica::{Peer, Scheme, Simplex},
 };
 
+/// The number of failed turns in a row after which a leader is suspended.
+const MAX_FAILURES: u32 = 3;
+/// The length of the first suspension. It doubles with each further failure, four times at most.
+const SUSPENSION: Duration = Duration::from_secs(30);
+
 /// What a member has seen of each validator. Start a new one with each epoch.
 #[derive(Debug, Default)]
 pub struct Absences {
@@ -22,6 +30,8 @@ pub struct Absences {
     voted: BTreeMap<Peer, u64>,
     /// The last view led by each validator that this member voted to nullify.
     missed: BTreeMap<Peer, u64>,
+    /// Each validator's number of failed turns in a row, and the time of the last.
+    failures: BTreeMap<u16, (u32, Time)>,
 }
 
 impl Absences {
@@ -37,11 +47,41 @@ impl Absences {
 
     /// Notes a record of this member's own log.
     pub fn on_record<S: Scheme>(&mut self, simplex: &Simplex<S>, record: &Record) {
-        if let Record::Vote(Vote { epoch, view, choice: Choice::Nullify }) = *record
-            && epoch == simplex.config().epoch
-        {
-            self.missed.insert(Peer::validator(simplex.leader(view)), view);
+        let Record::Vote(Vote { epoch, view, choice }) = *record else { return };
+        if epoch != simplex.config().epoch {
+            return;
         }
+        let index = simplex.leader(view);
+        if choice != Choice::Nullify {
+            self.failures.remove(&index);
+            return;
+        }
+        let leader = Peer::validator(index);
+        let was_skipped = self.is_absent(leader) || self.is_suspended(simplex.now(), index);
+        if !was_skipped && simplex.config().me != Some(index) {
+            let count = self.failures.get(&index).map_or(0, |(count, _)| *count);
+            self.failures.insert(index, (count.saturating_add(1), simplex.now()));
+        }
+        self.missed.insert(leader, view);
+    }
+
+    /// Returns the indexes of the validators that are skipped because their turns keep failing.
+    pub fn failing_leaders<S: Scheme>(&self, now: Time, simplex: &Simplex<S>) -> Vec<u16> {
+        let set = &simplex.config().validators;
+        let failing = self.failures.keys().copied().filter(|index| self.is_suspended(now, *index));
+        let stake: u64 = failing.clone().map(|index| set.stake(index)).sum();
+        failing.filter(|_| stake <= set.faulty()).collect()
+    }
+
+    /// Forgets a validator's failures, because it was skipped for another reason or has restarted.
+    pub fn forgive(&mut self, validator: u16) {
+        self.failures.remove(&validator);
+    }
+
+    fn is_suspended(&self, now: Time, leader: u16) -> bool {
+        let Some((count, last)) = self.failures.get(&leader) else { return false };
+        let doublings = count.checked_sub(MAX_FAILURES);
+        doublings.is_some_and(|times| now.since(*last) < SUSPENSION * 2_u32.pow(times.min(4)))
     }
 
     /// Nullifies the current view if its leader is absent. Call this after each input.
@@ -53,7 +93,11 @@ impl Absences {
     ) {
         let index = simplex.leader(simplex.view());
         let leader = Peer::validator(index);
-        if simplex.config().me != Some(index) && (!is_linked(leader) || self.is_absent(leader)) {
+        if self.failing_leaders(now, simplex).contains(&index) {
+            simplex.reject_leader(now);
+        } else if simplex.config().me != Some(index)
+            && (!is_linked(leader) || self.is_absent(leader))
+        {
             simplex.skip_leader(now);
         }
     }

@@ -63,11 +63,10 @@ pub enum Record {
         /// The last epoch and view covered.
         through: (u64, u64),
     },
-    /// A block that this validator votes for.
+    /// A block that this validator votes for, or that is final.
     Block(Arc<Block>),
-    /// A certificate that justifies a vote. It is the certificate that ended a view, or the
-    /// notarization that a `Finalize` vote relies on, or, for a `Notarize` vote, the finalization
-    /// of the state that the block commits to.
+    /// A finalization, or a certificate that justifies a vote: the one that ended the view before,
+    /// or the notarization that a `Finalize` vote relies on.
     Certificate(Certificate),
     /// A vote.
     Vote(Vote),
@@ -77,6 +76,12 @@ impl Record {
     /// The first bytes of the records about incarnations.
     pub(crate) const LIFE: u8 = 1;
     pub(crate) const KNOWN: u8 = 2;
+
+    /// Returns the record that replaces a restored log's incarnations: number 0, of no epoch.
+    #[cfg(feature = "net")]
+    pub(crate) fn restored(with_all_members: bool) -> Self {
+        Self::Life { epoch: u64::MAX, number: 0, nonce: [with_all_members.into(); 16] }
+    }
 
     /// Returns the encoding described in the table above.
     pub fn encode(&self) -> Vec<u8> {
@@ -203,6 +208,19 @@ impl LogState {
         state
     }
 
+    /// Like [`replay`](Self::replay), for a store whose last block has this epoch and view. If the
+    /// store has lost later blocks, those that the records still have are kept.
+    pub fn replay_after(stored: (u64, u64), records: Vec<Record>) -> Self {
+        let mut state = Self::replay(stored.0, []);
+        for record in records {
+            state.apply(&match record {
+                Record::Floor { through } if through > stored => Record::Abstain { through },
+                other => other,
+            });
+        }
+        state
+    }
+
     /// Returns the records that are still needed, in replay order. The log is compacted to these
     /// records once it has grown to many times their size.
     pub fn records(&self) -> Vec<Record> {
@@ -295,6 +313,17 @@ impl LogState {
     /// Returns the number of the latest incarnation in any epoch, or 0 before the first.
     pub(crate) fn incarnations(&self) -> u64 {
         self.incarnation.map_or(0, |(_, number, _)| number)
+    }
+
+    /// Returns whether all members were restored, if this one was and hasn't been admitted since.
+    #[cfg(feature = "net")]
+    pub(crate) fn restored_with_all(&self) -> Option<bool> {
+        self.incarnation.filter(|(_, number, _)| *number == 0).map(|(.., nonce)| nonce != [0; 16])
+    }
+
+    /// Returns the last view whose records are pruned.
+    pub(crate) const fn floor(&self) -> u64 {
+        self.floor
     }
 
     /// Returns the incarnation recorded for a validator.

@@ -20,7 +20,8 @@
 //!    that is seen to be behind.
 //! 5. **Finalize.** A validator votes to finalize a block that `Q` notarized if it has the block,
 //!    has accepted it, and did not nullify the view.
-//! 6. **Final.** A block that `Q` finalized is final, as are all its ancestors.
+//! 6. **Final.** A block that `Q` finalized is final, as are all its ancestors. A member logs them
+//!    with the certificate before it outputs them, so that it knows them alone after a crash.
 //! 7. **End.** A block that commits to the next epoch's validators is the last of its epoch:
 //!    nothing is built on it. While it is notarized but not final, leaders re-propose it unchanged.
 //!    A validator votes to notarize this block again in any view in which rule 2 would allow
@@ -248,7 +249,7 @@ pub enum Fault {
 }
 
 /// An action for the driver. Outputs take effect in order: nothing that follows a
-/// [`Persist`](Self::Persist) may be sent before the record is synced.
+/// [`Persist`](Self::Persist) may be sent or shown before the record is synced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output {
     /// Append a record to the log. All later outputs wait until it is on disk.
@@ -341,6 +342,11 @@ pub struct Simplex<S> {
     /// Whether the tip ends its epoch, and the next epoch has not started.
     is_epoch_over: bool,
     has_seen_fork: bool,
+    /// Whether this member may ask for permission to vote.
+    is_admitted: bool,
+    is_replaced: bool,
+    /// The sender of the latest finalization, while this member only follows. It has the blocks.
+    source: Option<Peer>,
     /// A peer that is in a later epoch.
     ahead: Option<PeerAhead>,
     view: u64,
@@ -380,6 +386,20 @@ impl<S: Scheme> Simplex<S> {
         config: Config,
         scheme: S,
         log: LogState,
+        newest: (Tip, Option<Certificate>),
+        start: Nonce,
+    ) -> Self {
+        let mut simplex = Self::unadmitted(config, scheme, log, newest, start);
+        simplex.is_admitted = true;
+        simplex.start(start);
+        simplex
+    }
+
+    /// Like [`new`](Self::new), but the member only follows until it is [admitted](Self::admit).
+    pub fn unadmitted(
+        config: Config,
+        scheme: S,
+        log: LogState,
         (tip, finalization): (Tip, Option<Certificate>),
         start: Nonce,
     ) -> Self {
@@ -398,6 +418,9 @@ impl<S: Scheme> Simplex<S> {
             finalization,
             is_epoch_over: false,
             has_seen_fork: false,
+            is_admitted: false,
+            is_replaced: false,
+            source: None,
             ahead: None,
             view: tip.view + 1,
             since: None,
@@ -417,7 +440,7 @@ impl<S: Scheme> Simplex<S> {
             outputs: VecDeque::new(),
         };
         simplex.recover();
-        simplex.start(start);
+        simplex.try_commit();
         simplex
     }
 
@@ -448,6 +471,11 @@ impl<S: Scheme> Simplex<S> {
     /// Returns the configuration of the current epoch.
     pub(super) fn config(&self) -> &Config {
         &self.config
+    }
+
+    /// Returns the time of the latest input.
+    pub(super) const fn now(&self) -> Time {
+        self.now
     }
 
     /// Returns the latest finalized block.
@@ -504,7 +532,14 @@ impl<S: Scheme> Simplex<S> {
     /// proposal has arrived. Call this when the leader is known to be absent.
     pub fn skip_leader(&mut self, now: Time) {
         let has_proposal = self.rounds.get(&self.view).is_some_and(|it| it.proposal.is_some());
-        if self.since.is_some() && !has_proposal {
+        if !has_proposal {
+            self.reject_leader(now);
+        }
+    }
+
+    /// Nullifies the current view, unless the group is idle or this validator has voted in it.
+    pub(super) fn reject_leader(&mut self, now: Time) {
+        if self.since.is_some() && self.log.voted(self.view).notarized.is_none() {
             self.now = now;
             self.nullify();
             self.try_propose();
@@ -548,7 +583,7 @@ impl<S: Scheme> Simplex<S> {
     /// Whether the view timer should be running.
     fn is_busy(&self) -> bool {
         let set = &self.config.validators;
-        let starts = self.config.me.is_some() && self.permit.is_pending();
+        let starts = self.awaits_permit();
         let open = || self.rounds.values().any(|round| round.notarized().is_some());
         // The other validators may have finalized a block without this node noticing, because a
         // Byzantine validator can withhold its vote from this node.
@@ -580,6 +615,7 @@ impl<S: Scheme> Simplex<S> {
         if self.fetch_at.is_some_and(|at| at <= self.now) {
             self.fetch_at = Some(self.now + self.pacemaker.timeout());
             self.fetch_turn = self.fetch_turn.wrapping_add(1);
+            self.source = None;
             self.fetch_final();
         }
         if self.since.is_none() || self.now < self.due {

@@ -23,7 +23,7 @@ impl<S: Scheme> Simplex<S> {
     /// node's votes above the tip, and its proposal.
     pub(super) fn rebroadcast(&mut self) {
         self.broadcast_latest();
-        if self.config.me.is_some() && self.permit.is_pending() {
+        if self.awaits_permit() {
             self.send_hello(To::Validators);
         }
         if self.is_voting() {
@@ -101,7 +101,7 @@ impl<S: Scheme> Simplex<S> {
     /// Handles a new link. Earlier messages to the peer may have been lost.
     pub(super) fn on_connected(&mut self, peer: Peer) {
         self.send_catch_up(peer);
-        if self.config.me.is_some() && self.permit.is_pending() {
+        if self.awaits_permit() {
             self.send_hello(To::Peer(peer));
         }
         if self.is_voting() {
@@ -126,10 +126,17 @@ impl<S: Scheme> Simplex<S> {
 
     /// Requests missing finalized blocks.
     pub(super) fn fetch_final(&mut self) {
-        let newest = self.newest_finalization();
-        if let Some(peer) = newest.and_then(|newest| self.pick_signer(newest, self.fetch_turn)) {
-            let after = self.tip.height;
-            self.send_to(peer, Message::Range { after });
+        let Some(newest) = self.newest_finalization() else { return };
+        // There is no other signer if this member signed alone, and has lost its disk since.
+        let to = self.pick_signer(newest, self.fetch_turn).map_or(To::Everybody, To::Peer);
+        self.send(to, Message::Range { after: self.tip.height });
+    }
+
+    /// Requests missing finalized blocks from the peer that has announced them, or from a signer.
+    pub(super) fn fetch_announced(&mut self) {
+        match self.source.filter(|_| self.is_behind()) {
+            Some(peer) => self.send_to(peer, Message::Range { after: self.tip.height }),
+            None => self.fetch_final(),
         }
     }
 
@@ -248,7 +255,7 @@ impl<S: Scheme> Simplex<S> {
         }
         self.finalize_chain(vote.view, new, finalization);
         self.continue_catch_up();
-        self.fetch_final();
+        self.fetch_announced();
         self.make_progress();
     }
 }

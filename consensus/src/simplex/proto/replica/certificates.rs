@@ -39,7 +39,16 @@ impl<S: Scheme> Simplex<S> {
         if !is_valid {
             return self.penalize(from, Fault::Certificate);
         }
+        let was_behind = self.is_behind();
         self.add_certificate(certificate);
+        // A member that only follows doesn't wait for proposals.
+        let only_follows = self.config.me.is_none() || !self.is_admitted;
+        if only_follows && matches!(vote.choice, Choice::Finalize(_)) && self.is_behind() {
+            self.source = Some(from);
+            if !was_behind {
+                self.fetch_announced();
+            }
+        }
     }
 
     /// Processes a verified certificate.
@@ -54,7 +63,7 @@ impl<S: Scheme> Simplex<S> {
         let conflicts = round.find_conflicts(&certificate, &of);
         let is_new = round.certificate(&vote.choice).is_none();
         if is_new {
-            round.insert(certificate.clone());
+            round.insert(certificate);
         }
         conflicts.into_iter().for_each(|evidence| self.report_evidence(evidence));
         if !is_new {
@@ -62,7 +71,6 @@ impl<S: Scheme> Simplex<S> {
         }
         if matches!(vote.choice, Choice::Finalize(_)) {
             self.pacemaker.on_finalized();
-            self.send(To::Followers, Message::Certificate(certificate));
         }
         if vote.view >= self.view {
             self.leave_view(vote.view, &vote.choice);
@@ -132,6 +140,7 @@ impl<S: Scheme> Simplex<S> {
         chain: &[Arc<Block>],
         finalization: Certificate,
     ) {
+        self.persist_final(chain, &finalization);
         for (at, block) in chain.iter().enumerate() {
             let is_last = at + 1 == chain.len();
             let finalization = is_last.then(|| finalization.clone());
@@ -139,10 +148,26 @@ impl<S: Scheme> Simplex<S> {
             self.tip = tip_of(block, view);
             self.is_epoch_over = block.header().next.is_some();
         }
+        self.send(To::Followers, Message::Certificate(finalization.clone()));
         (self.finalization, self.fetch_at) = (Some(finalization), None);
         self.prune();
         if self.view <= view {
             self.enter_view(view + 1);
+        }
+    }
+
+    /// Logs what a restart needs to finalize these blocks again.
+    fn persist_final(&mut self, chain: &[Arc<Block>], finalization: &Certificate) {
+        if finalization.vote().view <= self.log.floor() {
+            return;
+        }
+        for block in chain {
+            if !self.log.has_block(block.hash()) {
+                self.persist(Record::Block(Arc::clone(block)));
+            }
+        }
+        if !self.log.has_certificate(finalization.vote()) {
+            self.persist(Record::Certificate(finalization.clone()));
         }
     }
 
@@ -161,7 +186,7 @@ impl<S: Scheme> Simplex<S> {
     /// members lost those blocks at the same time, no member could finalize them again.
     pub(super) fn on_stored(&mut self, (epoch, view): (u64, u64)) {
         let through = (epoch, view.min(self.tip.view));
-        if epoch == self.config.epoch && !self.log.is_closed(through.1) && through.1 > 0 {
+        if epoch == self.config.epoch && through.1 > self.log.floor() {
             self.persist(Record::Floor { through });
         }
     }

@@ -39,6 +39,11 @@ impl<S: Scheme> Simplex<S> {
         false
     }
 
+    /// Whether a peer claims to be in a later epoch, and is being asked for the blocks.
+    pub fn has_peer_ahead(&self) -> bool {
+        self.ahead.is_some_and(|ahead| ahead.epoch > self.config.epoch)
+    }
+
     /// Requests the next finalized blocks from the peer that is ahead.
     pub(super) fn fetch_ahead(&mut self) {
         let Some(ahead) = &mut self.ahead else { return };
@@ -114,6 +119,7 @@ impl<S: Scheme> Simplex<S> {
         self.blocks.clear();
         self.late.clear();
         self.offenders.clear();
+        self.source = None;
         self.ahead = self.ahead.map(|ahead| PeerAhead { peer: None, ..ahead });
     }
 }

@@ -1,5 +1,6 @@
 //! The incarnation handshake at startup. The module `permit` explains why it is needed.
 
+use aether_core::Time;
 use aether_light::Certificate;
 
 use super::{Fault, Peer, Scheme, Simplex, To};
@@ -10,10 +11,39 @@ use crate::simplex::proto::{
 };
 
 impl<S: Scheme> Simplex<S> {
+    /// Lets a member that was created [`unadmitted`](Self::unadmitted) vote from now on. It logs
+    /// an incarnation, also as a follower, which shows at the next start that it has memory.
+    pub fn admit(&mut self, now: Time) {
+        if std::mem::replace(&mut self.is_admitted, true) {
+            return;
+        }
+        self.now = now;
+        self.source = None;
+        let nonce = self.permit.start();
+        if self.config.me.is_none() {
+            let number = self.log.incarnations().saturating_add(1);
+            self.persist(Record::Life { epoch: self.config.epoch, number, nonce });
+        }
+        self.start(nonce);
+        self.try_propose();
+        self.update_timers();
+    }
+
+    /// Whether the validators have accepted a later incarnation while this one was voting. Another
+    /// process then has the same key, and the driver should halt.
+    pub const fn is_replaced(&self) -> bool {
+        self.is_replaced
+    }
+
+    /// Whether this validator has asked for permission to vote, and waits for replies.
+    pub(super) fn awaits_permit(&self) -> bool {
+        self.config.me.is_some() && self.is_admitted && self.permit.is_pending()
+    }
+
     /// Requests permission to vote. Reuses the log's latest incarnation if no quorum is known to
     /// have recorded it, and otherwise starts the next incarnation.
     pub(super) fn start(&mut self, start: Nonce) {
-        let Some(me) = self.config.me else { return };
+        let Some(me) = self.config.me.filter(|_| self.is_admitted) else { return };
         match self.log.incarnation() {
             Some(incarnation) if self.log.known(me) != Some(incarnation) => {
                 self.permit = VotingPermit::new(incarnation, start);
@@ -73,7 +103,7 @@ impl<S: Scheme> Simplex<S> {
         let known = known.map(|(known, _)| known);
         let latest = self.latest().cloned();
         self.send_to(from, Message::Welcome { epoch, number, start, known, latest });
-        if self.permit.is_waiting_for(place) {
+        if self.is_admitted && self.permit.is_waiting_for(place) {
             // The peer may have been offline when this node sent its own hello.
             self.send_hello(To::Peer(from));
         }
@@ -90,7 +120,7 @@ impl<S: Scheme> Simplex<S> {
         let place = place.filter(|place| self.config.validators.get(*place).is_some());
         let Some(place) = place else { return };
         let is_answer = number == self.permit.incarnation().0 && start == self.permit.start();
-        if self.config.me.is_none() || !is_answer || !self.permit.is_pending() {
+        if !is_answer || !self.awaits_permit() {
             return;
         }
         let left = match latest {
@@ -125,6 +155,7 @@ impl<S: Scheme> Simplex<S> {
                 }
             }
             Verdict::Lost { known, through } => {
+                self.is_replaced |= was_voting;
                 self.persist(Record::Abstain { through: (self.config.epoch, through) });
                 self.start_incarnation(known, self.permit.start());
             }

@@ -9,6 +9,7 @@ use crate::simplex::proto::message::Chunk;
 mod catch_up;
 mod epochs;
 mod incarnations;
+mod trust;
 
 const SIGNATURE: Domain = Domain::new("aether test signature v1");
 
@@ -328,11 +329,11 @@ fn how_a_view_was_entered_is_written_down_even_if_what_ended_the_last_is_final()
     let block = block(2, b"item");
     script.certify(1, Choice::Nullify);
     script.propose(&block);
-    let outputs = script.certify(2, Choice::Finalize(*block.hash()));
+    let mut outputs = script.certify(2, Choice::Finalize(*block.hash()));
     assert_eq!(finals(&outputs), [1]);
     // A crash may lose the stored block, so the log must record the view.
     script.give(Input::Work(true));
-    let outputs: Vec<_> = (0..12).flat_map(|_| script.wait(Duration::from_millis(100))).collect();
+    outputs.extend((0..12).flat_map(|_| script.wait(Duration::from_millis(100))));
     assert!(votes(&outputs).contains(&Choice::Nullify), "{outputs:?}");
     let entered = certificate(2, Choice::Finalize(*block.hash()), &[1, 2, 3]);
     assert!(persisted(&outputs).contains(&&Record::Certificate(entered)), "{outputs:?}");
@@ -341,22 +342,19 @@ fn how_a_view_was_entered_is_written_down_even_if_what_ended_the_last_is_final()
 }
 
 #[test]
-fn what_made_a_state_final_is_written_down_before_a_block_is_notarized_that_tells_of_it() {
+fn what_made_a_state_final_is_written_down_at_once() {
     let mut script = Script::new();
     let block = block(2, b"item");
     script.certify(1, Choice::Nullify);
     script.propose(&block);
     script.judge(&block, true);
     script.certify(2, Choice::Notarize(*block.hash()));
-    script.certify(2, Choice::Finalize(*block.hash()));
-    let next = child(3, 2, &block, b"next");
-    script.propose(&next);
-    let outputs = script.judge(&next, true);
+    let outputs = script.certify(2, Choice::Finalize(*block.hash()));
     let finalization = certificate(2, Choice::Finalize(*block.hash()), &[1, 2, 3]);
     assert!(persisted(&outputs).contains(&&Record::Certificate(finalization)), "{outputs:?}");
     // If the store loses the block, the log alone is enough to finalize it again.
     let records = script.simplex.memory().records();
-    let again = Script::from(&records, begin()).welcomed();
+    let again = Script::from(&records, begin());
     assert_eq!(again.simplex.tip().height, 1);
 }
 

@@ -253,10 +253,7 @@ impl<S: Scheme> Simplex<S> {
     }
 
     /// Logs the data that a restart needs besides the vote: the certificate that started the view,
-    /// the block, and one more certificate. For a finalize vote, that is the block's notarization.
-    /// For a notarize vote, it is the finalization of the state that the block commits to. Without
-    /// this data, if all members lost their unsynced blocks, none could verify the block, and one
-    /// Byzantine validator could prevent it from being finalized again.
+    /// the block, and for a finalize vote the block's notarization.
     fn persist_justification(&mut self, view: u64, choice: &Choice) {
         if let Some(hash) = choice.block()
             && !self.log.has_block(hash)
@@ -265,8 +262,7 @@ impl<S: Scheme> Simplex<S> {
             self.persist(Record::Block(Arc::clone(&candidate.block)));
         }
         let justification = match choice {
-            Choice::Notarize(_) => self.finalization.as_ref(),
-            Choice::Nullify => None,
+            Choice::Notarize(_) | Choice::Nullify => None,
             Choice::Finalize(_) => self.rounds.get(&view).and_then(|it| it.notarization.as_ref()),
         };
         if let Some(certificate) = justification.cloned()

@@ -1,0 +1,3 @@
+//! How the members of a group compare themselves with each other.
+
+pub mod proto;

@@ -1,0 +1,222 @@
+//! Comparing a member with its peers.
+//!
+//! A link proves nothing: the peer may have halted, or have another state. So members send each
+//! other a [`Report`] every [`REPORT_INTERVAL`]. A [`Comparison`] keeps the latest ones, and
+//! decides from them whether its member is current, whether its state is disputed, and what time
+//! it is. [`Admission`] decides when a member without memory may vote, and [`TrustedTime`] keeps a
+//! jump of the clock out of blocks.
+//!
+//! Reports are not signed. A decision about the member itself therefore rests on validators with
+//! more stake than may be faulty.
+
+mod admission;
+mod concerns;
+mod report;
+mod time;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use aether_core::{Hash, PublicKey, Time};
+use aether_light::Validators;
+
+use self::time::PeerClock;
+pub use self::{
+    admission::{Admission, Origin},
+    concerns::Concern,
+    report::{Activity, Halt, Report},
+    time::{MAX_CLOCK_DRIFT, MAX_TIME_JUMP, TrustedTime},
+};
+use crate::simplex::proto::record::Nonce;
+
+/// The interval between a member's reports. It also reports when its [`Activity`] changes.
+pub const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// A peer that hasn't reported for this long hangs, or is cut off.
+const MAX_SILENCE: Duration = Duration::from_secs(15);
+/// A member is current while it lags by no more than this time, and [`MAX_LAG_BLOCKS`].
+const MAX_LAG: Duration = Duration::from_secs(5);
+const MAX_LAG_BLOCKS: u64 = 128;
+
+/// What is known of a peer that reports.
+#[derive(Debug)]
+struct Reporter {
+    report: Report,
+    received: Time,
+    /// Since when the peer has had its current activity.
+    active_since: Time,
+    is_linked: bool,
+    is_compared: bool,
+    /// The height of the last comparison, if the peer had another block or state there.
+    differs_at: Option<u64>,
+    clock: PeerClock,
+    previous_run: Option<Nonce>,
+    /// When the previous run last reported again, which a stopped process can't do.
+    seen_twice: Option<Time>,
+}
+
+impl Reporter {
+    fn is_heard(&self, now: Time) -> bool {
+        self.is_linked && now.since(self.received) < MAX_SILENCE
+    }
+}
+
+/// The latest reports of the validators and of the linked followers.
+#[derive(Debug)]
+pub struct Comparison {
+    me: PublicKey,
+    validators: Validators,
+    peers: BTreeMap<PublicKey, Reporter>,
+    /// The linked peers of releases that don't report, each with the epoch of its messages.
+    older: BTreeMap<PublicKey, u64>,
+    /// When this member last had all blocks that the validators reported.
+    current_at: Option<Time>,
+}
+
+impl Comparison {
+    /// Creates the comparison of the member `me`, which has heard nobody yet.
+    pub const fn new(me: PublicKey, validators: Validators) -> Self {
+        Self { me, validators, peers: BTreeMap::new(), older: BTreeMap::new(), current_at: None }
+    }
+
+    /// Enters an epoch with these validators.
+    pub fn set_validators(&mut self, validators: Validators) {
+        self.validators = validators;
+    }
+
+    /// Notes a peer's report.
+    pub fn on_report(&mut self, now: Time, from: PublicKey, report: Report) {
+        self.older.remove(&from);
+        let clock = PeerClock::new(now, report.clock);
+        let peer = self.peers.entry(from).or_insert(Reporter {
+            report,
+            received: now,
+            active_since: now,
+            is_linked: true,
+            is_compared: false,
+            differs_at: None,
+            clock,
+            previous_run: None,
+            seen_twice: None,
+        });
+        let is_same_run = peer.report.run == report.run;
+        if !is_same_run {
+            if peer.previous_run == Some(report.run) {
+                peer.seen_twice = Some(now);
+            }
+            peer.previous_run = Some(peer.report.run);
+            peer.clock = clock;
+        }
+        if !is_same_run || peer.report.activity != report.activity {
+            peer.active_since = now;
+        }
+        peer.clock.update(now, report.clock);
+        peer.report = report;
+        peer.received = now;
+        peer.is_linked = true;
+        peer.is_compared = false;
+    }
+
+    /// Notes a message of a peer whose release doesn't report.
+    pub fn on_older_release(&mut self, from: PublicKey, epoch: u64) {
+        self.peers.remove(&from);
+        let known = self.older.entry(from).or_default();
+        *known = epoch.max(*known);
+    }
+
+    /// Notes which peers are still linked. A validator that differed keeps counting as different.
+    pub fn retain_links(&mut self, is_linked: impl Fn(&PublicKey) -> bool) {
+        self.older.retain(|key, _| is_linked(key));
+        self.peers.retain(|key, peer| {
+            peer.is_linked &= is_linked(key);
+            peer.is_linked || self.validators.index(key).is_some()
+        });
+    }
+
+    /// Compares the new reports that this member has reached. `own` returns its block's hash and
+    /// its state root at a height. Returns the peers that have another block, with its height.
+    pub fn compare(
+        &mut self,
+        now: Time,
+        height: u64,
+        own: impl Fn(u64) -> Option<(Hash, Hash)>,
+    ) -> Vec<(PublicKey, u64)> {
+        let mut forked = Vec::new();
+        for (key, peer) in &mut self.peers {
+            let report = &peer.report;
+            if peer.is_compared || report.height > height {
+                continue;
+            }
+            peer.is_compared = true;
+            let different = own(report.height).filter(|own| *own != (report.block, report.root));
+            peer.differs_at = different.map(|_| report.height);
+            if different.is_some_and(|(block, _)| block != report.block) {
+                forked.push((*key, report.height));
+            }
+        }
+        self.current_at = match self.group_height(now) {
+            Some(group) if group <= height => Some(now),
+            Some(_) => self.current_at,
+            None => None,
+        };
+        forked
+    }
+
+    /// Iterates over the latest reports of the peers that this member hears from.
+    pub fn reports(&self, now: Time) -> impl Iterator<Item = (&PublicKey, &Report)> {
+        self.heard(now).map(|(key, peer)| (key, &peer.report))
+    }
+
+    /// Whether a peer has said anything on its current link.
+    pub fn has_heard(&self, key: &PublicKey) -> bool {
+        self.older.contains_key(key) || self.peers.get(key).is_some_and(|peer| peer.is_linked)
+    }
+
+    /// Whether so many validators have another block or state that no quorum shares this member's.
+    pub fn is_disputed(&self) -> bool {
+        let different = self.peers.iter().filter(|(_, peer)| peer.differs_at.is_some());
+        stake(&self.validators, different.map(|(key, _)| key)) > self.validators.faulty()
+    }
+
+    /// Returns how many blocks a member at `height` lacks, unless it is current.
+    pub fn behind_by(&self, now: Time, height: u64) -> Option<u64> {
+        let blocks = self.group_height(now)?.saturating_sub(height);
+        let was_current = self.current_at.is_some_and(|at| now.since(at) <= MAX_LAG);
+        (blocks > if was_current { MAX_LAG_BLOCKS } else { 0 }).then_some(blocks)
+    }
+
+    /// Returns the greatest height that an honest validator has reported, or the lowest one if too
+    /// few validators are heard to tell.
+    fn group_height(&self, now: Time) -> Option<u64> {
+        let mut heights: Vec<(u64, u64)> =
+            self.heard_validators(now).map(|(stake, peer)| (peer.report.height, stake)).collect();
+        heights.sort_unstable();
+        let honest = value_above_stake(heights.iter().rev().copied(), self.validators.faulty());
+        honest.or(heights.first().map(|(height, _)| *height))
+    }
+
+    fn heard(&self, now: Time) -> impl Iterator<Item = (&PublicKey, &Reporter)> {
+        self.peers.iter().filter(move |(_, peer)| peer.is_heard(now))
+    }
+
+    /// Iterates over the validators that this member hears from, each with its stake.
+    fn heard_validators(&self, now: Time) -> impl Iterator<Item = (u64, &Reporter)> {
+        let set = &self.validators;
+        self.heard(now).filter_map(move |(key, peer)| Some((set.stake(set.index(key)?), peer)))
+    }
+}
+
+/// Adds up the stakes of those keys that are in `set`.
+fn stake<'a>(set: &Validators, keys: impl IntoIterator<Item = &'a PublicKey>) -> u64 {
+    keys.into_iter().filter_map(|key| set.index(key)).map(|index| set.stake(index)).sum()
+}
+
+/// Adds up the stakes in pairs of value and stake. Returns the value at which they exceed `limit`.
+fn value_above_stake(pairs: impl IntoIterator<Item = (u64, u64)>, limit: u64) -> Option<u64> {
+    let mut sum = 0;
+    pairs.into_iter().find_map(|(value, stake)| {
+        sum += stake;
+        (sum > limit).then_some(value)
+    })
+}
+
+#[cfg(test)]
+mod tests;

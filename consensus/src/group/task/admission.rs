@@ -1,0 +1,101 @@
+//! Letting a member without memory vote, when [`Admission`] or the operator says so.
+
+use aether_light::GroupId;
+use aether_mesh::Node;
+use tokio::sync::oneshot;
+
+use super::{Driver, vote_log::Held};
+use crate::{
+    comparison::proto::{Admission, Origin},
+    error::SubmitError,
+    execution::machine::StateMachine,
+    founding::handle::Memberships,
+    simplex::proto::record::LogState,
+};
+
+/// The reply channel of an operator's request to admit this member.
+pub(crate) type AdmitReply = oneshot::Sender<Result<bool, SubmitError>>;
+
+/// Whether the node has the group from a ticket that was issued after its start.
+pub(super) async fn has_joined_late(node: &Node, group: GroupId) -> bool {
+    let Ok(memberships) = Memberships::open(node).await else { return true };
+    let list = memberships.list();
+    list.iter().any(|listed| listed.id() == *group.as_hash() && listed.founding.is_none())
+}
+
+/// Returns why a member with this log has no memory, or `None` if it has.
+pub(super) fn origin(log: &LogState, height: u64, has_joined_late: bool) -> Option<Origin> {
+    let has_past = height > 0 || log.views().next().is_some();
+    match log.restored_with_all() {
+        Some(true) => Some(Origin::AllRestored),
+        None if log.incarnations() > 0 => None,
+        None if !has_past && !has_joined_late => Some(Origin::Founded),
+        _ => Some(Origin::Joined),
+    }
+}
+
+impl<S: StateMachine> Driver<S> {
+    /// Keeps this member from being admitted or ready below a height that it knows to exist.
+    pub(super) fn require_height(&mut self, height: u64) {
+        self.required_height = self.required_height.max(height);
+    }
+
+    pub(super) fn try_admission(&mut self) {
+        if self.admission.is_none() || self.halt.is_some() {
+            return;
+        }
+        let own = self.report();
+        let is_behind = self.lacks_blocks() || self.simplex.has_peer_ahead();
+        if own.height < self.required_height || own.epoch != self.config.epoch {
+            return;
+        }
+        let previous = own.epoch.checked_sub(1).filter(|_| self.simplex.tip().view == 0);
+        let electors = previous.and_then(|epoch| self.execution.elections().of(epoch));
+        let now = self.clock.now();
+        let is_due = |admission: &mut Admission| {
+            admission.is_due(now, &own, is_behind, electors, &self.comparison)
+        };
+        if self.admission.take_if(is_due).is_some() {
+            self.simplex.admit(now);
+        }
+    }
+
+    fn lacks_blocks(&self) -> bool {
+        let known = self.simplex.tip().height.max(self.required_height);
+        self.simplex.is_behind() || self.chain.height() < known
+    }
+
+    /// Admits this validator on its operator's word, and replies once that is on disk.
+    pub(super) fn force_admission(&mut self, reply: AdmitReply) {
+        if let Err(error) = self.check_health() {
+            return drop(reply.send(Err(error)));
+        }
+        let was_waiting = self.admission.is_some() && self.config.me.is_some();
+        if was_waiting && self.lacks_blocks() {
+            let reason = "this member knows of later blocks: start a member that has them".into();
+            return drop(reply.send(Err(SubmitError::Refused { reason })));
+        }
+        if was_waiting {
+            self.admission = None;
+            self.simplex.admit(self.clock.now());
+        }
+        self.drain_outputs();
+        self.when_logged(Held::Admitted(reply, was_waiting));
+    }
+
+    /// Whether this validator waits for admission by others, rather than for a new group's start.
+    pub(super) fn is_unadmitted(&self) -> bool {
+        let Some(admission) = &self.admission else { return false };
+        let is_new = admission.origin() == Origin::Founded && self.chain.height() == 0;
+        self.config.me.is_some() && !is_new
+    }
+
+    /// Answers the waiting requests of a validator that nobody is there to admit.
+    pub(super) fn refuse_while_stranded(&mut self) {
+        let now = self.clock.now();
+        let is_overdue = self.admission.as_ref().is_some_and(|waiting| waiting.is_overdue(now));
+        if is_overdue && self.is_unadmitted() && self.peers.first().is_none() {
+            self.fail_requests(&SubmitError::Unadmitted);
+        }
+    }
+}

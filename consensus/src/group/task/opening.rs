@@ -1,0 +1,163 @@
+//! Opening a member's stored state, and starting its thread and links.
+
+use std::{sync::Arc, thread};
+
+use aether_core::Time;
+use aether_light::Genesis;
+use aether_mesh::{AcceptError, Clock, Node};
+use aether_store::{Batch, Durability};
+use tokio::{
+    runtime,
+    sync::{mpsc, oneshot, watch},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::Instrument as _;
+
+use super::{
+    ChainWriter, Driver, MAX_EVENTS, Probe, ProposalPacing, Proposals, Readers, Reporting, Request,
+    Signer, TICK, Timekeeper, Unlogged, VoteLog, admission, frames::preparer, replay::open_state,
+};
+use crate::{
+    comparison::proto::{Admission, Comparison, Origin},
+    env::{now, random_nonce},
+    error::{OpenError, SubmitError},
+    execution::{changes::ChangeReader, machine::StateMachine, pool::Pool},
+    group::{
+        exit::Exit,
+        links::{self, LinkTargets, Peers},
+        metrics::Metrics,
+        options::Options,
+    },
+    simplex::proto::{
+        absences::Absences,
+        record::LogState,
+        replica::{Config, Simplex},
+    },
+    snapshots::Snapshots,
+    storage::log_file::LogFile,
+};
+
+/// Opens the stored state and starts the driver thread and links. They also stop with the node.
+pub(crate) async fn start<S: StateMachine>(
+    node: &Node,
+    genesis: Genesis,
+    machine: S,
+    options: Options,
+    requests: mpsc::Receiver<Request<S>>,
+) -> Result<(Arc<Exit>, ChangeReader), OpenError> {
+    let has_joined_late = admission::has_joined_late(node, genesis.id()?).await;
+    let (name, node) = (links::stream_name(&genesis.id()?), node.beside());
+    let incoming = node.accept_streams_when_free(&name).await.map_err(|error| match error {
+        AcceptError::Taken { .. } => OpenError::Taken,
+        _ => OpenError::Closed,
+    })?;
+    let (events, events_rx) = mpsc::channel(MAX_EVENTS);
+    let (started, opened) = oneshot::channel();
+    let wanted =
+        LinkTargets { validators: genesis.validators.clone(), is_alone: false, searches: false };
+    let (wants, wanted) = watch::channel(wanted);
+    let prepare = preparer(&machine);
+    let (own, group, main) = (node.clone(), genesis.clone(), node.runtime().clone());
+    let ended = CancellationToken::new();
+    let guard = ended.clone().drop_guard();
+    let (exit, supervisor) = Exit::new();
+    let span = tracing::info_span!(parent: None, "group", name = genesis.name.as_str());
+    let links_span = span.clone();
+    let run = move || {
+        // The thread runs only this group, so the span can stay entered across awaits.
+        let _entered = span.enter();
+        let driver =
+            match Driver::open(&own, group, machine, options, has_joined_late, (main, wants)) {
+                Ok(driver) => driver,
+                // Report the error, unless the caller is gone.
+                Err(error) => return drop(started.send(Err(error))),
+            };
+        match runtime::Builder::new_current_thread().enable_time().build() {
+            Ok(runtime) => {
+                let _ = started.send(Ok(driver.execution.changes.reader()));
+                let task = Box::pin(driver.run(requests, events_rx, guard, &own));
+                runtime.block_on(supervisor.run(task));
+            }
+            Err(error) => drop(started.send(Err(OpenError::Thread(error)))),
+        }
+    };
+    let thread = thread::Builder::new().name("aether-group".to_owned()).spawn(run);
+    thread.map_err(OpenError::Thread)?;
+    let changes = opened.await.map_err(|_| OpenError::Closed)??;
+    let links = links::Links::new(node.clone(), name, wanted, links::EventSink { events, prepare });
+    node.runtime().spawn(links.run(incoming, ended).instrument(links_span));
+    Ok((exit, changes))
+}
+
+impl<S: StateMachine> Driver<S> {
+    fn open(
+        node: &Node,
+        genesis: Genesis,
+        machine: S,
+        options: Options,
+        has_joined_late: bool,
+        (main, targets): (runtime::Handle, watch::Sender<LinkTargets>),
+    ) -> Result<Self, OpenError> {
+        let (store, key) = (node.store().clone(), node.secret_key().clone());
+        let group = genesis.id()?;
+        let (log, records) = LogFile::open(&store, &group)?;
+        let (chain, execution, halt) = open_state(node, &genesis, machine)?;
+        // A killed process may have left unsynced writes in OS buffers, such as an epoch's end.
+        store.commit(Batch::new(), Durability::Synced).wait()?;
+        let validators = execution.elections().validators().clone();
+        targets.send_modify(|targets| targets.validators.clone_from(&validators));
+        let config = Config {
+            group,
+            epoch: execution.elections().epoch(),
+            me: validators.index(&key.public()),
+            validators,
+            pacing: options.pacing,
+            renewal: options.renewal,
+        };
+        let memory = LogState::replay_after((config.epoch, chain.newest().0.view), records);
+        let origin = admission::origin(&memory, chain.height(), has_joined_late);
+        let may_start = matches!(origin, Some(Origin::Founded | Origin::AllRestored));
+        targets.send_modify(|targets| targets.searches = may_start && config.me.is_some());
+        let create = if origin.is_some() { Simplex::unadmitted } else { Simplex::new };
+        let metrics = Metrics::new(node, &group);
+        Ok(Self {
+            key: key.public(),
+            comparison: Comparison::new(key.public(), config.validators.clone()),
+            simplex: create(config.clone(), Signer(key), memory, chain.newest(), random_nonce()),
+            writer: ChainWriter::new(chain.height()),
+            timekeeper: Timekeeper::new(chain.noted_time()?),
+            execution,
+            chain,
+            pool: Pool::new(random_nonce(), options.max_waiting, metrics.finality.clone()),
+            metrics,
+            peers: Peers::new(&config.validators),
+            absences: Absences::default(),
+            probe: Probe::new(node.clone(), group),
+            targets,
+            snapshots: Snapshots::new(group, node.clone(), main),
+            store,
+            log: VoteLog::new(log),
+            unlogged: Unlogged::default(),
+            readers: Readers::default(),
+            genesis,
+            config,
+            options,
+            proposals: Proposals::new(group),
+            pacing: ProposalPacing::default(),
+            gather_until: None,
+            stalled_until: None,
+            behind_since: None,
+            waiting_since: None,
+            search: None,
+            wants_block: false,
+            halt: halt.map(|halt| (halt, SubmitError::Halted { halt })),
+            reporting: Reporting::new(),
+            is_disputed: false,
+            is_waiting_for_disk: false,
+            admission: origin.map(|origin| Admission::new(Time::ZERO, origin)),
+            required_height: 0,
+            clock: Clock::start(),
+            next_tick: now() + TICK,
+        })
+    }
+}

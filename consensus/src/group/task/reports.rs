@@ -1,0 +1,149 @@
+//! Exchanging reports with peers, and acting on the [comparison](crate::proto::comparison).
+
+use aether_core::{
+    PublicKey, Time,
+    wire::{Reader, Writer},
+};
+use aether_light::{Finality, Strict};
+
+use super::Driver;
+use crate::{
+    comparison::proto::{Activity, REPORT_INTERVAL, Report},
+    env::{random_nonce, wall},
+    execution::machine::StateMachine,
+    group::links,
+    simplex::proto::{
+        message::Message,
+        record::Nonce,
+        replica::{Peer, To},
+    },
+};
+
+/// What this member last told its peers.
+pub(super) struct Reporting {
+    run: Nonce,
+    /// The epoch, the activity, and whether it has memory. Their changes are reported at once.
+    told: Option<(u64, Activity, bool)>,
+    due: Time,
+}
+
+impl Reporting {
+    pub(super) fn new() -> Self {
+        Self { run: random_nonce(), told: None, due: Time::ZERO }
+    }
+}
+
+impl<S: StateMachine> Driver<S> {
+    pub(super) fn report(&self) -> Report {
+        let (tip, _) = self.chain.newest();
+        let (epoch, activity, has_memory) = self.standing();
+        Report {
+            clock: wall(),
+            rules: self.execution.rules(),
+            run: self.reporting.run,
+            has_memory,
+            activity,
+            ..Report::new(epoch, tip.height, tip.hash, self.chain.root().hash())
+        }
+    }
+
+    fn standing(&self) -> (u64, Activity, bool) {
+        let has_memory = self.admission.is_none() && !self.simplex.is_abstaining();
+        (self.execution.elections().epoch(), self.activity(), has_memory)
+    }
+
+    pub(super) fn reports(&self) -> Vec<(PublicKey, Report)> {
+        let others = self.comparison.reports(self.clock.now()).map(|(key, report)| (*key, *report));
+        [(self.key, self.report())].into_iter().chain(others).collect()
+    }
+
+    /// Reports to all peers, if that is due or there is news.
+    pub(super) fn offer_report(&mut self) {
+        let now = self.clock.now();
+        let standing = Some(self.standing());
+        if self.reporting.told != standing || now >= self.reporting.due {
+            self.reporting.told = standing;
+            self.reporting.due = now + REPORT_INTERVAL;
+            self.send_report(To::Everybody);
+        }
+    }
+
+    pub(super) fn send_report(&mut self, to: To) {
+        let frame = links::frame(links::REPORT, &self.report().encode());
+        self.peers.send(to, &frame);
+    }
+
+    pub(super) fn on_report(&mut self, from: Peer, report: Report) {
+        let Some(key) = self.peers.key(from) else { return };
+        self.comparison.on_report(self.clock.now(), key, report);
+        self.compare();
+        // A peer that has gone past the end of its epoch has forked, however long its history is.
+        if report.epoch < self.config.epoch
+            && let Ok(Some(end)) = self.chain.end_of_epoch(report.epoch)
+            && end.headers[0].height <= report.height
+        {
+            self.send_finality(from, &end);
+        }
+    }
+
+    /// Notes the epoch of a message, if it is from a peer that sends no reports.
+    pub(super) fn note_older_release(&mut self, from: Peer, message: &Message) {
+        let epoch = match message {
+            Message::Certificate(certificate) => certificate.vote().epoch,
+            Message::Vote(signed) => signed.vote.epoch,
+            Message::Hello { epoch, .. } | Message::Welcome { epoch, .. } => *epoch,
+            _ => return,
+        };
+        if let Some(key) = self.peers.key(from).filter(|_| !self.peers.has_greeted(from)) {
+            self.comparison.on_older_release(key, epoch);
+        }
+    }
+
+    /// Compares this member with the latest reports, and acts on the result.
+    pub(super) fn compare(&mut self) {
+        self.comparison.retain_links(|key| self.peers.linked_number(key).is_some());
+        let own = |height| self.chain.hashes_at(height);
+        for (key, height) in self.comparison.compare(self.clock.now(), self.chain.height(), own) {
+            if let Some(peer) = self.peers.linked_number(&key)
+                && let Ok(Some(finality)) = self.chain.finality(height)
+            {
+                self.send_finality(peer, &finality);
+            }
+        }
+        self.note_dispute();
+        self.try_admission();
+    }
+
+    /// Asks for blocks that only reports tell of. An idle group doesn't repeat its certificates for
+    /// a member that has ignored them, as on a full disk.
+    pub(super) fn fetch_reported_blocks(&mut self) {
+        let lacks = self.comparison.behind_by(self.clock.now(), self.simplex.tip().height);
+        let is_fetching = self.simplex.is_behind() || self.simplex.has_peer_ahead();
+        if lacks.is_some() && !is_fetching && !self.is_behind() {
+            self.ask_for_blocks(To::Validators);
+        }
+    }
+
+    /// Shows a peer a final block that contradicts its own.
+    fn send_finality(&mut self, to: Peer, finality: &Finality) {
+        let mut writer = Writer::default();
+        finality.write(writer.u8(links::FINALITY));
+        self.send(To::Peer(to), writer.finish().into());
+    }
+
+    /// Halts if this epoch's validators have signed another block than this member has.
+    pub(super) fn on_finality(&mut self, from: Peer, bytes: &[u8]) {
+        let finality = match Finality::read(&mut Reader::new(bytes)) {
+            Ok(finality) => finality,
+            Err(error) => return self.penalize(from, &error.to_string()),
+        };
+        let group = self.config.group;
+        if let Ok(header) = finality.verify(&group, &self.config.validators, &Strict)
+            && header.epoch == self.config.epoch
+            && let Some((own, _)) = self.chain.hashes_at(header.height)
+            && own != header.hash(&group)
+        {
+            self.halt_as_forked(header.height);
+        }
+    }
+}

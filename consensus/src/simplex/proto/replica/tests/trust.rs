@@ -1,0 +1,81 @@
+//! Members that only follow, what they know after a crash, and leaders that keep failing.
+
+use super::*;
+use crate::simplex::proto::absences::Absences;
+
+fn unadmitted(me: Option<u16>, log: LogState) -> Script {
+    let config = Config { me, ..config() };
+    let simplex = Simplex::unadmitted(config, Mock(key(0)), log, (begin(), None), [7; 16]);
+    Script { simplex, now: Time::ZERO }
+}
+
+#[test]
+fn a_validator_asks_for_no_permit_until_it_is_admitted() {
+    let mut script = unadmitted(Some(0), LogState::replay(0, []));
+    assert_eq!(script.give(Input::Connected(Peer(1))), []);
+    for from in 1..4 {
+        let welcome =
+            Message::Welcome { epoch: 0, number: 1, start: [7; 16], known: None, latest: None };
+        script.hear(from, welcome);
+    }
+    assert!(!script.simplex.is_voting());
+    script.simplex.admit(Time::ZERO);
+    assert!(script.welcomed().simplex.is_voting());
+}
+
+#[test]
+fn a_follower_fetches_a_final_block_at_once_and_knows_it_alone_after_a_crash() {
+    let mut script = unadmitted(None, LogState::replay(0, []));
+    let block = block(2, b"item");
+    let finalization = certificate(2, Choice::Finalize(*block.hash()), &[1, 2, 3]);
+    let asked = script.hear(3, Message::Certificate(finalization.clone()));
+    assert_eq!(
+        asked,
+        [Output::Send { to: To::Peer(Peer(3)), message: Message::Range { after: 0 } }]
+    );
+    let outputs = script.hear(3, Message::Chunk(Chunk { blocks: vec![block], finalization }));
+    let shown = outputs.iter().position(|output| matches!(output, Output::Finalized { .. }));
+    let mut records: Vec<Record> =
+        persisted(&outputs[..shown.unwrap()]).into_iter().cloned().collect();
+    // The store had the block, and has lost it.
+    records.push(Record::Floor { through: (0, 2) });
+    let mut restarted = unadmitted(None, LogState::replay_after((0, 0), records));
+    assert_eq!(finals(&restarted.give(Input::Timeout)), [1]);
+}
+
+#[test]
+fn a_voting_validator_whose_renewal_is_refused_has_been_replaced() {
+    let mut script = Script::new();
+    script.certify(1, Choice::Nullify);
+    script.give(Input::Work(true));
+    script.simplex.skip_leader(Time::ZERO + config().renewal);
+    for from in [1, 2] {
+        assert!(!script.simplex.is_replaced());
+        let welcome =
+            Message::Welcome { epoch: 0, number: 2, start: [7; 16], known: Some(2), latest: None };
+        script.hear(from, welcome);
+    }
+    assert!(script.simplex.is_replaced());
+}
+
+#[test]
+fn a_leader_that_keeps_failing_is_skipped_for_a_while_unless_many_do() {
+    let mut script = Script::new();
+    let mut absences = Absences::default();
+    let fail = |absences: &mut Absences, simplex: &Simplex<Mock>, view| {
+        let vote = Vote { epoch: 0, view, choice: Choice::Nullify };
+        absences.on_record(simplex, &Record::Vote(vote));
+        absences.on_vote(simplex, Peer::validator(simplex.leader(view)), &vote);
+        absences.failing_leaders(Time::ZERO, simplex)
+    };
+    let failing = [2, 6, 10].map(|view| fail(&mut absences, &script.simplex, view));
+    assert_eq!(failing, [vec![], vec![], vec![1]]);
+    script.certify(13, Choice::Nullify);
+    script.give(Input::Work(true));
+    script.propose(&block(14, b"item"));
+    absences.skip_absent_leader(Time::ZERO, &mut script.simplex, |_| true);
+    assert_eq!(votes(&script.give(Input::Timeout)), [Choice::Nullify]);
+    assert!(absences.failing_leaders(Time::from_millis(30_000), &script.simplex).is_empty());
+    let failing = [3, 7, 11].map(|view| fail(&mut absences, &script.simplex, view));
+    assert_eq!(failing, [vec![1], vec![1], vec![]]);
+}

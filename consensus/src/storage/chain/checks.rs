@@ -1,0 +1,114 @@
+//! What a member reads and notes to check itself, and to execute its blocks again.
+
+use aether_core::{Hash, wire::Reader};
+use aether_light::{Finality, Genesis, Handover, Header, StateRoot};
+use aether_store::{Batch, Position, Store};
+
+use super::{BASE, BLOCKS, Chain, HALT, HANDOVERS, StoredBlock, TIME, first_tip, row, tip_of};
+use crate::{comparison::proto::Halt, error::OpenError, storage::block_row::BlockRow};
+
+impl Chain {
+    /// Returns the halt that this member remembers.
+    pub(crate) fn noted_halt(&self) -> Result<Option<Halt>, OpenError> {
+        let value = self.rows.get(&row(&self.group, HALT, &[]))?;
+        Ok(value.map(|value| if value.is_empty() { Halt::Diverged } else { Halt::Fork }))
+    }
+
+    /// Returns a batch that notes a fork or a divergence, or removes the note.
+    pub(crate) fn note_halt(&self, halt: Option<Halt>) -> Batch {
+        let key = row(&self.group, HALT, &[]);
+        let mut batch = Batch::new();
+        match halt {
+            Some(Halt::Fork) => batch.put(&self.rows, key, &[1]),
+            Some(_) => batch.put(&self.rows, key, &[]),
+            None => batch.remove(&self.rows, key),
+        };
+        batch
+    }
+
+    /// Returns the last time that this member has trusted.
+    pub(crate) fn noted_time(&self) -> Result<Option<u64>, OpenError> {
+        let value = self.rows.get(&row(&self.group, TIME, &[]))?;
+        Ok(value.and_then(|value| Reader::new(&value).u64().ok()))
+    }
+
+    /// Returns a batch that notes the trusted time.
+    pub(crate) fn note_time(&self, time: u64) -> Batch {
+        let mut batch = Batch::new();
+        batch.put(&self.rows, row(&self.group, TIME, &[]), &time.to_be_bytes());
+        batch
+    }
+
+    /// Returns the hashes of the block at `height` and of the state after it, if they can be read.
+    pub(crate) fn hashes_at(&self, height: u64) -> Option<(Hash, Hash)> {
+        if height == self.height() {
+            return Some((self.newest().0.hash, self.root.hash()));
+        }
+        let unwritten = self.unwritten.iter().rev().find(|(stored, _)| stored.height() == height);
+        if let Some((stored, root)) = unwritten {
+            return Some((*stored.block.hash(), root.hash()));
+        }
+        let written = self.row_at(height).ok()?;
+        Some((written.head.header.hash(&self.group), written.root.hash()))
+    }
+
+    /// Returns the finality proof of an epoch's last block, if the epoch has ended.
+    pub(crate) fn end_of_epoch(&self, epoch: u64) -> Result<Option<Finality>, OpenError> {
+        let key = row(&self.group, HANDOVERS, &epoch.saturating_add(1).to_be_bytes());
+        let value = self.rows.get(&key)?;
+        let handover = value.and_then(|value| Handover::read(&mut Reader::new(&value)).ok());
+        Ok(handover
+            .map(|end| Finality { headers: vec![end.header], finalization: end.finalization }))
+    }
+
+    /// Reads a written block, with the position of its payload if that is in the vote log.
+    pub(crate) fn stored_at(
+        &self,
+        height: u64,
+    ) -> Result<(StoredBlock, Option<Position>), OpenError> {
+        let row = self.row_at(height)?;
+        let block = row.block(&self.group, &self.segments)?;
+        let position = row.position();
+        Ok((
+            StoredBlock { view: row.head.view, finalization: row.head.finalization, block },
+            position,
+        ))
+    }
+
+    fn row_at(&self, height: u64) -> Result<BlockRow, OpenError> {
+        let value = self.blocks.get(&row(&self.group, BLOCKS, &height.to_be_bytes()))?;
+        BlockRow::decode(value.ok_or(OpenError::Row { row: "block" })?)
+    }
+
+    /// Returns the snapshot that the latest block names.
+    pub(crate) fn newest_snapshot(&self) -> Option<Hash> {
+        let named = self.newest.as_ref()?.header.applied.snapshot;
+        (*named.as_bytes() != [0; 32]).then_some(named)
+    }
+
+    /// Returns the snapshot that the base names. It is older than the blocks that this member has.
+    pub(crate) fn base_snapshot(&self) -> Result<Option<Hash>, OpenError> {
+        let base = self.rows.get(&row(&self.group, BASE, &[]))?;
+        let header = base.and_then(|base| Header::read(&mut Reader::new(&base)).ok());
+        Ok(header.map(|header| header.applied.snapshot))
+    }
+
+    /// Goes back to a block in memory. The later blocks stay on disk, to be applied again.
+    pub(crate) fn rewind_to(&mut self, header: &Header, root: StateRoot) {
+        self.base = tip_of(header, header.view, header.hash(&self.group));
+        self.newest = None;
+        self.root = root;
+    }
+
+    /// Removes the state, and goes back to the genesis as [`rewind_to`](Self::rewind_to) does.
+    pub(crate) fn rewind_to_genesis(
+        &mut self,
+        store: &Store,
+        genesis: &Genesis,
+    ) -> Result<(), OpenError> {
+        self.base = first_tip(&self.group, genesis);
+        self.newest = None;
+        self.root = StateRoot::first(&self.group);
+        self.wipe_state(store)
+    }
+}
