@@ -1,6 +1,8 @@
 //! Stating in a proposal which rules a quorum has.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
+
+use aether_core::PublicKey;
 
 use super::Execution;
 use crate::{
@@ -12,11 +14,12 @@ use crate::{
 };
 
 impl<S: StateMachine> Execution<S> {
-    /// Notes the rules that the other validators have reported, by index. `place` is this one's.
-    pub(crate) fn note_rules(&mut self, place: Option<u16>, reported: impl Fn(u16) -> Option<u64>) {
-        let own = self.machine.rules();
-        let rules = |index| if Some(index) == place { Some(own) } else { reported(index) };
-        self.quorum_rules = QuorumRules::of(self.elections.validators(), rules);
+    /// Notes the rules that members have reported. `me` is this member's key.
+    pub(crate) fn note_rules(&mut self, me: PublicKey, mut reported: BTreeMap<PublicKey, u64>) {
+        reported.insert(me, self.machine.rules());
+        let validators = self.elections.validators();
+        let rules = |index| reported.get(&validators.get(index)?.key).copied();
+        self.quorum_rules = QuorumRules::of(validators, rules);
     }
 
     /// Puts the statement before the items of a payload, if the state machine wants it. Items that

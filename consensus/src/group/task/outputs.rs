@@ -102,6 +102,7 @@ impl<S: StateMachine> Driver<S> {
             if lags {
                 self.commit_records();
             }
+            self.note_rules();
             let draft = match lags || self.chain.has_unapplied() {
                 true => None,
                 false => self.execution.draft(self.time(), &ancestors, even_empty, &self.pool),

@@ -57,6 +57,15 @@ impl<S: StateMachine> Driver<S> {
         [(self.key, self.report())].into_iter().chain(others).collect()
     }
 
+    /// Notes the rules of the validators that would vote on a proposal.
+    pub(super) fn note_rules(&mut self) {
+        let reports = self.comparison.reports(self.clock.now());
+        let voters = reports
+            .filter(|(_, report)| matches!(report.activity, Activity::Voting | Activity::Starting));
+        let rules = voters.map(|(key, report)| (*key, report.rules)).collect();
+        self.execution.note_rules(self.key, rules);
+    }
+
     /// Reports to all peers, if that is due or there is news.
     pub(super) fn offer_report(&mut self) {
         let now = self.clock.now();
