@@ -85,7 +85,11 @@ impl Chain {
             let vm = Arc::clone(&machine.vm);
             options.pacing.least = options.pacing.least.max(MIN_VIEW_TIMEOUT);
             let publisher = Publisher::new(Group::open(node, genesis, machine, options).await?);
-            publisher.publish(0).await?;
+            match publisher.publish(0).await {
+                // A halted member opens too, so that it can say why it serves nothing.
+                Ok(_) | Err(SubmitError::Halted { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
             let mempool = Arc::new(Mempool::new(Arc::clone(&vm)));
             let mut tasks = JoinSet::new();
             tasks.spawn(run(publisher.clone(), Arc::clone(&mempool)));

@@ -18,6 +18,7 @@ mod traces;
 
 use std::{sync::Arc, thread, time::Duration};
 
+use aether_consensus::{Condition, Halt, SubmitError};
 use alloy_eips::BlockId;
 use alloy_primitives::{B256, U64};
 use futures::future::BoxFuture;
@@ -273,7 +274,7 @@ impl Rpc {
             "web3_sha3" => answer(alloy_primitives::keccak256(params.bytes(0)?)),
             "ots_getApiLevel" => answer(otterscan::API_LEVEL),
             "eth_accounts" => answer([(); 0]),
-            "eth_syncing" => answer(false),
+            "eth_syncing" => self.syncing().await,
             "eth_blockNumber" => answer(U64::from(self.chain.snapshot().await?.head.number)),
             "eth_gasPrice" => answer(U64::from(config.gas_price)),
             "eth_maxPriorityFeePerGas" => answer(U64::ZERO),
@@ -293,6 +294,29 @@ impl Rpc {
             "eth_unsubscribe" => answer(over_socket()?.remove(params.required(0)?)),
             _ => Err(Error::no_method(method)),
         }
+    }
+
+    /// `eth_syncing`, which is false only while the group serves through this member.
+    async fn syncing(&self) -> Answer {
+        let health = self.chain.group().health_by_links().await.map_err(ChainError::from)?;
+        let lacking = match health.condition {
+            Condition::Halted(halt) => return Err(Error::failed(SubmitError::Halted { halt })),
+            Condition::Disputed => {
+                return Err(Error::failed(SubmitError::Halted { halt: Halt::Diverged }));
+            }
+            // These are blocks of the group, of which not all seal one of the chain.
+            Condition::CatchingUp(blocks) => blocks,
+            _ => 1,
+        };
+        let current = match self.chain.block_number() {
+            Some(_) if health.is_available() => return answer(false),
+            current => current.unwrap_or(0),
+        };
+        answer(json!({
+            "startingBlock": U64::ZERO,
+            "currentBlock": U64::from(current),
+            "highestBlock": U64::from(current.saturating_add(lacking)),
+        }))
     }
 
     /// Returns the latest snapshot, after waiting a moment if it lacks a block.

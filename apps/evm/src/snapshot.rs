@@ -1,6 +1,6 @@
 //! The chain as of one block, for threads other than the one that votes.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use aether_consensus::{Group, Reader, SubmitError, View};
 use tokio::sync::watch;
@@ -9,6 +9,9 @@ use crate::{
     machine::Machine,
     rows::{self, Head},
 };
+
+/// How often a member whose state is disputed asks whether it may serve again.
+const DISPUTE_POLL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
@@ -94,15 +97,35 @@ impl Publisher {
         Ok(height)
     }
 
-    /// Publishes each new state until the member stops.
+    /// Publishes each new state until the member stops. Withdraws it while it is disputed.
     pub(crate) async fn run(self) {
-        let mut next = 0;
-        let error = loop {
-            match self.publish(next).await {
-                Ok(height) => next = height + 1,
-                Err(error) => break error,
+        loop {
+            let mut next = 0;
+            let error = loop {
+                match self.publish(next).await {
+                    Ok(height) => next = height + 1,
+                    Err(error) => break error,
+                }
+            };
+            let may_be_dispute = matches!(error, SubmitError::Halted { .. });
+            self.known.send_replace(Known::Stopped(error));
+            if !may_be_dispute || !self.outlasts_dispute().await {
+                return;
             }
-        };
-        self.known.send_replace(Known::Stopped(error));
+            self.known.send_replace(Known::Nothing);
+        }
+    }
+
+    /// Waits for the end of a dispute, and returns whether the member still runs.
+    async fn outlasts_dispute(&self) -> bool {
+        while let Ok(progress) = self.group.progress().await
+            && progress.halt.is_none()
+        {
+            if !progress.is_disputed {
+                return true;
+            }
+            tokio::time::sleep(DISPUTE_POLL).await;
+        }
+        false
     }
 }

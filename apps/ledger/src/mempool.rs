@@ -24,7 +24,7 @@ use crate::{
     ledger::{Application, Ledger},
     receipt::Receipt,
     refused::Refused,
-    signatures::VerifyRequest,
+    signatures::{SignatureCache, VerifyRequest},
     transaction::{Transaction, TransactionId},
 };
 
@@ -129,7 +129,13 @@ impl<A: Application> Mempool<A> {
     /// The member has stopped.
     pub async fn open(group: Group<Ledger<A>>, bounds: Bounds) -> Result<Self, SubmitError> {
         let known = group.query_local(|ledger, view| (ledger.signatures().clone(), view.height()));
-        let (signatures, height) = known.await?;
+        let (signatures, height) = match known.await {
+            // A halted member opens too, so that it can say why it serves nothing.
+            Err(SubmitError::Halted { .. }) => {
+                (SignatureCache::default(), group.status().await?.height)
+            }
+            known => known?,
+        };
         let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
         let driver = MempoolTask {
             group: group.clone(),

@@ -330,6 +330,15 @@ impl<S: StateMachine> Group<S> {
         Ok(Health::observe(node, status, progress, concerns).await)
     }
 
+    /// Like [`health`](Self::health), without asking the node which validators are silent or alive.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn health_by_links(&self) -> Result<Health, SubmitError> {
+        let (status, progress, concerns) = self.request(Request::Health).await?;
+        Ok(Health::judge(&status, progress, concerns, None))
+    }
+
     /// Returns this member's report, and then the latest one of each peer that it hears from.
     /// Those are up to two seconds old. Halted members report too.
     ///

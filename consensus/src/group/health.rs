@@ -117,7 +117,7 @@ impl Health {
         Self::judge(&status, progress, concerns, alive.as_ref())
     }
 
-    fn judge(
+    pub(super) fn judge(
         status: &Status,
         progress: Progress,
         concerns: Vec<Concern>,

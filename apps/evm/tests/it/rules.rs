@@ -96,6 +96,8 @@ async fn a_member_stops_before_rules_that_it_lacks() {
         .await;
 
     group.shutdown().await;
+    let is_cut_off = async || follower.ask("eth_syncing", json!([])).await.is_object();
+    until("the follower to miss its validator", is_cut_off).await;
     let later = Later(Machine::new(config()));
     let later = Group::open(&nodes[0], &genesis, later, Options::default()).await.unwrap();
     for nonce in 0..5 {
