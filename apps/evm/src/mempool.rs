@@ -150,6 +150,14 @@ impl Mempool {
         }
     }
 
+    /// Returns why a transaction is invalid now. The group refuses a whole batch, with the reason
+    /// of its first transaction.
+    async fn recheck(publisher: &Publisher, transaction: &Transaction) -> Option<Refusal> {
+        let raw = transaction.raw.clone();
+        let asked = publisher.group.query_local(|machine, rows| machine.vm.admit(rows, raw).err());
+        asked.await.ok()?
+    }
+
     /// Submits a wave and records its outcomes. Returns whether the group decided on any of it.
     async fn send(&self, publisher: &Publisher, wave: &[Arc<Transaction>]) -> bool {
         let mut sent = Vec::new();
@@ -160,7 +168,9 @@ impl Mempool {
         for (transaction, sent) in wave.iter().zip(sent) {
             let outcome = match async { sent?.wait().await }.await {
                 Ok(applied) => applied.reply,
-                Err(SubmitError::Refused { reason }) => Err(Refusal::Invalid(reason)),
+                Err(SubmitError::Refused { reason }) => Err(Self::recheck(publisher, transaction)
+                    .await
+                    .unwrap_or(Refusal::Invalid(reason))),
                 // It stays queued. If it took effect after all, its nonce refuses the repetition.
                 Err(error) => {
                     tracing::debug!(hash = %transaction.hash, %error, "transaction not confirmed");

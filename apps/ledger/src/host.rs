@@ -184,9 +184,9 @@ impl<'a> Host<'a> {
     /// Decodes a row stored by [`write`](Self::write); `None` if it is missing or not a `T`.
     ///
     /// A call that takes an undecodable row for a missing one, and replaces or removes it, is
-    /// [refused](crate::Refused::Misread) by wallets and mempools. To replace such a row on purpose,
-    /// also read it as its old type, or by [`get`](Self::get). Validators don't enforce this, so use
-    /// `get` to decide whether a row exists.
+    /// [refused](crate::Refused::Misread) by wallets and mempools. To replace such a row on
+    /// purpose, also read it as its old type, or by [`get`](Self::get). Validators don't enforce
+    /// this, so use `get` to decide whether a row exists.
     pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
         let value: Option<T> = ciborium::from_reader(&self.row(&row_key(key))?[..]).ok();
         self.note_read(key, value.is_some());

@@ -78,10 +78,10 @@ pub trait Application: Send + 'static {
     /// The latest version that begins at its height without a block's confirmation that a quorum
     /// has it. Once set, it must be the same in all programs of a ledger, for ever.
     ///
-    /// With `None`, leaders hold back an upgrade that no quorum has, which takes an honest leader of
-    /// this release before its height. A new application should say `Some(1)`, and then relies on no
-    /// leader. If a ledger has halted before rules that no program has, give the version that was in
-    /// force: it then goes on under that version.
+    /// With `None`, leaders hold back an upgrade that no quorum has, which takes an honest leader
+    /// of this release before its height. A new application should say `Some(1)`, and then relies
+    /// on no leader. If a ledger has halted before rules that no program has, give the version that
+    /// was in force: it then goes on under that version.
     const UNCONFIRMED_RULES: Option<u32> = None;
 
     /// Returns a call's units of work, which determine its [price](crate::Prices).

@@ -369,6 +369,14 @@ impl<A: Application> MempoolTask<A> {
                 return self.retry(entry);
             }
             Ok(Applied { reply: Err(refused), .. }) => CallError::Refused(refused),
+            Err(error @ SubmitError::Refused { .. }) => {
+                // Validators refuse a whole batch, with the reason of its first transaction.
+                let asked = entry.transaction.clone();
+                let own = self
+                    .group
+                    .query_local(move |ledger, view| ledger.check_admission(view, &asked));
+                own.await.ok().and_then(Result::err).map_or(error.into(), CallError::Refused)
+            }
             Err(error) => CallError::Group(error),
         };
         let (sender, nonce) = (entry.sender, entry.transaction.nonce);

@@ -142,8 +142,8 @@ impl Host<'_> {
     }
 
     /// Schedules new rules for a future block, if the sender is the governor. Replaces any upgrade
-    /// that is not active yet. The rules wait beyond that block until a quorum has them, and members
-    /// that lack them then halt. The current version cancels an upgrade that is overdue.
+    /// that is not active yet. The rules wait beyond that block until a quorum has them, and
+    /// members that lack them then halt. The current version cancels an upgrade that is overdue.
     ///
     /// # Errors
     /// The sender is not the governor, or the height or version is not above the current one.
