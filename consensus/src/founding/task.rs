@@ -3,9 +3,11 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use aether_core::{Hash, PublicKey};
+use aether_light::Genesis;
 use aether_mesh::{
     Call, Closed, Failure, Node, PeerId, ServeError, Service, ServiceHandle, identity,
 };
+use aether_store::Durability;
 use ciborium::Value;
 use futures::future::{BoxFuture, join_all};
 
@@ -14,6 +16,7 @@ use super::{
     proto::{Founding, Stage, Transcript},
     table::{Records, Table},
 };
+use crate::storage::chain::Chain;
 
 /// The name of the service that exchanges transcripts.
 const SERVICE: &str = "aether-groups";
@@ -81,6 +84,7 @@ impl Table {
         let log = self.log.lock().await;
         let Some(mut record) = self.get(id) else { return Ok(None) };
         let Some(founding) = &mut record.founding else { return Ok(None) };
+        let had_signed = founding.has_signed(&self.me());
         let is_new = match founding.merge(from, transcript) {
             Ok(is_new) => is_new,
             Err(fault) => {
@@ -93,6 +97,14 @@ impl Table {
                 return Err(fault.into());
             }
         };
+        // A signature that this node doesn't remember is from before it lost its disk.
+        if !had_signed
+            && founding.has_signed(&self.me())
+            && let Some(Ok(group)) = founding.sealed().map(Genesis::id)
+        {
+            let store = self.node.store();
+            store.commit(Chain::note_rejoined(store, &group)?, Durability::Synced).await?;
+        }
         if record.last_error.take().is_some() {
             self.set_error(id, None);
         }

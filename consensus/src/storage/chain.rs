@@ -20,6 +20,7 @@
 //! | 11, epoch (8) | the [handover](Handover) to this epoch |
 //! | 12 | empty if this member's state has diverged, or 1 if its history has forked |
 //! | 13 | the last time that this member has trusted (8) |
+//! | 14 | empty: this validator has lost its disk, and joined again by the first ticket |
 //!
 //! Integers are big endian. The blocks finalized by one certificate are written together with all
 //! rows that they change.
@@ -66,6 +67,7 @@ pub(crate) const ELECTIONS: u8 = 10;
 pub(crate) const HANDOVERS: u8 = 11;
 pub(crate) const HALT: u8 = 12;
 const TIME: u8 = 13;
+const REJOINED: u8 = 14;
 
 /// The target number of blocks per chunk. A chunk extends to the next certificate.
 const CHUNK_BLOCKS: usize = 64;

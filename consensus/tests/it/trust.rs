@@ -107,6 +107,12 @@ async fn assert_serves_nothing(group: &Group<Sum>) {
     }
 }
 
+async fn wipe(mesh: &mut Mesh, index: usize) {
+    mesh.stop(index).await;
+    fs::remove_dir_all(mesh.data(index).join("store")).unwrap();
+    mesh.start(index).await;
+}
+
 /// Grows a group from one validator to four, adds 5, closes it, and empties the founder's disk.
 /// Returns the group's genesis, and the founder after it has joined again.
 async fn wiped_founder(mesh: &mut Mesh) -> (Genesis, Group<Sum>) {
@@ -126,9 +132,7 @@ async fn wiped_founder(mesh: &mut Mesh) -> (Genesis, Group<Sum>) {
     for group in groups {
         group.shutdown().await;
     }
-    mesh.stop(0).await;
-    fs::remove_dir_all(mesh.data(0).join("store")).unwrap();
-    mesh.start(0).await;
+    wipe(mesh, 0).await;
     (genesis, Group::join(mesh.node(0), &ticket, SOUND, Options::default()).await.unwrap())
 }
 
@@ -160,6 +164,20 @@ async fn a_founder_that_was_forced_into_a_longer_history_halts_and_stays_halted(
     other.shutdown().await;
     founder.shutdown().await;
     assert_serves_nothing(&open(mesh.node(0), &genesis, SOUND).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_ticket_does_not_make_a_group_new_again() {
+    let mut mesh = Mesh::new("rejoined", 2).await;
+    let founding = Group::found(mesh.node(0), Charter::new("sum", 2), SOUND, Options::default());
+    let ticket = founding.await.unwrap().ticket().clone();
+    soon("joining", Group::join(mesh.node(1), &ticket, SOUND, Options::default())).await.unwrap();
+    let founder = Group::reopen(mesh.node(0), "sum", SOUND, Options::default());
+    soon("the start", founder).await.unwrap().shutdown().await;
+    wipe(&mut mesh, 1).await;
+    let again =
+        soon("joining", Group::join(mesh.node(1), &ticket, SOUND, Options::default())).await;
+    assert!(again.unwrap().progress().await.unwrap().is_unadmitted);
 }
 
 #[tokio::test(flavor = "multi_thread")]

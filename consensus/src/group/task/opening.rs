@@ -115,7 +115,8 @@ impl<S: StateMachine> Driver<S> {
             renewal: options.renewal,
         };
         let memory = LogState::replay_after((config.epoch, chain.newest().0.view), records);
-        let origin = admission::origin(&memory, chain.height(), has_joined_late);
+        let origin =
+            admission::origin(&memory, chain.height(), has_joined_late || chain.has_rejoined()?);
         let may_start = matches!(origin, Some(Origin::Founded | Origin::AllRestored));
         targets.send_modify(|targets| targets.searches = may_start && config.me.is_some());
         let create = if origin.is_some() { Simplex::unadmitted } else { Simplex::new };

@@ -1,10 +1,12 @@
 //! What a member reads and notes to check itself, and to execute its blocks again.
 
 use aether_core::{Hash, wire::Reader};
-use aether_light::{Finality, Genesis, Handover, Header, StateRoot};
+use aether_light::{Finality, Genesis, GroupId, Handover, Header, StateRoot};
 use aether_store::{Batch, Position, Store};
 
-use super::{BASE, BLOCKS, Chain, HALT, HANDOVERS, StoredBlock, TIME, first_tip, row, tip_of};
+use super::{
+    BASE, BLOCKS, Chain, HALT, HANDOVERS, REJOINED, StoredBlock, TIME, first_tip, row, tip_of,
+};
 use crate::{comparison::proto::Halt, error::OpenError, storage::block_row::BlockRow};
 
 impl Chain {
@@ -37,6 +39,18 @@ impl Chain {
         let mut batch = Batch::new();
         batch.put(&self.rows, row(&self.group, TIME, &[]), &time.to_be_bytes());
         batch
+    }
+
+    /// Whether this node took part in the founding, but in an earlier life.
+    pub(crate) fn has_rejoined(&self) -> Result<bool, OpenError> {
+        Ok(self.rows.get(&row(&self.group, REJOINED, &[]))?.is_some())
+    }
+
+    /// Returns a batch that notes that this node [has rejoined](Self::has_rejoined).
+    pub(crate) fn note_rejoined(store: &Store, group: &GroupId) -> Result<Batch, OpenError> {
+        let mut batch = Batch::new();
+        batch.put(&store.keyspace("groups")?, row(group, REJOINED, &[]), &[]);
+        Ok(batch)
     }
 
     /// Returns the hashes of the block at `height` and of the state after it, if they can be read.
