@@ -40,6 +40,12 @@ impl Certificate {
         &self.vote
     }
 
+    /// Whether nobody has signed, as in a [recovery](crate::Checkpoint). Such a certificate never
+    /// verifies.
+    pub const fn is_unsigned(&self) -> bool {
+        self.signatures.is_empty()
+    }
+
     /// Returns the individual votes, in ascending order of signer.
     pub fn votes(&self) -> impl Iterator<Item = SignedVote> {
         let vote = self.vote;

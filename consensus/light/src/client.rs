@@ -6,6 +6,7 @@ use aether_core::Hash;
 
 use crate::{
     certificate::{Certificate, CertificateError},
+    checkpoint::Checkpoint,
     group::{Genesis, GenesisError, GroupId},
     handover::Handover,
     header::Header,
@@ -34,6 +35,7 @@ pub struct LightClient {
     height: u64,
     block: Hash,
     time: u64,
+    checkpoint: Checkpoint,
 }
 
 impl LightClient {
@@ -52,6 +54,7 @@ impl LightClient {
             height: 0,
             block: *group.as_hash(),
             time: genesis.time,
+            checkpoint: Checkpoint::default(),
         })
     }
 
@@ -65,7 +68,15 @@ impl LightClient {
             height: header.height,
             block: header.hash(&group),
             time: header.time,
+            checkpoint: Checkpoint::default(),
         }
+    }
+
+    /// Trusts a ticket's checkpoint. The client then follows its recoveries, and rejects each block
+    /// that it doesn't [allow](Checkpoint::allows).
+    #[must_use]
+    pub fn with_checkpoint(self, checkpoint: Checkpoint) -> Self {
+        Self { checkpoint, ..self }
     }
 
     /// Verifies that an item is final in a block of the client's epoch, and returns that block's
@@ -76,6 +87,7 @@ impl LightClient {
     /// [`advance`](Self::advance).
     pub fn check<'a>(&self, now: u64, proof: &'a Proof) -> Result<&'a Header, LightError> {
         self.check_trust_period(now)?;
+        self.check_history(&proof.finality.headers)?;
         self.check_epoch(proof.verify(&self.group, &self.validators, &Strict)?)
     }
 
@@ -91,6 +103,7 @@ impl LightClient {
         proof: &'a RowProof,
     ) -> Result<&'a Header, LightError> {
         self.check_trust_period(now)?;
+        self.check_history(&proof.finality.headers)?;
         self.check_epoch(proof.verify(&self.group, &self.validators, &Strict, key)?)
     }
 
@@ -99,6 +112,11 @@ impl LightClient {
             true => Ok(header),
             false => Err(LightError::Epoch { epoch: header.epoch, expected: self.epoch }),
         }
+    }
+
+    fn check_history(&self, headers: &[Header]) -> Result<(), LightError> {
+        let other = headers.iter().find(|header| !self.checkpoint.allows(&self.group, header));
+        other.map_or(Ok(()), |header| Err(LightError::OtherHistory { height: header.height }))
     }
 
     fn check_trust_period(&self, now: u64) -> Result<(), LightError> {
@@ -151,7 +169,13 @@ impl LightClient {
         if finalization.vote().choice != Choice::Finalize(block) {
             return Err(LightError::Other);
         }
-        finalization.verify(&self.group, &self.validators, &Strict)?;
+        self.check_history(&[*header])?;
+        let is_this = |recovery: &Handover| recovery.finalization == *finalization;
+        if !finalization.is_unsigned() || header.next.is_none() {
+            finalization.verify(&self.group, &self.validators, &Strict)?;
+        } else if !self.checkpoint.recoveries().iter().any(is_this) {
+            return Err(LightError::Recovered { height: header.height });
+        }
         let next = match (&header.next, next) {
             (None, _) => None,
             (Some(hash), Some(next)) if next.hash() == *hash => Some(next.clone()),
@@ -206,6 +230,24 @@ pub enum LightError {
     /// The proof is invalid.
     #[error("invalid proof")]
     Proof(#[from] ProofError),
+    /// The block contradicts the client's checkpoint.
+    #[error(
+        "block {height} is not of the history that the ticket's checkpoint names: get the proof \
+         from another node"
+    )]
+    OtherHistory {
+        /// The block's height.
+        height: u64,
+    },
+    /// The block is a recovery that the client's checkpoint doesn't list.
+    #[error(
+        "the validators were replaced without a vote in block {height}: if the group was \
+         recovered, get a new ticket from a member that you trust"
+    )]
+    Recovered {
+        /// The block's height.
+        height: u64,
+    },
 }
 
 #[cfg(test)]

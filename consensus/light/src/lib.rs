@@ -17,6 +17,7 @@
 //! - [`RowProof`], [`StateRoot`] and [`sparse`]: proofs of a row's value, or absence, after a
 //!   block.
 //! - [`Handover`]: a proof of the next epoch's validator set.
+//! - [`Checkpoint`]: the blocks and recoveries that a ticket vouches for.
 //! - [`Evidence`]: two conflicting votes by one validator.
 //! - [`LightClient`]: follows certificates from epoch to epoch.
 //!
@@ -24,6 +25,7 @@
 //! either fails decoding or changes the hash.
 
 mod certificate;
+mod checkpoint;
 mod client;
 mod evidence;
 mod group;
@@ -37,6 +39,7 @@ mod vote;
 
 pub use self::{
     certificate::{Certificate, CertificateError},
+    checkpoint::Checkpoint,
     client::{LightClient, LightError},
     evidence::{Evidence, EvidenceError},
     group::{Genesis, GenesisError, GroupId},
