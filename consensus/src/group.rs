@@ -8,6 +8,7 @@ pub(crate) mod joining;
 mod links;
 pub(crate) mod metrics;
 pub(crate) mod options;
+mod recovery;
 pub(crate) mod status;
 pub(crate) mod subscriptions;
 mod task;

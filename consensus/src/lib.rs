@@ -58,6 +58,8 @@
 //!   height.
 //! - [`Group::found`], [`Group::join`], [`Charter`] and [`Ticket`]: starting a group.
 //!   [`Memberships`] lists a node's groups, and [`Elective`] lets validators elect others.
+//! - [`Group::recover`], [`PinnedTicket`] and [`resync`]: the ways back from a lost quorum or a
+//!   wrong copy.
 //! - [`conformance`]: a determinism check for your state machine.
 //! - [`Genesis`], [`Validators`] and [`Validator`]: a group's initial configuration.
 //! - [`proto`]: the core of Simplex (Chan and Pass, 2023). It is pure, so simulations run the
@@ -83,6 +85,7 @@
 //! | `light` | the state tree, for proofs to light clients |
 //! | `execution` | the state machine, pending commands, applying blocks, the history of changes |
 //! | `founding` | agreeing on a genesis, tickets, the node's list of groups |
+//! | `recovery` | going on without a quorum, checkpoints in tickets, discarding a copy |
 //! | `group` | the handle, its task, the vote log and links to other members |
 //! | `raft` | groups whose members only crash: protocol, storage, links, handle |
 //! | `restored` | preparing a store that comes from a backup |
@@ -109,6 +112,8 @@ mod error;
 mod group;
 #[cfg(feature = "net")]
 mod permits;
+#[cfg(feature = "net")]
+mod recovery;
 #[cfg(feature = "net")]
 mod restored;
 #[cfg(feature = "net")]
@@ -145,4 +150,11 @@ pub use self::{
         status::{Progress, Status},
         subscriptions::{AppliedCommands, Blocks},
     },
+    recovery::{
+        closed::resync,
+        error::RecoveryError,
+        proto::{Objection, RecoveryPlan, Survivor},
+        ticket::PinnedTicket,
+    },
+    storage::heights::stored_height,
 };

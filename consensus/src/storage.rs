@@ -3,6 +3,7 @@
 mod block_row;
 pub(crate) mod chain;
 pub(crate) mod frozen;
+pub(crate) mod heights;
 pub(crate) mod log_file;
 pub(crate) mod rows;
 pub(crate) mod source;
@@ -13,7 +14,7 @@ pub(crate) fn short_id(group: &aether_light::GroupId) -> String {
 }
 
 /// Returns the name of a group's vote log.
-fn log_name(group: &aether_light::GroupId) -> String {
+pub(crate) fn log_name(group: &aether_light::GroupId) -> String {
     format!("group-{}", short_id(group))
 }
 

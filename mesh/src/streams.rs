@@ -42,7 +42,7 @@ const MAX_BACKLOG: usize = 64;
 const MAX_ZEROED: usize = 16 * 1024;
 
 /// Maximum names under which a node accepts streams.
-pub(crate) const MAX_NAMES: usize = 64;
+pub(crate) const MAX_NAMES: usize = 96;
 
 /// Returns the protocol for a stream name, or `None` if the name is invalid.
 pub(crate) fn protocol(mesh: &MeshId, name: &str) -> Option<StreamProtocol> {

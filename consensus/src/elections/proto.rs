@@ -2,3 +2,5 @@
 
 pub mod ballots;
 pub mod epochs;
+#[cfg(feature = "net")]
+pub(crate) mod recovery;

@@ -129,6 +129,13 @@ pub trait StateMachine: Send + 'static {
         let _ = (context, state);
     }
 
+    /// Called in the block of a [recovery](crate::Group::recover), after [`begin`](Self::begin).
+    /// [`State::validators`] are those that the operator has named. A state machine that derives
+    /// its validators from rows must update those here, or its next change would undo the recovery.
+    fn recovered(&self, context: &Context<'_>, state: &mut State<'_>) {
+        let _ = (context, state);
+    }
+
     /// Applies a command.
     fn apply(
         &self,
@@ -310,8 +317,8 @@ impl<'a> State<'a> {
     /// proposer has applied this block, and the next epoch has these validators. The last call
     /// wins.
     ///
-    /// Make sure that a quorum of the new set is running: otherwise the group halts, and no other
-    /// node can continue it. A new validator must have the group open.
+    /// Make sure that a quorum of the new set is running: otherwise the group halts until it is
+    /// [recovered](crate::Group::recover). A new validator must have the group open.
     ///
     /// Has no effect in a [Raft group](crate::raft::RaftGroup), whose membership is managed by its
     /// operator.

@@ -13,7 +13,7 @@ use data_encoding::BASE32_NOPAD;
 use super::proto::Draft;
 
 const CHECKSUM: Domain = Domain::new("aether 2026-12 group ticket v1");
-const PREFIX: &str = "group-";
+pub(crate) const PREFIX: &str = "group-";
 /// The maximum number of seeds in a ticket.
 const MAX_SEEDS: usize = 8;
 /// The maximum number of other nodes whose address goes into a ticket.
@@ -40,6 +40,7 @@ pub enum TicketTarget {
 /// | 2 + n | the draft or genesis, length-prefixed |
 /// | 1 | number of seeds, at most 8 |
 /// | 2 + n each | length of a multiaddr, and the multiaddr as text |
+/// | any | ignored here: see [`PinnedTicket`](crate::PinnedTicket) |
 /// | 4 | truncated BLAKE3 of the preceding bytes, context `aether 2026-12 group ticket v1` |
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
@@ -76,7 +77,7 @@ impl FromStr for Ticket {
     }
 }
 
-fn read(reader: &mut Reader<'_>) -> Option<Ticket> {
+pub(crate) fn read(reader: &mut Reader<'_>) -> Option<Ticket> {
     let kind = reader.u8().ok()?;
     let bytes = reader.bytes16(MAX_FIELD).ok()?;
     let target = match kind {
@@ -87,17 +88,21 @@ fn read(reader: &mut Reader<'_>) -> Option<Ticket> {
     Some(Ticket { target, seeds: read_seeds(reader)? })
 }
 
+pub(crate) fn write(ticket: &Ticket) -> Result<Writer, fmt::Error> {
+    let mut writer = Writer::default();
+    match &ticket.target {
+        TicketTarget::Draft(draft) => writer.u8(1).bytes16(&draft.encode()),
+        TicketTarget::Genesis(genesis) => {
+            writer.u8(2).bytes16(&genesis.encode().map_err(|_| fmt::Error)?)
+        }
+    };
+    write_seeds(&mut writer, &ticket.seeds);
+    Ok(writer)
+}
+
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut writer = Writer::default();
-        match &self.target {
-            TicketTarget::Draft(draft) => writer.u8(1).bytes16(&draft.encode()),
-            TicketTarget::Genesis(genesis) => {
-                writer.u8(2).bytes16(&genesis.encode().map_err(|_| fmt::Error)?)
-            }
-        };
-        write_seeds(&mut writer, &self.seeds);
-        f.write_str(&seal(PREFIX, &writer.finish()))
+        f.write_str(&seal(PREFIX, &write(self)?.finish()))
     }
 }
 

@@ -69,7 +69,7 @@ impl<S: StateMachine> Group<S> {
         let newcomer = motion.comes.map(|it| it.key).filter(is_new);
         let checked = status.check_quorum(motion, newcomer);
         let (Err(_), Some(newcomer)) = (&checked, newcomer) else { return checked };
-        let name = links::stream_name(&self.id());
+        let name = links::stream_name(&self.link_id);
         let probe = node.open_stream(peer_id(&newcomer), &name);
         match tokio::time::timeout(PROBE_TIMEOUT, probe).await {
             Ok(Ok(_)) => status.check_motion(motion),
@@ -84,7 +84,10 @@ impl<S: Elective> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn election(&self) -> Result<Election, SubmitError> {
-        self.query_local(|_, view| decode_election(view.get(S::ELECTION_ROW))).await
+        let mut election =
+            self.query_local(|_, view| decode_election(view.get(S::ELECTION_ROW))).await?;
+        election.expire(self.status().await?.epoch);
+        Ok(election)
     }
 
     /// Casts this node's ballot for a motion, and returns the state machine's reply.

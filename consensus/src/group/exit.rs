@@ -43,6 +43,11 @@ impl Exit {
         }
     }
 
+    /// Waits until the task has ended.
+    pub(super) async fn ended(self: Arc<Self>) {
+        self.pings.closed().await;
+    }
+
     async fn reason(&self) -> SubmitError {
         let (ping, dropped) = oneshot::channel();
         if self.pings.send(ping).await.is_ok() {

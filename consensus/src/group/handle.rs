@@ -11,15 +11,16 @@ use std::{
 use aether_core::{PublicKey, SecretKey};
 use aether_light::{Genesis, GroupId, Handover, Proof, RowProof};
 use aether_mesh::{
-    Node, Running,
+    Node, PeerId, Running,
     traces::{Span, SpanKind},
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     exit::Exit,
     health::Health,
     options::Options,
+    recovery::Surveyor,
     status::{Progress, Status},
     task::{self, requests::Request},
 };
@@ -33,6 +34,7 @@ use crate::{
         replies::Answer,
     },
     permits,
+    recovery::{anchor::Anchor, survey},
     simplex::proto::item::MAX_COMMAND,
 };
 
@@ -70,6 +72,9 @@ pub struct Group<S: StateMachine> {
     pub(super) key: Arc<SecretKey>,
     pub(super) requests: mpsc::Sender<Request<S>>,
     pub(super) changes: ChangeReader,
+    pub(super) recovered_by: watch::Receiver<Option<PeerId>>,
+    /// The id that members link by: see [`Anchor::link_id`].
+    pub(super) link_id: GroupId,
     exit: Arc<Exit>,
     /// The number of commands sent, modulo 256.
     sent: Arc<AtomicU8>,
@@ -84,6 +89,8 @@ impl<S: StateMachine> Clone for Group<S> {
             key: self.key.clone(),
             requests: self.requests.clone(),
             changes: self.changes.clone(),
+            recovered_by: self.recovered_by.clone(),
+            link_id: self.link_id,
             exit: self.exit.clone(),
             sent: self.sent.clone(),
         }
@@ -137,12 +144,29 @@ impl<S: StateMachine> Group<S> {
         if genesis.mesh != node.mesh() {
             return Err(OpenError::Mesh);
         }
+        let questions = survey::listen(&node.beside(), &id).await?;
+        let anchor = Anchor::load(node.store(), &id)?;
+        let link_id = anchor.link_id(&id);
         let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
         let (exit, changes) =
-            task::start(node, genesis.clone(), machine, options, receiver).await?;
+            task::start(node, genesis.clone(), machine, options, anchor, receiver).await?;
+        let surveyor = Surveyor::new(node, id, &requests);
+        let recovered_by = surveyor.recovered_by.subscribe();
+        surveyor.spawn(questions, Box::pin(exit.clone().ended()));
         let (genesis, key) = (Arc::new(genesis.clone()), Arc::new(node.secret_key().clone()));
         let sent = Arc::default();
-        Ok(Self { node: node.running(), id, genesis, key, requests, changes, exit, sent })
+        Ok(Self {
+            node: node.running(),
+            id,
+            genesis,
+            key,
+            requests,
+            changes,
+            recovered_by,
+            link_id,
+            exit,
+            sent,
+        })
     }
 
     /// Returns the group's globally unique id.

@@ -135,6 +135,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Returns a ticket with the genesis, with which other nodes join through `node`.
+    /// It has no checkpoint, so prefer [`pinned_ticket`](Self::pinned_ticket).
     ///
     /// # Errors
     /// The node has stopped.

@@ -4,6 +4,7 @@
 //! record wait until it is synced, while the protocol keeps running.
 
 mod admission;
+mod anchoring;
 mod archive;
 mod catch_up;
 mod dissemination;
@@ -60,6 +61,7 @@ use crate::{
     env::{now, random_nonce},
     error::SubmitError,
     execution::{executor::Execution, machine::StateMachine, pool::Pool},
+    recovery::anchor::Anchor,
     simplex::proto::{
         absences::Absences,
         replica::{Config, Input, Scheme, Simplex, To},
@@ -138,8 +140,7 @@ struct Driver<S: StateMachine> {
     is_waiting_for_disk: bool,
     /// Present while this member has no memory.
     admission: Option<Admission>,
-    /// A height that the group is known to have reached.
-    required_height: u64,
+    anchor: Anchor,
     timekeeper: Timekeeper,
     clock: Clock,
     next_tick: Instant,
@@ -256,6 +257,7 @@ impl<S: StateMachine> Driver<S> {
             self.apply();
             self.prune_backlog();
             self.search_on_tick();
+            self.ask_for_anchor(To::Everybody);
             self.note_lag();
             self.compare();
             self.fetch_reported_blocks();

@@ -18,7 +18,9 @@ use aether_core::{
     BlobId, Hash,
     wire::{Reader, Writer},
 };
-use aether_light::{Finality, GroupId, Handover, Header, ProofError, Strict, Validators};
+use aether_light::{
+    Checkpoint, Finality, GroupId, Handover, Header, ProofError, Strict, Validators,
+};
 use aether_mesh::{
     Node, PeerId,
     blobs::{AddError, BlobStatus, BlobStore, GetError, PinError, PinScope},
@@ -83,17 +85,24 @@ impl Offer {
     }
 
     /// Verifies the offer, starting from the given epoch and its validator set. Returns the header
-    /// that contains the snapshot hash.
+    /// that contains the snapshot hash. The offer must be of the history of `trusted`.
     pub(crate) fn verify(
         &self,
         group: &GroupId,
         (mut epoch, mut set): (u64, &Validators),
+        trusted: &Checkpoint,
     ) -> Result<&Header, ProofError> {
         for handover in &self.handovers {
-            handover.verify(group, (epoch, set), &Strict)?;
+            if handover.header.epoch != epoch || !trusted.recoveries().contains(handover) {
+                handover.verify(group, (epoch, set), &Strict)?;
+            }
             (epoch, set) = (epoch + 1, &handover.next);
         }
         let header = self.finality.verify(group, set, &Strict)?;
+        let passed = self.handovers.iter().map(|handover| &handover.header);
+        if !passed.chain(&self.finality.headers).all(|header| trusted.allows(group, header)) {
+            return Err(ProofError::Headers);
+        }
         if header.epoch == epoch { Ok(header) } else { Err(ProofError::Next) }
     }
 }

@@ -20,6 +20,7 @@
 //! | 11, epoch (8) | the [handover](Handover) to this epoch |
 //! | 12 | empty if this member's state has diverged, or 1 if its history has forked |
 //! | 13 | the last time that this member has trusted (8) |
+//! | 16 | the checkpoint of a ticket that this member has accepted; it is never wiped |
 //! | 14 | empty: this validator has lost its disk, and joined again by the first ticket |
 //!
 //! Integers are big endian. The blocks finalized by one certificate are written together with all
@@ -49,7 +50,7 @@ use crate::{
     },
 };
 
-const BLOCKS: u8 = 1;
+pub(super) const BLOCKS: u8 = 1;
 pub(crate) const SESSIONS: u8 = 2;
 pub(crate) const OFFENDERS: u8 = 3;
 pub(crate) const ROWS: u8 = 4;
@@ -67,6 +68,7 @@ pub(crate) const ELECTIONS: u8 = 10;
 pub(crate) const HANDOVERS: u8 = 11;
 pub(crate) const HALT: u8 = 12;
 const TIME: u8 = 13;
+pub(crate) const ANCHOR: u8 = 16;
 const REJOINED: u8 = 14;
 
 /// The target number of blocks per chunk. A chunk extends to the next certificate.

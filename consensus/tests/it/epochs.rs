@@ -13,14 +13,14 @@ use crate::groups::{Mesh, soon};
 
 /// A state machine that stores notes and changes the validators on request. An earlier release
 /// can't decode those requests.
-struct Council {
+pub(crate) struct Council {
     is_earlier: bool,
 }
 
 const COUNCIL: Council = Council { is_earlier: false };
 
 #[derive(Serialize, Deserialize)]
-enum Motion {
+pub(crate) enum Motion {
     Note(u64, String),
     Elect(Vec<[u8; 32]>),
 }
@@ -44,15 +44,15 @@ impl StateMachine for Council {
     }
 }
 
-fn notes(_: &Council, view: &View<'_>) -> usize {
+pub(crate) fn notes(_: &Council, view: &View<'_>) -> usize {
     view.scan(b"").len()
 }
 
-async fn open(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<Council> {
+pub(crate) async fn open(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<Council> {
     Group::open(mesh.node(index), genesis, COUNCIL, Options::default()).await.unwrap()
 }
 
-async fn until(group: &Group<Council>, what: &str, holds: impl Fn(&Status) -> bool) {
+pub(crate) async fn until(group: &Group<Council>, what: &str, holds: impl Fn(&Status) -> bool) {
     soon(what, async {
         while !holds(&group.status().await.unwrap()) {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -61,13 +61,13 @@ async fn until(group: &Group<Council>, what: &str, holds: impl Fn(&Status) -> bo
     .await;
 }
 
-async fn note(group: &Group<Council>, number: u64, len: usize) -> u64 {
+pub(crate) async fn note(group: &Group<Council>, number: u64, len: usize) -> u64 {
     let motion = Motion::Note(number, "x".repeat(len));
     soon("a note", group.submit(&motion)).await.unwrap().reply
 }
 
 /// Makes these nodes the validators, and waits until `group` is in the new epoch.
-async fn elect(mesh: &Mesh, group: &Group<Council>, nodes: &[usize]) {
+pub(crate) async fn elect(mesh: &Mesh, group: &Group<Council>, nodes: &[usize]) {
     let key = |index: &usize| *mesh.node(*index).secret_key().public().as_bytes();
     let before = group.status().await.unwrap().epoch;
     let keys = nodes.iter().map(key).collect();

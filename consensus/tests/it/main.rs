@@ -14,6 +14,7 @@ mod outages;
 mod proofs;
 mod raft;
 mod readers;
+mod recovery;
 mod released;
 mod snapshots;
 mod trust;

@@ -214,6 +214,7 @@ impl Election {
         if ballot.epoch != epoch {
             return Err(BallotError::Epoch { epoch: ballot.epoch, now: epoch });
         }
+        self.expire(epoch);
         motion.change(validators)?;
         let is_asked = motion.adds(&voter) && self.is_nominated(&voter, validators);
         if validators.index(&voter).is_none() && !is_asked {
@@ -228,6 +229,11 @@ impl Election {
         self.ballots.insert(voter, ballot);
         self.drop_unwanted(validators);
         Ok(())
+    }
+
+    /// Drops the ballots of epochs before `epoch`. An epoch leaves some if it ends by a recovery.
+    pub fn expire(&mut self, epoch: u64) {
+        self.ballots.retain(|_, ballot| ballot.epoch >= epoch);
     }
 
     /// Returns the ballots to relay to members that may have missed them: those that decided the

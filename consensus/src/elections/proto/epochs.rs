@@ -66,6 +66,12 @@ impl Elections {
         }
     }
 
+    /// Replaces all requests by the validators that a recovery names. Call this before the
+    /// recovery's block is applied.
+    pub fn overrule(&mut self, validators: Validators) {
+        self.requested = BTreeMap::from([(0, validators)]);
+    }
+
     fn wanted_after(&self, height: u64) -> &Validators {
         let requested = self.requested.range(..=height).next_back();
         requested.map_or(&self.validators, |(_, validators)| validators)

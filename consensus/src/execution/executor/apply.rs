@@ -8,6 +8,7 @@ use aether_store::{Batch, ReadError};
 
 use super::{Execution, MAX_ROOTS};
 use crate::{
+    elections::proto::recovery,
     env::now,
     execution::{
         batch::{FinalBatch, notify},
@@ -81,6 +82,7 @@ impl<S: StateMachine> Execution<S> {
         pool: &mut Pool<S>,
     ) -> Result<Vec<Completion<S>>, ApplyError> {
         let (block, header) = (&stored.block, stored.block.header());
+        let is_recovery = self.overrule_elections(stored);
         let elections = self.elections.clone();
         let proposer = elections.validators().get(header.proposer);
         let proposer = &proposer.expect("the proposer is a validator").key;
@@ -90,17 +92,16 @@ impl<S: StateMachine> Execution<S> {
         known.map_err(|reason| ApplyError::Unknown { reason })?;
         let mut state = State::new(self.group, &self.rows, self.height, elections.wanted());
         self.machine.begin(&context, &mut state);
+        if is_recovery {
+            self.machine.recovered(&context, &mut state);
+        }
         let (mut waiting, mut changed, mut offences) = (Vec::new(), BTreeSet::new(), Vec::new());
         for (index, item) in (0..).zip(block.items()) {
             let Ok(item) = Item::decode(item) else { continue };
             if let Some((id, expires)) = item.id() {
-                match self.sessions.check(&id, expires, header.time) {
-                    Ok(()) => {
-                        self.sessions.note(&id, header.time);
-                        changed.insert(id.session);
-                    }
-                    Err(_) => continue,
-                }
+                let Ok(()) = self.sessions.check(&id, expires, header.time) else { continue };
+                self.sessions.note(&id, header.time);
+                changed.insert(id.session);
             }
             match item {
                 Item::Lot { id, expires, commands } => {
@@ -143,6 +144,12 @@ impl<S: StateMachine> Execution<S> {
         self.apply_changes(stored, changes, batch)?;
         waiting.extend(self.changes.is_enabled().then_some(Completion::Changes(height)));
         Ok(waiting)
+    }
+
+    /// Makes the validators that a recovery names the next ones. Returns whether the block is one.
+    fn overrule_elections(&mut self, stored: &StoredBlock) -> bool {
+        let named = recovery::named(&stored.block, stored.finalization.as_ref());
+        named.map(|validators| self.elections.overrule(validators)).is_some()
     }
 
     /// Applies a block's row changes and validator change.

@@ -35,25 +35,21 @@ pub(super) fn origin(log: &LogState, height: u64, has_joined_late: bool) -> Opti
 }
 
 impl<S: StateMachine> Driver<S> {
-    /// Keeps this member from being admitted or ready below a height that it knows to exist.
-    pub(super) fn require_height(&mut self, height: u64) {
-        self.required_height = self.required_height.max(height);
-    }
-
     pub(super) fn try_admission(&mut self) {
         if self.admission.is_none() || self.halt.is_some() {
             return;
         }
         let own = self.report();
         let is_behind = self.lacks_blocks() || self.simplex.has_peer_ahead();
-        if own.height < self.required_height || own.epoch != self.config.epoch {
+        if own.height < self.anchor.height || own.epoch != self.config.epoch {
             return;
         }
         let previous = own.epoch.checked_sub(1).filter(|_| self.simplex.tip().view == 0);
         let electors = previous.and_then(|epoch| self.execution.elections().of(epoch));
         let now = self.clock.now();
+        let is_just_recovered = !is_behind && self.is_just_recovered();
         let is_due = |admission: &mut Admission| {
-            admission.is_due(now, &own, is_behind, electors, &self.comparison)
+            admission.is_due(now, &own, is_behind, electors, &self.comparison) || is_just_recovered
         };
         if self.admission.take_if(is_due).is_some() {
             self.simplex.admit(now);
@@ -61,7 +57,7 @@ impl<S: StateMachine> Driver<S> {
     }
 
     fn lacks_blocks(&self) -> bool {
-        let known = self.simplex.tip().height.max(self.required_height);
+        let known = self.simplex.tip().height.max(self.anchor.height);
         self.simplex.is_behind() || self.chain.height() < known
     }
 

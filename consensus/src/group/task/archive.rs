@@ -87,7 +87,7 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    fn ask_for_blocks(&mut self, to: To) {
+    pub(super) fn ask_for_blocks(&mut self, to: To) {
         let range = Message::Range { after: self.simplex.tip().height };
         self.send(to, links::frame(links::MESSAGE, &range.encode()));
     }

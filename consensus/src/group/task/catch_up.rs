@@ -104,7 +104,7 @@ impl<S: StateMachine> Driver<S> {
         // Skip outdated handovers: this member may have reached a later epoch since it sent its
         // request.
         offer.handovers.retain(|handover| handover.header.epoch >= *epoch);
-        if let Err(error) = offer.verify(group, (*epoch, validators)) {
+        if let Err(error) = offer.verify(group, (*epoch, validators), &self.anchor.checkpoint) {
             self.penalize(from, &error.to_string());
         } else if !self.waits_for_blocks(&offer) {
             self.snapshots.fetch(offer, self.peers.nodes(from).into_iter());
@@ -233,7 +233,8 @@ impl<S: StateMachine> Driver<S> {
             self.comparison.set_validators(validators.clone());
             self.proposals.clear();
             self.absences = Absences::default();
-            self.targets.send_modify(|wanted| wanted.validators.clone_from(&validators));
+            let dialed = self.anchor.dialed(number, &validators);
+            self.targets.send_modify(|wanted| wanted.validators.clone_from(dialed));
             self.config = Config { epoch: number, validators, me, ..self.config.clone() };
         }
         let (tip, finalization) = self.chain.newest();

@@ -48,6 +48,9 @@ impl Unlogged {
 
 impl<S: StateMachine> Driver<S> {
     pub(super) fn on_finalized(&mut self, block: Arc<Block>, finalization: Option<Certificate>) {
+        if !self.anchor.checkpoint.allows(&self.config.group, block.header()) {
+            return self.halt_as_forked(block.header().height);
+        }
         let certified = finalization.as_ref().map(|_| block.header().height);
         self.unlogged.bytes += block.len() + BLOCK_OVERHEAD;
         self.unlogged.blocks.push_back((block, finalization));

@@ -29,6 +29,7 @@ impl<S: StateMachine> Driver<S> {
                 let Some(key) = public_key(&peer) else { return };
                 if let Some(peer) = self.peers.on_up(key, link) {
                     self.step(Input::Connected(peer));
+                    self.ask_for_anchor(To::Peer(peer));
                     let pending = self.pool.resend_frames(Duration::ZERO);
                     self.send_commands(To::Peer(peer), pending);
                 }
@@ -116,6 +117,11 @@ impl<S: StateMachine> Driver<S> {
         let (height, is_chunk) = (self.simplex.tip().height, matches!(message, Message::Chunk(_)));
         self.note_older_release(from, &message);
         match message {
+            // A recovery counts only as far as this member's own anchor has it.
+            Message::Certificate(certificate) if certificate.is_unsigned() => return,
+            Message::Chunk(chunk) if chunk.finalization.is_unsigned() => {
+                return self.simplex.follow_recovery(&self.anchor.checkpoint, chunk);
+            }
             Message::Block(block) => message = self.proposals.on_block(from, block),
             Message::Vote(signed) => self.absences.on_vote(&self.simplex, from, &signed.vote),
             _ => {}
@@ -124,6 +130,7 @@ impl<S: StateMachine> Driver<S> {
         self.halt_on_conflict();
         if is_chunk && self.simplex.tip().height > height {
             self.search_on_blocks(from);
+            self.ask_for_anchor(To::Peer(from));
         }
     }
 

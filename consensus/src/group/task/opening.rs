@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, thread};
 
-use aether_core::Time;
-use aether_light::Genesis;
+use aether_core::{PublicKey, Time};
+use aether_light::{Genesis, GroupId};
 use aether_mesh::{AcceptError, Clock, Node};
 use aether_store::{Batch, Durability};
 use tokio::{
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     comparison::proto::{Admission, Comparison, Origin},
+    elections::proto::epochs::Elections,
     env::{now, random_nonce},
     error::{OpenError, SubmitError},
     execution::{changes::ChangeReader, machine::StateMachine, pool::Pool},
@@ -28,6 +29,7 @@ use crate::{
         metrics::Metrics,
         options::Options,
     },
+    recovery::anchor::Anchor,
     simplex::proto::{
         absences::Absences,
         record::LogState,
@@ -43,10 +45,12 @@ pub(crate) async fn start<S: StateMachine>(
     genesis: Genesis,
     machine: S,
     options: Options,
+    anchor: Anchor,
     requests: mpsc::Receiver<Request<S>>,
 ) -> Result<(Arc<Exit>, ChangeReader), OpenError> {
     let has_joined_late = admission::has_joined_late(node, genesis.id()?).await;
-    let (name, node) = (links::stream_name(&genesis.id()?), node.beside());
+    let name = links::stream_name(&anchor.link_id(&genesis.id()?));
+    let node = node.beside();
     let incoming = node.accept_streams_when_free(&name).await.map_err(|error| match error {
         AcceptError::Taken { .. } => OpenError::Taken,
         _ => OpenError::Closed,
@@ -66,12 +70,19 @@ pub(crate) async fn start<S: StateMachine>(
     let run = move || {
         // The thread runs only this group, so the span can stay entered across awaits.
         let _entered = span.enter();
-        let driver =
-            match Driver::open(&own, group, machine, options, has_joined_late, (main, wants)) {
-                Ok(driver) => driver,
-                // Report the error, unless the caller is gone.
-                Err(error) => return drop(started.send(Err(error))),
-            };
+        let driver = match Driver::open(
+            &own,
+            group,
+            machine,
+            options,
+            anchor,
+            has_joined_late,
+            (main, wants),
+        ) {
+            Ok(driver) => driver,
+            // Report the error, unless the caller is gone.
+            Err(error) => return drop(started.send(Err(error))),
+        };
         match runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => {
                 let _ = started.send(Ok(driver.execution.changes.reader()));
@@ -89,37 +100,49 @@ pub(crate) async fn start<S: StateMachine>(
     Ok((exit, changes))
 }
 
+fn epoch_config(
+    group: GroupId,
+    elections: &Elections,
+    me: &PublicKey,
+    options: &Options,
+) -> Config {
+    Config {
+        group,
+        epoch: elections.epoch(),
+        me: elections.validators().index(me),
+        validators: elections.validators().clone(),
+        pacing: options.pacing,
+        renewal: options.renewal,
+    }
+}
+
 impl<S: StateMachine> Driver<S> {
     fn open(
         node: &Node,
         genesis: Genesis,
         machine: S,
         options: Options,
+        anchor: Anchor,
         has_joined_late: bool,
         (main, targets): (runtime::Handle, watch::Sender<LinkTargets>),
     ) -> Result<Self, OpenError> {
         let (store, key) = (node.store().clone(), node.secret_key().clone());
         let group = genesis.id()?;
-        let (log, records) = LogFile::open(&store, &group)?;
+        let (log, mut records) = LogFile::open(&store, &group)?;
+        records.retain(|record| !anchor.overrules(record));
         let (chain, execution, halt) = open_state(node, &genesis, machine)?;
         // A killed process may have left unsynced writes in OS buffers, such as an epoch's end.
         store.commit(Batch::new(), Durability::Synced).wait()?;
-        let validators = execution.elections().validators().clone();
-        targets.send_modify(|targets| targets.validators.clone_from(&validators));
-        let config = Config {
-            group,
-            epoch: execution.elections().epoch(),
-            me: validators.index(&key.public()),
-            validators,
-            pacing: options.pacing,
-            renewal: options.renewal,
-        };
+        let config = epoch_config(group, execution.elections(), &key.public(), &options);
+        let dialed = anchor.dialed(config.epoch, &config.validators);
+        targets.send_modify(|targets| targets.validators.clone_from(dialed));
         let memory = LogState::replay_after((config.epoch, chain.newest().0.view), records);
         let origin =
             admission::origin(&memory, chain.height(), has_joined_late || chain.has_rejoined()?);
         let may_start = matches!(origin, Some(Origin::Founded | Origin::AllRestored));
         targets.send_modify(|targets| targets.searches = may_start && config.me.is_some());
-        let create = if origin.is_some() { Simplex::unadmitted } else { Simplex::new };
+        let only_follows = origin.is_some() || chain.height() < anchor.height;
+        let create = if only_follows { Simplex::unadmitted } else { Simplex::new };
         let metrics = Metrics::new(node, &group);
         Ok(Self {
             key: key.public(),
@@ -133,7 +156,7 @@ impl<S: StateMachine> Driver<S> {
             metrics,
             peers: Peers::new(&config.validators),
             absences: Absences::default(),
-            probe: Probe::new(node.clone(), group),
+            probe: Probe::new(node.clone(), anchor.link_id(&group)),
             targets,
             snapshots: Snapshots::new(group, node.clone(), main),
             store,
@@ -156,7 +179,7 @@ impl<S: StateMachine> Driver<S> {
             is_disputed: false,
             is_waiting_for_disk: false,
             admission: origin.map(|origin| Admission::new(Time::ZERO, origin)),
-            required_height: 0,
+            anchor,
             clock: Clock::start(),
             next_tick: now() + TICK,
         })

@@ -17,6 +17,7 @@ use crate::{
 impl<S: StateMachine> Driver<S> {
     /// Carries out the protocol's outputs, in order.
     pub(super) fn drain_outputs(&mut self) {
+        self.follow_anchor();
         self.build();
         if self.halt.is_none() {
             self.skip_absent_leader();

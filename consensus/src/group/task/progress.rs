@@ -37,7 +37,7 @@ impl<S: StateMachine> Driver<S> {
 
     fn behind_by(&self) -> Option<u64> {
         let height = self.chain.height();
-        let required = self.required_height.checked_sub(height).filter(|blocks| *blocks > 0);
+        let required = self.anchor.height.checked_sub(height).filter(|blocks| *blocks > 0);
         self.comparison.behind_by(self.clock.now(), height).max(required)
     }
 

@@ -48,7 +48,9 @@ impl<S: StateMachine> Driver<S> {
     }
 
     fn standing(&self) -> (u64, Activity, bool) {
-        let has_memory = self.admission.is_none() && !self.simplex.is_abstaining();
+        let has_memory = self.admission.is_none()
+            && !self.simplex.is_abstaining()
+            && self.chain.height() >= self.anchor.height;
         (self.execution.elections().epoch(), self.activity(), has_memory)
     }
 

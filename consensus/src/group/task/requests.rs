@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use aether_core::PublicKey;
-use aether_light::{Handover, Proof};
+use aether_light::{Checkpoint, Handover, Proof};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -23,6 +23,7 @@ use crate::{
         subscriber::Subscriber,
     },
     group::status::{Progress, Status},
+    recovery::proto::Survivor,
     simplex::proto::block::Block,
 };
 
@@ -45,6 +46,8 @@ pub(crate) enum Request<S: StateMachine> {
     Health(oneshot::Sender<(Status, Progress, Vec<Concern>)>),
     Reports(oneshot::Sender<Vec<(PublicKey, Report)>>),
     Admit(AdmitReply),
+    Checkpoint(oneshot::Sender<Result<Checkpoint, SubmitError>>),
+    Survivor(oneshot::Sender<(Survivor, Status)>),
     ConfirmTime(oneshot::Sender<bool>),
     Shutdown(oneshot::Sender<()>),
 }
@@ -66,6 +69,8 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
             Self::Health(_) => "Health",
             Self::Reports(_) => "Reports",
             Self::Admit(_) => "Admit",
+            Self::Checkpoint(_) => "Checkpoint",
+            Self::Survivor(_) => "Survivor",
             Self::ConfirmTime(_) => "ConfirmTime",
             Self::Shutdown(_) => "Shutdown",
         })
@@ -145,6 +150,8 @@ impl<S: StateMachine> Driver<S> {
             Request::Health(reply) => drop(reply.send(self.health())),
             Request::Reports(reply) => drop(reply.send(self.reports())),
             Request::Admit(reply) => self.force_admission(reply),
+            Request::Checkpoint(reply) => drop(reply.send(self.checkpoint())),
+            Request::Survivor(reply) => drop(reply.send((self.survivor(), self.status()))),
             Request::ConfirmTime(reply) => drop(reply.send(self.confirm_time())),
             Request::Shutdown(_) => {}
         }

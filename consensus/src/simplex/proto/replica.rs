@@ -86,6 +86,8 @@ mod catch_up;
 mod certificates;
 mod epochs;
 mod incarnations;
+#[cfg(feature = "net")]
+mod recovery;
 mod voting;
 
 /// The number of views above its current one for which a validator accepts votes.

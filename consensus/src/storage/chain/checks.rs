@@ -66,6 +66,19 @@ impl Chain {
         Some((written.head.header.hash(&self.group), written.root.hash()))
     }
 
+    /// Returns the header of the block at `height`, if this member has it.
+    pub(crate) fn header_at(&self, height: u64) -> Result<Option<Header>, OpenError> {
+        let header = if height > self.height() {
+            None
+        } else if height > self.base.height {
+            self.headers(height - 1, 1)?.pop()
+        } else {
+            let base = self.rows.get(&row(&self.group, BASE, &[]))?;
+            base.and_then(|base| Header::read(&mut Reader::new(&base)).ok())
+        };
+        Ok(header.filter(|header| header.height == height))
+    }
+
     /// Returns the finality proof of an epoch's last block, if the epoch has ended.
     pub(crate) fn end_of_epoch(&self, epoch: u64) -> Result<Option<Finality>, OpenError> {
         let key = row(&self.group, HANDOVERS, &epoch.saturating_add(1).to_be_bytes());

@@ -168,3 +168,13 @@ fn ballots_read_back() {
         assert!((0..bytes.len()).all(|len| Ballot::decode(&bytes[..len]).is_err()));
     }
 }
+
+#[test]
+fn ballots_expire_when_a_recovery_ends_their_epoch() {
+    let mut group = Epoch::new(1..=4);
+    assert_eq!(group.vote(1, expel(2)), Ok(None));
+    group.epoch += 1;
+    group.validators = set(1..=2);
+    assert_eq!(group.vote(2, expel(2)), Ok(None));
+    group.decide(&[1], expel(2));
+}

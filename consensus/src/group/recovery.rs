@@ -1,0 +1,172 @@
+//! A member's side of a [recovery](crate::recovery).
+
+use std::{collections::BTreeSet, time::Duration};
+
+use aether_core::PublicKey;
+use aether_light::{Checkpoint, GroupId};
+use aether_mesh::{Incoming, Node, PeerId, identity::peer_id};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::{handle::Group, status::Status, task::requests::Request};
+use crate::{
+    error::SubmitError,
+    execution::machine::StateMachine,
+    recovery::{
+        closed::ClosedGroup,
+        error::RecoveryError,
+        proto::{RecoveryPlan, Survivor},
+        survey,
+        ticket::PinnedTicket,
+    },
+};
+
+/// The interval at which validators that are up, but not linked, are asked for their copies.
+const WATCH_INTERVAL: Duration = Duration::from_secs(5);
+
+impl<S: StateMachine> Group<S> {
+    /// Like [`ticket`](Self::ticket), with a checkpoint at this member's latest final block. Only
+    /// such a ticket leads into a group that was [recovered](Self::recover).
+    ///
+    /// # Errors
+    /// The blocks can't be read, or the member stopped.
+    pub async fn pinned_ticket(&self, node: &Node) -> Result<PinnedTicket, SubmitError> {
+        self.pin(node, self.request(Request::Checkpoint).await??).await
+    }
+
+    /// Asks the mesh for its copies of the group, and plans a recovery from this member's. Changes
+    /// nothing. If `validators` is empty, they are this member and the current ones that answer.
+    ///
+    /// # Errors
+    /// The validators are invalid, or the member stopped.
+    pub async fn plan_recovery(
+        &self,
+        node: &Node,
+        validators: &[PublicKey],
+    ) -> Result<RecoveryPlan, RecoveryError> {
+        let mut peers = survey::known_peers(node).await;
+        let current = self.status().await?.validators;
+        peers.extend(current.iter().map(|validator| peer_id(&validator.key)));
+        peers.extend(validators.iter().map(peer_id));
+        let others = survey::ask(node, self.id(), peers).await;
+        let (own, mut status) = self.request(Request::Survivor).await?;
+        status.unlink_silent(node);
+        Ok(RecoveryPlan::new(own, others, (&status.validators, &status.linked), validators)?)
+    }
+
+    /// Ends the epoch without a quorum, and starts one with the plan's validators. The group keeps
+    /// its id, and this member's state and history. Later blocks are lost, even acknowledged ones.
+    ///
+    /// Unless the plan has objections, this shuts the member down: open it again. No other member
+    /// or light client follows until it [accepts](PinnedTicket::accept) the ticket. Validators that
+    /// don't can continue the old history, if they are a quorum of it.
+    ///
+    /// # Errors
+    /// The plan has objections or is outdated, or storage fails.
+    pub async fn recover(
+        &self,
+        node: &Node,
+        plan: &RecoveryPlan,
+    ) -> Result<PinnedTicket, RecoveryError> {
+        if let Some(objection) = plan.objections.first() {
+            return Err(RecoveryError::Objection(*objection));
+        }
+        self.clone().shutdown().await;
+        let checkpoint = ClosedGroup::lock(node, self.genesis()).await?.recover(plan).await?;
+        Ok(self.pin(node, checkpoint).await?)
+    }
+
+    /// Returns a validator that claims to have accepted a recovery which this member has not. The
+    /// claim has no effect: it is for the operator, who may get a ticket from that node.
+    pub fn recovered_by(&self) -> Option<PeerId> {
+        *self.recovered_by.borrow()
+    }
+
+    async fn pin(&self, node: &Node, checkpoint: Checkpoint) -> Result<PinnedTicket, SubmitError> {
+        let ticket = self.ticket(node).await.map_err(|_| SubmitError::Closed)?;
+        Ok(PinnedTicket { ticket, checkpoint })
+    }
+}
+
+/// Asks the driver for its copy and its status.
+type Describe = Box<dyn Fn() -> BoxFuture<'static, Option<(Survivor, Status)>> + Send + Sync>;
+
+/// The task that answers surveys, and watches for a recovery elsewhere.
+pub(super) struct Surveyor {
+    node: Node,
+    group: GroupId,
+    describe: Describe,
+    pub(super) recovered_by: watch::Sender<Option<PeerId>>,
+}
+
+impl Surveyor {
+    pub(super) fn new<S: StateMachine>(
+        node: &Node,
+        group: GroupId,
+        requests: &mpsc::Sender<Request<S>>,
+    ) -> Self {
+        // Weak, because the driver stops when the last handle is dropped.
+        let requests = requests.downgrade();
+        let describe: Describe = Box::new(move || {
+            let requests = requests.upgrade();
+            Box::pin(async move {
+                let (reply, answer) = oneshot::channel();
+                requests?.send(Request::Survivor(reply)).await.ok()?;
+                answer.await.ok()
+            })
+        });
+        Self { node: node.beside(), group, describe, recovered_by: watch::Sender::new(None) }
+    }
+
+    /// Runs on the node until `ended`. The node's shutdown waits for it.
+    pub(super) fn spawn(self, questions: Incoming, ended: BoxFuture<'static, ()>) {
+        self.node.runtime().clone().spawn(async move {
+            tokio::select! {
+                () = self.answer(questions) => {}
+                () = self.watch() => {}
+                () = ended => {}
+            }
+        });
+    }
+
+    async fn answer(&self, mut questions: Incoming) {
+        let mut answers = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                stream = questions.next(), if answers.len() < survey::MAX_AT_ONCE => {
+                    let Some(stream) = stream else { return };
+                    if let Some((own, _)) = (self.describe)().await {
+                        answers.push(survey::answer(stream, own).boxed());
+                    }
+                }
+                Some(()) = answers.next() => {}
+            }
+        }
+    }
+
+    async fn watch(&self) {
+        loop {
+            tokio::time::sleep(WATCH_INTERVAL).await;
+            let peer = self.find_recovered().await;
+            if self.recovered_by.send_replace(peer).is_none()
+                && let Some(peer) = peer
+            {
+                tracing::warn!(group = %self.group, %peer,
+                    "a validator has recovered the group: to follow it, join with its ticket");
+            }
+        }
+    }
+
+    async fn find_recovered(&self) -> Option<PeerId> {
+        let (own, status) = (self.describe)().await?;
+        let keys = status.validators.iter().map(|validator| &validator.key);
+        let unlinked: BTreeSet<PeerId> =
+            keys.filter(|key| !status.is_up(key)).map(peer_id).collect();
+        if unlinked.is_empty() {
+            return None;
+        }
+        let known = survey::known_peers(&self.node).await;
+        let others = survey::ask(&self.node, self.group, &unlinked & &known).await;
+        others.iter().filter(|other| other.has_left(&own)).map(|other| peer_id(&other.key)).min()
+    }
+}

@@ -1,0 +1,71 @@
+//! Asking the nodes of the mesh for their copies of a group.
+//!
+//! A member answers each stream with one frame, a [`Survivor`]. The group's links can't serve for
+//! this: followers have none to each other, nor have members on two sides of a recovery.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use aether_light::GroupId;
+use aether_mesh::{AcceptError, Incoming, Node, PeerId, Stream, identity::public_key};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
+use tokio::time::timeout;
+
+use super::proto::Survivor;
+use crate::{error::OpenError, storage::short_id};
+
+/// How long a node may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// The maximum number of questions, or of answers, in progress.
+pub(crate) const MAX_AT_ONCE: usize = 64;
+const MAX_FRAME: usize = 1024;
+
+fn stream_name(group: &GroupId) -> String {
+    format!("group-copy/1/{}", short_id(group))
+}
+
+/// Starts taking questions. Only one caller at a time can, so this also locks the group's data.
+pub(crate) async fn listen(node: &Node, group: &GroupId) -> Result<Incoming, OpenError> {
+    node.accept_streams_when_free(&stream_name(group)).await.map_err(|error| match error {
+        AcceptError::Taken { .. } => OpenError::Taken,
+        _ => OpenError::Closed,
+    })
+}
+
+pub(crate) async fn answer(stream: Stream, own: Survivor) {
+    let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
+    let answering = async {
+        writer.send(own.encode().into()).await?;
+        // Dropping the stream before the peer has read the frame may reset it.
+        reader.next().await
+    };
+    // A peer that gets no answer treats this member as missing.
+    let _ = timeout(TIMEOUT, answering).await;
+}
+
+/// Returns the nodes that are alive or connected.
+pub(crate) async fn known_peers(node: &Node) -> BTreeSet<PeerId> {
+    let members = node.members().await.unwrap_or_default();
+    let connections = node.status().await.map(|status| status.connections).unwrap_or_default();
+    let connected = connections.iter().map(|connection| connection.peer);
+    members.iter().map(|member| member.peer).chain(connected).collect()
+}
+
+/// Returns the answers of those of `peers` that have the group open.
+pub(crate) fn ask(
+    node: &Node,
+    group: GroupId,
+    peers: BTreeSet<PeerId>,
+) -> BoxFuture<'_, Vec<Survivor>> {
+    let ask_one = move |peer: PeerId| async move {
+        let stream = node.open_stream(peer, &stream_name(&group)).await.ok()?;
+        let (_writer, mut reader) = stream.into_frames(MAX_FRAME);
+        let frame = reader.next().await.ok()??;
+        Survivor::decode(public_key(&peer)?, &frame).ok()
+    };
+    stream::iter(peers)
+        .map(move |peer| timeout(TIMEOUT, ask_one(peer)))
+        .buffer_unordered(MAX_AT_ONCE)
+        .filter_map(|answer| std::future::ready(answer.ok().flatten()))
+        .collect()
+        .boxed()
+}

@@ -1,0 +1,145 @@
+//! Groups that have lost their quorum, and members whose copy is wrong.
+
+use std::time::Duration;
+
+use aether_consensus::{Group, Objection, PinnedTicket, RecoveryError, Ticket, resync};
+use aether_light::{LightClient, LightError};
+
+use crate::{
+    epochs::{Council, Motion, elect, note, notes, open, until},
+    groups::{Mesh, soon},
+};
+
+/// Opens a group on all `nodes`, writes a note, and waits until no further block is due.
+async fn start(mesh: &Mesh, validators: usize, nodes: usize) -> Vec<Group<Council>> {
+    let mut groups = Vec::new();
+    for index in 0..nodes {
+        groups.push(open(mesh, index, &mesh.genesis(validators)).await);
+    }
+    note(&groups[0], 0, 1).await;
+    for group in &groups {
+        let mut blocks = group.subscribe(0);
+        let mut last_note = u64::MAX;
+        loop {
+            let header = *soon("a block", blocks.next()).await.unwrap().header();
+            if header.items > 0 {
+                last_note = header.height;
+            } else if header.applied.height >= last_note {
+                break;
+            }
+        }
+    }
+    groups
+}
+
+/// Recovers on one node, whatever the objections, and reopens the group there.
+async fn recover(
+    mesh: &Mesh,
+    groups: &mut [Group<Council>],
+    at: usize,
+    named: &[usize],
+) -> PinnedTicket {
+    let keys: Vec<_> = named.iter().map(|index| mesh.node(*index).secret_key().public()).collect();
+    loop {
+        let mut plan = groups[at].plan_recovery(mesh.node(at), &keys).await.unwrap();
+        plan.objections.clear();
+        let ticket = groups[at].recover(mesh.node(at), &plan).await;
+        groups[at] = open(mesh, at, groups[at].genesis()).await;
+        if !matches!(ticket, Err(RecoveryError::Changed { .. })) {
+            return ticket.unwrap().to_string().parse().unwrap();
+        }
+    }
+}
+
+async fn join(mesh: &Mesh, at: usize, ticket: &PinnedTicket) -> Group<Council> {
+    ticket.accept_discarding(mesh.node(at)).await.unwrap();
+    open(mesh, at, ticket.genesis().unwrap()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_survivors_of_any_size_keep_state_and_history() {
+    // The last node is a follower, and the first `lost` are lost.
+    let cases = [(1, 1), (2, 1), (3, 1), (4, 2)].map(|(validators, lost)| async move {
+        let mesh = Mesh::new("survivors", validators + 1).await;
+        let mut groups = start(&mesh, validators, validators + 1).await;
+        let first = groups[0].subscribe(0).next().await.unwrap();
+        for group in &groups[..lost] {
+            group.clone().shutdown().await;
+        }
+        let ticket = recover(&mesh, &mut groups, lost, &[]).await;
+        for (at, group) in groups.iter_mut().enumerate().skip(lost + 1) {
+            group.clone().shutdown().await;
+            *group = join(&mesh, at, &ticket).await;
+        }
+        assert_eq!(note(&groups[validators], 1, 1).await, 1);
+        for group in &groups[lost..] {
+            assert_eq!(soon("a query", group.query(notes)).await.unwrap(), 2);
+            assert_eq!(group.subscribe(0).next().await.unwrap(), first);
+        }
+    });
+    futures::future::join_all(cases).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_takes_nobody_along_who_does_not_accept_it() {
+    let mesh = Mesh::new("takeover", 2).await;
+    let mut groups = start(&mesh, 1, 2).await;
+    let plan = groups[1].plan_recovery(mesh.node(1), &[]).await.unwrap();
+    let refused = groups[1].recover(mesh.node(1), &plan).await;
+    assert!(matches!(refused, Err(RecoveryError::Objection(Objection::HasQuorum))), "{refused:?}");
+    let ticket = recover(&mesh, &mut groups, 1, &[1]).await;
+    assert_eq!(&Ticket::decode(&ticket.to_string()).unwrap(), ticket.ticket());
+    assert_eq!(note(&groups[1], 1, 1).await, 1);
+    assert_eq!(note(&groups[0], 2, 1).await, 0);
+    let old = groups[0].submit(&Motion::Note(3, String::new())).await.unwrap();
+
+    let mut client = LightClient::new(groups[0].genesis(), Duration::MAX).unwrap();
+    let handover = groups[1].handovers().await.unwrap().remove(0);
+    assert!(matches!(client.follow(0, &handover), Err(LightError::Recovered { .. })));
+    let mut client = client.with_checkpoint(ticket.checkpoint().clone());
+    let proof = groups[0].prove(old.height, old.index).await.unwrap().unwrap();
+    assert!(matches!(client.check(0, &proof), Err(LightError::OtherHistory { .. })));
+    client.follow(0, &handover).unwrap();
+
+    groups[0].clone().shutdown().await;
+    assert!(matches!(ticket.accept(mesh.node(0)).await, Err(RecoveryError::Conflict { .. })));
+    groups[0] = join(&mesh, 0, &ticket).await;
+    assert_eq!(soon("a query", groups[0].query(notes)).await.unwrap(), 2);
+    elect(&mesh, &groups[0], &[0, 1]).await;
+    assert_eq!(note(&groups[0], 4, 1).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_members_pass_two_recoveries_by_blocks_or_by_a_snapshot() {
+    let mesh = Mesh::new("late to recoveries", 3).await;
+    let mut groups = start(&mesh, 1, 1).await;
+    recover(&mesh, &mut groups, 0, &[]).await;
+    assert_eq!(note(&groups[0], 1, 1).await, 1);
+    let ticket = recover(&mesh, &mut groups, 0, &[0, 1]).await;
+    let second = join(&mesh, 1, &ticket).await;
+    for number in 2..80 {
+        assert_eq!(note(&second, number, 60_000).await, 2);
+    }
+    for group in [&groups[0], &second] {
+        until(group, "a checkpoint", |status| status.checkpoint > 0).await;
+    }
+    let late = join(&mesh, 2, &second.pinned_ticket(mesh.node(1)).await.unwrap()).await;
+    until(&late, "a snapshot", |status| status.begins_after > 0).await;
+    assert_eq!(soon("a query", late.query(notes)).await.unwrap(), 80);
+    assert_eq!(late.handovers().await.unwrap(), ticket.checkpoint().recoveries());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_validator_discards_its_copy_and_votes_on_but_never_the_last_copy() {
+    let mesh = Mesh::new("resync", 2).await;
+    let genesis = mesh.genesis(2);
+    for group in start(&mesh, 2, 2).await {
+        group.shutdown().await;
+    }
+    assert!(matches!(resync(mesh.node(1), &genesis).await, Err(RecoveryError::NoOtherCopy)));
+    let _first = open(&mesh, 0, &genesis).await;
+    resync(mesh.node(1), &genesis).await.unwrap();
+    let second = open(&mesh, 1, &genesis).await;
+    assert_eq!(note(&second, 1, 1).await, 0);
+    assert_eq!(soon("a query", second.query(notes)).await.unwrap(), 2);
+}
