@@ -564,6 +564,13 @@ impl<A: Application> StateMachine for Ledger<A> {
         Ok(executed.receipt)
     }
 
+    fn recovered(&self, context: &Context<'_>, state: &mut State<'_>) {
+        let mut host = Host::new(&*state, self.params(), null_caller(), block_info(context));
+        host.reseat(state.validators());
+        let Effects { changes, .. } = host.finish();
+        write(changes, false, state);
+    }
+
     fn punish(
         &self,
         context: &Context<'_>,

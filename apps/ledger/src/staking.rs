@@ -30,6 +30,10 @@ pub const MAX_VALIDATORS: usize = 100;
 /// The key prefix of stake rows.
 pub(crate) const STAKES: u8 = b's';
 
+/// The key prefix of seats: the weights of validators that a recovery has named, and for which no
+/// coins are staked. Staking for such a validator replaces its seat.
+const SEATS: u8 = b'S';
+
 /// The key of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeKey(pub PublicKey);
@@ -179,6 +183,7 @@ impl Host<'_> {
             return Err(StakeError::Few { least: least.max(1) });
         }
         self.pay(&sender, &stake_account(), coins)?;
+        self.unseat(validator);
         self.set_stake(validator, Some(&Stake { owner: sender, coins: all, until: None }));
         Ok(())
     }
@@ -227,8 +232,38 @@ impl Host<'_> {
         Ok(())
     }
 
+    /// Makes the stakes elect the validators that a recovery has named. All other stakes begin to
+    /// unbond, so their owners lose no coins.
+    pub(crate) fn reseat(&mut self, named: &Validators) {
+        let Some(Staking { term, .. }) = self.params.staking else { return };
+        let until = Some(self.block().time.saturating_add(term));
+        for (_, key) in weights(&*self) {
+            self.unseat(&key);
+            let stake = self.stake_of(&key).filter(|stake| stake.until.is_none());
+            if let Some(stake) = stake
+                && named.index(&key).is_none()
+            {
+                self.set_stake(&key, Some(&Stake { until, ..stake }));
+            }
+        }
+        for Validator { key, stake: weight } in named.iter() {
+            if self.stake_of(key).is_none_or(|stake| stake.until.is_some() || stake.coins == 0) {
+                self.set_row(seat_row(key), Some(weight.to_be_bytes().to_vec()));
+            }
+        }
+    }
+
+    fn unseat(&mut self, validator: &PublicKey) {
+        // Removing a row that doesn't exist would still change the state root.
+        if self.row(&seat_row(validator)).is_some() {
+            self.set_row(seat_row(validator), None);
+            self.stakes_changed = true;
+        }
+    }
+
     /// Slashes a validator that equivocated, and removes it unless it is the last one.
     pub(crate) fn slash(&mut self, offender: &PublicKey) {
+        self.unseat(offender);
         let (staking, stake) = (self.params.staking, self.stake_of(offender));
         let (Some(staking), Some(mut stake)) = (staking, stake) else { return };
         let lost = stake.coins / 100 * u64::from(staking.lost.min(100));
@@ -241,14 +276,27 @@ impl Host<'_> {
     }
 }
 
-/// Returns the validator set chosen by stake, or `None` if it would be empty.
-pub(crate) fn elect(rows: &dyn ReadRows) -> Option<Validators> {
+fn seat_row(validator: &PublicKey) -> Vec<u8> {
+    [&[SEATS], &validator.as_bytes()[..]].concat()
+}
+
+/// Returns the weight and the key of each seat, and of each stake that isn't unbonding.
+fn weights(rows: &dyn ReadRows) -> Vec<(u64, PublicKey)> {
+    let seats = rows.scan(&[SEATS]).into_iter().filter_map(|(key, value)| {
+        let weight = u64::from_be_bytes(value.try_into().ok()?);
+        Some((weight, PublicKey::from_bytes(key[1..].try_into().ok()?)))
+    });
     let stakes = rows.scan(&[STAKES]).into_iter().filter_map(|(key, value)| {
         let stake: Stake = ciborium::from_reader(&value[..]).ok()?;
         let key = PublicKey::from_bytes(key[1..].try_into().ok()?);
         (stake.until.is_none() && stake.coins > 0).then_some((stake.coins, key))
     });
-    let mut stakes: Vec<(u64, PublicKey)> = stakes.collect();
+    stakes.chain(seats).collect()
+}
+
+/// Returns the validator set chosen by stake, or `None` if it would be empty.
+pub(crate) fn elect(rows: &dyn ReadRows) -> Option<Validators> {
+    let mut stakes = weights(rows);
     stakes.sort_unstable_by_key(|(coins, key)| (Reverse(*coins), *key));
     let weight = |coins: u64| coins.min(Validators::MAX_STAKE);
     let chosen = stakes.into_iter().take(MAX_VALIDATORS);
