@@ -38,7 +38,13 @@ pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result
         BackupCommand::Verify { file } => {
             let summary = format::read(open(&file)?, |_| Ok(()))
                 .with_context(|| format!("invalid backup {}", file.display()))?;
-            print(common, "intact", &summary)
+            print(common, "intact", &summary)?;
+            if common.output == Output::Table {
+                for (group, height) in &summary.groups {
+                    output::line(&format!("group {group}: block {height}"))?;
+                }
+            }
+            Ok(())
         }
         BackupCommand::Restore { file, whole_mesh } => {
             let data = common.node_folder()?;
@@ -52,8 +58,22 @@ pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result
                  which stores, maps and brokers need `recover`",
                 data.display()
             ));
+            if !summary.groups.is_empty() {
+                output::note(groups_note(whole_mesh));
+            }
             Ok(())
         }
+    }
+}
+
+const fn groups_note(whole_mesh: bool) -> &'static str {
+    if whole_mesh {
+        "groups, ledgers and chains go on from the newest backup once all their validators run, \
+         in any order; if one never will, run `aether group recover NAME`"
+    } else {
+        "in groups, ledgers and chains this node votes again once the other validators have gone \
+         on without it; if they are too few for that, run `aether group recover NAME`, or if this \
+         is the only member, `aether group admit NAME`"
     }
 }
 
@@ -195,7 +215,7 @@ impl Read for Download<'_> {
     }
 }
 
-fn describe(Summary { manifest, rows, files, bytes }: &Summary) -> String {
+fn describe(Summary { manifest, rows, files, bytes, .. }: &Summary) -> String {
     output::sanitize(&format!(
         "node {} at {}, {rows} rows and {files} files, {}",
         manifest.peer,

@@ -11,9 +11,11 @@
 
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeMap,
     io::{self, BufReader, Read, Take, Write},
 };
 
+use aether_consensus::stored_height;
 use aether_store::{MAX_KEY, MAX_VALUE, files};
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -29,6 +31,7 @@ const END: [u8; 3 * 512 - CHECKSUM_LEN] = [0; 3 * 512 - CHECKSUM_LEN];
 const ROWS_LEN: usize = 1 << 20;
 /// The limits on what a reader holds in memory.
 const MAX_ROWS_LEN: u64 = (ROWS_LEN + 8 + MAX_KEY + MAX_VALUE) as u64;
+const MAX_GROUPS: usize = 1 << 16;
 const MAX_HEADER_LEN: u64 = 16 << 10;
 
 const TRUNCATED: &str = "it is truncated";
@@ -53,6 +56,22 @@ pub(super) struct Summary {
     pub(super) files: u64,
     /// The size of the backup.
     pub(super) bytes: u64,
+    /// The last block of each group, ledger and chain, by id.
+    pub(super) groups: BTreeMap<String, u64>,
+}
+
+impl Summary {
+    fn count(&mut self, keyspace: &str, rows: &[(&[u8], &[u8])]) {
+        self.rows += rows.len() as u64;
+        for (key, value) in rows {
+            if let Some((group, height)) = stored_height(keyspace, key, value)
+                && self.groups.len() < MAX_GROUPS
+            {
+                let last = self.groups.entry(group.to_string()).or_default();
+                *last = height.max(*last);
+            }
+        }
+    }
 }
 
 /// A piece of a backup. It can't be trusted until the whole backup is read.
@@ -194,7 +213,7 @@ pub(super) fn read(
         Ok((name, entry))
     };
     let manifest = read_manifest(next())?;
-    let mut summary = Summary { manifest, rows: 0, files: 0, bytes: 0 };
+    let mut summary = Summary { manifest, rows: 0, files: 0, bytes: 0, groups: BTreeMap::new() };
     loop {
         let (name, mut entry) = next()?;
         if name == CHECKSUM {
@@ -212,7 +231,7 @@ pub(super) fn read(
             let bytes = load(&mut entry, MAX_ROWS_LEN)?;
             let rows = split_rows(&bytes).with_context(|| format!("{name:?} is damaged"))?;
             take(Part::Rows { keyspace, rows: &rows })?;
-            summary.rows += rows.len() as u64;
+            summary.count(keyspace, &rows);
         } else {
             bail!("it has the unknown entry {name:?}");
         }
