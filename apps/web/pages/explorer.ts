@@ -36,8 +36,9 @@ const verifyByTweetNaCl: Verify = async (key, signature, digest) => {
 const verify: Verify = (...signed) =>
   verifyByWebCrypto(...signed).catch(() => verifyByTweetNaCl(...signed));
 
+// The page has no ticket. It takes its node's word for a recovery, and says so.
 export const readProof = (genesis: light.Genesis, bytes: Bytes, key: Bytes) =>
-  light.readProof(genesis, bytes, key, verify);
+  light.readProof({ ...genesis, trustsRecovery: () => true }, bytes, key, verify);
 
 export async function readTransaction(bytes: Bytes, ledger: Bytes, id: Bytes) {
   const transaction = await readSigned(bytes, ledger, id, verify);

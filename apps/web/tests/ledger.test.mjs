@@ -12,7 +12,7 @@ const START = 1_000_000n;
 const OPTIONS = { timeout: 120_000 };
 
 /** Opens a ledger by HTTP. Each call passes through `link.answer`, which a test can replace. */
-function intercepted(t, node, { storage = memoryStorage() } = {}) {
+function intercepted(t, node, { storage = memoryStorage(), ticket } = {}) {
   const closing = new AbortController();
   async function honest(path, body) {
     const answer = await fetch(node.api + path, body && { method: "POST", body });
@@ -25,6 +25,7 @@ function intercepted(t, node, { storage = memoryStorage() } = {}) {
   const coins = openLedger(
     { routes, storage, closed: closing.signal },
     { id: node.ledger, write: true },
+    ticket,
   );
   return { coins, link };
 }
@@ -210,3 +211,15 @@ test(
     assert.equal(await statusOf(sent), "final");
   },
 );
+
+test("a recovered ledger is proved only with its new ticket", OPTIONS, async (t) => {
+  const node = await startLedger(t);
+  const balance = (ticket) => intercepted(t, node, { ticket }).coins.balance(node.bob.address);
+  assert.equal(await balance(), START);
+  const old = await node.aether("ledger", "ticket", "dev");
+  const ticket = await node.aether("ledger", "recover", "dev", "--force");
+  assert.equal(await balance(ticket), START);
+  await assert.rejects(balance(), /was recovered/);
+  await assert.rejects(balance(old), /was recovered/);
+  assert.throws(() => balance(ticket.slice(0, -9)), /invalid ledger ticket/);
+});

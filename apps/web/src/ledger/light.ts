@@ -24,6 +24,19 @@ export interface Genesis {
   name: string;
   validators: Validator[];
   application: Bytes;
+  /** The blocks that a ticket vouches for. */
+  pins?: Pin[];
+  /** Whether to follow a block that replaces the validators without their signatures. */
+  trustsRecovery?(block: Bytes): boolean;
+}
+
+/** A block's place in a history. `next` is truthy if the block ends its epoch. */
+export interface Pin {
+  height: bigint;
+  epoch: bigint;
+  time: bigint;
+  hash: Bytes;
+  next: Bytes | boolean;
 }
 
 export interface ProvedRow {
@@ -37,13 +50,13 @@ export interface ProvedRow {
   /** How many of the validators signed. */
   signed: number;
   validators: number;
+  /** The last block in which a recovery replaced the validators, if any. */
+  recovered?: bigint;
 }
 
 /** The validators whose word counts in an epoch of a group. */
-interface Trusted {
-  id: Bytes;
+interface Trusted extends Genesis {
   epoch: bigint;
-  validators: Validator[];
 }
 
 type Header = ReturnType<typeof readHeader>;
@@ -54,7 +67,7 @@ const consensusHash = (subject: string, ...pieces: Bytes[]) =>
 const sparseHash = (subject: string, ...pieces: Bytes[]) =>
   hash(`aether 2026-12 sparse ${subject}`, ...pieces);
 
-const readValidators = (reader: Reader): Validator[] =>
+export const readValidators = (reader: Reader): Validator[] =>
   reader.list(MAX_VALIDATORS, () => ({ key: reader.array(32), stake: reader.u64() }));
 
 /** Decodes a group's genesis, and verifies it against the group's id. */
@@ -68,7 +81,7 @@ export function readGenesis(bytes: Bytes, id: Bytes): Genesis {
   return { id, bytes, name, validators: readValidators(reader), application: reader.sized() };
 }
 
-function readHeader(reader: Reader, group: Bytes) {
+export function readHeader(reader: Reader, group: Bytes) {
   const start = reader.at;
   return {
     height: reader.u64(),
@@ -86,7 +99,14 @@ function readHeader(reader: Reader, group: Bytes) {
   };
 }
 
-/** Verifies that a quorum finalized a block. Returns how many validators signed. */
+/** Whether one history can have both blocks. */
+function agree(one: Pin, other: Pin): boolean {
+  if (one.height > other.height) return agree(other, one);
+  if (one.height === other.height) return same(one.hash, other.hash);
+  return one.time <= other.time && one.epoch + (one.next ? 1n : 0n) <= other.epoch;
+}
+
+/** Verifies that a block is final. Returns how many validators signed: none for a recovery. */
 async function readCertificate(reader: Reader, trusted: Trusted, header: Header, verify: Verify) {
   const { id, epoch, validators } = trusted;
   const start = reader.at;
@@ -99,6 +119,10 @@ async function readCertificate(reader: Reader, trusted: Trusted, header: Header,
     reader.number(2),
     reader.array(64),
   ]);
+  if (header.next && !signatures.length) {
+    check(trusted.trustsRecovery?.(header.hash), "the ledger was recovered: use its new ticket");
+    return 0;
+  }
   const total = validators.reduce((sum, { stake }) => sum + stake, 0n);
   const stake = signatures.reduce((sum, [signer]) => sum + (validators[signer]?.stake ?? 0n), 0n);
   check(stake * 3n > total * 2n, "the signers do not form a quorum");
@@ -117,16 +141,22 @@ export async function readProof(
   const reader = new Reader(bytes);
   check(fromUtf8(reader.array(ROW_PROOF.length)) === ROW_PROOF, "not a proof of a state row");
   const trusted: Trusted = { ...genesis, epoch: 0n };
-  for (const epoch = reader.u64(); trusted.epoch < epoch; trusted.epoch++) {
+  const readPinned = () => {
     const header = readHeader(reader, genesis.id);
-    await readCertificate(reader, trusted, header, verify);
+    check(!genesis.pins?.some((pin) => !agree(pin, header)), "the proof contradicts the ticket");
+    return header;
+  };
+  let recovered: bigint | undefined;
+  for (const epoch = reader.u64(); trusted.epoch < epoch; trusted.epoch++) {
+    const header = readPinned();
+    if (!(await readCertificate(reader, trusted, header, verify))) recovered = header.height;
     const start = reader.at;
     trusted.validators = readValidators(reader);
     const next = consensusHash("validators", reader.since(start));
     check(header.next && same(header.next, next), "invalid validator handover");
   }
   check(same(reader.sized(), key), "the proof is for a different row");
-  const [first, ...later] = reader.list(MAX_HEADERS, () => readHeader(reader, genesis.id));
+  const [first, ...later] = reader.list(MAX_HEADERS, readPinned);
   check(first, "the proof has no header");
   let last = first;
   for (const header of later) {
@@ -135,6 +165,7 @@ export async function readProof(
     last = header;
   }
   const signed = await readCertificate(reader, trusted, last, verify);
+  check(signed, "the signers do not form a quorum");
   return {
     value: readRow(reader, key, first.root),
     height: first.applied,
@@ -142,6 +173,7 @@ export async function readProof(
     time: first.time,
     signed,
     validators: trusted.validators.length,
+    recovered,
   };
 }
 

@@ -111,5 +111,6 @@ export function verdict(claim, checked) {
   );
   return element;
 }
-export const signedBy = ({ signed, validators }) =>
-  `Signed by ${signed} of ${validators} validators; verified in this browser against the ledger id`;
+export const signedBy = ({ signed, validators, recovered }) =>
+  `Signed by ${signed} of ${validators} validators; verified in this browser against ` +
+  (recovered ? `this node's word for the recovery in block ${recovered}` : "the ledger id");
