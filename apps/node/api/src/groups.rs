@@ -1,6 +1,7 @@
 //! API types for groups, whose members agree on the order of changes.
 
 pub mod client;
+pub mod recovery;
 
 use aether_consensus::proto::ballots::Motion;
 use aether_mesh::{PeerId, identity::peer_id};

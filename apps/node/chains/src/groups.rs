@@ -13,6 +13,7 @@ mod founded;
 mod health;
 mod manager;
 mod proof;
+mod recoverable;
 mod registry;
 mod routes;
 
@@ -32,6 +33,7 @@ pub(crate) use self::{
     entry::GroupEntry,
     health::GROUP,
     proof::{ProofFile, Proved},
+    recoverable::Recoverable,
     registry::RegistryApplication,
     routes::{archive::octets, found, items::with_deadline, submit_problem},
 };

@@ -2,6 +2,7 @@
 
 mod lifecycle;
 mod payments;
+mod recovery;
 
 use std::{path::Path, process::Stdio};
 

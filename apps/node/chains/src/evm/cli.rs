@@ -13,7 +13,9 @@ use aether_node_frame::{
 use clap::{Args, Subcommand};
 
 use super::config::parse_balance;
-use crate::groups::cli::{ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs};
+use crate::groups::cli::{
+    ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs, Recovery,
+};
 
 #[derive(Debug, Subcommand)]
 pub enum Evm {
@@ -41,6 +43,8 @@ pub enum EvmCommand {
     Expel(ExpelArgs),
     /// Leave a chain
     Leave(LeaveArgs),
+    #[command(flatten)]
+    Recovery(Recovery),
     /// Write a proof of a balance, a slot or a receipt, which anyone with the ticket can verify
     Prove {
         #[command(flatten)]

@@ -32,6 +32,7 @@ async fn run(common: &Common, command: EvmCommand) -> anyhow::Result<()> {
         EvmCommand::Show(target) => show(common, &target).await,
         EvmCommand::Ticket(target) => groups::run(common, Group::Ticket(target)).await,
         EvmCommand::Expel(args) => groups::run(common, Group::Expel(args)).await,
+        EvmCommand::Recovery(args) => groups::run(common, Group::Recovery(args)).await,
         EvmCommand::Leave(args) => groups::run(common, Group::Leave(args)).await,
         EvmCommand::Prove { args, of, file, slot } => {
             proofs::prove(common, &args, &of, slot.as_deref(), &file).await

@@ -14,6 +14,8 @@ use aether_mesh::Node;
 use aether_node_api::replication::kind::Kind;
 use futures::future::{BoxFuture, FutureExt as _};
 
+use super::Recoverable;
+
 /// A state machine that a group can run.
 pub trait Application: Sync {
     /// Returns the kind under which this application's groups appear in status reports.
@@ -67,6 +69,14 @@ pub trait Member: Any + Send + Sync {
     /// Returns the state of the validator election in `epoch`, which is the current epoch.
     fn election(&self, epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>>;
 
+    /// Returns the group's ways back.
+    fn recovery(&self) -> &dyn Recoverable;
+
+    /// Lets this validator vote without the other members' word for its history.
+    fn admit(&self) -> BoxFuture<'_, Result<bool, SubmitError>> {
+        self.recovery().admit()
+    }
+
     /// Shuts the member down gracefully.
     fn shutdown(&self) -> BoxFuture<'_, ()>;
 }
@@ -119,6 +129,10 @@ impl<M: ElectiveMember> Member for M {
 
     fn election(&self, _epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>> {
         self.group().election().boxed()
+    }
+
+    fn recovery(&self) -> &dyn Recoverable {
+        self.group()
     }
 
     fn shutdown(&self) -> BoxFuture<'_, ()> {

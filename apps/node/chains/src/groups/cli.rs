@@ -92,6 +92,9 @@ pub struct JoinArgs {
     /// Join as a non-voting follower
     #[arg(long)]
     pub(super) follow: bool,
+    /// Discard this node's copy if it has blocks that the ticket's history lacks
+    #[arg(long)]
+    pub(super) force: bool,
     #[command(flatten)]
     pub(super) remote: Remote,
 }
@@ -114,6 +117,42 @@ pub struct LeaveArgs {
     /// Leave even if the other members depend on this node's vote
     #[arg(long)]
     pub(super) force: bool,
+}
+
+// The ways back that groups, ledgers and chains share. Clap would show a doc comment as their help.
+#[derive(Debug, Subcommand)]
+pub enum Recovery {
+    /// Go on from this node's copy after the quorum is lost, and print the new ticket
+    ///
+    /// State, history and id are kept; blocks that had not reached this node are lost. Every other
+    /// member must `join` with the new ticket.
+    Recover {
+        #[command(flatten)]
+        target: GroupArgs,
+        /// A validator from now on; may be repeated. Default: this node, and those that answer
+        #[arg(long, value_name = "PEER", value_parser = terminal::peer)]
+        validator: Vec<PeerId>,
+        /// Only compare the members' copies, and say what would be lost
+        #[arg(long)]
+        dry_run: bool,
+        /// Recover despite objections, such as a quorum that still votes or a later copy
+        #[arg(long)]
+        force: bool,
+    },
+    /// Discard this node's copy after it has halted, and fetch the other members'
+    Resync {
+        #[command(flatten)]
+        target: GroupArgs,
+        /// Discard the copy even if it has not halted
+        #[arg(long)]
+        force: bool,
+    },
+    /// Let this validator vote after a lost disk or a restore, without the other members' word
+    ///
+    /// If a later history exists anywhere, this can fork the group.
+    Admit(GroupArgs),
+    /// Confirm that this node's clock is right after a large jump; block time never goes back
+    ConfirmTime(GroupArgs),
 }
 
 /// Commands of `aether group`.
@@ -156,6 +195,8 @@ pub enum Group {
     },
     /// Leave a group; if it has not started yet, this abandons it
     Leave(LeaveArgs),
+    #[command(flatten)]
+    Recovery(Recovery),
     /// Print the value of a name, as JSON
     Get {
         #[command(flatten)]

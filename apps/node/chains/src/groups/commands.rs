@@ -3,12 +3,17 @@
 pub(crate) mod file;
 mod items;
 pub(crate) mod members;
+mod recovery;
 pub(crate) mod status;
 
+use aether_consensus::PinnedTicket;
 use aether_node_api::groups::{self as types, GroupMotion};
 use aether_node_frame::terminal::{Common, Connected, Output, output, read_ticket, until_stopped};
 
 use super::cli::{ExpelArgs, Group, GroupArgs, JoinArgs, LeaveArgs};
+
+/// The length above which a ticket doesn't fit into the request that earlier releases take too.
+const LONG_TICKET: usize = (16 << 10) - 32;
 
 pub(crate) async fn group(common: &Common, command: Group) -> anyhow::Result<()> {
     let only_watches = matches!(command, Group::Watch { .. });
@@ -48,6 +53,7 @@ pub(crate) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
             let node = Connected::new(common, &remote)?;
             node.explain(node.client.leave_group(&group, force).await)
         }
+        Group::Recovery(command) => recovery::run(common, command).await,
         Group::Prove { target, place, file } => file::prove(common, &target, place, &file).await,
         Group::Verify { file, ticket } => file::verify(common, &file, ticket).await,
         Group::Snapshot { asked: args, file, local } => {
@@ -79,10 +85,17 @@ pub(crate) async fn print_ticket(
 }
 
 async fn join(common: &Common, args: JoinArgs) -> anyhow::Result<()> {
-    let JoinArgs { ticket, follow, remote } = args;
+    let JoinArgs { ticket, follow, force, remote } = args;
     let node = Connected::new(common, &remote)?;
     let ticket = read_ticket(ticket)?;
-    let group = node.explain(node.client.join_group(&ticket, follow).await)?;
+    let is_recovered = PinnedTicket::decode(&ticket)
+        .is_ok_and(|ticket| !ticket.checkpoint().recoveries().is_empty());
+    let group = node.explain(match force || is_recovered || ticket.len() > LONG_TICKET {
+        true => {
+            node.client.accept_group_ticket(&types::GroupTicket { ticket, follow }, force).await
+        }
+        false => node.client.join_group(&ticket, follow).await,
+    })?;
     match common.output {
         Output::Json => Ok(output::json(&group)?),
         Output::Table => {

@@ -1,6 +1,8 @@
 //! Errors of group operations, with advice for the user.
 
-use aether_consensus::{FoundingError, TicketError, proto::founding::AlreadySigned};
+use aether_consensus::{
+    FoundingError, OpenError, RecoveryError, TicketError, proto::founding::AlreadySigned,
+};
 use aether_node_api::replication::kind::Kind;
 
 /// An error founding, joining, finding or leaving a group.
@@ -48,4 +50,25 @@ pub enum GroupsError {
     InvalidGenesis(anyhow::Error),
     #[error("failed to store the snapshot to restore: {why}")]
     Archive { why: String },
+    #[error("not recovered: {0}. --dry-run compares the copies, and --force recovers anyway")]
+    Objections(String),
+    #[error(
+        "{0}; to discard this copy and accept that loss, run `aether group join TICKET --force`"
+    )]
+    OtherHistory(RecoveryError),
+    #[error("{name:?} has not halted on this node: pass --force to discard its copy anyway")]
+    NotHalted { name: String },
+    #[error(transparent)]
+    Recovery(RecoveryError),
+}
+
+impl From<RecoveryError> for GroupsError {
+    fn from(error: RecoveryError) -> Self {
+        match error {
+            RecoveryError::Conflict { .. } => Self::OtherHistory(error),
+            RecoveryError::Open(OpenError::Mesh) => FoundingError::Mesh.into(),
+            RecoveryError::Open(OpenError::Store(error)) => FoundingError::Write(error).into(),
+            _ => Self::Recovery(error),
+        }
+    }
 }

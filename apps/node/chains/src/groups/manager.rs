@@ -1,5 +1,6 @@
 //! The node's consensus groups: opens each of its [`Memberships`] with its [`Application`].
 
+mod recovery;
 mod restore;
 
 use std::{
@@ -9,7 +10,7 @@ use std::{
 };
 
 use aether_consensus::{
-    Charter, FoundingError, Membership, Memberships, Options, Ticket, TicketTarget,
+    Charter, FoundingError, Membership, Memberships, Options, PinnedTicket, TicketTarget,
 };
 use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
@@ -137,7 +138,8 @@ impl Groups {
     /// Joins the group of a ticket. Unless `follows` is set, the node becomes a validator if a slot
     /// is free when the group starts, or once it is elected. Joining is idempotent.
     pub async fn join(&self, ticket: &str, follows: bool) -> Result<GroupEntry, GroupsError> {
-        let ticket = Ticket::decode(ticket)?;
+        let pinned = PinnedTicket::decode(ticket)?;
+        let ticket = pinned.ticket();
         let bytes = match &ticket.target {
             TicketTarget::Draft(draft) => &draft.application,
             TicketTarget::Genesis(genesis) => &genesis.application,
@@ -152,7 +154,8 @@ impl Groups {
         {
             return Err(GroupsError::OwnDraft { name: draft.name.clone() });
         }
-        let mut entry = self.entry(memberships.join(&ticket, !follows).await?).await;
+        self.accept_if_new(&pinned).await?;
+        let mut entry = self.entry(memberships.join(ticket, !follows).await?).await;
         let key = entry.record.key().to_string();
         let answered = async {
             while entry.is_unanswered() && memberships.changed().await.is_ok() {
@@ -185,10 +188,16 @@ impl Groups {
         Ok(())
     }
 
-    /// Returns a ticket for the group.
-    pub async fn ticket(&self, which: &str) -> Result<Ticket, GroupsError> {
-        let ticket = self.get(which).await?.record.ticket(&self.0.node).await;
-        Ok(ticket.map_err(FoundingError::from)?)
+    /// Returns a ticket for the group, with a checkpoint if the group is open.
+    pub async fn ticket(&self, which: &str) -> Result<PinnedTicket, GroupsError> {
+        let entry = self.get(which).await?;
+        if let Ok(member) = entry.member()
+            && let Ok(ticket) = member.recovery().pinned_ticket(&self.0.node).await
+        {
+            return Ok(ticket);
+        }
+        let ticket = entry.record.ticket(&self.0.node).await;
+        Ok(ticket.map_err(FoundingError::from)?.into())
     }
 
     /// Returns all groups, sorted by name.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use aether_core::wire::{Reader, WireError, Writer};
 use aether_light::{
-    Genesis, Handover, Header, LightClient, LightError, Proof, ProofError, RowProof, Validators,
+    Checkpoint, Genesis, Handover, Header, LightClient, LightError, Proof, ProofError, RowProof,
+    Validators,
 };
 
 const MAGIC: &[u8; 13] = b"aether proof\n";
@@ -54,13 +55,19 @@ impl ProofFile {
         Self { handovers: before.collect(), proved }
     }
 
-    /// Verifies the proof against a genesis, and returns the header of the block it refers to.
+    /// Verifies the proof against a ticket, and returns the header of the block it refers to.
     ///
     /// Trusts a quorum of each epoch's validators, no matter how old the epoch is. An attacker who
-    /// later acquires such a quorum's keys can forge proofs (a long-range attack).
-    pub(crate) fn verify(&self, genesis: &Genesis) -> Result<&Header, LightError> {
+    /// later acquires such a quorum's keys can forge proofs (a long-range attack), but only of
+    /// blocks that the checkpoint [allows](Checkpoint::allows).
+    pub(crate) fn verify(
+        &self,
+        genesis: &Genesis,
+        checkpoint: &Checkpoint,
+    ) -> Result<&Header, LightError> {
         let client = LightClient::new(genesis, Duration::MAX);
-        let mut client = client.expect("a decoded genesis is within the size limits");
+        let client = client.expect("a decoded genesis is within the size limits");
+        let mut client = client.with_checkpoint(checkpoint.clone());
         for handover in &self.handovers {
             client.follow(0, handover)?;
         }
@@ -200,12 +207,15 @@ mod tests {
             let file = file(epoch);
             assert_eq!(file.handovers.len(), usize::from(epoch));
             let file = ProofFile::decode(&file.encode()).unwrap();
-            assert_eq!(file.verify(&genesis()).unwrap().epoch, u64::from(epoch));
+            assert_eq!(
+                file.verify(&genesis(), &Checkpoint::default()).unwrap().epoch,
+                u64::from(epoch)
+            );
             let voted = |of: u8| file.validators(&genesis(), of.into()).cloned();
             assert_eq!((voted(0), voted(epoch)), (Some(alone(0)), Some(alone(epoch))));
             assert_eq!(voted(epoch + 1), None);
             let other = Genesis { name: "other".into(), ..genesis() };
-            assert!(file.verify(&other).is_err());
+            assert!(file.verify(&other, &Checkpoint::default()).is_err());
         }
     }
 
@@ -213,7 +223,8 @@ mod tests {
     fn no_byte_of_it_can_be_another() {
         let bytes = file(2).encode();
         let proves = |bytes: &[u8]| {
-            ProofFile::decode(bytes).is_ok_and(|file| file.verify(&genesis()).is_ok())
+            ProofFile::decode(bytes)
+                .is_ok_and(|file| file.verify(&genesis(), &Checkpoint::default()).is_ok())
         };
         assert!(proves(&bytes));
         for at in 0..bytes.len() {

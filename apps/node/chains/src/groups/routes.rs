@@ -4,11 +4,12 @@ pub(super) mod archive;
 mod events;
 pub(super) mod items;
 mod members;
+mod recovery;
 mod status;
 
 use std::time::Duration;
 
-use aether_consensus::{FoundingError, SubmitError};
+use aether_consensus::{FoundingError, RecoveryError, SubmitError};
 use aether_core::PublicKey;
 use aether_mesh::{PeerId, access::Role, identity::public_key};
 use aether_node_api::{
@@ -56,6 +57,11 @@ pub(super) fn table() -> Routes {
         .admin(routes!(join))
         .admin(routes!(leave))
         .admin(routes!(members::vote))
+        .admin(routes!(recovery::recover))
+        .admin(routes!(recovery::resync))
+        .admin(routes!(recovery::admit))
+        .admin(routes!(recovery::confirm_time))
+        .with(Role::Admin, Input::LARGE, routes!(recovery::accept))
         .with(Role::Admin, Input::up_to(MAX_ARCHIVE).or_form(), routes!(archive::restore))
 }
 
@@ -103,7 +109,7 @@ fn key_of(peer: &PeerId) -> Result<PublicKey, Problem> {
 
 /// Joins a group by ticket. The node becomes a validator if a slot is free when the group starts
 /// (it signs the validator list automatically), or if it is elected later. With `follow`, it never
-/// becomes a validator. Joining is idempotent.
+/// becomes a validator. Joining is idempotent, but a member follows the recoveries in the ticket.
 #[utoipa::path(post, path = "/v1/groups/join", request_body = GroupTicket, responses(
     (status = 200, body = Group),
     (status = 409, description = "The node is in too many groups.", body = Problem),
@@ -114,7 +120,7 @@ async fn join(
     State(api): State<Api>,
     Json(GroupTicket { ticket, follow }): Json<GroupTicket>,
 ) -> Result<Json<Group>, Problem> {
-    let mut joined = api.groups.join(&ticket, follow).await.map_err(group_problem)?;
+    let mut joined = api.groups.accept(&ticket, follow, false).await.map_err(group_problem)?;
     let key = joined.record.key().to_string();
     let started = async {
         while joined.is_starting() {
@@ -145,10 +151,10 @@ async fn ticket(
     Ok(Json(GroupTicket { ticket, follow: false }))
 }
 
-/// Query parameters for leaving a group.
+/// Query parameters of a change that may be refused for safety.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct LeaveQuery {
+pub(super) struct ForceQuery {
     force: bool,
 }
 
@@ -172,7 +178,7 @@ pub(super) struct LeaveQuery {
 async fn leave(
     State(api): State<Api>,
     Path(group): Path<String>,
-    Query(LeaveQuery { force }): Query<LeaveQuery>,
+    Query(ForceQuery { force }): Query<ForceQuery>,
 ) -> Result<StatusCode, Problem> {
     api.groups.leave(&group, force).await.map_err(group_problem)?;
     Ok(StatusCode::NO_CONTENT)
@@ -206,6 +212,12 @@ pub fn group_problem(error: GroupsError) -> Problem {
         | GroupsError::NotStarted { .. }
         | GroupsError::Needed { .. }
         | GroupsError::Signed(_) => StatusCode::CONFLICT,
+        GroupsError::Recovery(RecoveryError::Validators(_)) => StatusCode::UNPROCESSABLE_ENTITY,
+        GroupsError::Recovery(RecoveryError::Open(_)) => StatusCode::INTERNAL_SERVER_ERROR,
+        GroupsError::Objections(_)
+        | GroupsError::OtherHistory(_)
+        | GroupsError::NotHalted { .. }
+        | GroupsError::Recovery(_) => StatusCode::CONFLICT,
         GroupsError::Failed { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         GroupsError::Archive { .. } => StatusCode::INSUFFICIENT_STORAGE,
         GroupsError::Ticket(_)

@@ -23,7 +23,7 @@ use aether_node_api::{
 };
 use futures::future::{BoxFuture, FutureExt as _};
 
-use crate::groups::{Application, BallotResult, GROUP, Member};
+use crate::groups::{Application, BallotResult, GROUP, Member, Recoverable};
 
 pub(super) const LEDGER: Kind =
     Kind { id: ReplicationKind::Ledger, command: "aether ledger", path: "ledgers", ..GROUP };
@@ -121,6 +121,10 @@ impl Member for LedgerMember {
 
     fn election(&self, epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>> {
         self.group().query_local(move |ledger, view| ledger.election(view, epoch)).boxed()
+    }
+
+    fn recovery(&self) -> &dyn Recoverable {
+        self.group()
     }
 
     fn shutdown(&self) -> BoxFuture<'_, ()> {

@@ -13,7 +13,9 @@ use aether_node_frame::terminal::{self, Remote};
 use clap::{Args, Subcommand};
 
 use super::commands::history::month;
-use crate::groups::cli::{ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs};
+use crate::groups::cli::{
+    ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs, Recovery,
+};
 
 /// Arguments for signing a transaction.
 #[derive(Debug, Args)]
@@ -130,8 +132,10 @@ pub enum LedgerCommand {
     Ticket(GroupArgs),
     /// Vote to remove a validator; it is removed once a quorum has voted so
     Expel(ExpelArgs),
-    /// Leave a ledger, and delete this node's copy
+    /// Leave a ledger; this node's copy stays on its disk
     Leave(LeaveArgs),
+    #[command(flatten)]
+    Recovery(Recovery),
     /// Show a ledger's progress, transaction fees and rules
     Status(GroupArgs),
     /// List the validators, and how often each produced a block when it was the leader

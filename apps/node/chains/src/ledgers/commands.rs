@@ -67,6 +67,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
         LedgerCommand::Init(args) => init(common, &wallet()?, args).await,
         LedgerCommand::Join(args) => groups::run(common, Group::Join(args)).await,
         LedgerCommand::Expel(args) => groups::run(common, Group::Expel(args)).await,
+        LedgerCommand::Recovery(args) => groups::run(common, Group::Recovery(args)).await,
         LedgerCommand::Leave(args) => groups::run(common, Group::Leave(args)).await,
         LedgerCommand::List(remote) => lists::ledgers(common, &remote).await,
         LedgerCommand::Ticket(target) => groups::run(common, Group::Ticket(target)).await,

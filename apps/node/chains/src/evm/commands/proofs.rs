@@ -33,7 +33,7 @@ pub(super) async fn prove(
 }
 
 pub(super) async fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
-    let genesis = file::genesis(common, ticket).await?;
+    let (genesis, checkpoint) = file::trusted(common, ticket).await?;
     let chain = aether_evm::ChainConfig::decode(&genesis.application).context("wrong ticket")?;
     let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
     let not_ours = || format!("{} is not a whole proof from `aether evm prove`", path.display());
@@ -41,7 +41,7 @@ pub(super) async fn verify(common: &Common, path: &Path, ticket: String) -> anyh
         serde_json::from_slice(&bytes).with_context(not_ours)?;
     let inclusion = inclusion.map(serde_json::from_value).transpose().with_context(not_ours)?;
     let row = ProofFile::decode(&BASE64.decode(row.as_bytes()).with_context(not_ours)?)?;
-    let header = row.verify(&genesis).context("proof verification failed")?;
+    let header = file::check(&row, &genesis, &checkpoint)?;
     let Proved::Row { key, proof } = &row.proved else { bail!(not_ours()) };
     let fact = Fact::read(key, proof.value.as_deref(), inclusion.as_ref());
     let fact = fact.context("proof verification failed: it doesn't match the certified state")?;

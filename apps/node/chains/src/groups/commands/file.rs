@@ -7,10 +7,10 @@ use std::{
 };
 
 use aether_consensus::{
-    Ticket, TicketTarget,
+    PinnedTicket, TicketTarget,
     proto::{ballots::Ballot, item::Item},
 };
-use aether_light::Genesis;
+use aether_light::{Checkpoint, Genesis, Header};
 use aether_mesh::{access::Wall, identity::peer_id};
 use aether_node_api::groups::GroupMotion;
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, read_ticket};
@@ -85,33 +85,58 @@ pub(crate) fn write(file: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     write().with_context(|| format!("can't write {}", file.display()))
 }
 
-/// Returns the genesis to verify proofs against. A ticket from before the start has none, but the
+/// Returns what to verify proofs against. A ticket from before the start has no genesis, but the
 /// node in the data folder has checked which genesis came of it, if it took part.
-pub(crate) async fn genesis(common: &Common, ticket: String) -> anyhow::Result<Genesis> {
-    let draft = match Ticket::decode(&read_ticket(ticket)?)?.target {
-        TicketTarget::Genesis(genesis) => return Ok(genesis),
+pub(crate) async fn trusted(
+    common: &Common,
+    ticket: String,
+) -> anyhow::Result<(Genesis, Checkpoint)> {
+    let ticket = PinnedTicket::decode(&read_ticket(ticket)?)?;
+    let draft = match &ticket.ticket().target {
+        TicketTarget::Genesis(genesis) => {
+            return Ok((genesis.clone(), ticket.checkpoint().clone()));
+        }
         TicketTarget::Draft(draft) => draft,
     };
     let current = async {
         let node = Connected::new(common, &Remote::default())?;
         let current = node.client.group_ticket(&draft.id().to_string()).await?;
-        anyhow::Ok(Ticket::decode(&current.ticket)?.target)
+        let current = PinnedTicket::decode(&current.ticket)?;
+        anyhow::Ok((current.genesis().cloned(), current.checkpoint().clone()))
     };
-    let Ok(TicketTarget::Genesis(genesis)) = current.await else {
+    let Ok((Some(genesis), checkpoint)) = current.await else {
         bail!(
             "the ticket predates the group's start and doesn't list the validators; get a current \
              one with `aether group ticket`"
         );
     };
     output::note("the ticket doesn't list the validators, so they were taken from your node");
-    Ok(genesis)
+    Ok((genesis, checkpoint))
+}
+
+/// Verifies a proof, and warns if its signers have been replaced since.
+pub(crate) fn check<'a>(
+    file: &'a ProofFile,
+    genesis: &Genesis,
+    checkpoint: &Checkpoint,
+) -> anyhow::Result<&'a Header> {
+    let header = file.verify(genesis, checkpoint).context("proof verification failed")?;
+    if header.epoch < checkpoint.epoch() {
+        output::note(&format!(
+            "the proof is of the past: it rests on the validators of epoch {}, and the ticket is \
+             of epoch {}",
+            header.epoch,
+            checkpoint.epoch()
+        ));
+    }
+    Ok(header)
 }
 
 pub(super) async fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Result<()> {
-    let genesis = genesis(common, ticket).await?;
+    let (genesis, checkpoint) = trusted(common, ticket).await?;
     let bytes = fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
     let file = ProofFile::decode(&bytes)?;
-    let header = file.verify(&genesis).context("proof verification failed")?;
+    let header = check(&file, &genesis, &checkpoint)?;
     let Proved::Item(proof) = &file.proved else {
         bail!("this is a proof of ledger state: verify it with `aether ledger verify`");
     };

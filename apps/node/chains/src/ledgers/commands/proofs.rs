@@ -39,10 +39,10 @@ pub(super) async fn prove(
 }
 
 pub(super) async fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
-    let genesis = file::genesis(common, ticket).await?;
+    let (genesis, checkpoint) = file::trusted(common, ticket).await?;
     let bytes = std::fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
     let file = ProofFile::decode(&bytes)?;
-    let header = file.verify(&genesis).context("proof verification failed")?;
+    let header = file::check(&file, &genesis, &checkpoint)?;
     let Proved::Row { key, proof } = &file.proved else {
         bail!("this is a proof of a group command: verify it with `aether group verify`");
     };

@@ -1,0 +1,45 @@
+//! `aether ledger recover`.
+
+use super::{done, run};
+use crate::support::{Node, failure, output, stdout, until};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
+    let (mut one, two) = Node::pair("recovered stakes").await;
+    let owner = done(&two, &["keys", "new"]);
+    let fund = format!("{owner}=100");
+    let old =
+        done(&one, &["init", "coins", "--fund", &fund, "--staked-by", &owner, "--term", "0s"]);
+    let lost = one.client.status().await.unwrap().peer.to_string();
+    done(&two, &["join", &old]);
+    done(&two, &["stake", "coins", "40", "--node", &lost, "--deadline", "60s"]);
+    let status = || async { two.client.group_status("coins").await.unwrap().agreed.unwrap() };
+    until("the stake to count", || async { status().await.epoch == 1 }).await;
+    done(&two, &["prove", "coins", "main", "before.proof"]);
+    assert!(failure(&run(&two, &["resync", "coins"]), 1).contains("has not halted"));
+
+    one.program.signal("KILL");
+    one.program.ended().await;
+    until("the link to end", || async { status().await.linked.is_empty() }).await;
+    let silent = failure(&run(&two, &["recover", "coins", "--validator", &lost]), 1);
+    assert!(silent.contains("doesn't answer"), "{silent}");
+    let new = done(&two, &["recover", "coins"]);
+    done(&two, &["prove", "coins", "main", "after.proof", "--deadline", "60s"]);
+    for proof in ["before.proof", "after.proof"] {
+        assert!(done(&two, &["verify", proof, "--ticket", &new]).contains("60 coins"));
+    }
+    let stale = failure(&run(&two, &["verify", "after.proof", "--ticket", &old]), 1);
+    assert!(stale.contains("get a new ticket"), "{stale}");
+
+    done(&two, &["join", &old]);
+    done(&two, &["redeem", "coins", "--node", &lost]);
+    done(&two, &["stake", "coins", "5"]);
+    until("the new stake to count", || async { status().await.epoch == 3 }).await;
+    done(&two, &["send", "coins", "main", "1"]);
+    assert_eq!(two.client.ledger("coins").await.unwrap().validators.len(), 1);
+
+    assert!(output(&mut two.aether(&["backup", "create", "saved"])).status.success());
+    let verified = stdout(&output(&mut two.aether(&["backup", "verify", "saved"])));
+    let id = two.client.group_status("coins").await.unwrap().group.id;
+    assert!(verified.contains(&format!("group {id}: block ")), "{verified}");
+}
