@@ -23,6 +23,10 @@ mod getting_started {}
 mod groups {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/recovery.md")]
+mod recovery {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/key-value-store.md")]
 mod key_value_store {}
 
