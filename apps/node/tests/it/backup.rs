@@ -89,6 +89,7 @@ async fn a_lone_node_is_saved_under_writes_and_has_no_vote_until_it_is_recovered
     assert_eq!(ok(&node, &format!("blob cat {blob}")), "a blob");
     assert_eq!(ok(&node, "map get notes ages ada"), "36");
     ok(&node, "map put notes ages ada 37");
+    ok(&node, "group admit sales");
     assert_eq!(ok(&node, "group get sales price"), "3");
     ok(&node, "group put sales price 4");
     assert!(stdout(&run(&node, "kv status")).contains("restored members such as this node"));

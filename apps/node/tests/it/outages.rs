@@ -368,8 +368,13 @@ async fn a_quorum_that_started_over_is_found_out_and_the_survivor_restores_the_g
     for home in homes {
         empty.push(start(home, &empty[0]).await);
     }
+    // Starting over takes a ticket without a checkpoint, and the operator's word.
+    let unpinned = aether_consensus::Ticket::decode(&ticket).unwrap();
     for node in &empty {
         ok(node, &join);
+        assert!(failure(&run(node, "group admit sales"), 1).contains("later blocks"));
+        ok(node, &format!("group join {unpinned} --force"));
+        ok(node, "group admit sales");
     }
     until("a write", || async { run(&empty[0], "group put sales sold 0").status.success() }).await;
 
@@ -392,6 +397,13 @@ async fn a_quorum_that_started_over_is_found_out_and_the_survivor_restores_the_g
         let sold = || stdout(&run(&node, "group get sales sold --local"));
         until("the survivor's history", || async { sold().trim() == "60" }).await;
         restored.push(node);
+    }
+    let recovered = ok(&survivor, "group recover sales");
+    until("the news", || async { stdout(&run(&restored[0], "doctor")).contains("has recovered") })
+        .await;
+    assert!(failure(&run(&restored[0], "group recover sales"), 1).contains("already"));
+    for node in &restored {
+        ok(node, &format!("group join {recovered}"));
     }
     until_state(&survivor, ReplicationState::Healthy).await;
     assert_eq!(ok(&restored[2], "group add sales sold 1").trim(), "61");
