@@ -17,7 +17,12 @@ use fjall::{
 };
 use lsm_tree::{AnyTree, Guard as _, SeqNo, SequenceNumberCounter};
 
-use crate::{OpenError, Options, folder::Folder, journal};
+use crate::{
+    OpenError, Options,
+    folder::Folder,
+    journal::{self, progress::Progress, recovery::Whole},
+    synced::Synced,
+};
 
 /// Maximum total size of the engine's journals in bytes. All are replayed on open.
 const MAX_JOURNALS: u64 = 128 << 20;
@@ -36,8 +41,8 @@ const TOO_MANY_FILES: &[i32] = if cfg!(windows) { &[4] } else { &[23, 24] };
 /// Thresholds for table count and table size, so high that the engine never compacts.
 const NEVER_COMPACT: (u8, u64) = (u8::MAX, 1 << 50);
 
-/// A newly opened engine, and the number of bytes that it truncated from its journals.
-pub(crate) type Opened = (fjall::Database, u64);
+/// A newly opened engine, its position, and the number of bytes truncated from its journals.
+pub(crate) type Opened = (fjall::Database, Progress, u64);
 
 /// Returns the on-disk layout for a new keyspace.
 ///
@@ -68,11 +73,7 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
     let engine = folder.engine();
     let failed = |source| OpenError::Io { path: engine.clone(), source };
     let before = journal::ends(&engine).map_err(failed)?;
-    if let Some((newest, end)) = before.last_key_value()
-        && folder.was_unclean()
-    {
-        journal::resync(&engine, *newest, *end, options.faults.as_ref()).map_err(failed)?;
-    }
+    let recovered = folder.was_unclean().then(|| recover(&engine, options)).transpose()?;
     let builder = fjall::Database::builder(&engine)
         .cache_size(options.cache)
         .worker_threads(options.workers.max(1))
@@ -84,12 +85,26 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
     let cut = |(number, end): (&u64, &u64)| end.saturating_sub(*after.get(number).unwrap_or(end));
     let trimmed = before.iter().map(cut).sum();
     if trimmed > 0 {
-        tracing::warn!(trimmed, "the storage engine truncated its journal at an unreadable record");
+        tracing::warn!(trimmed, "truncated an incomplete write at the end of the engine's journal");
     }
     if let Some(faults) = &options.faults {
         faults.synced_engine(&engine).map_err(failed)?;
     }
-    Ok((db, trimmed))
+    Ok((db, Progress::open(&engine, recovered).map_err(failed)?, trimmed))
+}
+
+/// Cuts off the writes that a crash has interrupted, and syncs the rest. Fails if more is missing.
+fn recover(engine: &Path, options: &Options) -> Result<Synced, OpenError> {
+    let failed = |source| OpenError::Io { path: engine.to_owned(), source };
+    let whole = Whole::find(engine).map_err(failed)?;
+    if whole.is_damaged {
+        return Err(OpenError::Damaged { path: journal::path(engine, whole.through.file) });
+    }
+    whole.cut(engine).map_err(failed)?;
+    if let Some((newest, end)) = journal::ends(engine).map_err(failed)?.pop_last() {
+        journal::resync(engine, newest, end, options.faults.as_ref()).map_err(failed)?;
+    }
+    Ok(whole.through)
 }
 
 /// Fails if an existing database is missing its journals or a keyspace. The engine would mistake

@@ -6,6 +6,7 @@
 //! | power fails in the middle of a write: a torn write | [`Faults::tear_next_write`] |
 //! | power fails, and unsynced data is gone: a lost tail | [`Faults::crash`] |
 //! | power fails, and lost pages read as zeros | [`Faults::leave_zeros`] |
+//! | power fails, and any of the unsynced pages are lost | [`Faults::lose_pages`] |
 //! | the disk is full | [`Faults::fill_disk`], [`Faults::free_disk`] |
 //! | a bit flips | [`Faults::flip_next_write`] |
 //! | the disk hangs | [`Faults::stall`], [`Faults::resume`] |
@@ -59,6 +60,7 @@ struct FaultState {
     stalled: bool,
     stalled_tables: bool,
     zeros: bool,
+    lost_pages: u64,
     timeout: Option<Duration>,
     /// Whether a sync has failed.
     has_failed: bool,
@@ -113,6 +115,13 @@ impl Faults {
     /// extended before its data is written.
     pub fn leave_zeros(&self) {
         self.state().zeros = true;
+    }
+
+    /// Makes a crash also lose some of the unsynced pages that it would keep, since a disk writes
+    /// them in any order. In each file, the unsynced bytes of the `n`th such page become zeros if
+    /// bit `n % 64` of `pages` is set.
+    pub fn lose_pages(&self, pages: u64) {
+        self.state().lost_pages = pages;
     }
 
     /// Simulates a full disk once `after` more bytes of keys, values and records are written.
@@ -258,10 +267,13 @@ impl Faults {
                 if state.zeros {
                     file.set_len(end)?;
                 }
+                for (index, page) in (synced / PAGE..kept.div_ceil(PAGE)).enumerate() {
+                    if state.lost_pages >> (index % 64) & 1 == 1 {
+                        erase(&file, synced.max(page * PAGE)..(page + 1) * PAGE)?;
+                    }
+                }
                 if let Some(lost) = state.lost.remove(&path) {
-                    let end = lost.end.min(file.metadata()?.len()).max(lost.start);
-                    let zeros = vec![0; usize::try_from(end - lost.start).unwrap_or(0)];
-                    file.write_all_at(&zeros, lost.start)?;
+                    erase(&file, lost)?;
                 }
             } else if state.has_failed && synced < end {
                 let lost = state.lost.entry(path).or_insert(synced..end);
@@ -270,4 +282,10 @@ impl Faults {
         }
         Ok(())
     }
+}
+
+/// Overwrites a range with zeros, as far as the file has it.
+fn erase(file: &File, range: Range<u64>) -> io::Result<()> {
+    let len = range.end.min(file.metadata()?.len()).saturating_sub(range.start);
+    file.write_all_at(&vec![0; usize::try_from(len).unwrap_or(0)], range.start)
 }

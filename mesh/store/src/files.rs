@@ -20,7 +20,7 @@ pub use self::system::{
     FileExt, create_private, create_private_dir, free_space, hold_dir, is_file_name, is_held,
     lock_dir, sync_dir, write_parts_at,
 };
-pub(crate) use self::system::{first_hole, is_replaced, uncache};
+pub(crate) use self::system::{is_replaced, last_hole, uncache};
 
 /// The users that may read a new file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

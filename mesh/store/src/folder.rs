@@ -5,8 +5,9 @@
 //! | `FORMAT` | `aether store 2` and a line feed; ends with ` unfinished` during creation |
 //! | `lock` | locked (flock) while the store is open |
 //! | `engine/` | the engine's files |
+//! | `engine/synced` | how far the engine's journals are [synced](crate::synced) |
 //! | `logs/NAME.log` | the logs |
-//! | `logs/NAME.kept` | empty: shows that the log has existed, in case it is deleted |
+//! | `logs/NAME.kept` | how far the log is [synced](crate::synced); shows that it has existed |
 //! | `logs/NAME.segments/NUMBER` | the log's [segments](crate::Segments) |
 //! | `strays/` | foreign files found among the engine's |
 //! | `CLOSED` | the [inventory](crate::inventory), from a clean shutdown until the next open |
@@ -27,7 +28,7 @@ use crate::{
 
 pub(crate) const FORMAT: &str = "FORMAT";
 pub(crate) const LOCK: &str = "lock";
-const CLOSED: &str = "CLOSED";
+pub(crate) const CLOSED: &str = "CLOSED";
 const STRAYS: &str = "strays";
 pub(crate) const ENGINE: &str = "engine";
 pub(crate) const LOGS: &str = "logs";
@@ -87,7 +88,7 @@ pub enum OpenError {
         /// The missing file or folder.
         path: PathBuf,
     },
-    /// A file has changed since the store was closed. Nothing was modified.
+    /// A file has changed since it was synced, or since the store was closed. Nothing was modified.
     #[error("{} is corrupt: repair the data folder, or restore it from a backup", path.display())]
     Damaged {
         /// The file.

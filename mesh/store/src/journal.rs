@@ -1,8 +1,12 @@
 //! Inspection of the engine's journal files.
 //!
-//! The engine appends to numbered, preallocated files. On open, it silently truncates the newest
-//! one after the last readable batch. Comparing the lengths before and after shows how much was
-//! lost.
+//! The engine appends to numbered, preallocated files. On open, it silently truncates them at some
+//! kinds of invalid batch and fails at others, whether or not the batch was synced. So the store
+//! notes its [progress], and after a crash does the [recovery] itself.
+
+pub(crate) mod batches;
+pub(crate) mod progress;
+pub(crate) mod recovery;
 
 use std::{
     collections::BTreeMap,
@@ -16,6 +20,17 @@ use crate::{
     files::{self, FileExt as _},
     folder,
 };
+
+/// The name of the journals' [note](crate::synced), in the engine's folder.
+const NOTE: &str = "synced";
+
+/// Reads a journal without its trailing zeros.
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let file = File::open(path)?;
+    let mut bytes = vec![0; usize::try_from(data_end(&file)?).map_err(io::Error::other)?];
+    file.read_exact_at(&mut bytes, 0)?;
+    Ok(bytes)
+}
 
 /// Returns the end offset of the data in each journal, by number, oldest first.
 pub(crate) fn ends(engine: &Path) -> io::Result<BTreeMap<u64, u64>> {
@@ -59,7 +74,7 @@ pub(crate) fn resync(
 /// Returns the offset of a journal's trailing zeros. An entry never ends with a zero.
 fn data_end(file: &File) -> io::Result<u64> {
     // Most of the file is usually a hole.
-    let mut end = files::first_hole(file).unwrap_or(file.metadata()?.len());
+    let mut end = files::last_hole(file).unwrap_or(file.metadata()?.len());
     let mut chunk = [0; 4096];
     while end > 0 {
         let start = (end - 1) & !4095;
@@ -92,6 +107,14 @@ mod tests {
             file.set_len((data + zeros) as u64).unwrap();
             assert_eq!(data_end(&file).unwrap(), data as u64, "{zeros} zeros");
         }
+    }
+
+    #[test]
+    fn data_goes_on_after_a_hole() {
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(2 << 20).unwrap();
+        file.write_all_at(&[7], 1 << 20).unwrap();
+        assert_eq!(data_end(&file).unwrap(), (1 << 20) + 1);
     }
 
     #[test]

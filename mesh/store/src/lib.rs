@@ -48,10 +48,11 @@
 //! A power loss never loses acknowledged data. Corruption can: a corrupt value, table or log is
 //! reported by an error that identifies it. A clean shutdown records checksums of the engine's
 //! journals and table manifests, and the next open reports any mismatch in the same way. After a
-//! crash there are no such checksums. A corrupt byte in a journal then causes either an error or
-//! truncation at that point, which [`Store::trimmed`] reports. A few corrupt bytes in a manifest
-//! can make the engine silently lose tables, or abort the process. Data that must never be lost is
-//! therefore also written to a log, and compared with the keyspaces on open.
+//! crash there are no such checksums, but each log and the journals have a note of how far they are
+//! synced. Damage before that point is an error. Pages that are missing after it are an interrupted
+//! write, which is cut off: see [`Store::trimmed`]. A few corrupt bytes in a manifest can then make
+//! the engine silently lose tables, or abort the process. Data that must never be lost is therefore
+//! also written to a log, and compared with the keyspaces on open.
 //!
 //! After an unclean shutdown, the logs and the end of the newest journal are rewritten before
 //! anything depends on them, since a failed sync may have left them only in the page cache.
@@ -75,6 +76,7 @@ mod batch;
 mod close;
 mod compaction;
 mod cut;
+mod damage;
 mod dedicated_log;
 mod engine;
 mod faults;
@@ -90,6 +92,7 @@ mod recovery;
 mod salvage;
 mod segments;
 mod store;
+mod synced;
 mod throttle;
 mod ticket;
 mod views;

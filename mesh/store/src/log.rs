@@ -1,8 +1,7 @@
 //! Logs: small append-only files in which every byte is verified.
 //!
 //! A log records actions that must never be repeated or forgotten: votes, and the sequence numbers
-//! that an author has used. It is separate from the engine, which silently truncates its journal at
-//! the first unreadable byte; in a log, that is an error.
+//! that an author has used. It is separate from the engine, so that damage to one spares the other.
 //!
 //! The file starts with a 24-byte header:
 //!
@@ -27,22 +26,18 @@
 //!
 //! # Torn or corrupt
 //!
-//! An append interrupted by a crash leaves a prefix of its data. If the file system extends the
-//! file first, zeros replace the rest: either the whole append, or from a page boundary on. So the
-//! bytes after the last valid record are a **torn tail** in two cases. Either the file ends inside
-//! a record: in its 24-byte header or, if the length matches its complement, in its payload. Or the
-//! rest of the file is all zeros, starting at the record's first byte or at a 4 KiB boundary inside
-//! it. A torn tail was never acknowledged; it is truncated and reported. **Everything else is
-//! corruption**, an error that gives the offset. The complement prevents a corrupt length from
-//! looking like a file that ends early.
+//! A [note](crate::synced) beside the log says how far it is synced. **A record before that point
+//! that is invalid or missing is an error**, whatever it looks like.
 //!
-//! As a result, a flipped bit in a complete log is never mistaken for a torn tail, even in the last
-//! record, unless that record is all zeros from a 4 KiB boundary to its end. The drawback: if a
-//! crash leaves a hole followed by written bytes, the log is also rejected, although nothing
-//! acknowledged is missing. The program never guesses, and leaves that decision to the operator. No
-//! rule can detect that the disk later lost whole acknowledged records from the end of the file.
+//! After that point, a crash may have lost any pages, which then read as zeros, or the end of the
+//! file. Such a **torn tail** was never acknowledged; it is truncated and reported. The note may be
+//! behind after a power failure, so the first invalid record must also look torn: the file ends
+//! inside it, or it touches a page of zeros and isn't just one bit from valid. Everything else is
+//! corruption, an error that gives the offset. The complement prevents a corrupt length from
+//! looking like a file that ends early.
 
 mod preallocation;
+mod recovery;
 
 use std::{
     fs::File,
@@ -54,11 +49,14 @@ use std::{
 
 use aether_core::{Domain, Hash, wire::Reader};
 
+pub(crate) use self::recovery::salvage;
 use crate::{
     Faults,
+    damage::{self, SECTOR},
     files::{self, FileExt as _},
     folder, segments,
     store::Inner,
+    synced::{Note, Synced},
     writer::WriteError,
 };
 
@@ -150,6 +148,22 @@ pub enum LogError {
         /// Offset of the first invalid record, or 0 for the file header.
         offset: u64,
     },
+    /// The file has lost its end, which was synced: see
+    /// [`Store::accept_shortened`](crate::Store::accept_shortened).
+    #[error(
+        "{} ends at byte {end}, but {synced} bytes were synced: repair the data folder, or restore \
+         it from a backup",
+        path.display()
+    )]
+    #[non_exhaustive]
+    Shortened {
+        /// The log's file.
+        path: PathBuf,
+        /// The end of the last whole record.
+        end: u64,
+        /// The end of the last record that was synced.
+        synced: u64,
+    },
     /// The file can't be read or created.
     #[error("failed to open log {}", path.display())]
     Io {
@@ -226,9 +240,10 @@ struct Decoded<'a> {
 enum DecodeError {
     Newer(u8),
     Corrupt(usize),
+    Shortened(usize),
 }
 
-/// Decodes a whole file, following the rules in the module documentation.
+/// Decodes a whole file, without regard to how far it is synced.
 fn decode<'a>(name: &str, bytes: &'a [u8]) -> Result<Decoded<'a>, DecodeError> {
     let (head, mut rest) = bytes.split_at_checked(HEADER_LEN).ok_or(DecodeError::Corrupt(0))?;
     let Some(&[version, ref checksum @ ..]) = head.strip_prefix(MAGIC) else {
@@ -240,10 +255,8 @@ fn decode<'a>(name: &str, bytes: &'a [u8]) -> Result<Decoded<'a>, DecodeError> {
     } else if version < PLAIN || checksum != chain.checksum() {
         return Err(DecodeError::Corrupt(0));
     }
-    let is_torn = |start| match version {
-        PREALLOCATED => preallocation::has_missing_sector(bytes, start..record_end(bytes, start)),
-        _ => has_missing_pages(bytes, start),
-    };
+    let unit = if version == PREALLOCATED { SECTOR } else { PAGE };
+    let is_torn = |start| damage::has_gap(bytes, start..record_end(bytes, start), unit);
     let mut records = Vec::new();
     loop {
         let end = bytes.len() - rest.len();
@@ -256,12 +269,6 @@ fn decode<'a>(name: &str, bytes: &'a [u8]) -> Result<Decoded<'a>, DecodeError> {
             Next::Corrupt | Next::Torn => return Ok(Decoded { records, end, chain, version }),
         }
     }
-}
-
-/// Whether only the first pages of the record at `start` were written, followed by zeros.
-fn has_missing_pages(bytes: &[u8], start: usize) -> bool {
-    let boundary = without_zeros(bytes).max(start + 1).next_multiple_of(PAGE);
-    boundary < record_end(bytes, start).min(bytes.len())
 }
 
 /// Returns the length of `bytes` without the zeros at their end.
@@ -279,16 +286,6 @@ fn record_end(bytes: &[u8], start: usize) -> usize {
         // The length field may be invalid because the page boundary falls inside it.
         _ => start + 8,
     }
-}
-
-/// Returns a log's valid records, and whether the log is free of corruption.
-pub(crate) fn salvage(name: &str, bytes: &[u8]) -> (Vec<Vec<u8>>, bool) {
-    let decoded = match decode(name, bytes) {
-        Err(DecodeError::Corrupt(end)) => (decode(name, &bytes[..end]), false),
-        decoded => (decoded, true),
-    };
-    let (Ok(decoded), is_whole) = decoded else { return (Vec::new(), false) };
-    (decoded.records.into_iter().map(<[u8]>::to_vec).collect(), is_whole)
 }
 
 enum Next<'a> {
@@ -331,6 +328,7 @@ pub(crate) struct LogFile {
     name: String,
     path: PathBuf,
     file: File,
+    note: Note,
     chain: Chain,
     /// Number of bytes written to the file.
     len: u64,
@@ -344,8 +342,9 @@ pub(crate) struct LogFile {
     dirty: bool,
 }
 
-/// The extension of the empty file that shows that a log has existed.
-const MARKER: &str = "kept";
+/// The extension of a log's [`Note`], which also shows that the log has existed. Releases that keep
+/// no notes empty this file when they open the log.
+pub(crate) const MARKER: &str = "kept";
 
 /// Returns the logs that have been deleted, for example by a job that cleans up `*.log` files.
 /// Opening such a log would recreate it empty.
@@ -386,20 +385,19 @@ impl LogFile {
     ) -> Result<(Self, Vec<Vec<u8>>, u64), LogError> {
         let path = folder.join(format!("{name}.log"));
         let io = |source| LogError::Io { path: path.clone(), source };
+        let marker = path.with_extension(MARKER);
         if !path.try_exists().map_err(io)? {
             let mut head = Vec::new();
             put_header(Chain::new(name), PLAIN, &mut head);
             folder::replace(&path, &head, None).map_err(io)?;
         }
-        if let Err(error) = File::create(path.with_extension(MARKER)) {
-            tracing::debug!(
-                %error,
-                log = name,
-                "failed to create the marker file: deletion of this log will go undetected"
-            );
-        }
+        let note = Note::open(&marker).map_err(io)?;
+        let synced = Synced::read(&marker).map_err(io)?.end;
         let bytes = std::fs::read(&path).map_err(io)?;
-        let decoded = decode(name, &bytes).map_err(|bad| match bad {
+        let decoded = recovery::verify(name, &bytes, synced).map_err(|bad| match bad {
+            DecodeError::Shortened(end) => {
+                LogError::Shortened { path: path.clone(), end: end as u64, synced }
+            }
             DecodeError::Newer(version) => LogError::Newer { path: path.clone(), version },
             DecodeError::Corrupt(offset) => {
                 LogError::Corrupt { path: path.clone(), offset: offset as u64 }
@@ -422,13 +420,15 @@ impl LogFile {
         }
         if anew {
             folder::resync(&path, len, faults).map_err(io)?;
+            note.advance(Synced { file: 0, end: len });
         }
         let records = records.into_iter().map(<[u8]>::to_vec).collect();
         if let Some(faults) = faults {
             faults.synced_log(&path, len);
         }
         let (name, pending, dirty) = (name.to_owned(), Vec::new(), false);
-        let log = Self { name, path, file, chain, len, allocated, uncached: 0, pending, dirty };
+        let log =
+            Self { name, path, file, note, chain, len, allocated, uncached: 0, pending, dirty };
         Ok((log, records, truncated))
     }
 
@@ -483,9 +483,7 @@ impl LogFile {
         {
             files::uncache(&self.file, whole);
         }
-        if let Some(faults) = faults {
-            faults.synced_log(&self.path, self.len);
-        }
+        self.on_synced(faults);
         Ok(true)
     }
 
@@ -514,15 +512,21 @@ impl LogFile {
         for record in records {
             put_record(&mut chain, &[record], &mut bytes);
         }
+        self.note.withdraw().map_err(|error| self.write_error(error))?;
         self.file = folder::replace(&self.path, &bytes, faults).map_err(|e| self.write_error(e))?;
         (self.chain, self.len) = (chain, bytes.len() as u64);
         self.allocated = (version == PREALLOCATED).then_some(self.len);
         self.pending.clear();
         self.dirty = false;
+        self.on_synced(faults);
+        Ok(())
+    }
+
+    fn on_synced(&self, faults: Option<&Faults>) {
+        self.note.advance(Synced { file: 0, end: self.len });
         if let Some(faults) = faults {
             faults.synced_log(&self.path, self.len);
         }
-        Ok(())
     }
 
     fn write_error(&self, source: io::Error) -> WriteError {

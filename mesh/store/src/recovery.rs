@@ -1,39 +1,44 @@
 //! Recovery of data from corrupted data folders.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
-    io::{self, Read as _},
+    io,
     path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
 };
+
+use fjall::AbstractTree as _;
 
 use crate::{
     Batch, CommitError, Durability, KeyspaceError, LogError, OpenError, Options, Store,
     engine::{CURRENT, KEYSPACES},
     files,
-    folder::{self, ENGINE, FORMAT, Folder, LOCK, LOGS, is_name},
-    journal, log, segments,
+    folder::{self, CLOSED, ENGINE, FORMAT, Folder, LOCK, LOGS, is_name},
+    inventory,
+    journal::{self, batches, recovery::Whole},
+    log, segments,
+    synced::Synced,
 };
 
 /// Number of bytes copied per commit.
 const CHUNK: usize = 4 << 20;
 
-/// Content of the engine's `version` file. It is the same in all stores, so it can be restored.
-const ENGINE_VERSION: &[u8] = b"FJL\x03";
-
-/// If the engine rejects a journal, the journal is truncated progressively, in this many steps.
-const TRUNCATION_STEPS: u64 = 16;
-
 /// A data folder that can't be opened or read normally, opened to recover its data.
 ///
 /// The folder is locked but not modified. The engine runs on a copy in a sibling folder ending in
 /// `.salvage`, which is removed on drop. Tables are hard-linked where the file system allows, and
-/// the few other files are copied. The copy is opened as is, or else with progressively truncated
-/// journals. If that fails too, the keyspaces can't be read.
+/// the few other files are copied. In the copy, single flipped bits of the journals are mended, and
+/// the journals end before the first batch that is still damaged. If the engine fails to open even
+/// so, the keyspaces can't be read.
 #[derive(Debug)]
 pub struct DamagedStore {
     path: PathBuf,
     store: Option<Store>,
     journals: usize,
+    /// The keyspaces whose tables have writes from after the point where the journals were cut.
+    ahead: Vec<String>,
+    mended: Mutex<BTreeSet<PathBuf>>,
     /// Must be dropped after the store.
     _copy: ScratchCopy,
     _lock: File,
@@ -42,6 +47,15 @@ pub struct DamagedStore {
 /// A temporary data folder with a copy of an engine's files, removed on drop.
 #[derive(Debug)]
 struct ScratchCopy(PathBuf);
+
+/// What is left of the journals in a scratch copy.
+struct Journals {
+    /// The number of journals that have lost more than an interrupted write.
+    damaged: usize,
+    /// The sequence number after the last batch that is left.
+    next_seqno: u64,
+    mended: BTreeSet<PathBuf>,
+}
 
 /// The result of copying a keyspace or a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,8 +102,16 @@ impl DamagedStore {
         let path = path.as_ref().to_owned();
         let lock = folder::lock_existing(&path)?;
         let copy = ScratchCopy::create(&path)?;
-        let (store, journals) = copy.open(&path.join(ENGINE), options)?;
-        Ok(Self { path, store, journals, _copy: copy, _lock: lock })
+        let cut = copy.cut_journals(&path);
+        let Journals { damaged, next_seqno, mended } =
+            cut.map_err(|source| OpenError::Io { path: path.join(ENGINE), source })?;
+        let store = copy.open(options)?;
+        let ahead = match &store {
+            Some(store) if damaged > 0 => keyspaces_ahead(store, next_seqno),
+            _ => Vec::new(),
+        };
+        let mended = Mutex::new(mended);
+        Ok(Self { path, store, journals: damaged, ahead, mended, _copy: copy, _lock: lock })
     }
 
     /// Returns the store, if the engine could be opened.
@@ -101,6 +123,26 @@ impl DamagedStore {
     /// copy of the latest writes.
     pub const fn journals(&self) -> usize {
         self.journals
+    }
+
+    /// Returns the files whose damage was undone: journals, and the logs that were copied so far.
+    pub fn mended(&self) -> Vec<PathBuf> {
+        self.mended.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+
+    /// Whether a `copy` has all rows of a keyspace that start with `prefix`, exactly as they were
+    /// after the last whole batch of the journals. Rows for which this holds fit together, also
+    /// across keyspaces. Ask before the copy is changed.
+    pub fn is_whole(&self, copy: &Store, keyspace: &str, prefix: &[u8]) -> bool {
+        let count = |store: &Store| {
+            if !store.keyspaces().iter().any(|name| name == keyspace) {
+                return Some(0_u64);
+            }
+            let mut rows = store.keyspace(keyspace).ok()?.prefix(prefix);
+            rows.try_fold(0, |count, row| row.ok().map(|_| count + 1))
+        };
+        !self.ahead.iter().any(|name| name == keyspace)
+            && self.store.as_ref().and_then(count).is_some_and(|rows| count(copy) == Some(rows))
     }
 
     /// Copies all readable data to a new store, except the keyspaces in `skip`. Returns once the
@@ -138,11 +180,16 @@ impl DamagedStore {
         names.sort();
         let mut all = Vec::new();
         for name in names {
-            let bytes = fs::read(path.join(format!("{name}.log"))).map_err(unread)?;
-            let (records, is_whole) = log::salvage(&name, &bytes);
-            let (copied, lost) = (records.len() as u64, u64::from(!is_whole));
+            let file = path.join(format!("{name}.log"));
+            let synced = Synced::read(&file.with_extension(log::MARKER)).map_err(unread)?;
+            let salvaged = log::salvage(&name, fs::read(&file).map_err(unread)?, synced.end);
+            if salvaged.is_mended {
+                self.mended.lock().unwrap_or_else(PoisonError::into_inner).insert(file);
+            }
+            let copied = salvaged.records.len() as u64;
+            let lost = u64::from(!salvaged.is_whole);
             let mut batch = Batch::new();
-            batch.rewrite(&to.log(&name)?.log, records);
+            batch.rewrite(&to.log(&name)?.log, salvaged.records);
             to.commit(batch, Durability::Buffered).wait()?;
             all.push(CopyStats { name, copied, lost });
         }
@@ -153,6 +200,13 @@ impl DamagedStore {
         }
         Ok(all)
     }
+}
+
+/// Returns the keyspaces whose tables have rows of this sequence number or a later one.
+fn keyspaces_ahead(store: &Store, seqno: u64) -> Vec<String> {
+    let all = store.inner.shared.all_keyspaces().into_iter();
+    let ahead = all.filter(|keyspace| keyspace.tree.get_highest_persisted_seqno() >= Some(seqno));
+    ahead.map(|keyspace| keyspace.name().to_string()).collect()
 }
 
 fn copy_keyspace(from: &Store, to: &Store, name: &str) -> Result<CopyStats, CopyError> {
@@ -194,44 +248,42 @@ impl ScratchCopy {
         copy_folder(&of.join(ENGINE), &path.join(ENGINE)).map_err(failed)?;
         let version = path.join(ENGINE).join("version");
         if version.exists() {
-            fs::write(version, ENGINE_VERSION).map_err(failed)?;
+            fs::write(version, batches::MAGIC).map_err(failed)?;
         }
         restore_current(&path.join(ENGINE)).or_else(ignore_missing).map_err(failed)?;
         Ok(copy)
     }
 
-    /// Opens the copy with as much of the journals as the engine accepts. Also returns the number
-    /// of journals truncated.
-    fn open(&self, engine: &Path, options: &Options) -> Result<(Option<Store>, usize), OpenError> {
-        let open = || match Folder::open(&self.0, options.faults.clone(), None)
-            .and_then(|folder| Store::start(folder, options))
-        {
+    /// Mends the journals that were copied from the folder `of`, and cuts off what stays damaged.
+    fn cut_journals(&self, of: &Path) -> io::Result<Journals> {
+        let engine = self.0.join(ENGINE);
+        let is_missing = !journal::exists(&engine)?;
+        if is_missing {
+            // Without any journal, the engine doesn't return the rows in its tables either.
+            File::create(journal::path(&engine, 0))?;
+        }
+        let (whole, mended) = Whole::mend(&engine)?;
+        let closed = fs::read(of.join(CLOSED)).or_else(ignore_missing)?;
+        // The names of journals sort before those of the other files.
+        let has_changed = inventory::first_mismatch(&engine, &closed)?
+            .is_some_and(|file| file.extension().is_some_and(|extension| extension == "jnl"));
+        let is_damaged = whole.is_damaged || is_missing || has_changed;
+        let names = mended.iter().filter_map(|journal| journal.file_name());
+        Ok(Journals {
+            damaged: if is_damaged { whole.cut(&engine)? } else { 0 },
+            next_seqno: whole.next_seqno,
+            mended: names.map(|name| of.join(ENGINE).join(name)).collect(),
+        })
+    }
+
+    /// Opens the copy, unless the engine rejects it.
+    fn open(&self, options: &Options) -> Result<Option<Store>, OpenError> {
+        let folder = Folder::open(&self.0, options.faults.clone(), None);
+        match folder.and_then(|folder| Store::start(folder, options)) {
             Ok(store) => Ok(Some(store)),
             Err(OpenError::Engine { .. } | OpenError::Missing { .. }) => Ok(None),
             Err(error) => Err(error),
-        };
-        let failed = |source| OpenError::Io { path: engine.to_owned(), source };
-        let ends = journal::ends(engine).or_else(ignore_missing).map_err(failed)?;
-        if ends.is_empty() {
-            // Without any journal, the engine doesn't return the rows in its tables either.
-            File::create(journal::path(&self.0.join(ENGINE), 0)).map_err(failed)?;
         }
-        if let Some(store) = open()? {
-            return Ok((Some(store), usize::from(ends.is_empty())));
-        }
-        // Start with the newest journal, which was being written.
-        for (count, (number, end)) in (1..).zip(ends.iter().rev()) {
-            let name = format!("{number}.jnl");
-            for part in (0..TRUNCATION_STEPS).rev() {
-                let to = self.0.join(ENGINE).join(&name);
-                copy_prefix(&engine.join(&name), &to, end / TRUNCATION_STEPS * part)
-                    .map_err(failed)?;
-                if let Some(store) = open()? {
-                    return Ok((Some(store), count));
-                }
-            }
-        }
-        Ok((None, ends.len()))
     }
 }
 
@@ -283,11 +335,5 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
             fs::copy(entry.path(), &to)?;
         }
     }
-    Ok(())
-}
-
-/// Replaces `to` with the first `len` bytes of a journal.
-fn copy_prefix(whole: &Path, to: &Path, len: u64) -> io::Result<()> {
-    io::copy(&mut File::open(whole)?.take(len), &mut File::create(to)?)?;
     Ok(())
 }

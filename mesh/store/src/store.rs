@@ -17,9 +17,10 @@ use crate::{
     dedicated_log::DedicatedLog,
     engine,
     folder::{Folder, State, is_name},
-    log::LogFile,
+    log::{LogFile, MARKER},
     queue::{Job, Queue, Worker},
     read,
+    synced::Note,
     throttle::Throttle,
     watchdog::Watchdog,
     writer::{self, Settings, Shared},
@@ -148,11 +149,11 @@ impl Store {
             temporary: folder.is_temporary(),
         };
         let path = folder.path().to_owned();
-        let (db, trimmed) = engine::open(&folder, options)?;
+        let (db, progress, trimmed) = engine::open(&folder, options)?;
         if state != State::Finished {
             folder.finish()?;
         }
-        let shared = Arc::new(Shared::new(db, folder, settings));
+        let shared = Arc::new(Shared::new(db, progress, folder, settings));
         let running = Self::spawn_threads(&shared, options);
         let running = running.map_err(|source| OpenError::Io { path, source })?;
         let inner = Inner {
@@ -280,6 +281,20 @@ impl Store {
         };
         let log = Log { index, is_dedicated: true, store: Arc::clone(&self.inner) };
         Ok(Opened { log, records, truncated })
+    }
+
+    /// Lets a log that is [shortened](LogError::Shortened) open with the records that it still has.
+    /// The loss isn't reported again, so first make its consequences durable.
+    pub fn accept_shortened(&self, name: &str) -> Result<(), LogError> {
+        if !is_name(name) {
+            return Err(LogError::Name { name: name.to_owned() });
+        }
+        let path = self.inner.shared.folder.logs().join(format!("{name}.{MARKER}"));
+        if !path.exists() {
+            return Ok(());
+        }
+        let withdrawn = Note::open(&path).and_then(|note| note.withdraw());
+        withdrawn.map_err(|source| LogError::Io { path, source })
     }
 
     /// Takes a snapshot of all keyspaces.

@@ -16,6 +16,7 @@ use crate::{
     batch::{Change, sort_and_dedup},
     compaction,
     folder::Folder,
+    journal::progress::Progress,
     log::LogFile,
     queue::{Group, Queue},
     throttle::{self, Throttle},
@@ -132,6 +133,7 @@ pub struct Usage {
 pub(crate) struct Shared {
     pub(crate) views: Views,
     disk: Mutex<Disk>,
+    progress: Mutex<Progress>,
     pub(crate) db: fjall::Database,
     pub(crate) folder: Folder,
     poison: OnceLock<Arc<WriteError>>,
@@ -169,10 +171,16 @@ pub(crate) fn run(shared: &Shared, queue: &Queue, mut throttle: Throttle) {
 }
 
 impl Shared {
-    pub(crate) fn new(db: fjall::Database, folder: Folder, settings: Settings) -> Self {
+    pub(crate) fn new(
+        db: fjall::Database,
+        progress: Progress,
+        folder: Folder,
+        settings: Settings,
+    ) -> Self {
         Self {
             views: Views::new(&db),
             disk: Mutex::default(),
+            progress: Mutex::new(progress),
             db,
             folder,
             poison: OnceLock::new(),
@@ -188,6 +196,10 @@ impl Shared {
 
     pub(crate) fn disk(&self) -> MutexGuard<'_, Disk> {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn faults(&self) -> Option<&Faults> {
@@ -433,6 +445,9 @@ impl Shared {
         changes: Vec<Change>,
         keyspaces: &[(Arc<str>, fjall::Keyspace)],
     ) -> fjall::Result<()> {
+        if self.is_durable() && !changes.is_empty() {
+            self.progress().before_write(self.db.seqno());
+        }
         let mut write = fjall::OwnedWriteBatch::with_capacity(self.db.clone(), changes.len());
         for Change { keyspace, key, value } in changes {
             let (_, keyspace) = &keyspaces[keyspace];
@@ -462,6 +477,7 @@ impl Shared {
             faults.before_sync()?;
         }
         persist(fjall::PersistMode::SyncData)?;
+        self.progress().on_synced();
         if let Some(faults) = self.faults() {
             faults.synced_engine(&self.folder.engine())?;
         }

@@ -92,9 +92,15 @@ pub fn is_file_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && !name.contains(['/', '\0'])
 }
 
-/// Returns the offset of a file's first hole, if the file system reports holes.
-pub(crate) fn first_hole(file: &File) -> Option<u64> {
-    seek(file, SeekFrom::Hole(0)).ok()
+/// Returns the offset of a file's last hole, if the file system reports holes.
+pub(crate) fn last_hole(file: &File) -> Option<u64> {
+    let mut hole = 0;
+    loop {
+        match seek(file, SeekFrom::Data(hole)) {
+            Ok(data) => hole = seek(file, SeekFrom::Hole(data)).ok().filter(|next| *next > hole)?,
+            Err(error) => return (error == rustix::io::Errno::NXIO).then_some(hole),
+        }
+    }
 }
 
 /// Advises the system that the first `len` bytes of a synced file need not stay cached.

@@ -161,7 +161,7 @@ pub fn is_file_name(name: &str) -> bool {
 }
 
 /// Returns `None`: sparse files are opt-in on Windows, and the engine doesn't use them.
-pub(crate) fn first_hole(_: &File) -> Option<u64> {
+pub(crate) fn last_hole(_: &File) -> Option<u64> {
     None
 }
 

@@ -142,7 +142,7 @@ fn every_flipped_bit_is_an_error_that_names_its_record() {
                 assert_eq!(offset, *record.unwrap_or(&0), "bit {bit}")
             }
             Err(DecodeError::Newer(_)) => assert_eq!(bit / 8, MAGIC.len(), "bit {bit}"),
-            Ok(_) => panic!("bit {bit} wasn't noticed"),
+            other => panic!("bit {bit}: {other:?}"),
         }
     }
 }
@@ -166,10 +166,26 @@ fn a_record_that_is_too_long_is_corrupt_and_not_torn() {
     assert_eq!(decode(NAME, &bytes), Err(DecodeError::Corrupt(offsets[1])));
 }
 
+#[test]
+fn a_flipped_bit_beside_zeros_is_found_and_mended_even_without_a_note() {
+    let padded = [&b"value"[..], &[0; 1100]].concat();
+    let records = [&b"one"[..], &padded, b"three"];
+    let (bytes, offsets) = encode_as(PREALLOCATED, &records);
+    for offset in (0..offsets[1] + 40).chain(offsets[2] - 1..bytes.len()) {
+        let mut flipped = bytes.clone();
+        flipped[offset] ^= 1 << (offset % 8);
+        assert!(recovery::verify(NAME, &flipped, 0).is_err(), "byte {offset}");
+        let salvaged = salvage(NAME, flipped, 0);
+        assert!(salvaged.is_whole && salvaged.is_mended, "byte {offset}");
+        assert_eq!(salvaged.records, records, "byte {offset}");
+    }
+}
+
 proptest! {
     #[test]
     fn no_bytes_make_it_panic(tail in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = decode(NAME, &tail);
+salvage(NAME, tail.clone(), 0);
         let (head, _) = encode(&[b"one"]);
         if let Ok(decoded) = decode(NAME, &[head, tail].concat()) {
             prop_assert_eq!(&decoded.records[0], b"one");

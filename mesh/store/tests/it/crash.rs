@@ -156,6 +156,9 @@ impl Incarnation<'_> {
     /// Sets how this run of the store ends: 0 cleanly, 1 failed sync, 2 torn write, 3 crash.
     fn inject(&mut self, end: usize) {
         let keep = self.keep();
+        if self.rng.random_bool(0.5) {
+            self.faults.lose_pages(self.rng.random());
+        }
         match end {
             1 => self.faults.fail_next_sync(),
             2 => self.faults.tear_next_write(keep),

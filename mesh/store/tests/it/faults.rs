@@ -282,7 +282,7 @@ fn a_flipped_bit_of_a_log_is_named() {
     commit(&store, b"a", Durability::Synced).unwrap();
 }
 
-/// The engine may handle a corrupt journal in any way, as long as it is detectable.
+/// Even without a note of how far it is synced, damage to a journal is detectable.
 #[test]
 fn a_flipped_bit_of_the_journal_is_never_silent() {
     let folder = tempfile::tempdir().unwrap();
@@ -302,8 +302,9 @@ fn a_flipped_bit_of_the_journal_is_never_silent() {
         fs::write(&journal, &damaged).unwrap();
         // Remove the inventory, which would detect more: this test is about crashes.
         let _ = fs::remove_file(folder.path().join("CLOSED"));
+        fs::write(folder.path().join("engine/synced"), "").unwrap();
         let outcome = match Store::open(folder.path(), Options::default()) {
-            Err(OpenError::Engine { .. }) => 0,
+            Err(OpenError::Engine { .. } | OpenError::Damaged { .. }) => 0,
             Err(error) => panic!("byte {offset}: {error}"),
             Ok(store) if keys(&store) == "abc" => 1,
             Ok(store) => {

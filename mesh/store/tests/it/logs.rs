@@ -100,6 +100,13 @@ fn a_file_cut_short_and_a_file_with_zeros_are_torn() {
     for (bytes, records, truncated) in [(&whole[..whole.len() - 1], 1, 26), (&zeros, 2, 100)] {
         fs::write(&path, bytes).unwrap();
         let (store, _) = open(folder.path());
+        if records == 1 {
+            assert!(matches!(
+                store.log("votes"),
+                Err(LogError::Shortened { end: 51, synced: 78, .. })
+            ));
+        }
+        store.accept_shortened("votes").unwrap();
         let opened = store.log("votes").unwrap();
         assert_eq!((opened.records.len(), opened.truncated), (records, truncated));
         append(&store, &opened.log, b"three");

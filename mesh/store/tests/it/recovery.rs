@@ -162,6 +162,8 @@ fn a_flipped_bit_of_any_file_is_found_and_what_it_leaves_is_saved() {
     let mut all = files(whole.path());
     // A folder with an unreadable format file counts as foreign, and isn't touched.
     all.retain(|file| *file != whole.path().join("FORMAT"));
+    // A log's note holds no data, and is ignored if it is damaged.
+    all.retain(|file| !file.ends_with("log.kept"));
     // A trial mostly waits for the disk, so several run at a time.
     let flip = |file: &PathBuf| flip_bits(whole.path(), file, &rows);
     let tables: usize = thread::scope(|scope| {

@@ -1,0 +1,153 @@
+//! Finding the whole batches at the start of a journal.
+//!
+//! The engine's own reader is private, truncates what it reads, and doesn't say where it failed.
+//! The engine's version is pinned, and it writes a batch as follows, in little endian:
+//!
+//! | part | bytes |
+//! |---|---|
+//! | start | 1, the number of items (4), a sequence number (8) |
+//! | each item | 2, its type, compression and keyspace (10), three lengths, key, stored value |
+//! | end | 3, the XXH3 of the items (8), [`MAGIC`] |
+//!
+//! The lengths are those of the key (2), the value (4) and the value as it is stored (4).
+
+use aether_core::wire::{Reader, WireError};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::damage::{self, SECTOR};
+
+/// The end of each batch, and the content of the engine's `version` file.
+pub(crate) const MAGIC: [u8; 4] = *b"FJL\x03";
+
+const START: u8 = 1;
+const ITEM: u8 = 2;
+const END: u8 = 3;
+/// The length of a batch's start, and of its end.
+const FRAME: usize = 13;
+/// The longest batch that is searched for a flipped bit. The work grows with the square.
+const MAX_MENDED: usize = 16 << 10;
+
+/// The whole batches at the start of a journal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Prefix {
+    /// Their length in bytes.
+    pub(super) len: usize,
+    /// The sequence number after that of the last one, or 0.
+    pub(super) next_seqno: u64,
+    /// Whether something follows that no interrupted write can have left.
+    pub(super) is_before_damage: bool,
+}
+
+/// Reads a journal, which is given without its trailing zeros.
+pub(super) fn prefix(journal: &[u8]) -> Prefix {
+    let mut before = Prefix::default();
+    let mut whole = Prefix::default();
+    loop {
+        let mut reader = Reader::new(&journal[whole.len..]);
+        let Ok(seqno) = read_batch(&mut reader) else { return whole };
+        let len = journal.len() - reader.rest().len();
+        let Some(next_seqno) = seqno.and_then(|seqno| seqno.checked_add(1)) else {
+            let is_before_damage = !damage::has_gap(journal, whole.len..len, SECTOR);
+            return Prefix { is_before_damage, ..whole };
+        };
+        // No checksum covers the sequence numbers, so either of two that are out of order is wrong.
+        if next_seqno < whole.next_seqno {
+            return Prefix { is_before_damage: true, ..before };
+        }
+        before = whole;
+        whole = Prefix { len, next_seqno, is_before_damage: false };
+    }
+}
+
+/// Returns a batch's sequence number, or `None` if it is invalid. Fails if the bytes end early.
+fn read_batch(reader: &mut Reader<'_>) -> Result<Option<u64>, WireError> {
+    let bytes = reader.clone().rest();
+    if reader.u8()? != START {
+        return Ok(None);
+    }
+    let items = u32::from_le_bytes(reader.array()?);
+    let seqno = u64::from_le_bytes(reader.array()?);
+    for _ in 0..items {
+        if reader.u8()? != ITEM {
+            return Ok(None);
+        }
+        reader.slice(10)?;
+        let key_len = u16::from_le_bytes(reader.array()?);
+        reader.slice(4)?;
+        let stored_len = u32::from_le_bytes(reader.array()?);
+        reader.slice(key_len.into())?;
+        reader.slice(stored_len as usize)?;
+    }
+    let end = reader.slice(FRAME)?;
+    let batch = &bytes[..bytes.len() - reader.clone().rest().len()];
+    Ok((end[0] == END && end.ends_with(&MAGIC) && matches_checksum(batch)).then_some(seqno))
+}
+
+fn matches_checksum(batch: &[u8]) -> bool {
+    let (items, end) = batch[FRAME..].split_at(batch.len() - 2 * FRAME);
+    end[1..].starts_with(&xxh3_64(items).to_le_bytes())
+}
+
+/// Mends the batch at the start of `bytes`, if it is invalid because of one flipped bit.
+pub(super) fn mend(bytes: &mut [u8]) -> bool {
+    let is_whole = |batch: &[u8]| matches!(read_batch(&mut Reader::new(batch)), Ok(Some(_)));
+    // The bit may be in a length, or in the end itself.
+    let is_end = |end: &usize| {
+        let pairs = bytes[end - MAGIC.len()..].iter().zip(MAGIC);
+        pairs.map(|(found, expected)| (found ^ expected).count_ones()).sum::<u32>() <= 1
+    };
+    let Some(end) = (2 * FRAME..=bytes.len().min(MAX_MENDED)).find(is_end) else { return false };
+    let is_valid = |batch: &[u8]| matches_checksum(batch) && is_whole(batch);
+    !is_whole(bytes) && damage::mend_bit(&mut bytes[..end], 0..end, is_valid).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{Batch, Durability, Options, Store, journal};
+
+    /// Returns a journal of three batches, as the engine writes it.
+    fn written() -> Vec<u8> {
+        let store = Store::temporary(Options::default()).unwrap();
+        let rows = store.keyspace("rows").unwrap();
+        for len in [0, 9, 5000] {
+            let mut batch = Batch::new();
+            batch.put(&rows, b"new", &vec![7; len]).remove(&rows, b"old");
+            store.commit(batch, Durability::Buffered).wait().unwrap();
+        }
+        journal::read(&store.path().join("engine/0.jnl")).unwrap()
+    }
+
+    #[test]
+    fn no_cut_is_damage_and_every_checked_bit_is_mended() {
+        let whole = written();
+        assert_eq!(prefix(&whole).len, whole.len());
+        for offset in 0..whole.len() {
+            let before = prefix(&whole[..offset]);
+            assert!(!before.is_before_damage, "byte {offset}");
+            let mut flipped = whole.clone();
+            flipped[offset] ^= 1 << (offset % 8);
+            let is_seqno = (5..FRAME).contains(&(offset - before.len));
+            assert_eq!(mend(&mut flipped[before.len..]), !is_seqno, "byte {offset}");
+            assert!(is_seqno || flipped == whole, "byte {offset}");
+        }
+    }
+
+    #[test]
+    fn batches_that_are_out_of_order_are_damage() {
+        let mut journal = written();
+        journal[FRAME - 2] ^= 1;
+        assert_eq!(prefix(&journal), Prefix { is_before_damage: true, ..Prefix::default() });
+    }
+
+    proptest! {
+        #[test]
+        fn no_bytes_make_it_panic(tail in proptest::collection::vec(0..4_u8, 0..100)) {
+            let mut journal = [&[START][..], &tail, &MAGIC].concat();
+            prop_assert_eq!(prefix(&journal).len, 0);
+            prop_assert!(!mend(&mut journal));
+        }
+    }
+}
