@@ -192,7 +192,7 @@ impl Host {
         let base = Base { last: LogId { term: 1, index: 1 }, ..Base::default() };
         let Io { storage, journal, batch, .. } = &mut self.io;
         storage.set_garbage(batch, table, false);
-        storage.put_head(batch, slot, &Head { table, time: 0, applied: base.clone() });
+        storage.put_head(batch, slot, &Head { table, applied: base.clone(), ..Head::default() });
         journal.write(slot, Write::Install { base: base.clone(), remove: 0..0 });
         let secret = Secret(random_nonce());
         self.put_group(slot, Invitation { secret, name: name.to_owned(), contacts: Vec::new() });
@@ -274,6 +274,7 @@ impl Host {
         self.put_succession(slot, self.succession(slot).next(&group.secret));
         let secret = Secret(random_nonce());
         self.put_group(slot, Invitation { secret, contacts: Vec::new(), ..group });
+        self.discard_applied(slot, &stored)?;
         self.found(slot, stored, voters);
         Ok(())
     }
