@@ -88,6 +88,7 @@
 //! | `recovery` | going on without a quorum, checkpoints in tickets, discarding a copy |
 //! | `group` | the handle, its task, the vote log and links to other members |
 //! | `raft` | groups whose members only crash: protocol, storage, links, handle |
+//! | `repaired` | preparing a store that was copied from a damaged one |
 //! | `restored` | preparing a store that comes from a backup |
 //! | `conformance` | the determinism check |
 //! | `proto` | the public paths of the pure protocols |
@@ -115,12 +116,16 @@ mod permits;
 #[cfg(feature = "net")]
 mod recovery;
 #[cfg(feature = "net")]
+mod repaired;
+#[cfg(feature = "net")]
 mod restored;
 #[cfg(feature = "net")]
 mod storage;
 
 pub use aether_light::{Genesis, GroupId, Validator, Validators};
 
+#[cfg(feature = "net")]
+pub use self::repaired::mark_repaired;
 #[cfg(feature = "net")]
 pub use self::restored::{Restored, mark_restored};
 #[cfg(feature = "net")]

@@ -89,6 +89,8 @@ mod published;
 #[cfg(feature = "net")]
 mod reads;
 #[cfg(feature = "net")]
+mod repaired;
+#[cfg(feature = "net")]
 mod replica;
 #[cfg(feature = "net")]
 mod report;
@@ -117,6 +119,7 @@ pub use self::{
     namespace::Namespace,
     opening::Opening,
     published::{Snapshot, Status},
+    repaired::{Repaired, mark_repaired},
     storage::{KEYSPACES, salvage_names},
     survey::{namesakes, survey},
     ticket::Ticket,

@@ -23,13 +23,14 @@ use aether_core::{
     PublicKey,
     wire::{Reader, WireError, Writer},
 };
-use aether_store::{Batch, Durability, Log, MAX_RECORD, Store};
+use aether_store::{Batch, Durability, Log, LogError, MAX_RECORD, Store};
 
 use super::{
     error::OpenError,
     proto::{Base, Entry, HardState, Mark, Write, read_bytes, unknown_tag, write_bytes},
     storage::{DiskRecord, Format, Slot, Storage, encode, read_hard_state, write_hard_state},
 };
+use crate::env::random_number;
 
 /// The name of the log that has the latest writes of a node's Raft groups: see [`needs_journal`].
 pub const JOURNAL: &str = "raft-journal";
@@ -184,20 +185,40 @@ impl Journal {
     /// Opens the journal, and moves what it holds into the engine. It must be
     /// [restarted](Self::restart) before anything is appended. This call blocks.
     pub(super) fn recover(storage: &Storage) -> Result<Self, OpenError> {
-        let opened = storage.store.log_apart(JOURNAL)?;
-        if let Some(disk) = storage.disk()? {
-            let start = opened.records.first().map(|first| Mark::read(&mut Reader::new(first)));
-            let start = start.transpose()?;
-            if start == Some(disk.mark) {
-                let (changes, last) = replay(storage, &opened.records[1..])?;
+        let mut opened = storage.store.log_apart(JOURNAL);
+        let is_cut = matches!(opened, Err(LogError::Shortened { .. }));
+        if is_cut {
+            // The votes go first, because the file won't show the loss again.
+            if let Some(disk) = storage.disk()? {
                 let mut batch = Batch::new();
-                changes.write(storage, &mut batch);
-                storage.put_mark(&mut batch, disk.format, disk.salt, &last.unwrap_or(disk.mark));
+                storage.put_mark(&mut batch, disk.format, random_number(), &disk.mark);
                 commit_at_start(storage, batch)?;
             }
-            check_for_lost_writes(storage, &disk, start)?;
+            storage.store.accept_shortened(JOURNAL)?;
+            opened = storage.store.log_apart(JOURNAL);
         }
+        let opened = opened?;
+        Self::apply(storage, &opened.records, is_cut)?;
         Ok(Self { log: opened.log, len: 0, next: Writer::default(), changes: Changes::default() })
+    }
+
+    /// Moves a journal's records into the engine. With `has_lost`, synced writes are known to be
+    /// missing from either. This call blocks.
+    pub(super) fn apply(
+        storage: &Storage,
+        records: &[Vec<u8>],
+        has_lost: bool,
+    ) -> Result<(), OpenError> {
+        let Some(disk) = storage.disk()? else { return Ok(()) };
+        let start = records.first().map(|first| Mark::read(&mut Reader::new(first))).transpose()?;
+        if start == Some(disk.mark) {
+            let (changes, last) = replay(storage, &records[1..])?;
+            let mut batch = Batch::new();
+            changes.write(storage, &mut batch);
+            storage.put_mark(&mut batch, disk.format, disk.salt, &last.unwrap_or(disk.mark));
+            commit_at_start(storage, batch)?;
+        }
+        check_for_lost_writes(storage, &disk, start, has_lost)
     }
 
     pub(super) fn write(&mut self, slot: Slot, write: Write) {
@@ -271,6 +292,7 @@ fn check_for_lost_writes(
     storage: &Storage,
     disk: &DiskRecord,
     start: Option<Mark>,
+    has_lost: bool,
 ) -> Result<(), OpenError> {
     let mut batch = Batch::new();
     if disk.format == Format::Journaled {
@@ -280,7 +302,7 @@ fn check_for_lost_writes(
         }
     }
     let position = |mark: Mark| (mark.run, mark.synced);
-    if batch.is_empty() && start.map(position) <= Some(position(disk.mark)) {
+    if !has_lost && batch.is_empty() && start.map(position) <= Some(position(disk.mark)) {
         return Ok(());
     }
     tracing::warn!(

@@ -53,11 +53,11 @@ pub(super) enum Format {
     Journaled = 2,
 }
 
-const DISK: u8 = 0;
-const LINEAGE: u8 = 1;
+pub(super) const DISK: u8 = 0;
+pub(super) const LINEAGE: u8 = 1;
 const SEEN: u8 = 2;
-const GROUPS: u8 = 3;
-const REPLICAS: u8 = 4;
+pub(super) const GROUPS: u8 = 3;
+pub(super) const REPLICAS: u8 = 4;
 const GARBAGE: u8 = 5;
 
 const HARD_STATE: u8 = 0;
@@ -200,7 +200,7 @@ pub(super) fn read_hard_state(bytes: &[u8]) -> Result<HardState, WireError> {
     Ok(HardState { term: reader.u64()?, vote: ReplicaId::read(&mut reader).ok() })
 }
 
-fn numbered(kind: u8, number: u64, rest: &[u8]) -> Vec<u8> {
+pub(super) fn numbered(kind: u8, number: u64, rest: &[u8]) -> Vec<u8> {
     [&[kind][..], &number.to_be_bytes(), rest].concat()
 }
 

@@ -215,6 +215,23 @@ fn a_replica_whose_journal_is_cut_short_keeps_its_state_under_a_new_incarnation(
 }
 
 #[test]
+fn a_lost_vote_costs_the_incarnation_once_though_no_row_shows_the_loss() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join(format!("logs/{JOURNAL}.log"));
+    let mut disk = Disk::open(folder.path());
+    disk.append(appends(1..4, 100));
+    let before = fs::read(&file).unwrap();
+    disk.append([Write::HardState(HardState { term: 1, vote: None })]);
+    drop(disk);
+    fs::write(file, before).unwrap();
+    let disk = Disk::open(folder.path());
+    assert_eq!(disk.load().log.indexes(), 1..4);
+    let salt = disk.salt;
+    assert_ne!(salt, 0);
+    assert_eq!(disk.crash(folder.path()).salt, salt);
+}
+
+#[test]
 fn a_checkpoint_that_the_engine_has_lost_costs_the_incarnation() {
     let folder = tempfile::tempdir().unwrap();
     let mut disk = Disk::open(folder.path());
