@@ -166,9 +166,15 @@ damage() {
     advance
     end INT "$victim"
     on "$victim" repair >repair.log 2>&1 || fail "$victim can't be repaired"
-    grep -q 'aether kv join' repair.log || fail "the repair doesn't say to join again"
     rm -r "$victim/store.damaged" said.log
     restart "$victim"
+    # A copy that was mended, or only cut short, catches up by itself.
+    if [[ $2 == journal ]] && ! grep -q 'dropped' repair.log; then
+        grep -qE 'mended damage|aether kv recover' repair.log || fail "the repair names no damage"
+        eventually on "$victim" health
+        return
+    fi
+    grep -q 'aether kv join' repair.log || fail "the repair doesn't say to join again"
     on "$victim" kv join "$(on "$intact" kv ticket)" --timeout 120s >join.log 2>&1 ||
         fail "$victim can't join again"
 }

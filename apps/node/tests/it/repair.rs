@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 
 use aether_core::SecretKey;
 use aether_ledger::Signers;
-use aether_store::{Batch, Durability, Options, Store};
+use aether_store::{Batch, Durability, Faults, Options, Store};
 use serde_json::{Value, json};
 
 use crate::{
@@ -123,16 +123,9 @@ async fn a_repair_names_each_replica_that_it_drops() {
     for line in ["kv create orders", "kv map create carts --shards 4", "queue create"] {
         ok(&node, line);
     }
-    // The bit is flipped in the middle of the journal, which must be after those creations.
-    for round in 0..40_u8 {
-        let noise = (0..2048_u32)
-            .map(|n| aether_core::BlobId::of(&[&n.to_be_bytes()[..], &[round]].concat()));
-        let value = noise.flat_map(|hash| *hash.as_bytes()).collect();
-        node.client.put_in_store("orders", "key", value).await.unwrap();
-    }
     node.program.signal("TERM");
     node.program.ended().await;
-    flip(&node.data().join("store/engine/0.jnl"));
+    spoil(&node.data().join("store/engine/0.jnl"));
 
     let dry = stderr(&output(&mut node.aether(&["repair", "--dry-run"])));
     for expected in [
@@ -193,13 +186,117 @@ async fn a_repair_names_the_replicas_whose_records_are_lost_too() {
     assert_eq!(named_after(|store| spoil(&store.join("engine/0.jnl"))).await, raft_and_group);
     let remove_engine = |store: &Path| fs::remove_dir_all(store.join("engine")).unwrap();
     assert_eq!(named_after(remove_engine).await, raft_and_group);
-    let [dropped, _] = named_after(|store| flip(&store.join("logs/group-list.log"))).await;
+    let mended = named_after(|store| flip(&store.join("logs/group-list.log"))).await;
+    assert!(mended.iter().all(Vec::is_empty), "{mended:?}");
+    let [dropped, _] = named_after(|store| spoil(&store.join("logs/group-list.log"))).await;
     assert_eq!(dropped, ["group club"]);
     let empty_journal = |store: &Path| fs::write(store.join("logs/raft-journal.log"), "").unwrap();
     let [dropped, _] = named_after(empty_journal).await;
     assert!(dropped.is_empty(), "a clean stop leaves nothing in the Raft journal: {dropped:?}");
     let [dropped, _] = named_after(|store| spoil(&store.join("logs/space-list.log"))).await;
     assert_eq!(dropped, ["space notes", "space old"]);
+}
+
+/// A value that is easy to find in a file.
+const LATE: &str = "the-value-that-was-written-last";
+
+/// Returns a node that has ended by `signal`. Its store and group have the keys `early` and `late`.
+async fn lone_node(signal: &str) -> Node {
+    let mut node = Node::start("lone", &[]).await;
+    for line in ["kv create", "queue create", "group create club --validators 1"] {
+        ok(&node, line);
+    }
+    ok(&node, "kv put early kept");
+    ok(&node, "group put club early kept");
+    node.program.signal("TERM");
+    node.program.ended().await;
+    let mut node = Node::start_in(node.home, "lone", &[]).await;
+    ok(&node, &format!("kv put late {LATE}"));
+    ok(&node, &format!("group put club late {LATE}"));
+    node.program.signal(signal);
+    node.program.ended().await;
+    node
+}
+
+fn find_late(bytes: &[u8]) -> Option<usize> {
+    bytes.windows(LATE.len()).position(|window| window == LATE.as_bytes())
+}
+
+/// Flips these bits in a byte of [`LATE`], in each file of a folder that has it.
+fn damage_late(folder: &Path, bits: u8) {
+    for entry in fs::read_dir(folder).expect("it is there") {
+        let file = entry.expect("it is listed").path();
+        let mut bytes = fs::read(&file).unwrap_or_default();
+        if let Some(offset) = find_late(&bytes) {
+            bytes[offset] ^= bits;
+            fs::write(file, bytes).expect("there is room");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flipped_bit_in_each_log_costs_a_lone_node_nothing() {
+    let node = lone_node("KILL").await;
+    damage_late(&node.data().join("store/logs"), 1);
+    let report: Value = serde_json::from_str(&ok(&node, "repair -o json")).unwrap();
+    assert_eq!(report["mended"].as_array().unwrap().len(), 2, "{report}");
+    assert_eq!([&report["dropped"], &report["incomplete"]], [&json!([]); 2]);
+    let node = Node::start_in(node.home, "lone", &[]).await;
+    assert_eq!(ok(&node, "kv get late").trim(), LATE);
+    assert!(ok(&node, "group get club late").contains(LATE));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lone_node_that_lost_records_keeps_the_rest_and_waits_for_its_operator() {
+    let node = lone_node("KILL").await;
+    damage_late(&node.data().join("store/logs"), 0xff);
+    let said = stderr(&output(&mut node.aether(&["repair"])));
+    let node = Node::start_in(node.home, "lone", &[]).await;
+    for step in ["kv recover", "queue recover", "group recover club"] {
+        assert!(said.contains(&format!("`aether {step}`")), "{said}");
+        assert!(!node.client.health().await.unwrap().ok, "before {step}");
+        ok(&node, step);
+    }
+    until("readiness", || async { node.client.health().await.unwrap().ok }).await;
+    assert_eq!(ok(&node, "kv get early").trim(), "kept");
+    assert!(ok(&node, "group get club early").contains("kept"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_cut_of_the_engines_journal_a_group_takes_its_blocks_from_its_log() {
+    let node = lone_node("TERM").await;
+    damage_late(&node.data().join("store/engine"), 0xff);
+    let report: Value = serde_json::from_str(&ok(&node, "repair -o json")).unwrap();
+    assert_eq!(report["incomplete"].as_array().unwrap().len(), 3, "{report}");
+    let node = Node::start_in(node.home, "lone", &[]).await;
+    assert!(ok(&node, "group get club late").contains(LATE));
+    ok(&node, "kv recover");
+    assert_eq!(ok(&node, "kv get early").trim(), "kept");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_row_costs_only_its_store_and_a_group_executes_again() {
+    let node = lone_node("TERM").await;
+    let faults = Faults::new();
+    let options = Options { faults: Some(faults.clone()), ..Options::default() };
+    let store = Store::open(node.data().join("store"), options).unwrap();
+    for name in ["raft-rows", "groups"] {
+        let keyspace = store.keyspace(name).unwrap();
+        let mut rows = keyspace.prefix(b"").map(Result::unwrap);
+        let (key, value) = rows.find(|(_, value)| find_late(value).is_some()).unwrap();
+        let mut batch = Batch::new();
+        batch.put(&keyspace, &*key, &value);
+        faults.flip_next_write(0);
+        store.commit(batch, Durability::Synced).await.unwrap();
+    }
+    drop(store);
+    let report: Value = serde_json::from_str(&ok(&node, "repair -o json")).unwrap();
+    assert_eq!(report["dropped"].as_array().unwrap().len(), 1, "{report}");
+    assert_eq!(report["dropped"][0]["kind"], "store");
+    let node = Node::start_in(node.home, "lone", &[]).await;
+    until("readiness", || async { node.client.health().await.unwrap().ok }).await;
+    assert!(ok(&node, "group get club late").contains(LATE));
+    assert_eq!(node.client.replication().await.unwrap().len(), 2);
 }
 
 /// Overwrites the row with the state that a group starts from, so that the group fails to open.

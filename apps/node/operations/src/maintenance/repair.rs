@@ -44,8 +44,10 @@ struct Report {
     damaged: Option<PathBuf>,
     /// Whether the storage engine could be opened. If not, only the logs are recovered.
     engine: bool,
-    /// The number of engine journals whose tail was discarded.
+    /// The number of engine journals that were cut at their damage.
     journals: usize,
+    /// The files in which damage was undone.
+    mended: Vec<PathBuf>,
     rows: Vec<Rows>,
     spaces: Vec<Space>,
     #[serde(flatten)]
@@ -98,7 +100,7 @@ pub(crate) fn is_interrupted(data: &Path) -> bool {
     !data.join(STORE).exists() && store(data, COMPLETE).exists()
 }
 
-pub fn repair(common: &Common, kinds: &[&Kind], is_dry: bool) -> anyhow::Result<()> {
+pub fn repair(common: &Common, kinds: &[&'static Kind], is_dry: bool) -> anyhow::Result<()> {
     let data = common.node_folder()?;
     #[cfg(unix)]
     system::raise_file_limit();
@@ -159,27 +161,25 @@ fn remove(folder: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Copies the rows that need no rebuilding. A Raft group's rows are copied completely or not at
-/// all, because a replica with missing rows would serve its incomplete state as if it were correct.
-fn copy(damaged_store: &DamagedStore, new: &Path) -> anyhow::Result<(Store, Vec<CopyStats>)> {
+/// Copies the rows that need no rebuilding, and finds what is left of the Raft groups.
+fn copy(
+    damaged_store: &DamagedStore,
+    new: &Path,
+) -> anyhow::Result<(Store, Vec<CopyStats>, raft::Repaired)> {
     let store = Store::open(new, Options::default())?;
     let mut rows = damaged_store.copy(&store, &REPAIRED)?;
-    let is_raft = |stats: &CopyStats| raft::KEYSPACES.contains(&stats.name.as_str());
-    let is_incomplete = |stats: &CopyStats| match stats.name.as_str() {
-        raft::JOURNAL => stats.lost > 0 && raft::needs_journal(&store),
-        _ => is_raft(stats) && (stats.lost > 0 || damaged_store.journals() > 0),
-    };
-    if !rows.iter().any(is_incomplete) {
-        return Ok((store, rows));
+    let repaired = raft::mark_repaired(damaged_store, &store, &rows)?;
+    if repaired != raft::Repaired::Unusable {
+        return Ok((store, rows, repaired));
     }
     drop(store);
     remove(new)?;
     let store = Store::open(new, Options::default())?;
     damaged_store.copy(&store, &[&REPAIRED[..], &raft::KEYSPACES].concat())?;
-    for stats in rows.iter_mut().filter(|stats| is_raft(stats)) {
+    for stats in rows.iter_mut().filter(|stats| raft::KEYSPACES.contains(&stats.name.as_str())) {
         stats.lost += std::mem::take(&mut stats.copied);
     }
-    Ok((store, rows))
+    Ok((store, rows, repaired))
 }
 
 fn rebuild(
@@ -187,10 +187,11 @@ fn rebuild(
     new: &Path,
     key: &SecretKey,
     data: &Path,
-    kinds: &[&Kind],
+    kinds: &[&'static Kind],
 ) -> anyhow::Result<Report> {
     let failed = || format!("failed to create the new store in {}", new.display());
-    let (store, rows) = copy(damaged_store, new).with_context(failed)?;
+    let (store, rows, raft) = copy(damaged_store, new).with_context(failed)?;
+    aether_consensus::mark_repaired(damaged_store, &store, &rows).with_context(failed)?;
     let bar = bar();
     let spaces = repair_spaces(damaged_store.store(), &store, key, |progress| {
         if progress.done % 256 == 0 {
@@ -202,8 +203,6 @@ fn rebuild(
     bar.finish_and_clear();
     let spaces = spaces.with_context(failed)?;
     let engine = damaged_store.store().is_some();
-    let is_trimmed = damaged_store.store().is_some_and(|store| store.trimmed() > 0);
-    let journals = damaged_store.journals().max(usize::from(is_trimmed));
     let inventory = inventory::read(data);
     let rebuilt = Rebuilt {
         damaged: damaged_store,
@@ -212,12 +211,14 @@ fn rebuild(
         spaces: &spaces,
         me: key.public(),
         raft_kinds: kinds,
+        raft,
     };
     let losses = rebuilt.losses(inventory.as_deref().unwrap_or_default());
     Ok(Report {
         damaged: None,
         engine,
-        journals,
+        journals: damaged_store.journals(),
+        mended: damaged_store.mended(),
         rows: rows.into_iter().map(Rows::from).collect(),
         spaces: spaces.into_iter().map(Space::from).collect(),
         losses,
@@ -267,6 +268,9 @@ fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
         Some(name) => format!("{noun} {}", output::sanitize(name)),
         None => format!("{noun} with an unreadable name"),
     };
+    for file in &report.mended {
+        output::note(&format!("mended damage in {}: check the disk", file.display()));
+    }
     for loss in &report.losses.dropped {
         output::note(&format!("dropped this node's copy of the {}: {}", named(loss), loss.advice));
     }
@@ -305,14 +309,15 @@ pub(crate) fn may_help(error: &anyhow::Error) -> bool {
         matches!(
             cause.downcast_ref::<OpenError>(),
             Some(OpenError::Damaged { .. } | OpenError::Engine { .. } | OpenError::Missing { .. })
-        ) || matches!(cause.downcast_ref::<LogError>(), Some(LogError::Corrupt { .. }))
-            || matches!(
-                cause.downcast_ref::<StartError>(),
-                Some(StartError::Log(LogError::Corrupt { .. }))
-            )
-            || matches!(
-                cause.downcast_ref::<ReadError>(),
-                Some(ReadError::Corrupt { .. } | ReadError::Engine { .. })
-            )
+        ) || matches!(
+            cause.downcast_ref::<LogError>(),
+            Some(LogError::Corrupt { .. } | LogError::Shortened { .. })
+        ) || matches!(
+            cause.downcast_ref::<StartError>(),
+            Some(StartError::Log(LogError::Corrupt { .. } | LogError::Shortened { .. }))
+        ) || matches!(
+            cause.downcast_ref::<ReadError>(),
+            Some(ReadError::Corrupt { .. } | ReadError::Engine { .. })
+        )
     })
 }

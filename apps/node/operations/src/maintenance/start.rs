@@ -57,7 +57,9 @@ pub async fn spawn(
 /// Adds a hint to an error that a repair might fix.
 pub fn suggest_repair(error: anyhow::Error) -> anyhow::Error {
     match repair::may_help(&error) {
-        true => error.context("the data folder is corrupt; see `aether repair --help`"),
+        true => error.context(
+            "the data folder is corrupt; see `aether repair --help`, and run `aether repair`",
+        ),
         false => error,
     }
 }

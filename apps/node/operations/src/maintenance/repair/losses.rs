@@ -1,18 +1,18 @@
 //! The replicas that a repair drops: those that the node had, and the new store lacks.
 
-use aether_consensus::{Memberships, raft};
+use aether_consensus::{Membership, Memberships, raft};
 use aether_core::PublicKey;
 use aether_crdt::Repaired;
 use aether_node_api::replication::kind::Kind;
-use aether_node_frame::feature::Stored;
+use aether_node_frame::{feature::Stored, replication::Subject, terminal::output};
 use aether_store::{CopyStats, DamagedStore, Store};
 use serde::Serialize;
 
-/// The prefix of the keyspaces and logs of groups and ledgers.
-const GROUP_PREFIX: &str = "group";
+/// The keyspaces of groups and ledgers, whose keys start with the group's id.
+const GROUP_KEYSPACES: [&str; 2] = ["groups", "group-blocks"];
 
 /// A replica that was damaged.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Loss {
     /// `None` if the record that holds the replica's name is unreadable, or if another program
     /// created the replica.
@@ -43,7 +43,8 @@ pub(super) struct Rebuilt<'a> {
     pub(super) spaces: &'a [Repaired],
     /// The node's key.
     pub(super) me: PublicKey,
-    pub(super) raft_kinds: &'a [&'a Kind],
+    pub(super) raft_kinds: &'a [&'static Kind],
+    pub(super) raft: raft::Repaired,
 }
 
 impl Rebuilt<'_> {
@@ -51,24 +52,21 @@ impl Rebuilt<'_> {
     pub(super) fn losses(&self, inventory: &[Stored]) -> Losses {
         let kept_raft = self.raft_replicas(self.new);
         let kept_groups = Memberships::read(self.new, self.me).unwrap_or_default();
+        let recorded =
+            self.damaged.store().map(|store| self.raft_replicas(store)).unwrap_or_default();
         let mut losses = Losses::default();
         for stored in inventory {
             let raft_kind = self.raft_kinds.iter().find(|kind| kind.id.as_str() == stored.kind);
             let dropped = if let Some(kind) = raft_kind {
                 let loss = raft_loss(kind, &stored.name);
-                if kept_raft.contains(&loss) {
-                    let incomplete = Loss { advice: CATCH_UP.to_owned(), ..loss };
-                    losses.incomplete.extend(self.has_cut_journal().then_some(incomplete));
-                    None
-                } else {
-                    Some(loss)
-                }
+                (!kept_raft.contains(&loss)).then_some(loss)
             } else if let Some(id) = &stored.id {
                 let is_kept = self.spaces.iter().any(|kept| kept.space.to_string() == *id);
                 (!is_kept).then(|| loss(stored, JOIN_AGAIN))
-            } else if kept_groups.iter().any(|kept| kept.name() == stored.name) {
-                let advice = format!("{CATCH_UP}; {FOUND_ANEW}");
-                losses.incomplete.extend(self.has_cut_groups().then(|| loss(stored, &advice)));
+            } else if let Some(kept) = kept_groups.iter().find(|kept| kept.name() == stored.name) {
+                let advice =
+                    catch_up(&format!("`aether group recover {}`", output::quote(&stored.name)));
+                losses.incomplete.extend(self.is_cut(kept).then(|| loss(stored, &advice)));
                 None
             } else {
                 Some(loss(stored, JOIN_AGAIN))
@@ -78,9 +76,17 @@ impl Rebuilt<'_> {
                 None => losses.kept.push(stored.clone()),
             }
         }
+        for kept in &kept_raft {
+            let groups = |all: &[Loss]| all.iter().filter(|other| *other == kept).count();
+            let is_cut =
+                self.raft != raft::Repaired::Whole || groups(&kept_raft) < groups(&recorded);
+            let loss = Loss { advice: catch_up(&self.raft_recovery(kept)), ..kept.clone() };
+            if is_cut && !losses.incomplete.contains(&loss) {
+                losses.incomplete.push(loss);
+            }
+        }
         // The damaged store may know more: an earlier release kept no inventory.
-        let recorded = self.damaged.store().map(|store| self.raft_replicas(store));
-        for loss in recorded.into_iter().flatten().filter(|loss| !kept_raft.contains(loss)) {
+        for loss in recorded.into_iter().filter(|loss| !kept_raft.contains(loss)) {
             if loss.name.is_none() || !losses.dropped.contains(&loss) {
                 losses.dropped.push(loss);
             }
@@ -88,15 +94,28 @@ impl Rebuilt<'_> {
         losses
     }
 
-    /// Whether rows of groups may be lost. Nothing tells whose they were.
-    fn has_cut_groups(&self) -> bool {
-        let is_cut = |stats: &CopyStats| stats.name.starts_with(GROUP_PREFIX) && stats.lost > 0;
-        self.has_cut_journal() || self.rows.iter().any(is_cut)
+    /// Whether a group may have lost votes, blocks or rows.
+    fn is_cut(&self, group: &Membership) -> bool {
+        let id = group.id();
+        let votes = format!("group-{:.32}", id.to_string());
+        let is_own = |name: &str| {
+            name == votes
+                || (GROUP_KEYSPACES.contains(&name)
+                    && !self.damaged.is_whole(self.new, name, id.as_bytes()))
+        };
+        self.damaged.journals() > 0
+            || self.damaged.store().is_none()
+            || self.rows.iter().any(|stats| stats.lost > 0 && is_own(&stats.name))
     }
 
-    /// Whether the end of a journal was discarded, by the repair or silently by the engine.
-    fn has_cut_journal(&self) -> bool {
-        self.damaged.journals() > 0 || self.damaged.store().is_none_or(|store| store.trimmed() > 0)
+    /// Returns the command that recovers a Raft replica.
+    fn raft_recovery(&self, replica: &Loss) -> String {
+        let mut kinds = self.raft_kinds.iter();
+        let kind = kinds.find(|kind| Some(kind.id.as_str()) == replica.kind.as_deref());
+        match (kind, &replica.name) {
+            (Some(kind), Some(name)) => Subject { kind, name, me: self.me }.command("recover", ""),
+            _ => "its recovery".to_owned(),
+        }
     }
 
     /// Describes each Raft group of a store as if it were dropped. A sharded map has many groups.
@@ -119,9 +138,12 @@ impl Rebuilt<'_> {
 
 const JOIN_AGAIN: &str = "join it again with its ticket";
 
-const CATCH_UP: &str = "it fetches them from other members, if there are any";
-
-const FOUND_ANEW: &str = "if it stalls instead, found a new one from what is left of its state";
+fn catch_up(recovery: &str) -> String {
+    format!(
+        "start the node, which takes them from its logs or from other members; if it stays \
+         unavailable for lack of members, accept the loss with {recovery}"
+    )
+}
 
 fn loss(Stored { kind, name, .. }: &Stored, advice: &str) -> Loss {
     Loss {
