@@ -6,7 +6,7 @@
 #   testnet/run.sh --long
 #   testnet/run.sh [--nodes 5] [--seed N] [--input FILE] [--json FILE] [--keep] [--data FOLDER]
 #                  [--stages form,publish,restart,serve,spread,maps,type,kills,agree,pay,store,
-#                            edge,flood,churn,outage,shards,queue,drill,evm,jobs]
+#                            edge,flood,churn,outage,shards,queue,drill,evm,jobs,chaos]
 #
 # The stage `maps` writes 20,000 keys to one map through all nodes, one of which is killed in the
 # middle, and shows that all end with the same and with all that was acknowledged; AETHER_MAPS_KEYS
@@ -47,7 +47,12 @@
 # The stage `shards`, which runs only when named, checks such histories of a sharded map while its
 # shards move and split and its nodes fail. It takes the variables of `store`.
 #
-# The stage `drill`, which runs only when named, has an operator give new disks to the nodes of a
+# The stage `chaos`, which runs only when named, has seeds draw a setting, faults and an operator's
+# steps. It shows that nothing is lost, forked or misreported, and that the printed commands lead back
+# to service. AETHER_CHAOS_SEEDS says how many seeds, AETHER_CHAOS_SEED the first, and
+# AETHER_CHAOS_AT_ONCE how many at a time. AETHER_OLD names the last release's program.
+#
+# The stage `drill` is `chaos` with narrower seeds: it has an operator give new disks to the nodes of a
 # store, a sharded map or a broker, replace and remove them, restore and recover, by the guide's
 # commands and under writes. AETHER_DRILLS says how many seeds, and AETHER_DRILLS_AT_ONCE how many
 # at a time.
@@ -56,7 +61,7 @@
 # network.max_memory and that the others are served; AETHER_FLOOD_SECONDS makes its turns longer.
 #
 # AETHER_PROFILE names the cargo profile: dev, which the tests build anyway, unless given.
-# AETHER_BUILT names a folder where both programs are built already, so that nothing is built.
+# AETHER_BUILT names a folder where the programs are built already, so that nothing is built.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -81,7 +86,7 @@ esac
 
 profile=${AETHER_PROFILE:-dev}
 programs=(--bin aether)
-[ $# = 0 ] || programs+=(--bin aether-lab --bin pool)
+[ $# = 0 ] || programs+=(--bin aether-lab --bin aether-chaos --bin pool)
 
 echo "building, profile $profile: the first build takes about seven minutes on two cores" >&2
 target=$(

@@ -3,7 +3,7 @@
 
 # Nodes would read these variables as settings, so only the checks that they are meant for get them.
 declare -A given=()
-for variable in AETHER_{CLUSTER_SEEDS,DRILLS,FUZZ_SECONDS,HISTORIES,KILLS,OLD,PROFILE,SEEDS,SOAK_MINUTES}; do
+for variable in AETHER_{CHAOS_SEEDS,CLUSTER_SEEDS,DRILLS,FUZZ_SECONDS,HISTORIES,KILLS,OLD,PROFILE,SEEDS,SOAK_MINUTES}; do
     given[$variable]=${!variable-}
     unset "$variable"
 done

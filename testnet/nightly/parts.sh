@@ -2,7 +2,7 @@
 # Sourced by nightly.sh: the checks of each part. A short run leaves out what CI runs anyway.
 
 parts=(seeds model values kills store queue jobs evm web tour networks systems compat api soak
-    upgrade packages fuzz mutants bench)
+    chaos upgrade packages fuzz mutants bench)
 
 # CI ends with one of these short checks. Each must have fixed seeds, take at most about two minutes,
 # and compile nothing after `cargo test --workspace`.
@@ -52,7 +52,7 @@ part_store() {
     check histories "${histories[@]}" lab --stages store
     check shards "${histories[@]}" lab --stages shards
     check outage AETHER_KILLS="$(setting AETHER_KILLS 200 2)" lab --stages outage
-    check drill AETHER_DRILLS="$(setting AETHER_DRILLS 100 1)" ${short:+AETHER_DRILL_SEED=1} \
+    check drill AETHER_DRILLS="$(setting AETHER_DRILLS 100 1)" ${short:+AETHER_DRILL_SEED=0} \
         lab --nodes 2 --stages drill
     check cluster AETHER_CLUSTER_SEEDS="$(setting AETHER_CLUSTER_SEEDS 0..100 0..1)" \
         tests --workspace --test it -- cluster:: --ignored
@@ -126,6 +126,15 @@ part_compat() {
 part_api() { check released testnet/compat/api.sh; }
 
 part_soak() { check writes bench soak --minutes "${given[AETHER_SOAK_MINUTES]:-30}"; }
+
+# The lab draws the first seed, so a full run tries new ones.
+part_chaos() {
+    local seeds
+    seeds=AETHER_CHAOS_SEEDS=$(setting AETHER_CHAOS_SEEDS 500 6)
+    full new "$seeds" AETHER_OLD="${given[AETHER_OLD]}" AETHER_PROFILE="${given[AETHER_PROFILE]}" \
+        testnet/compat/chaos.sh
+    brief first "$seeds" AETHER_CHAOS_SEED=0 lab --nodes 2 --stages chaos
+}
 
 part_upgrade() { check rolling AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/upgrade.sh; }
 

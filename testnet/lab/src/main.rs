@@ -31,7 +31,7 @@ struct Args {
     /// Leave the nodes running after the last stage, until Ctrl-C
     #[arg(long)]
     keep: bool,
-    /// Stages to run [default: all but outage, shards, queue and drill; churn from 25
+    /// Stages to run [default: all but outage, shards, queue, drill and chaos; churn from 25
     /// nodes, flood on Linux]
     #[arg(long, value_name = "STAGES", value_delimiter = ',')]
     stages: Vec<Stage>,

@@ -2,9 +2,9 @@
 //! function.
 
 mod agree;
+mod chaos;
 mod churn;
 mod crash;
-mod drill;
 mod edge;
 #[cfg(feature = "evm")]
 mod evm;
@@ -93,6 +93,9 @@ pub enum Stage {
     Evm,
     /// Nodes count words by MapReduce, and a worker is killed.
     Jobs,
+    /// Seeds draw settings, faults and an operator's steps, under which nothing may be lost, forked
+    /// or misreported, and service must return. Not run by default.
+    Chaos,
 }
 
 impl Stage {
@@ -141,6 +144,7 @@ impl Stage {
             #[cfg(feature = "evm")]
             Self::Evm => "evm",
             Self::Jobs => "jobs",
+            Self::Chaos => "chaos",
         }
     }
 
@@ -165,7 +169,8 @@ impl Stage {
             Self::Outage => outage::run(lab).await,
             Self::Shards => shards::run(lab).await,
             Self::Queue => store::run(lab, self.name(), Subject::Broker).await,
-            Self::Drill => drill::run(lab).await,
+            Self::Drill => chaos::run(lab, &chaos::DRILL).await,
+            Self::Chaos => chaos::run(lab, &chaos::CHAOS).await,
             #[cfg(feature = "evm")]
             Self::Evm => evm::run(lab).await,
             Self::Jobs => jobs::run(lab).await,

@@ -26,6 +26,7 @@ const CRATES: &[&str] = &[
     "apps/node/stores",
     "apps/node/web",
     "apps/queue",
+    "testnet/chaos",
 ];
 
 /// Returns the modules in the layout table, lowest first.

@@ -31,6 +31,7 @@ const UNPACKED: &[&str] = &[
     "apps/queue/src",
     "apps/registry/src",
     "apps/tables/src",
+    "testnet/chaos/src",
 ];
 
 /// Returns all source files of the workspace members, without duplicates.

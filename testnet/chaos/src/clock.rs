@@ -1,0 +1,53 @@
+//! Time that passes more slowly on a crowded machine.
+//!
+//! A thread counts its own short sleeps, and not what it waits for a processor in between. So
+//! deadlines stretch while the nodes are starved too, and stand still while the machine does.
+
+use std::{
+    sync::{
+        Once,
+        atomic::{AtomicU32, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+const TICK: Duration = Duration::from_millis(20);
+
+/// Returns the time since the first call.
+pub(crate) fn now() -> Duration {
+    static TICKS: AtomicU32 = AtomicU32::new(0);
+    static TICKER: Once = Once::new();
+    TICKER.call_once(|| {
+        thread::spawn(|| {
+            loop {
+                thread::sleep(TICK);
+                // Schedulers favour a thread that wakes up. At times this one queues like others.
+                if TICKS.fetch_add(1, Ordering::Relaxed).is_multiple_of(2) {
+                    thread::yield_now();
+                }
+            }
+        });
+    });
+    TICK * TICKS.load(Ordering::Relaxed)
+}
+
+/// Waits until a condition holds, asking ever less often. Returns `false` after `limit`.
+pub(crate) fn wait(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
+    let began = now();
+    loop {
+        let waited = now() - began;
+        if holds() {
+            return true;
+        }
+        if waited >= limit {
+            return false;
+        }
+        thread::sleep((waited / 8).clamp(TICK, 25 * TICK));
+    }
+}
+
+/// Lets real time pass, where no verdict depends on it.
+pub(crate) fn pass(seconds: u64) {
+    thread::sleep(Duration::from_secs(seconds));
+}

@@ -1,0 +1,78 @@
+//! A client of one node's API on the loopback interface.
+//!
+//! It speaks HTTP/1.0, where a response ends with its connection. So no request is ever repeated
+//! or sent on a connection to an earlier process.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::{Ipv4Addr, TcpStream},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+
+/// A write that times out may still take effect.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Api {
+    pub(crate) port: u16,
+    /// The port of the workload's own listener, if it has one.
+    pub(crate) listener_port: u16,
+}
+
+impl Api {
+    pub(crate) const fn listener(self) -> Self {
+        Self { port: self.listener_port, ..self }
+    }
+
+    pub(crate) fn get(self, path: &str) -> Result<Value> {
+        self.send("GET", path, &[])
+    }
+
+    pub(crate) fn post(self, path: &str, body: &Value) -> Result<Value> {
+        self.request("POST", path, "application/json", body.to_string().as_bytes())
+    }
+
+    pub(crate) fn send(self, method: &str, path: &str, body: &[u8]) -> Result<Value> {
+        self.request(method, path, "application/octet-stream", body)
+    }
+
+    fn request(self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Value> {
+        let address = (Ipv4Addr::LOCALHOST, self.port).into();
+        let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
+        let head = format!(
+            "{method} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: {kind}\r\n\
+             Content-Length: {}\r\n\r\n",
+            body.len()
+        );
+        stream.write_all(&[head.as_bytes(), body].concat())?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).context("no answer")?;
+        let (head, body) = response.split_once("\r\n\r\n").context("no answer")?;
+        let status = head.split(' ').nth(1).unwrap_or_default();
+        ensure!(status.starts_with('2'), "{status} {:.300}", reason(body));
+        Ok(if body.is_empty() { Value::Null } else { serde_json::from_str(body)? })
+    }
+}
+
+/// Returns the telling part of a refusal.
+fn reason(body: &str) -> String {
+    let json: Value = serde_json::from_str(body).unwrap_or_default();
+    json.get("detail").or(json.get("reasons")).map_or(body.to_owned(), Value::to_string)
+}
+
+pub(crate) fn list(value: &Value) -> Result<&Vec<Value>> {
+    value.as_array().with_context(|| format!("expected a list, but got {value}"))
+}
+
+pub(crate) fn text(value: &Value) -> Result<&str> {
+    value.as_str().with_context(|| format!("expected a string, but got {value}"))
+}
+
+pub(crate) fn number(value: &Value) -> Result<u64> {
+    value.as_u64().with_context(|| format!("expected a number, but got {value}"))
+}

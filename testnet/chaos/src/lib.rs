@@ -1,0 +1,41 @@
+//! Tries the `aether` program in settings that nobody chose.
+//!
+//! A seed draws a plan: how many nodes keep what, how they found it, which faults strike, and which
+//! of the guides' procedures an operator carries out. Real processes then go through that plan,
+//! while a client at each node writes and reads. Only public commands and HTTP are used, so any
+//! release can be tried. Four laws must hold:
+//!
+//! - *Kept*: what a node has shown or acknowledged stays true, unless the operator has accepted a
+//!   loss. Even then, what a surviving disk has shown stays true.
+//! - *Same*: no two nodes give conflicting answers.
+//! - *Honest*: a ready node serves current data, a node that may be stopped isn't missed, and
+//!   `doctor` names what is broken within 30 seconds.
+//! - *Recoverable*: while one whole copy exists, the printed commands lead back to service.
+//!
+//! A seed repeats the plan, but not the timing of the processes.
+//!
+//! # Source layout
+//!
+//! | module | job |
+//! |---|---|
+//! | `proto` | the plan, the laws and the reading of advice, with no clock, file or socket |
+//! | `clock` | time that passes more slowly on a crowded machine |
+//! | `http` | a client of one node's API |
+//! | `sandbox` | namespaces, with small disks and a firewall |
+//! | `machine` | a node's process, disk and clock |
+//! | `workloads` | what the nodes keep, one file for each |
+//! | `clients` | the threads that write and read |
+//! | `run` | the operator, who carries out one plan |
+//! | `search` | many seeds, each in a process of its own |
+
+mod clients;
+mod clock;
+mod http;
+mod machine;
+mod proto;
+mod run;
+mod sandbox;
+mod search;
+mod workloads;
+
+pub use self::search::Search;

@@ -1,0 +1,222 @@
+//! One node's process, disk and clock. All paths are relative to the seed's folder.
+
+use std::{
+    env,
+    fs::{self, File},
+    net::{Ipv4Addr, TcpListener},
+    os::unix::fs::FileExt as _,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result};
+
+use crate::{
+    clock,
+    http::Api,
+    proto::dice::Dice,
+    sandbox::{Endpoint, Sandbox, tool},
+};
+
+const KEY: &str = "identity.key";
+
+/// Returns the library that sets a process's clock, if it is installed.
+pub(crate) fn find_faketime() -> Option<String> {
+    tool("faketime", &["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).ok()
+}
+
+/// How a command has ended.
+pub(crate) struct Reply {
+    /// `None` if it was interrupted.
+    pub(crate) status: Option<i32>,
+    pub(crate) output: String,
+    pub(crate) errors: String,
+}
+
+impl Reply {
+    pub(crate) fn is_ok(&self) -> bool {
+        self.status == Some(0)
+    }
+}
+
+pub(crate) struct Machine {
+    /// The name of the disk's folder, and of the files beside it.
+    pub(crate) name: String,
+    pub(crate) program: PathBuf,
+    pub(crate) faketime: Option<String>,
+    pub(crate) port: u16,
+    pub(crate) api: Api,
+    /// Empty until the node has started.
+    pub(crate) peer: String,
+    process: Option<Child>,
+}
+
+impl Machine {
+    pub(crate) fn new(index: usize, program: &Path, sandbox: Option<Sandbox>) -> Result<Self> {
+        let name = format!("node{index}");
+        fs::create_dir(&name)?;
+        sandbox.map(|sandbox| sandbox.mount_disk(&name)).transpose()?;
+        let port = |first: u16| match sandbox {
+            Some(_) => anyhow::Ok(first + u16::try_from(index)?),
+            None => Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port()),
+        };
+        Ok(Self {
+            name,
+            program: program.to_owned(),
+            faketime: None,
+            port: port(4100)?,
+            api: Api { port: port(7100)?, listener_port: port(8100)? },
+            peer: String::new(),
+            process: None,
+        })
+    }
+
+    pub(crate) fn data(&self) -> String {
+        format!("{}/data", self.name)
+    }
+
+    pub(crate) fn file(&self, extension: &str) -> String {
+        format!("{}.{extension}", self.name)
+    }
+
+    pub(crate) fn address(&self) -> String {
+        format!("/ip4/127.0.0.1/tcp/{}", self.port)
+    }
+
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        Endpoint { port: self.port, pid: self.process.as_ref().map(Child::id) }
+    }
+
+    fn aether(&self) -> Result<Command> {
+        let mut command = Command::new(&self.program);
+        command.env_clear().env("HOME", env::current_dir()?).env("AETHER_SYSTEM_CONFIG", "");
+        command.args(["--data", &self.data(), "--config", &self.file("toml")]).stdin(Stdio::null());
+        Ok(command)
+    }
+
+    /// Runs a command of the program, and interrupts it after `limit`.
+    pub(crate) fn command(&self, line: &str, limit: Duration) -> Result<Reply> {
+        let mut command = self.aether()?;
+        command.stdout(File::create("stdout")?).stderr(File::create("stderr")?);
+        let mut child = command.args(line.split_whitespace()).spawn()?;
+        clock::wait(limit, || !matches!(child.try_wait(), Ok(None)));
+        child.kill()?;
+        let status = child.wait()?.code();
+        let read = |file| fs::read_to_string(file).map(|text| text.trim().to_owned());
+        Ok(Reply { status, output: read("stdout")?, errors: read("stderr")? })
+    }
+
+    pub(crate) fn spawn(&mut self) -> Result<()> {
+        let log = File::options().create(true).append(true).open(self.file("log"))?;
+        let mut command = self.aether()?;
+        command.arg("run").stdout(log.try_clone()?).stderr(log);
+        if let Some(library) = &self.faketime {
+            command.envs([
+                ("LD_PRELOAD", library.as_str()),
+                ("FAKETIME_TIMESTAMP_FILE", &self.file("clock")),
+                ("FAKETIME_CACHE_DURATION", "1"),
+                ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+                ("FAKETIME_FORCE_MONOTONIC_FIX", "0"),
+                ("NO_FAKE_STAT", "1"),
+            ]);
+        }
+        self.process = Some(command.spawn().context("can't start the node")?);
+        Ok(())
+    }
+
+    /// Whether the present process has published its API and answers there. Learns its peer id.
+    pub(crate) fn has_started(&mut self) -> bool {
+        let file = fs::read(format!("{}/api.json", self.data())).unwrap_or_default();
+        let file: serde_json::Value = serde_json::from_slice(&file).unwrap_or_default();
+        let Some(peer) = file["peer"].as_str() else { return false };
+        peer.clone_into(&mut self.peer);
+        file["pid"].as_u64() == self.endpoint().pid.map(u64::from)
+            && self.api.get("/v1/groups").is_ok()
+    }
+
+    pub(crate) fn is_running(&mut self) -> bool {
+        self.process.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+    }
+
+    pub(crate) fn signal(&mut self, name: &str) -> Result<()> {
+        if let (true, Some(pid)) = (self.is_running(), self.endpoint().pid) {
+            tool("sh", &["-c", &format!("kill -s {name} {pid}")])?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn kill(&mut self) {
+        if let Some(mut child) = self.process.take() {
+            let _ = child.kill().and_then(|()| child.wait());
+        }
+    }
+
+    /// Returns the error with which the node has ended, or else the end of its log.
+    pub(crate) fn last_words(&self) -> String {
+        let log = fs::read_to_string(self.file("log")).unwrap_or_default();
+        let lines: Vec<&str> = log.lines().collect();
+        let last = &lines[lines.len().saturating_sub(6)..];
+        last[last.iter().rposition(|line| line.starts_with("error")).unwrap_or(0)..].join(" ")
+    }
+
+    /// Sets the clock so many seconds ahead. The node notices within two seconds.
+    pub(crate) fn set_clock(&self, seconds: i64) -> Result<()> {
+        fs::write("clock", format!("{seconds:+}\n"))?;
+        Ok(fs::rename("clock", self.file("clock"))?)
+    }
+
+    /// Deletes all data but the key.
+    pub(crate) fn wipe(&self) -> Result<()> {
+        for entry in fs::read_dir(self.data())? {
+            let path = entry?.path();
+            if path.is_dir() {
+                fs::remove_dir_all(path)?;
+            } else if !path.ends_with(KEY) {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Flips a bit in the store, and says which. Large files and their latest bytes are favoured.
+    pub(crate) fn flip_bit(&self, dice: &mut Dice) -> Result<String> {
+        let mut files = Vec::new();
+        written_files(&Path::new(&self.data()).join("store"), &mut files)?;
+        if files.is_empty() {
+            return Ok("none, since the store is empty".to_owned());
+        }
+        files.sort_by(|one, other| other.cmp(one));
+        let among = dice.pick(&[2, 2, 3, usize::MAX]).min(files.len());
+        let (length, path) = &files[dice.below(among)];
+        let within = dice.pick(&[64, usize::MAX]).min(*length);
+        let offset = (length - 1 - dice.below(within)) as u64;
+        let file = File::options().read(true).write(true).open(path)?;
+        let mut byte = [0];
+        file.read_exact_at(&mut byte, offset)?;
+        file.write_all_at(&[byte[0] ^ (1 << dice.below(8))], offset)?;
+        Ok(format!("byte {offset} of {length} in {}", path.display()))
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Collects the files in a folder, with their lengths before the zeros that are allocated ahead.
+fn written_files(path: &Path, files: &mut Vec<(usize, PathBuf)>) -> Result<()> {
+    const EMPTY_PAGE: [u8; 4096] = [0; 4096];
+    if path.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| written_files(&entry?.path(), files))?;
+    } else if path.is_file() {
+        let bytes = fs::read(path)?;
+        let mut written = bytes.as_slice();
+        while let Some(rest) = written.strip_suffix(&EMPTY_PAGE).or(written.strip_suffix(&[0])) {
+            written = rest;
+        }
+        files.extend((!written.is_empty()).then(|| (written.len(), path.to_owned())));
+    }
+    Ok(())
+}

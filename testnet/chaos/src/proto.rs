@@ -1,0 +1,6 @@
+//! All that is decided without a clock, a file or a socket.
+
+pub(crate) mod advice;
+pub(crate) mod dice;
+pub(crate) mod laws;
+pub(crate) mod plan;

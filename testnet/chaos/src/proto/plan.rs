@@ -1,0 +1,389 @@
+//! What a seed draws: a setting, and the steps that follow the founding.
+//!
+//! Each seed turns on only some kinds of fault, so that rare combinations of those come up often.
+//! No plan destroys every copy of the data.
+
+use std::{collections::BTreeSet, fmt};
+
+use super::dice::Dice;
+
+/// The most members at a time.
+const MAX_MEMBERS: usize = 7;
+/// The number of nodes that hold each shard.
+const REPLICAS: usize = 3;
+const YEAR_SECONDS: i64 = 365 * 24 * 3600;
+
+/// How a workload is replicated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Family {
+    Simplex,
+    Raft,
+    /// By many Raft groups, so that a node has only a part of the data.
+    Shards,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Founding {
+    Ticket,
+    /// By one validator, to which the others are elected.
+    Elections,
+    Settings,
+    /// By settings, which differ on this node at first.
+    MistypedSettings(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Setting {
+    pub(crate) workload: &'static str,
+    pub(crate) family: Family,
+    pub(crate) nodes: usize,
+    /// The first so many nodes vote, and the others follow.
+    pub(crate) voters: usize,
+    pub(crate) founding: Founding,
+    /// The node that runs the last release until its first planned restart.
+    pub(crate) released: Option<usize>,
+}
+
+impl Setting {
+    pub(crate) const fn is_cluster(&self) -> bool {
+        matches!(self.founding, Founding::Settings | Founding::MistypedSettings(_))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fault {
+    Kill,
+    Pause,
+    /// The nodes reach each other, and no other node.
+    Cut,
+    /// The clock is so many seconds ahead.
+    Clock(i64),
+    FullDisk,
+    /// The node keeps only its key.
+    LostDisk,
+    /// The node returns from a backup that was taken before the trouble.
+    RestoredDisk,
+    FlippedBit,
+    /// A copy of the data folder runs as a second node.
+    KeyTwice,
+}
+
+impl Fault {
+    pub(crate) const fn destroys(self) -> bool {
+        matches!(self, Self::LostDisk | Self::RestoredDisk | Self::FlippedBit)
+    }
+}
+
+/// What becomes of the nodes that a trouble's first fault strikes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Healing {
+    Soon,
+    /// They return once the others have gone on without them.
+    Late,
+    Never,
+}
+
+/// Faults that overlap, and how the operator behaves meanwhile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Trouble {
+    pub(crate) faults: Vec<(Fault, Vec<usize>)>,
+    pub(crate) healing: Healing,
+    /// Whether the faults last until `doctor` names them, and nodes that can't serve say so.
+    pub(crate) is_watched: bool,
+    /// The seconds between two faults, and between the healing of two nodes.
+    pub(crate) gap: u64,
+    /// A node that the operator stops in the meantime, if `drain` allows it.
+    pub(crate) drained: Option<usize>,
+}
+
+impl Trouble {
+    /// Returns the nodes that some kinds of fault strike.
+    pub(crate) fn struck(&self, is_meant: impl Fn(Fault) -> bool) -> BTreeSet<usize> {
+        let faults = self.faults.iter().filter(|(fault, _)| is_meant(*fault));
+        faults.flat_map(|(_, nodes)| nodes).copied().collect()
+    }
+
+    /// Returns the nodes that the operator gives up.
+    pub(crate) fn abandoned(&self) -> &[usize] {
+        if self.healing == Healing::Soon { &[] } else { &self.faults[0].1 }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Trouble(Trouble),
+    /// Drains, stops and starts a node, which upgrades one of the last release.
+    Restart(usize),
+    /// Drains a node, and gives it an empty disk.
+    NewDisk(usize),
+    Add(usize),
+    Remove(usize),
+    Replace {
+        old: usize,
+        new: usize,
+    },
+    /// Starts a store, map or broker over from its own backup, at this node.
+    Rewind(usize),
+    /// The governor schedules rules that no release has.
+    UnknownRules,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Plan {
+    pub(crate) seed: u64,
+    pub(crate) setting: Setting,
+    pub(crate) steps: Vec<Step>,
+}
+
+impl Plan {
+    /// Draws a plan for one of the named workloads.
+    pub(crate) fn draw(seed: u64, workloads: &[(&'static str, Family)]) -> Self {
+        let mut dice = Dice::new(seed);
+        let setting = draw_setting(&mut dice, workloads);
+        let mut planner = Planner::new(dice, setting);
+        let faults = planner.faults();
+        let count = 2 + planner.dice.below(3);
+        let steps = (1..=count).map(|number| match planner.dice.one_in(4) {
+            true => planner.procedure(),
+            false => Step::Trouble(planner.trouble(&faults, number == count)),
+        });
+        let mut steps: Vec<Step> = steps.collect();
+        steps.extend(
+            setting.released.filter(|node| planner.members.contains(node)).map(Step::Restart),
+        );
+        Self { seed, setting, steps }
+    }
+
+    /// Draws a drill: the procedures of Raft's workloads, which consecutive seeds take in turn.
+    pub(crate) fn drill(seed: u64, workloads: &[(&'static str, Family)]) -> Self {
+        let mut workloads = workloads.to_vec();
+        workloads.retain(|(_, family)| *family != Family::Simplex);
+        let (workload, family) = workloads[(seed % workloads.len() as u64) as usize];
+        let mut dice = Dice::new(seed);
+        let nodes = 3 + dice.below(2);
+        let founding = Founding::Ticket;
+        let setting = Setting { workload, family, nodes, voters: 3, founding, released: None };
+        let mut planner = Planner::new(dice, setting);
+        let steps = (0..4).map(|_| match planner.dice.one_in(6) {
+            true => Step::Trouble(planner.loss_of_two()),
+            false => planner.procedure(),
+        });
+        let mut steps: Vec<Step> = steps.collect();
+        steps.push(Step::Restart(planner.dice.pick(&planner.members)));
+        Self { seed, setting, steps }
+    }
+
+    pub(crate) fn troubles(&self) -> impl Iterator<Item = &Trouble> {
+        self.steps.iter().filter_map(|step| match step {
+            Step::Trouble(trouble) => Some(trouble),
+            _ => None,
+        })
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "seed {}: {:?}", self.seed, self.setting)?;
+        self.steps.iter().try_for_each(|step| write!(f, "\n  {step:?}"))
+    }
+}
+
+fn draw_setting(dice: &mut Dice, workloads: &[(&'static str, Family)]) -> Setting {
+    let (workload, family) = dice.pick(workloads);
+    let nodes = dice.pick(&[1, 1, 2, 2, 3, 3, 3, 4, 4, 4, 4, 5, 5, 6, MAX_MEMBERS]);
+    let voters = if dice.one_in(3) { 1 + dice.below(nodes) } else { nodes };
+    let released = (nodes > 1 && dice.one_in(8)).then(|| dice.below(nodes));
+    let has_validators = family == Family::Simplex && voters > 1;
+    let founding = match dice.below(9) {
+        0 if has_validators && released.is_none() => Founding::MistypedSettings(dice.below(voters)),
+        0..3 => Founding::Settings,
+        3..6 if has_validators => Founding::Elections,
+        _ => Founding::Ticket,
+    };
+    Setting { workload, family, nodes, voters, founding, released }
+}
+
+/// Draws steps, and follows who is a member after each.
+struct Planner {
+    dice: Dice,
+    setting: Setting,
+    members: Vec<usize>,
+    /// The number of the next new node.
+    next: usize,
+}
+
+impl Planner {
+    fn new(dice: Dice, setting: Setting) -> Self {
+        Self { dice, setting, members: (0..setting.nodes).collect(), next: setting.nodes }
+    }
+
+    /// Draws the kinds of fault that are on. The last release gets only those that it survives.
+    fn faults(&mut self) -> Vec<Fault> {
+        use Fault::{
+            Clock, Cut, FlippedBit, FullDisk, KeyTwice, Kill, LostDisk, Pause, RestoredDisk,
+        };
+        if self.setting.released.is_some() {
+            return vec![Kill, Pause, Cut];
+        }
+        let clock = Clock(self.dice.pick(&[-120, 120, 3600, YEAR_SECONDS]));
+        let others = [Pause, Cut, clock, FullDisk, LostDisk, RestoredDisk, FlippedBit, KeyTwice];
+        let count = 1 + self.dice.below(4);
+        let mut faults = self.dice.some(count, &others);
+        // These two matter most beside the others.
+        for fault in [Kill, LostDisk] {
+            if !faults.contains(&fault) && self.dice.one_in(2) {
+                faults.push(fault);
+            }
+        }
+        faults
+    }
+
+    fn procedure(&mut self) -> Step {
+        let node = self.dice.pick(&self.members);
+        let is_simplex = self.setting.family == Family::Simplex;
+        let is_current = self.setting.released.is_none();
+        let least = if is_simplex { 1 } else { REPLICAS };
+        match self.dice.below(6) {
+            0 if is_current && self.keeps_a_copy(&[node].into()) => Step::NewDisk(node),
+            1 if self.members.len() < MAX_MEMBERS => Step::Add(self.add()),
+            2 if self.members.len() > least => {
+                self.members.retain(|member| *member != node);
+                Step::Remove(node)
+            }
+            3 => {
+                self.members.retain(|member| *member != node);
+                Step::Replace { old: node, new: self.add() }
+            }
+            4 if !is_simplex => Step::Rewind(node),
+            4 if is_current && !self.setting.is_cluster() => Step::UnknownRules,
+            _ => Step::Restart(node),
+        }
+    }
+
+    fn add(&mut self) -> usize {
+        self.members.push(self.next);
+        self.next += 1;
+        self.next - 1
+    }
+
+    fn trouble(&mut self, faults: &[Fault], is_last: bool) -> Trouble {
+        let mut attempts = 0;
+        loop {
+            // Some faults are never fair in some settings, such as a lone node's lost disk.
+            attempts += 1;
+            let faults = if attempts > 20 { &[Fault::Kill] } else { faults };
+            let count = self.dice.pick(&[1, 1, 2, 2, 3]);
+            let faults = self.dice.some(count, faults);
+            let trouble = Trouble {
+                faults: faults.into_iter().map(|fault| (fault, self.victims(fault))).collect(),
+                healing: match self.dice.below(8) {
+                    0 => Healing::Late,
+                    1..4 if is_last => Healing::Never,
+                    _ => Healing::Soon,
+                },
+                is_watched: self.dice.one_in(3),
+                gap: self.dice.pick(&[0, 0, 1, 2]),
+                drained: self.dice.one_in(3).then(|| self.dice.pick(&self.members)),
+            };
+            if self.is_fair(&trouble) {
+                return trouble;
+            }
+        }
+    }
+
+    fn loss_of_two(&mut self) -> Trouble {
+        let fault = self.dice.pick(&[Fault::Kill, Fault::LostDisk]);
+        let faults = vec![(fault, self.dice.some(2, &self.members))];
+        Trouble { faults, healing: Healing::Late, is_watched: false, gap: 0, drained: None }
+    }
+
+    fn victims(&mut self, fault: Fault) -> Vec<usize> {
+        let count = match self.dice.below(5) {
+            _ if matches!(fault, Fault::KeyTwice | Fault::Clock(_)) => 1,
+            0 => self.members.len(),
+            1 => 1 + self.dice.below(self.members.len()),
+            // The oldest member has often founded or led.
+            2 => return vec![self.members[0]],
+            _ => 1,
+        };
+        self.dice.some(count, &self.members)
+    }
+
+    /// Whether the laws can be asked to hold through a trouble.
+    fn is_fair(&self, trouble: &Trouble) -> bool {
+        let heals = trouble.healing == Healing::Soon;
+        if !trouble.struck(|fault| fault == Fault::KeyTwice).is_empty() {
+            // A key that runs twice uses up all that a group tolerates.
+            return heals && trouble.faults.len() == 1 && self.members.len() > 1;
+        }
+        let restored = trouble.struck(|fault| fault == Fault::RestoredDisk);
+        let damaged = trouble.struck(|fault| matches!(fault, Fault::LostDisk | Fault::FlippedBit));
+        if restored.len() == self.members.len() {
+            return heals && damaged.is_empty();
+        }
+        let mut lost = &restored | &damaged;
+        lost.extend(trouble.abandoned());
+        lost.is_empty() || (self.setting.released.is_none() && self.keeps_a_copy(&lost))
+    }
+
+    fn keeps_a_copy(&self, lost: &BTreeSet<usize>) -> bool {
+        // The founders of a cluster start over if none of them has its data.
+        let counts = |node: usize| !self.setting.is_cluster() || node < self.setting.voters;
+        self.members.iter().any(|node| !lost.contains(node) && counts(*node))
+            && (self.setting.family != Family::Shards || lost.len() < REPLICAS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WORKLOADS: [(&str, Family); 3] =
+        [("ledger", Family::Simplex), ("store", Family::Raft), ("map", Family::Shards)];
+
+    fn plans() -> impl Iterator<Item = Plan> {
+        (0..500).map(|seed| Plan::draw(seed, &WORKLOADS))
+    }
+
+    #[test]
+    fn a_seed_always_draws_the_same_plan() {
+        assert!(plans().eq(plans()));
+    }
+
+    #[test]
+    fn five_hundred_seeds_draw_everything() {
+        let text: String = plans().map(|plan| plan.to_string()).collect();
+        let words = "ledger store map Ticket Elections MistypedSettings Kill Pause Cut Clock(- \
+            FullDisk LostDisk RestoredDisk FlippedBit KeyTwice Soon Late Never Restart NewDisk Add \
+            Remove Replace Rewind UnknownRules";
+        words.split(' ').for_each(|word| assert!(text.contains(word), "no plan has {word}"));
+        let sizes: BTreeSet<usize> = plans().map(|plan| plan.setting.nodes).collect();
+        assert!(sizes.into_iter().eq(1..=7));
+        assert!(plans().any(|plan| plan.setting.voters < plan.setting.nodes));
+        assert!(plans().any(|plan| plan.setting.released.is_some()));
+    }
+
+    #[test]
+    fn steps_name_members_and_leave_a_copy() {
+        for plan in plans().chain((0..100).map(|seed| Plan::drill(seed, &WORKLOADS))) {
+            let mut members: BTreeSet<usize> = (0..plan.setting.nodes).collect();
+            for step in &plan.steps {
+                let is_sound = match step {
+                    Step::Add(node) => members.insert(*node),
+                    Step::Remove(node) => members.remove(node),
+                    Step::Replace { old, new } => members.remove(old) && members.insert(*new),
+                    Step::Restart(node) | Step::Rewind(node) => members.contains(node),
+                    Step::NewDisk(node) => members.contains(node) && members.len() > 1,
+                    Step::UnknownRules => plan.setting.family == Family::Simplex,
+                    Step::Trouble(trouble) => {
+                        let mut lost = trouble
+                            .struck(|fault| fault.destroys() && fault != Fault::RestoredDisk);
+                        lost.extend(trouble.abandoned());
+                        trouble.struck(|_| true).is_subset(&members) && lost != members
+                    }
+                };
+                assert!(is_sound && (1..=7).contains(&members.len()), "{step:?} in {plan}");
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The operator, who carries out one plan, and knows only what the program and its guides say.
+
+mod commands;
+mod faults;
+mod honesty;
+mod nodes;
+mod procedures;
+mod recovery;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::{
+    clients::Clients,
+    clock::{self, now},
+    machine::{Machine, find_faketime},
+    proto::{
+        dice::Dice,
+        laws::Rule,
+        plan::{Family, Fault, Plan, Step},
+    },
+    sandbox::Sandbox,
+    workloads::{self, Workload},
+};
+
+/// The limit of any wait for which no time is promised. Only a fault exceeds it.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+pub(crate) struct Programs {
+    pub(crate) current: PathBuf,
+    pub(crate) old: Option<PathBuf>,
+}
+
+pub(crate) struct Outcome {
+    pub(crate) has_passed: bool,
+    /// The plan, the history, and last the verdict.
+    pub(crate) report: String,
+    pub(crate) tally: BTreeMap<&'static str, u64>,
+}
+
+pub(crate) struct Run {
+    plan: Plan,
+    workload: &'static dyn Workload,
+    programs: Programs,
+    sandbox: Option<Sandbox>,
+    /// The library for wrong clocks, if the plan has any.
+    faketime: Option<String>,
+    /// For the details that a plan leaves open.
+    dice: Dice,
+    machines: Vec<Machine>,
+    clients: Clients,
+    /// The nodes that are expected to serve once all faults have healed.
+    members: BTreeSet<usize>,
+    /// The nodes that have lost data, or were given up, since all members last served.
+    damaged: BTreeSet<usize>,
+    /// The first ticket since the founding, or since the last restore or recovery.
+    ticket: String,
+    tally: BTreeMap<&'static str, u64>,
+}
+
+impl Run {
+    pub(crate) fn new(plan: Plan, programs: Programs) -> Result<Self> {
+        let workload = workloads::ALL.into_iter().find(|one| one.name() == plan.setting.workload);
+        let workload = workload.context("the plan names no workload")?;
+        let faults = plan.troubles().flat_map(|trouble| &trouble.faults);
+        let clocks = faults.filter(|(fault, _)| matches!(fault, Fault::Clock(_))).count();
+        Ok(Self {
+            workload,
+            programs,
+            sandbox: Sandbox::find(),
+            faketime: (clocks > 0).then(find_faketime).flatten(),
+            dice: Dice::new(!plan.seed),
+            machines: Vec::new(),
+            clients: Clients::new(workload),
+            members: BTreeSet::new(),
+            damaged: BTreeSet::new(),
+            ticket: String::new(),
+            tally: BTreeMap::new(),
+            plan,
+        })
+    }
+
+    pub(crate) fn perform(mut self) -> Outcome {
+        if let Err(error) = self.take_steps()
+            && !self.is_over()
+        {
+            let rule = error.downcast_ref::<Rule>().copied();
+            let causes = error.chain().skip(usize::from(rule.is_some())).map(ToString::to_string);
+            self.convict(rule.unwrap_or(Rule::FAILED), causes.collect::<Vec<_>>().join(": "));
+        }
+        if self.has_failed() {
+            self.members.iter().for_each(|node| self.note_doctor(*node));
+        }
+        let record = self.clients.record();
+        let Plan { seed, setting, .. } = self.plan;
+        let title = format!("seed {seed}, {} of {}", setting.workload, setting.nodes);
+        let mut report = format!("{}\n", self.plan);
+        for (time, event) in &record.history {
+            report += &format!("  {:6.2} {event}\n", time.as_secs_f64());
+        }
+        for (rule, (time, detail)) in &record.judge.breaches {
+            report += &format!("{title}: FAILED at {time:.2?}. {rule}: {detail}\n");
+        }
+        let has_passed = record.judge.breaches.is_empty();
+        if has_passed {
+            report += &format!("{title}: ok, {} writes in {:.0?}\n", record.acknowledged, now());
+        }
+        for machine in self.machines.iter().filter(|machine| !machine.peer.is_empty()) {
+            report = report.replace(&machine.peer, &machine.name);
+        }
+        self.tally.insert("writes acknowledged", record.acknowledged);
+        Outcome { has_passed, report, tally: self.tally }
+    }
+
+    fn take_steps(&mut self) -> Result<()> {
+        self.found()?;
+        self.settle()?;
+        for step in self.plan.steps.clone() {
+            if self.has_failed() {
+                return Ok(());
+            }
+            self.clients.note(format!("== {step:?}"));
+            match step {
+                Step::Trouble(trouble) => self.go_through(&trouble)?,
+                Step::Restart(node) => self.restart(node)?,
+                Step::NewDisk(node) => self.give_new_disk(node)?,
+                Step::Add(node) => self.add(node)?,
+                Step::Remove(node) => self.remove(node)?,
+                Step::Replace { old, new } => self.replace(old, new)?,
+                Step::Rewind(node) => self.rewind(node)?,
+                Step::UnknownRules => self.schedule_unknown_rules(),
+            }
+            self.settle()?;
+        }
+        self.check_block_time();
+        Ok(())
+    }
+
+    fn is_simplex(&self) -> bool {
+        self.workload.family() == Family::Simplex
+    }
+
+    fn is_sharded(&self) -> bool {
+        self.workload.family() == Family::Shards
+    }
+
+    fn has_failed(&self) -> bool {
+        !self.clients.record().judge.breaches.is_empty()
+    }
+
+    fn is_over(&self) -> bool {
+        self.clients.record().judge.is_over()
+    }
+
+    fn convict(&self, rule: Rule, detail: String) {
+        self.clients.record().judge.convict(now(), rule, detail);
+    }
+
+    fn count(&mut self, what: &'static str) {
+        *self.tally.entry(what).or_default() += 1;
+    }
+
+    /// Repeats an attempt until it succeeds, and fails with its last error.
+    fn until<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
+        let mut last = None;
+        clock::wait(PATIENCE, || last.insert(attempt(self)).is_ok() || self.is_over());
+        ensure!(!self.is_over(), "a law is broken");
+        last.expect("a wait makes at least one attempt")
+    }
+
+    /// Waits until some node has answered a new write and a read.
+    fn works_within(&self, limit: Duration) -> bool {
+        let began = now();
+        clock::wait(limit, || self.is_over() || self.clients.record().worked > began)
+    }
+}

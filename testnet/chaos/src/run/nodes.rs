@@ -1,0 +1,151 @@
+//! Sets up, starts, stops and asks nodes.
+
+use std::{collections::BTreeSet, fs};
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use super::{PATIENCE, Run};
+use crate::{
+    clock::{self, now},
+    http::list,
+    machine::Machine,
+    workloads::NAME,
+};
+
+impl Run {
+    pub(super) fn new_machine(&self, index: usize) -> Result<Machine> {
+        let mut machine = Machine::new(index, &self.programs.current, self.sandbox)?;
+        machine.faketime.clone_from(&self.faketime);
+        machine.set_clock(0)?;
+        Ok(machine)
+    }
+
+    /// Writes the settings by which a machine is the node `node`.
+    pub(super) fn configure(
+        &self,
+        machine: &Machine,
+        node: usize,
+        is_mistyped: bool,
+    ) -> Result<()> {
+        let others = self.members.iter().filter(|other| **other != node);
+        let seeds: Vec<String> = others.map(|other| self.machines[*other].address()).collect();
+        let seed = self.plan.seed;
+        let mut settings = format!(
+            "preset = 'local'\nmesh = 'chaos-{seed}'\napi.listen = '127.0.0.1:{}'\n\
+             network.mdns = false\nnetwork.listen = ['{}']\nnetwork.seeds = {seeds:?}\n",
+            machine.api.port,
+            machine.address()
+        );
+        if let Some(key) = self.workload.listener() {
+            settings += &format!("{key} = '127.0.0.1:{}'\n", machine.api.listener_port);
+        }
+        if self.plan.setting.is_cluster() {
+            let founders: Vec<_> = (0..self.plan.setting.voters).map(|n| format!("n{n}")).collect();
+            settings += &format!(
+                "[cluster]\nsecret = '{}'\nmembers = {founders:?}\nnode = 'n{node}'\n{}\n",
+                blake3::hash(&seed.to_be_bytes()),
+                self.workload.settings(is_mistyped)
+            );
+        }
+        Ok(fs::write(machine.file("toml"), settings)?)
+    }
+
+    /// Starts a node, and waits until it answers or has ended.
+    pub(super) fn launch(&mut self, node: usize) -> Result<bool> {
+        self.clients.note(format!("start {node}"));
+        self.clients.record().judge.on_start(now(), node);
+        let machine = &mut self.machines[node];
+        machine.spawn()?;
+        let has_come_up = clock::wait(PATIENCE, || !machine.is_running() || machine.has_started());
+        ensure!(has_come_up, "node {node} neither starts nor ends");
+        if !machine.is_running() {
+            self.clients.note(format!("node {node} has ended: {}", machine.last_words()));
+        }
+        Ok(machine.is_running())
+    }
+
+    /// Starts a node that has no reason to refuse.
+    pub(super) fn start(&mut self, node: usize) -> Result<()> {
+        self.configure(&self.machines[node], node, false)?;
+        ensure!(self.launch(node)?, "node {node} ends: {}", self.machines[node].last_words());
+        self.serve(node);
+        Ok(())
+    }
+
+    /// Sends a client to a member, unless it can't know yet what it is to serve.
+    pub(super) fn serve(&self, node: usize) {
+        if self.members.contains(&node) && (self.plan.setting.is_cluster() || self.has_copy(node)) {
+            self.clients.attach(node, self.machines[node].api);
+        }
+    }
+
+    pub(super) fn kill(&mut self, node: usize) {
+        self.clients.note(format!("kill {node}"));
+        self.clients.detach(node);
+        self.machines[node].kill();
+    }
+
+    /// Stops a node, either cleanly or not.
+    pub(super) fn stop(&mut self, node: usize) -> Result<()> {
+        if self.dice.one_in(2) {
+            self.kill(node);
+            return Ok(());
+        }
+        self.clients.note(format!("terminate {node}"));
+        self.clients.detach(node);
+        let machine = &mut self.machines[node];
+        machine.signal("TERM")?;
+        machine.signal("CONT")?;
+        ensure!(clock::wait(PATIENCE, || !machine.is_running()), "node {node} ignores SIGTERM");
+        Ok(())
+    }
+
+    /// Notes that a node's disk can't be counted on.
+    pub(super) fn write_off(&mut self, node: usize) {
+        self.damaged.insert(node);
+        self.clients.record().judge.set_held(node, BTreeSet::new());
+    }
+
+    /// Returns what a node says of the workload, which is `null` if it has no copy.
+    pub(super) fn report(&self, node: usize) -> Result<Value> {
+        Ok(self.machines[node].api.get("/v1/replication")?[0].clone())
+    }
+
+    pub(super) fn has_copy(&self, node: usize) -> bool {
+        !self.report(node).is_ok_and(|report| report.is_null())
+    }
+
+    pub(super) fn peers(&self) -> Vec<&str> {
+        self.machines.iter().map(|machine| machine.peer.as_str()).collect()
+    }
+
+    /// Returns the node that an entry in a list of members is about.
+    pub(super) fn node_of(&self, member: &Value) -> Option<usize> {
+        self.machines.iter().position(|machine| member["peer"] == machine.peer)
+    }
+
+    /// Returns the validators or voters, as a node knows them.
+    pub(super) fn voters_at(&self, node: usize) -> Result<BTreeSet<usize>> {
+        let report = match self.is_simplex() {
+            true => self.machines[node].api.get(&format!("/v1/groups/{NAME}/members"))?,
+            false => self.report(node)?,
+        };
+        let voters = list(&report["members"])?.iter().filter(|member| member["is_voter"] != false);
+        Ok(voters.filter_map(|member| self.node_of(member)).collect())
+    }
+
+    pub(super) fn voters(&mut self) -> Result<BTreeSet<usize>> {
+        self.until(|run| {
+            let node = run.any_member()?;
+            run.voters_at(node)
+        })
+    }
+
+    /// Draws one of the members that clients use.
+    pub(super) fn any_member(&mut self) -> Result<usize> {
+        let attached = self.clients.attached();
+        ensure!(!attached.is_empty(), "no member runs");
+        Ok(self.dice.pick(&attached))
+    }
+}

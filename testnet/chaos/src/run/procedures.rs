@@ -1,0 +1,225 @@
+//! The procedures of the guides: founding, and changing members.
+
+use anyhow::{Result, ensure};
+
+use super::Run;
+use crate::{
+    clock,
+    proto::{laws::NOTICE, plan::Founding},
+    workloads::NAME,
+};
+
+/// A version of the rules that no release has.
+const UNKNOWN_RULES: u8 = 99;
+
+impl Run {
+    pub(super) fn found(&mut self) -> Result<()> {
+        let setting = self.plan.setting;
+        let all = Vec::from_iter(0..setting.nodes);
+        self.machines = all.iter().map(|node| self.new_machine(*node)).collect::<Result<_>>()?;
+        self.members.extend(&all);
+        if let (Some(node), Some(old)) = (setting.released, &self.programs.old) {
+            self.machines[node].program.clone_from(old);
+            self.clients.record().judge.excused = Some(node);
+        }
+        for node in self.dice.some(all.len(), &all) {
+            let is_mistyped = setting.founding == Founding::MistypedSettings(node);
+            self.configure(&self.machines[node], node, is_mistyped)?;
+            ensure!(self.launch(node)?, "node {node} doesn't start");
+            self.serve(node);
+        }
+        match setting.founding {
+            Founding::Ticket => self.found_by_ticket(setting.voters)?,
+            Founding::Elections => {
+                self.found_by_ticket(1)?;
+                (1..setting.voters).try_for_each(|node| self.elect(Some(node), None))?;
+            }
+            Founding::Settings => {}
+            Founding::MistypedSettings(node) => {
+                if self.works_within(NOTICE / 5) {
+                    self.settle()?;
+                }
+                self.expect_named("the founders' settings differ");
+                self.stop(node)?;
+                self.start(node)?;
+            }
+        }
+        if self.ticket.is_empty() {
+            self.settle()?;
+            self.ticket = self.must(0, &self.line("ticket", ""))?;
+        }
+        Ok(())
+    }
+
+    fn found_by_ticket(&mut self, voters: usize) -> Result<()> {
+        self.ticket = self.must(0, &self.workload.create(voters))?;
+        if self.is_simplex() {
+            // A group that waits for its founders doesn't keep their nodes from being ready.
+            self.clients.record().judge.suspend();
+        }
+        self.serve(0);
+        (1..voters).try_for_each(|node| self.join(node, ""))?;
+        if self.is_simplex() {
+            self.must(0, &format!("group status {NAME} --wait 30s"))?;
+            self.clients.record().judge.resume(clock::now());
+            // The first ticket doesn't list the validators.
+            self.ticket = self.must(0, &self.line("ticket", ""))?;
+        }
+        (voters..self.machines.len()).try_for_each(|node| self.join(node, ""))
+    }
+
+    pub(super) fn join(&mut self, node: usize, flags: &str) -> Result<()> {
+        self.must_roughly(node, &self.line("join", &format!("{} {flags}", self.ticket)))?;
+        self.members.insert(node);
+        self.serve(node);
+        Ok(())
+    }
+
+    /// Has the validators vote until a node has become one, or has ceased to be one, or both.
+    fn elect(&mut self, new: Option<usize>, old: Option<usize>) -> Result<()> {
+        let line = match [new, old].map(|node| Some(&self.machines[node?].peer)) {
+            [Some(new), Some(old)] => format!("group elect {NAME} {new} --replace {old}"),
+            [Some(new), None] => format!("group elect {NAME} {new}"),
+            [None, Some(old)] => format!("group expel {NAME} {old}"),
+            [None, None] => return Ok(()),
+        };
+        let knows = |run: &Self, node: usize| {
+            run.voters_at(node).is_ok_and(|voters| {
+                new.is_none_or(|new| voters.contains(&new))
+                    && old.is_none_or(|old| !voters.contains(&old))
+            })
+        };
+        self.count("elections");
+        self.until(|run| {
+            let attached = run.clients.attached();
+            for voter in run.voters()?.into_iter().filter(|voter| attached.contains(voter)) {
+                if !knows(run, voter) {
+                    run.attempt(voter, &line)?;
+                }
+            }
+            let is_known =
+                clock::wait(NOTICE / 10, || attached.iter().all(|node| knows(run, *node)));
+            ensure!(is_known, "`aether {line}` doesn't take effect at every member");
+            Ok(())
+        })
+    }
+
+    pub(super) fn restart(&mut self, node: usize) -> Result<()> {
+        if !self.drain(node)? {
+            self.stop(node)?;
+        }
+        self.machines[node].program.clone_from(&self.programs.current);
+        self.clients.record().judge.excused.take_if(|excused| *excused == node);
+        self.start(node)
+    }
+
+    pub(super) fn give_new_disk(&mut self, node: usize) -> Result<()> {
+        if !self.drain(node)? {
+            return Ok(());
+        }
+        self.count("new disks");
+        self.machines[node].wipe()?;
+        // The node might be stopped, so this gives the operator no reason to accept a loss.
+        self.clients.record().judge.set_held(node, [].into());
+        self.start(node)?;
+        if self.plan.setting.is_cluster() { Ok(()) } else { self.join(node, "") }
+    }
+
+    /// Brings in a new machine, which doesn't become a validator by that.
+    fn bring_in(&mut self, node: usize, flags: &str) -> Result<()> {
+        self.machines.push(self.new_machine(node)?);
+        self.members.insert(node);
+        self.start(node)?;
+        if self.plan.setting.is_cluster() { self.settle() } else { self.join(node, flags) }
+    }
+
+    pub(super) fn add(&mut self, node: usize) -> Result<()> {
+        self.bring_in(node, "")?;
+        self.elect(self.is_simplex().then_some(node), None)
+    }
+
+    /// Removes a member, dead or alive.
+    pub(super) fn remove(&mut self, node: usize) -> Result<()> {
+        self.count("nodes removed and drained");
+        let is_dead = self.dice.one_in(2) && self.drain(node)?;
+        if self.is_simplex() {
+            let voters = self.voters()?;
+            let heir = self.members.iter().copied().find(|other| *other != node);
+            if voters.contains(&node) {
+                self.elect(heir.filter(|_| voters.len() == 1), Some(node))?;
+            }
+        } else {
+            self.dismiss(node)?;
+            if is_dead {
+                self.start(node)?;
+            }
+            self.until(|run| {
+                ensure!(!run.has_copy(node), "node {node} was removed, but keeps its copy");
+                Ok(())
+            })?;
+        }
+        self.retire(node)
+    }
+
+    pub(super) fn replace(&mut self, old: usize, new: usize) -> Result<()> {
+        self.count("nodes replaced");
+        if self.drain(old)? {
+            self.members.remove(&old);
+        }
+        if self.is_simplex() {
+            let is_validator = self.voters()?.contains(&old);
+            self.bring_in(new, "")?;
+            self.elect(is_validator.then_some(new), is_validator.then_some(old))?;
+        } else if self.is_sharded() || self.plan.setting.is_cluster() {
+            self.bring_in(new, "")?;
+            self.dismiss(old)?;
+        } else {
+            self.clients.detach(old);
+            self.bring_in(new, &format!("--replace {}", self.machines[old].peer))?;
+        }
+        self.retire(old)
+    }
+
+    /// Takes a node out of a store, a map or the broker.
+    fn dismiss(&mut self, node: usize) -> Result<()> {
+        self.members.remove(&node);
+        self.clients.detach(node);
+        let other = self.any_member()?;
+        self.must_roughly(other, &self.line("remove", &self.machines[node].peer))
+    }
+
+    /// Switches a former member off for good.
+    fn retire(&mut self, node: usize) -> Result<()> {
+        self.members.remove(&node);
+        self.stop(node)?;
+        self.clients.record().judge.set_held(node, [].into());
+        Ok(())
+    }
+
+    /// Starts over from a backup of a store, a map or the broker, on nodes that have their data.
+    pub(super) fn rewind(&mut self, founder: usize) -> Result<()> {
+        self.count("restores");
+        let saved = self.clients.record().judge.due();
+        let saver = self.any_member()?;
+        self.must_roughly(saver, &self.line("backup", "backup"))?;
+        self.must(saver, &self.line("verify", "backup"))?;
+        {
+            let judge = &mut self.clients.record().judge;
+            self.members.iter().for_each(|node| judge.set_held(*node, saved.clone()));
+            judge.accept_loss();
+        }
+        self.must_roughly(founder, &self.line("restore", "backup --replace"))?;
+        self.ticket = self.must(founder, &self.line("ticket", ""))?;
+        let mut others = self.members.clone().into_iter().filter(|node| *node != founder);
+        others.try_for_each(|node| self.join(node, ""))
+    }
+
+    /// It may be refused or never take effect, but service must go on.
+    pub(super) fn schedule_unknown_rules(&self) {
+        let Some(node) = self.members.first() else { return };
+        let result = self.workload.schedule_rules(self.machines[*node].api, UNKNOWN_RULES);
+        self.clients.note(format!("scheduled: {:?}", result.map_err(|error| error.to_string())));
+        let enough = self.clients.record().acknowledged + 20;
+        clock::wait(NOTICE, || self.clients.record().acknowledged >= enough);
+    }
+}

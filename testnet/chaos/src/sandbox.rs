@@ -1,0 +1,116 @@
+//! Namespaces for one seed: its own network, mounts and processes, which all end with it.
+//!
+//! They need Linux, util-linux, iproute2 and nftables, and either root or user namespaces.
+
+use std::{
+    env,
+    ffi::OsString,
+    path::Path,
+    process::{self, Command},
+};
+
+use anyhow::{Context as _, Result, ensure};
+
+/// Prepares new namespaces, and executes its arguments in them.
+const SETUP: &str = r#"ip link set lo up &&
+    nft 'add table inet chaos; add chain inet chaos cuts { type filter hook input priority 0; }' &&
+    exec "$@""#;
+/// A disk is this large, but takes only as much memory as is written to it.
+const DISK: &str = "size=2g";
+
+/// Returns a command that runs a program in new namespaces, if this machine allows that.
+pub(crate) fn enter(program: &Path) -> Option<Command> {
+    // Inside a user namespace, root can't read other users' files.
+    [&[][..], &["--user", "--map-root-user"]].into_iter().find_map(|rights| {
+        let unshare = |program: &Path| {
+            let mut command = Command::new("unshare");
+            command.args(rights).args(["--net", "--pid", "--mount-proc", "--kill-child"]);
+            command.args(["sh", "-c", SETUP, "sh"]).arg(program).env("PATH", path());
+            command
+        };
+        unshare(Path::new("true")).output().ok()?.status.success().then(|| unshare(program))
+    })
+}
+
+/// Returns `PATH` with the folders of `ip` and `nft`, which a user's may lack.
+fn path() -> OsString {
+    let mut path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    path.push(":/usr/sbin:/sbin");
+    path
+}
+
+/// Runs a tool that must succeed, and returns its output.
+pub(crate) fn tool(program: &str, arguments: &[&str]) -> Result<String> {
+    let output = Command::new(program).args(arguments).output();
+    let output = output.with_context(|| format!("can't run {program}"))?;
+    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Proof that this process was started by [`enter`]. The host's firewall and mounts are never used.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sandbox(());
+
+/// A node as the firewall knows it.
+pub(crate) struct Endpoint {
+    pub(crate) port: u16,
+    pub(crate) pid: Option<u32>,
+}
+
+impl Sandbox {
+    pub(crate) fn find() -> Option<Self> {
+        (process::id() == 1 && tool("nft", &["list table inet chaos"]).is_ok()).then_some(Self(()))
+    }
+
+    pub(crate) fn mount_disk(self, folder: &str) -> Result<()> {
+        tool("mount", &["-t", "tmpfs", "-o", DISK, "tmpfs", folder]).map(drop)
+    }
+
+    /// Shrinks a disk to what is on it. That fails if a write comes in between.
+    pub(crate) fn fill_disk(self, folder: &str) -> Result<()> {
+        let used = tool("df", &["-k", "--output=used", folder])?;
+        let used: u64 = used.lines().last().unwrap_or_default().trim().parse()?;
+        // A size of 0 would mean no limit.
+        self.remount(folder, &format!("size={}k", used.max(4)))
+    }
+
+    pub(crate) fn free_disk(self, folder: &str) -> Result<()> {
+        self.remount(folder, DISK)
+    }
+
+    fn remount(self, folder: &str, size: &str) -> Result<()> {
+        let options = format!("remount,{size}");
+        tool("mount", &["--options-mode=ignore", "-o", &options, folder]).map(drop)
+    }
+
+    /// Drops all packets between two sides. Clients still reach both.
+    pub(crate) fn cut(self, one: &[Endpoint], other: &[Endpoint]) -> Result<()> {
+        let drop_if =
+            |rule: String| tool("nft", &[&format!("add rule inet chaos cuts {rule} drop")]);
+        // A node dials from the port that it listens on, or else from one that doesn't tell who it
+        // is. No more connections of that kind are made, and those that exist are looked up.
+        let all = format!("{{ {}, {} }}", ports(one, ""), ports(other, ""));
+        drop_if(format!("tcp flags == syn tcp dport {all} tcp sport != {all}"))?;
+        let sockets = tool("ss", &["-Htnp"])?;
+        for (from, to) in [(one, other), (other, one)] {
+            let from = ports(from, &sockets);
+            drop_if(format!("tcp sport {{ {from} }} tcp dport {{ {} }}", ports(to, &sockets)))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn reconnect(self) -> Result<()> {
+        tool("nft", &["flush chain inet chaos cuts"]).map(drop)
+    }
+}
+
+/// Lists the ports that nodes listen on, and those that they have in the output of `ss`.
+fn ports(nodes: &[Endpoint], sockets: &str) -> String {
+    let mut ports: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
+    for pid in nodes.iter().filter_map(|node| node.pid) {
+        let own = sockets.lines().filter(|line| line.contains(&format!(",pid={pid},")));
+        let own = own.filter_map(|line| line.split_whitespace().nth(3)?.rsplit(':').next());
+        ports.extend(own.map(str::to_owned));
+    }
+    ports.join(", ")
+}

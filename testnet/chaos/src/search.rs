@@ -1,0 +1,188 @@
+//! Tries many seeds, each in a process and a folder of its own.
+
+use std::{
+    collections::BTreeMap,
+    env, fs, io,
+    num::NonZeroUsize,
+    ops::Range,
+    os::unix::process::CommandExt as _,
+    path::{Path, PathBuf},
+    process::{self, Command, Stdio},
+    sync::Mutex,
+    thread,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Parser;
+
+use crate::{
+    machine::find_faketime,
+    proto::plan::Plan,
+    run::{Programs, Run},
+    sandbox, workloads,
+};
+
+/// The file in which a seed's process leaves its counts.
+const TALLY: &str = "tally.json";
+const FAILED: &str = "seeds that failed";
+
+type Tally = BTreeMap<String, u64>;
+
+/// Tries the aether program in settings, with faults and with an operator that seeds draw.
+#[derive(Debug, Parser)]
+#[command(name = "aether-chaos", version)]
+pub struct Search {
+    /// Seeds, such as 7 or 0..500, which leaves out 500
+    #[arg(required = true, value_parser = parse_seeds)]
+    seeds: Vec<Range<u64>>,
+    /// The program to try [default: aether next to this program]
+    #[arg(long, value_name = "FILE")]
+    aether: Option<PathBuf>,
+    /// The last release's program, which some seeds give to one node
+    #[arg(long, value_name = "FILE")]
+    old: Option<PathBuf>,
+    /// How many seeds run at a time
+    #[arg(long, value_name = "N", default_value = "3")]
+    at_once: NonZeroUsize,
+    /// Draw only an operator's procedures for stores, sharded maps and the broker
+    #[arg(long)]
+    drill: bool,
+    /// Print the plans, and run nothing
+    #[arg(long)]
+    plans: bool,
+    /// Keep all seeds' logs here [default: those of failed seeds, in a temporary folder]
+    #[arg(long, value_name = "FOLDER")]
+    data: Option<PathBuf>,
+    /// Write how often each thing was done to this file
+    #[arg(long, value_name = "FILE")]
+    json: Option<PathBuf>,
+    /// Run one seed in this process and folder
+    #[arg(long, hide = true)]
+    here: bool,
+}
+
+fn parse_seeds(text: &str) -> Result<Range<u64>> {
+    let seeds = match text.split_once("..") {
+        Some((first, end)) => first.parse()?..end.parse()?,
+        None => text.parse()?..text.parse::<u64>()?.saturating_add(1),
+    };
+    ensure!(!seeds.is_empty(), "it has no seed: a range ends before its second number");
+    Ok(seeds)
+}
+
+impl Search {
+    /// Tries the seeds, prints how each has ended, and returns whether all have passed. This
+    /// executable is started again for each seed, and must parse its arguments into a `Search`.
+    ///
+    /// # Errors
+    /// Fails if a program is missing, or a folder can't be written.
+    pub fn run(&self) -> Result<bool> {
+        let seeds = self.seeds.iter().cloned().flatten();
+        if self.plans {
+            seeds.for_each(|seed| println!("{}", self.plan(seed)));
+            return Ok(true);
+        }
+        let programs = self.programs()?;
+        if self.here {
+            return self.run_here(programs);
+        }
+        self.name_omissions();
+        let seeds = Mutex::new(seeds);
+        let next = || seeds.lock().expect("no worker panics").next();
+        let work = || -> Result<Vec<Tally>> {
+            std::iter::from_fn(next).map(|seed| self.run_apart(seed, &programs)).collect()
+        };
+        let tallies: Result<Vec<_>> = thread::scope(|scope| {
+            let workers: Vec<_> = (0..self.at_once.get()).map(|_| scope.spawn(work)).collect();
+            workers.into_iter().map(|worker| worker.join().expect("no worker panics")).collect()
+        });
+        let mut total = Tally::new();
+        for (name, count) in tallies?.into_iter().flatten().flatten() {
+            *total.entry(name).or_default() += count;
+        }
+        if let Some(file) = &self.json {
+            let written = fs::write(file, serde_json::to_vec(&total)?);
+            written.with_context(|| format!("can't write {}", file.display()))?;
+        }
+        println!("{} of {} seeds failed", total[FAILED], total["seeds"]);
+        Ok(total[FAILED] == 0)
+    }
+
+    fn plan(&self, seed: u64) -> Plan {
+        let workloads = workloads::ALL.map(|workload| (workload.name(), workload.family()));
+        if self.drill { Plan::drill(seed, &workloads) } else { Plan::draw(seed, &workloads) }
+    }
+
+    fn programs(&self) -> Result<Programs> {
+        let find = |path: &Path, flag: &str| {
+            let advice = || format!("can't find {}: name the program with {flag}", path.display());
+            path.canonicalize().with_context(advice)
+        };
+        let beside = env::current_exe()?.with_file_name("aether");
+        Ok(Programs {
+            current: find(self.aether.as_ref().unwrap_or(&beside), "--aether")?,
+            old: self.old.as_ref().map(|old| find(old, "--old")).transpose()?,
+        })
+    }
+
+    fn name_omissions(&self) {
+        let has_sandbox = sandbox::enter(Path::new("true")).is_some();
+        for (is_there, what) in [
+            (has_sandbox, "cuts and full disks, which need namespaces, iproute2 and nftables"),
+            (find_faketime().is_some(), "wrong clocks, which need faketime"),
+            (self.old.is_some(), "nodes of the last release, whose program --old names"),
+        ] {
+            if !is_there && !self.drill {
+                println!("left out: {what}");
+            }
+        }
+    }
+
+    fn run_here(&self, programs: Programs) -> Result<bool> {
+        // The search holds the other end of stdin. If it dies, this process ends with its nodes.
+        thread::spawn(|| {
+            let _ = io::copy(&mut io::stdin(), &mut io::sink());
+            if sandbox::Sandbox::find().is_none() {
+                let _ = sandbox::tool("sh", &["-c", &format!("kill -9 -{}", process::id())]);
+            }
+            process::exit(130);
+        });
+        let outcome = Run::new(self.plan(self.seeds[0].start), programs)?.perform();
+        fs::write(TALLY, serde_json::to_vec(&outcome.tally)?)?;
+        print!("{}", outcome.report);
+        Ok(outcome.has_passed)
+    }
+
+    fn run_apart(&self, seed: u64, programs: &Programs) -> Result<Tally> {
+        let parent = self.data.clone().unwrap_or_else(env::temp_dir);
+        fs::create_dir_all(&parent).with_context(|| format!("can't make {}", parent.display()))?;
+        let mut folder = tempfile::TempDir::with_prefix_in(format!("chaos-{seed}-"), parent)?;
+        let mut words = vec![seed.to_string(), format!("--aether={}", programs.current.display())];
+        words.extend(programs.old.iter().map(|old| format!("--old={}", old.display())));
+        words.extend(self.drill.then(|| "--drill".to_owned()));
+
+        let this = env::current_exe()?;
+        let file = folder.path().join("history.txt");
+        let report = fs::File::create(&file)?;
+        let mut command = sandbox::enter(&this).unwrap_or_else(|| Command::new(&this));
+        command.args(&words).arg("--here").current_dir(&folder).process_group(0);
+        command.stdin(Stdio::piped()).stdout(report.try_clone()?).stderr(report);
+        let mut child = command.spawn()?;
+        let _leash = child.stdin.take();
+        let has_passed = child.wait()?.success();
+
+        folder.disable_cleanup(!has_passed || self.data.is_some());
+        let report = fs::read_to_string(file)?;
+        if has_passed {
+            println!("{}", report.lines().last().unwrap_or_default());
+        } else {
+            let logs = folder.path().display();
+            let again = format!("{} {}", this.display(), words.join(" "));
+            println!("\n{report}  the nodes' logs: {logs}\n  to repeat it: {again}\n");
+        }
+        let tally = fs::read(folder.path().join(TALLY)).unwrap_or_default();
+        let mut tally: Tally = serde_json::from_slice(&tally).unwrap_or_default();
+        tally.extend([("seeds".to_owned(), 1), (FAILED.to_owned(), u64::from(!has_passed))]);
+        Ok(tally)
+    }
+}

@@ -1,0 +1,65 @@
+//! A key-value store. A write puts its number under a key of its own.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+
+use super::Workload;
+use crate::{
+    http::{Api, list, text},
+    proto::{laws::View, plan::Family},
+};
+
+pub(super) struct Store;
+
+impl Workload for Store {
+    fn name(&self) -> &'static str {
+        "store"
+    }
+
+    fn family(&self) -> Family {
+        Family::Raft
+    }
+
+    fn command(&self, verb: &str) -> String {
+        format!("kv {verb}")
+    }
+
+    fn create(&self, voters: usize) -> String {
+        format!("kv create --members {voters}")
+    }
+
+    fn settings(&self, _is_mistyped: bool) -> String {
+        r#"stores = ["default"]"#.to_owned()
+    }
+
+    fn write(&self, api: Api, write: u64) -> Result<View> {
+        put(api, "/v1/stores/default", write)
+    }
+
+    fn read(&self, api: Api, _asked: &BTreeSet<u64>) -> Result<View> {
+        Ok(View { is_own: true, ..scan(api, "/v1/stores/default")? })
+    }
+}
+
+pub(super) fn put(api: Api, path: &str, write: u64) -> Result<View> {
+    api.send("PUT", &format!("{path}/keys/{write}"), write.to_string().as_bytes())?;
+    Ok(View { writes: [write].into(), ..View::default() })
+}
+
+/// Reads all keys. One with a wrong value counts as missing.
+pub(super) fn scan(api: Api, path: &str) -> Result<View> {
+    let mut view = View { is_linearizable: true, ..View::default() };
+    let mut query = String::new();
+    loop {
+        let page = api.get(&format!("{path}/items{query}"))?;
+        for entry in list(&page["entries"])? {
+            let write: u64 = text(&entry["key"])?.parse()?;
+            if entry["value"] == write || entry["value"] == entry["key"] {
+                view.writes.insert(write);
+            }
+        }
+        let Some(next) = page["next"].as_str() else { return Ok(view) };
+        query = format!("?after={next}");
+    }
+}
