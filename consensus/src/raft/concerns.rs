@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use aether_core::PublicKey;
 
-use super::{Halt, inquiry::Finding, proto::Membership};
+use super::{Halt, inquiry::Finding, proto::Membership, report::Report};
 
 /// How far the log's time may be ahead of the voters' clocks.
 const MAX_AHEAD: Duration = Duration::from_secs(60);
@@ -24,7 +24,7 @@ pub enum Concern {
     },
     /// The log's time is this far ahead of the voters' clocks.
     TimeAhead(Duration),
-    /// These two voters are up, but can't reach each other. The lower key comes first.
+    /// These two voters follow, but can't reach each other. The lower key comes first.
     Cut(PublicKey, PublicKey),
 }
 
@@ -33,6 +33,9 @@ pub(super) fn find(findings: &BTreeMap<PublicKey, Finding>, members: &Membership
         let report = findings.get(node)?.report()?;
         report.vitals.as_ref().filter(|_| report.is_running && members.contains(&report.replica))
     };
+    // A leader's links are judged by its heartbeats instead.
+    let leads =
+        |node: &PublicKey| findings.get(node).and_then(Finding::report).is_some_and(Report::leads);
     let mut concerns = Vec::new();
     for report in findings.values().filter_map(Finding::report) {
         let node = report.replica.node;
@@ -51,6 +54,7 @@ pub(super) fn find(findings: &BTreeMap<PublicKey, Finding>, members: &Membership
             vitals_of(other).is_some_and(|theirs| theirs.unreachable.contains(&node))
         };
         let cut_off = vitals.unreachable.range(node..).filter(is_mutual);
+        let cut_off = cut_off.filter(|other| !report.leads() && !leads(other));
         concerns.extend(cut_off.map(|other| Concern::Cut(node, *other)));
     }
     concerns

@@ -387,6 +387,7 @@ impl Host {
         self.deferred.push(Deferred::Notify(oneshot::channel().0));
         for (slot, replica) in &mut self.replicas {
             replica.raft.reincarnate(self.witness.incarnation(*slot));
+            replica.is_unchecked = true;
         }
         false
     }

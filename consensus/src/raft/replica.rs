@@ -4,7 +4,11 @@ mod comparing;
 mod inquiries;
 mod logging;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use aether_core::{Protocol as _, PublicKey, Time};
 use aether_store::Batch;
@@ -91,8 +95,10 @@ pub(super) struct Replica {
     is_confirmed: bool,
     /// Whether the replica was reopened as the only voter of a group that wants more.
     was_alone: bool,
-    /// The voters that didn't answer the last inquiry.
-    unreachable: BTreeSet<PublicKey>,
+    /// Whether the replica has lost writes, and hasn't been compared with a leader since.
+    pub(super) is_unchecked: bool,
+    /// How many inquiries in a row each voter has left unanswered.
+    misses: BTreeMap<PublicKey, u8>,
     clocks: Clocks,
     reading: Reading,
     /// The reason for which the replica stops when it is next driven.
@@ -148,7 +154,8 @@ impl Replica {
             found: BTreeSet::new(),
             is_confirmed: false,
             was_alone,
-            unreachable: BTreeSet::new(),
+            is_unchecked: false,
+            misses: BTreeMap::new(),
             clocks,
             reading,
             halt,
@@ -266,7 +273,9 @@ impl Replica {
         self.logged.update(now, &self.group.name, &self.published.borrow().status);
         let applied = self.executor.head.applied.last.index;
         self.executor.changes.publish(applied);
-        self.reads.release(applied);
+        if !self.is_suspect() {
+            self.reads.release(applied);
+        }
         for (caller, result) in self.executor.results.drain(..) {
             let _ = caller.send(result);
         }
@@ -285,10 +294,12 @@ impl Replica {
         self.proposals.next_at().into_iter().chain(self.reads.next_at()).min()
     }
 
-    /// Returns the leader, once this replica has a state. Until then it may need a snapshot, which
-    /// would cost the commands in flight their replies.
+    /// Returns the leader, once this replica has a state that it trusts. Without one it may need a
+    /// snapshot, which would cost the commands in flight their replies.
     fn addressee(&self) -> Option<ReplicaId> {
-        self.raft.leader().filter(|_| self.executor.head.applied.last.index > 0)
+        self.raft
+            .leader()
+            .filter(|_| self.executor.head.applied.last.index > 0 && !self.is_suspect())
     }
 
     fn pass_requests(&mut self, now: Time) {

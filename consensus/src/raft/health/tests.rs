@@ -168,6 +168,8 @@ fn a_leader_may_not_stop_while_its_followers_cannot_reach_each_other() {
     let health = group.reporting(2, |report| report.vitals = missing(1)).health();
     assert_eq!(health.concerns, [Concern::Cut(key(1), key(2))]);
     assert_eq!(stoppable(&health), [1, 2]);
+    let slow = three().reporting(0, |report| report.vitals = missing(1));
+    assert!(slow.reporting(1, |report| report.vitals = missing(0)).health().concerns.is_empty());
 }
 
 #[test]

@@ -123,6 +123,11 @@ impl Comparison {
         }
     }
 
+    /// Whether the last comparison with a voter found a difference.
+    pub(crate) fn differs(&self, peer: &PublicKey) -> bool {
+        self.outcomes.get(peer).is_some_and(|outcome| !outcome.is_same)
+    }
+
     /// Returns the reason why the replica must halt, if its log or its state differs.
     pub fn judge(&mut self, now: Time, raft: &Raft) -> Option<Halt> {
         self.pending.retain(|peer, _| raft.compares_with(peer));
@@ -143,8 +148,7 @@ impl Comparison {
         let with = self.outcomes.values().filter(agrees).count()
             + usize::from(voters.contains(&raft.id()));
         let against = differing().count();
-        let leader = raft.leader().map(|id| id.node);
-        let leader_differs = differing().any(|(peer, _)| Some(*peer) == leader);
+        let leader_differs = raft.leader().is_some_and(|leader| self.differs(&leader.node));
         let is_outvoted = against + usize::from(leader_differs) > with;
         (2 * against > voters.len() || (is_outvoted && now >= since + GRACE))
             .then_some(Halt::StateDiffers { peer, index })

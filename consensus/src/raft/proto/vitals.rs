@@ -19,7 +19,7 @@ pub struct Vitals {
     pub(crate) skew: i64,
     /// The milliseconds by which the log's time is ahead of the voters' clocks.
     pub(crate) ahead: u64,
-    /// The voters that didn't answer the replica's last inquiry.
+    /// The voters that didn't answer the replica's last few inquiries.
     pub(crate) unreachable: BTreeSet<PublicKey>,
     pub(crate) halt: Option<Halt>,
 }

@@ -15,6 +15,9 @@ use crate::{
     },
 };
 
+/// The unanswered inquiries in a row after which a voter counts as unreachable, and not as slow.
+const MAX_MISSES: u8 = 4;
+
 impl From<Halt> for SubmitError {
     fn from(halt: Halt) -> Self {
         match halt {
@@ -29,12 +32,13 @@ impl From<Halt> for SubmitError {
 
 impl Replica {
     pub(super) fn vitals(&self) -> Vitals {
+        let silent = self.misses.iter().filter(|(_, misses)| **misses >= MAX_MISSES);
         Vitals {
             digest: self.executor.comparison.digest(),
             wall: wall(),
             skew: self.reading.skew,
             ahead: self.executor.head.time.saturating_sub(self.reading.time),
-            unreachable: self.unreachable.clone(),
+            unreachable: silent.map(|(node, _)| *node).collect(),
             halt: self.halt,
         }
     }
@@ -46,12 +50,16 @@ impl Replica {
         if has_answered && (self.raft.compares_with(&peer) || self.raft.is_only_voter()) {
             self.clocks.confirm();
         }
+        if has_answered && self.raft.leader().is_some_and(|leader| leader.node == peer) {
+            self.is_unchecked = false;
+        }
         self.clocks.retain(|node| self.raft.compares_with(node));
-        self.unreachable.retain(|node| *node != peer && self.raft.compares_with(node));
+        self.misses.retain(|node, _| self.raft.compares_with(node));
         if !self.raft.compares_with(&peer) {
             return;
         }
-        self.unreachable.extend((*finding == Finding::Down).then_some(peer));
+        let misses = self.misses.entry(peer).or_default();
+        *misses = if *finding == Finding::Down { misses.saturating_add(1) } else { 0 };
         if let Some(vitals) = report.and_then(|report| report.vitals.as_ref()) {
             self.clocks.observe(now, peer, vitals.wall);
         }
@@ -60,6 +68,12 @@ impl Replica {
         let report = report.filter(|report| voters.contains(&report.replica) || report.leads());
         let digest = report.and_then(|report| Some(report.vitals.as_ref()?.digest));
         self.executor.comparison.observe(peer, digest);
+    }
+
+    /// Whether local requests must wait, because this replica's state may not be its leader's.
+    pub(super) fn is_suspect(&self) -> bool {
+        let leader = self.raft.leader().filter(|leader| *leader != self.raft.id());
+        leader.is_some_and(|id| self.is_unchecked || self.executor.comparison.differs(&id.node))
     }
 
     /// Whether this replica may be a copy of a founder's disk, from before the others joined.

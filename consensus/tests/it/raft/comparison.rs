@@ -90,3 +90,34 @@ async fn a_founder_that_is_restored_to_when_it_was_alone_finds_the_later_copies(
     soon("the later copy is the best", found).await;
     assert!(founder.ready().await.is_err());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_founder_that_went_on_from_an_old_copy_serves_nothing_once_it_meets_the_others() {
+    let mut mesh = Mesh::new("raft-forked-founder", 3).await;
+    let founder = RaftGroup::found(mesh.node(0), "biased", 3, Biased(0), options()).await.unwrap();
+    founder.submit(&()).await.unwrap();
+    let old = tempfile::tempdir().unwrap();
+    drop(copy_cut(mesh.node(0).store(), old.path()));
+    let ticket = founder.ticket(mesh.node(0)).await.unwrap();
+    let others = [join(&mesh, 1, &ticket, 0).await, join(&mesh, 2, &ticket, 0).await];
+    others[0].submit(&()).await.unwrap();
+    let path = mesh.node(0).store().path().to_owned();
+    drop(founder);
+    for other in others {
+        other.shutdown().await;
+    }
+    stop(&mut mesh, 0).await;
+    fs::remove_dir_all(&path).unwrap();
+    copy(old.path(), &path);
+    mesh.start(0).await;
+
+    let open = |index, bias| RaftGroup::reopen(mesh.node(index), "biased", Biased(bias), options());
+    let founder = open(0, 7).await.unwrap();
+    founder.submit(&()).await.unwrap();
+    let before = founder.status().unwrap().me;
+    let others = [open(1, 0).await.unwrap(), open(2, 0).await.unwrap()];
+    let _ = soon("the loss is found", founder.wait_for(|status| status.me != before)).await;
+    let read = bias(&founder).await;
+    assert!(matches!(read, Err(SubmitError::LogDiffers { .. } | SubmitError::StateDiffers { .. })));
+    assert_eq!(bias(&others[0]).await.unwrap(), Some(0));
+}
