@@ -49,7 +49,11 @@ struct Reporter {
     differs_at: Option<u64>,
     clock: PeerClock,
     previous_run: Option<Nonce>,
-    /// When the previous run last reported again, which a stopped process can't do.
+    /// When its current run was first heard.
+    run_since: Time,
+    /// When another validator last told of a different run.
+    other_run_at: Option<Time>,
+    /// When two runs were last seen at the same time.
     seen_twice: Option<Time>,
 }
 
@@ -95,6 +99,8 @@ impl Comparison {
             differs_at: None,
             clock,
             previous_run: None,
+            run_since: now,
+            other_run_at: None,
             seen_twice: None,
         });
         let is_same_run = peer.report.run == report.run;
@@ -103,7 +109,12 @@ impl Comparison {
                 peer.seen_twice = Some(now);
             }
             peer.previous_run = Some(peer.report.run);
+            peer.run_since = now;
             peer.clock = clock;
+        }
+        // This run goes on, and is too old for anybody to still count an earlier one as heard.
+        if peer.other_run_at.take().is_some_and(|at| at > peer.run_since + MAX_SILENCE) {
+            peer.seen_twice = Some(now);
         }
         if !is_same_run || peer.report.activity != report.activity {
             peer.active_since = now;
@@ -113,6 +124,21 @@ impl Comparison {
         peer.received = now;
         peer.is_linked = true;
         peer.is_compared = false;
+        if let Some((key, run)) = report.sighting.filter(|_| self.validators.index(&from).is_some())
+            && let Some(seen) = self.peers.get_mut(&key)
+        {
+            seen.other_run_at = (seen.report.run != run).then_some(now).or(seen.other_run_at);
+        }
+    }
+
+    /// Returns the [sighting](Report::sighting) whose turn it is.
+    pub fn sighting(&self, now: Time, turn: usize) -> Option<(PublicKey, Nonce)> {
+        let runs: Vec<_> = self
+            .heard(now)
+            .filter(|(key, _)| self.validators.index(key).is_some())
+            .map(|(key, peer)| (*key, peer.report.run))
+            .collect();
+        runs.get(turn.checked_rem(runs.len())?).copied()
     }
 
     /// Notes a message of a peer whose release doesn't report.

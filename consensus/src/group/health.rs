@@ -141,8 +141,10 @@ impl Health {
         let others = linked.iter().filter(|(index, validator)| {
             status.place != Some(*index) && !non_voters.contains(&validator.key)
         });
+        let reliable = others.clone().filter(|(_, other)| !is_unreliable(&concerns, other.key));
+        let reliable: u64 = reliable.map(|(_, validator)| validator.stake).sum();
         let mut stakes: Vec<u64> = others.map(|(_, validator)| validator.stake).collect();
-        let is_needed = stakes.iter().sum::<u64>() < status.validators.quorum();
+        let is_needed = reliable < status.validators.quorum();
         let own = status.place.filter(|_| !is_abstaining);
         stakes.extend(own.map(|index| status.validators.stake(index)));
         let unseen = absent.iter().map(|(_, validator)| &validator.stake);
@@ -189,10 +191,15 @@ const fn non_voter(concern: &Concern) -> Option<PublicKey> {
     match *concern {
         Concern::Halted { validator, .. }
         | Concern::Differs { validator, .. }
-        | Concern::NotVoting { validator, .. }
-        | Concern::DuplicateKey { validator } => Some(validator),
+        | Concern::NotVoting { validator, .. } => Some(validator),
         _ => None,
     }
+}
+
+/// Whether a validator may vote now, but is nothing to rely on while another is stopped.
+fn is_unreliable(concerns: &[Concern], validator: PublicKey) -> bool {
+    concerns.contains(&Concern::DuplicateKey { validator })
+        || concerns.contains(&Concern::FailingLeader { validator })
 }
 
 fn too_few_up(status: &Status, alive: &BTreeSet<PeerId>) -> Option<Condition> {

@@ -92,7 +92,7 @@ impl Reporter {
             (_, Some(height)) => Some(Concern::Differs { validator, height }),
             // A validator that follows is just entering this member's epoch, or has left it.
             (Activity::Voting | Activity::Following, _) => None,
-            (Activity::Starting, _) if is_recent => None,
+            (Activity::Starting | Activity::CutOff, _) if is_recent => None,
             (activity, _) => Some(Concern::NotVoting { validator, activity: Some(activity) }),
         }
     }
@@ -115,7 +115,20 @@ impl Comparison {
         let mut members = vec![(self.me, own.clock, own.rules)];
         for validator in self.validators.iter().map(|validator| validator.key) {
             let Some(peer) = self.peers.get(&validator) else { continue };
-            concerns.extend(peer.lacking_vote(now, validator));
+            // Where there is no quorum, every validator waits for one, and none is to blame.
+            let waits = |concern: &Concern| {
+                matches!(
+                    concern,
+                    Concern::NotVoting {
+                        activity: Some(Activity::Starting | Activity::CutOff),
+                        ..
+                    }
+                )
+            };
+            let lacking = peer.lacking_vote(now, validator);
+            concerns.extend(
+                lacking.filter(|concern| !(own.activity == Activity::CutOff && waits(concern))),
+            );
             if peer.seen_twice.is_some_and(|at| now.since(at) < DUPLICATE_LIFETIME) {
                 concerns.push(Concern::DuplicateKey { validator });
             }

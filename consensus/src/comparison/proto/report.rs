@@ -3,7 +3,7 @@
 use std::fmt;
 
 use aether_core::{
-    Hash,
+    Hash, PublicKey,
     wire::{Reader, WireError, Writer},
 };
 
@@ -67,12 +67,14 @@ pub enum Activity {
     CatchingUp,
     /// Its disk is full, or doesn't answer.
     WaitingForDisk,
+    /// It is a validator, and is linked to too few others to follow their votes.
+    CutOff,
     /// It has halted.
     Halted(Halt),
 }
 
 /// The activities in the order of their numbers.
-const ACTIVITIES: [Activity; 12] = [
+const ACTIVITIES: [Activity; 13] = [
     Activity::Voting,
     Activity::Following,
     Activity::Starting,
@@ -85,10 +87,11 @@ const ACTIVITIES: [Activity; 12] = [
     Activity::Halted(Halt::Diverged),
     Activity::Halted(Halt::UnknownRules),
     Activity::Halted(Halt::DuplicateKey),
+    Activity::CutOff,
 ];
 
 /// A member's account of itself. It is encoded as its fields in order, with big-endian integers,
-/// and a byte each for the last two. Later releases may append fields.
+/// and a byte for each flag, activity and option. Later releases may append fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
@@ -110,6 +113,9 @@ pub struct Report {
     pub has_memory: bool,
     /// What it is doing.
     pub activity: Activity,
+    /// One of the validators that it hears from, in turn, with that one's run. Two processes with
+    /// one key may share the links between them, so that no single peer hears both.
+    pub sighting: Option<(PublicKey, Nonce)>,
 }
 
 impl Report {
@@ -125,6 +131,7 @@ impl Report {
             run: [0; 16],
             has_memory: false,
             activity: Activity::Following,
+            sighting: None,
         }
     }
 
@@ -136,6 +143,10 @@ impl Report {
         writer.array(self.block.as_bytes()).array(self.root.as_bytes());
         writer.u64(self.clock).u64(self.rules).array(&self.run);
         writer.u8(self.has_memory.into()).u8(activity.map_or(u8::MAX, |(number, _)| number));
+        match &self.sighting {
+            None => writer.u8(0),
+            Some((key, run)) => writer.u8(1).array(key.as_bytes()).array(run),
+        };
         writer.finish()
     }
 
@@ -156,6 +167,10 @@ impl Report {
             run: reader.array()?,
             has_memory: reader.u8()? == 1,
             activity: ACTIVITIES.get(usize::from(reader.u8()?)).copied().unwrap_or(unknown),
+            sighting: match reader.u8()? {
+                0 => None,
+                _ => Some((PublicKey::from_bytes(reader.array()?), reader.array()?)),
+            },
         })
     }
 }
@@ -167,10 +182,12 @@ mod tests {
     #[test]
     fn every_report_reads_back_even_with_fields_of_a_later_release() {
         let plain = Report::new(1, 2, Hash::from_bytes([3; 32]), Hash::from_bytes([4; 32]));
+        let sighting = Some((PublicKey::from_bytes([7; 32]), [8; 16]));
         for activity in ACTIVITIES {
-            let report = Report { clock: 5, rules: 6, has_memory: true, activity, ..plain };
+            let report =
+                Report { clock: 5, rules: 6, has_memory: true, activity, sighting, ..plain };
             let mut bytes = report.encode();
-            assert!(Report::decode(&bytes[1..]).is_err());
+            assert!(Report::decode(&bytes[..bytes.len() - 1]).is_err());
             bytes.push(9);
             assert_eq!(Report::decode(&bytes), Ok(report));
         }

@@ -151,6 +151,19 @@ fn each_fault_of_a_validator_is_named() {
 }
 
 #[test]
+fn validators_that_hear_different_runs_of_one_key_notice_it() {
+    let other = Report { sighting: Some((key(1), [9; 16])), ..sound(10) };
+    let mut comparison = among(4, &[sound(10), other]);
+    assert_eq!(comparison.sighting(HOUR, 2), Some((key(1), [0; 16])));
+    for seconds in 1..20 {
+        let now = HOUR + Duration::from_secs(seconds);
+        hear(&mut comparison, now, 10, &[sound(10), other]);
+        let concerns = comparison.concerns(now, &sound(10));
+        assert_eq!(concerns.contains(&Concern::DuplicateKey { validator: key(1) }), seconds > 16);
+    }
+}
+
+#[test]
 fn one_wrong_clock_or_late_reports_change_no_time() {
     for wrong in [0, NOON - 4_000, NOON + 4_000, u64::MAX] {
         let liar = Report { clock: wrong, ..sound(10) };

@@ -49,9 +49,18 @@ impl<S: StateMachine> Driver<S> {
             None if self.config.me.is_none() => Activity::Following,
             None if self.is_unadmitted() => Activity::Unadmitted,
             None if self.simplex.is_abstaining() => Activity::Abstaining,
+            None if !self.is_linked_to_quorum() => Activity::CutOff,
             None if self.simplex.is_voting() => Activity::Voting,
             None => Activity::Starting,
         }
+    }
+
+    fn is_linked_to_quorum(&self) -> bool {
+        let set = &self.config.validators;
+        let is_linked =
+            |index| self.config.me == Some(index) || self.peers.is_linked(Peer::validator(index));
+        let linked = (0..).zip(set.iter()).filter(|(index, _)| is_linked(*index));
+        linked.map(|(_, validator)| validator.stake).sum::<u64>() >= set.quorum()
     }
 
     /// Returns all that health is judged by. A new link counts once the peer has spoken.

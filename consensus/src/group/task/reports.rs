@@ -25,11 +25,12 @@ pub(super) struct Reporting {
     /// The epoch, the activity, and whether it has memory. Their changes are reported at once.
     told: Option<(u64, Activity, bool)>,
     due: Time,
+    count: usize,
 }
 
 impl Reporting {
     pub(super) fn new() -> Self {
-        Self { run: random_nonce(), told: None, due: Time::ZERO }
+        Self { run: random_nonce(), told: None, due: Time::ZERO, count: 0 }
     }
 }
 
@@ -43,6 +44,7 @@ impl<S: StateMachine> Driver<S> {
             run: self.reporting.run,
             has_memory,
             activity,
+            sighting: self.comparison.sighting(self.clock.now(), self.reporting.count),
             ..Report::new(epoch, tip.height, tip.hash, self.chain.root().hash())
         }
     }
@@ -74,6 +76,7 @@ impl<S: StateMachine> Driver<S> {
         let standing = Some(self.standing());
         if self.reporting.told != standing || now >= self.reporting.due {
             self.reporting.told = standing;
+            self.reporting.count += 1;
             self.reporting.due = now + REPORT_INTERVAL;
             self.send_report(To::Everybody);
         }
