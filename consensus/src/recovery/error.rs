@@ -83,6 +83,7 @@ impl fmt::Display for Objection {
                 key,
                 "has recovered the group already: run `aether group join TICKET` with its ticket",
             ),
+            Self::NotJoined(key) => (key, "has not joined with this node's latest ticket"),
             Self::Ahead(key) => (key, "has later blocks, which would be lost"),
             Self::Differs(key) => {
                 (key, "has another history or state, which would be lost: decide which to keep")

@@ -77,6 +77,8 @@ impl Survivor {
 pub enum Objection {
     /// That member has accepted another recovery.
     Recovered(PublicKey),
+    /// That validator has yet to accept this member's last recovery, which may be all it takes.
+    NotJoined(PublicKey),
     /// A quorum of the validators still votes.
     HasQuorum,
     /// This member has halted, so its copy may be the wrong one.
@@ -128,6 +130,9 @@ impl RecoveryPlan {
         let voting: u64 = voters.map(|(_, validator)| validator.stake).sum();
         let peers = || others.iter().filter(|other| other.lineage == own.lineage);
         let recovered = others.iter().find(|other| other.has_left(&own));
+        let not_joined = others.iter().find(|other| {
+            other.recoveries < own.recoveries && validators.index(&other.key).is_some()
+        });
         let ahead = peers().find(|other| other.height > own.height);
         let differs = peers().find(|other| {
             let is_same = other.block == own.block && other.root == own.root;
@@ -136,6 +141,7 @@ impl RecoveryPlan {
         let silent = validators.iter().filter(|validator| answer(&validator.key).is_none());
         let objections = [
             recovered.map(|other| Objection::Recovered(other.key)),
+            not_joined.map(|other| Objection::NotJoined(other.key)),
             (voting >= current.quorum()).then_some(Objection::HasQuorum),
             own.has_halted.then_some(Objection::Halted),
             ahead.map(|other| Objection::Ahead(other.key)),
@@ -232,6 +238,9 @@ mod tests {
         }
         assert_eq!(plan(Survivor { has_halted: true, ..copy(1) }, &[], &[]).objections, [Halted]);
         assert_eq!(plan(copy(1), &[], &[key(1), key(9)]).objections, [Silent(key(9))]);
+        let recovered = Survivor { recoveries: 1, lineage: OTHER, ..copy(1) };
+        assert_eq!(plan(recovered, &[copy(2)], &[]).objections, [NotJoined(key(2))]);
+        assert_eq!(plan(recovered, &[copy(2)], &[key(1)]).objections, []);
     }
 
     #[test]

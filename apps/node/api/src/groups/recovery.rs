@@ -150,7 +150,7 @@ impl Client {
 
     /// Confirms that the node's clock is right, after a large jump.
     pub async fn confirm_group_time(&self, group: &str) -> Result<Group, ClientError> {
-        let request = self.http.post(self.path(["v1", "groups", group, "confirm-time"])?);
+        let request = self.http.post(self.path(["v1", "groups", group, "clock"])?);
         self.json(request.timeout(TIMEOUT)).await
     }
 }

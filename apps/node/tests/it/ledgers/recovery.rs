@@ -17,6 +17,7 @@ async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
     until("the stake to count", || async { status().await.epoch == 1 }).await;
     done(&two, &["prove", "coins", "main", "before.proof"]);
     assert!(failure(&run(&two, &["resync", "coins"]), 1).contains("has not halted"));
+    done(&two, &["confirm-time", "coins"]);
 
     one.program.signal("KILL");
     one.program.ended().await;

@@ -25,6 +25,9 @@ impl Groups {
                     entry.name(),
                     peer_id(key)
                 ),
+                Objection::NotJoined(key) => {
+                    format!("{objection}: run `aether group join TICKET` on {}", peer_id(key))
+                }
                 _ => objection.to_string(),
             };
             let all: Vec<_> = plan.objections.iter().map(describe).collect();

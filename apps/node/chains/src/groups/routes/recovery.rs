@@ -110,7 +110,7 @@ pub(super) async fn admit(
 }
 
 /// Confirms that this node's clock is right after a large jump. Block time never goes back.
-#[utoipa::path(post, path = "/v1/groups/{group}/confirm-time", operation_id = "confirmGroupTime",
+#[utoipa::path(post, path = "/v1/groups/{group}/clock", operation_id = "confirmGroupTime",
     params(("group" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, body = Group),
