@@ -117,6 +117,8 @@ impl DevChain {
         let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
         let joined = groups.join(&ticket, false).await?;
         rpc_of(&joined).map_err(|problem| anyhow::anyhow!(problem.detail))?;
+        // There is no other member to admit this one.
+        joined.member()?.admit().await?;
         let path = if chains(groups).await.len() > 1 { format!("/{NAME}") } else { String::new() };
         self.print(&(url.clone().unwrap_or_default() + &path), &file.api)
     }

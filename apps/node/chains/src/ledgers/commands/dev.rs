@@ -91,7 +91,8 @@ impl Chain {
         let id = genesis.id()?;
         let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
         // Joining succeeds even if the ledger fails to open, so check for that with `member()`.
-        groups.join(&ticket, false).await?.member()?;
+        // There is no other member to admit this one.
+        groups.join(&ticket, false).await?.member()?.admit().await?;
         let keys = keys.iter().map(|(name, key)| (&name[..], address(key), hex(key)));
         let keys: Vec<(&str, Address, String)> = keys.collect();
         if self.output == Output::Json {
