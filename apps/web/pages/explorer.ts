@@ -37,8 +37,16 @@ const verify: Verify = (...signed) =>
   verifyByWebCrypto(...signed).catch(() => verifyByTweetNaCl(...signed));
 
 // The page has no ticket. It takes its node's word for a recovery, and says so.
-export const readProof = (genesis: light.Genesis, bytes: Bytes, key: Bytes) =>
-  light.readProof({ ...genesis, trustsRecovery: () => true }, bytes, key, verify);
+export async function readProof(genesis: light.Genesis, bytes: Bytes, key: Bytes) {
+  let recovered: bigint | undefined;
+  const trust: light.Trust = (_, header, signatures) => {
+    if (!header.next || signatures > 0) return false;
+    recovered = header.height;
+    return true;
+  };
+  const row = await light.readProof({ ...genesis, trust }, bytes, key, verify);
+  return { ...row, recovered };
+}
 
 export async function readTransaction(bytes: Bytes, ledger: Bytes, id: Bytes) {
   const transaction = await readSigned(bytes, ledger, id, verify);

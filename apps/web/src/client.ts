@@ -22,8 +22,8 @@ export interface Options {
   wants?: Wants;
   /** What it only reads. */
   reads?: Wants;
-  /** Tickets of ledgers, by name. A ledger that was recovered is proved only with a new one. */
-  tickets?: Record<string, string>;
+  /** From `aether-mesh/tickets`. A ledger that was recovered is proved only with a new ticket. */
+  trust?: Context["trust"];
   /** Told of a write that the node refuses. Default: the console, and a notice on the page. */
   onError?(error: Error): void;
   /** Outside a page: the app's URL, or the link of an invite. */
@@ -110,13 +110,15 @@ export async function connect(options: Options = {}): Promise<Client> {
     closing.abort();
     throw error;
   });
-  const context = { routes, storage, session: () => session as Session, closed: closing.signal };
-  const outbox = await openOutbox(context, options.onError ?? warn);
-  return {
-    ...handles(context, outbox, options),
-    blobs: openBlobs(at),
-    close: () => closing.abort(),
+  const context = {
+    routes,
+    storage,
+    session: () => session as Session,
+    closed: closing.signal,
+    trust: options.trust,
   };
+  const outbox = await openOutbox(context, options.onError ?? warn);
+  return { ...handles(context, outbox), blobs: openBlobs(at), close: () => closing.abort() };
 }
 
 function warn(error: Error): void {
@@ -151,11 +153,7 @@ function endpoint({ url, WebSocket: given = globalThis.WebSocket }: Options): En
   return { url: address.origin, headers, open: (url) => new Socket(url, { headers }) };
 }
 
-function handles(
-  context: Context,
-  outbox: Outbox,
-  { tickets }: Options,
-): Omit<Client, "blobs" | "close"> {
+function handles(context: Context, outbox: Outbox): Omit<Client, "blobs" | "close"> {
   const { routes } = context;
   const opened = new Map<string, unknown>();
   const once = <T>(key: string, open: () => T): T =>
@@ -180,8 +178,7 @@ function handles(
     space: (name) => once(`space:${name}`, () => openSpace(find("space", name))),
     topic: (name) => openTopic(routes, find("topic", name)),
     service: (name) => openService(routes, find("service", name)),
-    ledger: (name) =>
-      once(`ledger:${name}`, () => openLedger(context, find("ledger", name), tickets?.[name])),
+    ledger: (name) => once(`ledger:${name}`, () => openLedger(context, find("ledger", name))),
     chain: async (name) => openChain(routes, find("chain", name)),
     follow(name, listener, after = -1) {
       find("pipeline", name);

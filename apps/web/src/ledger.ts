@@ -52,9 +52,9 @@ export interface Ledger {
 }
 
 /** Opens a ledger, and resumes the stored payments that have no outcome yet. */
-export function openLedger(context: Context, { id, name, write }: Grant, ticket?: string): Ledger {
+export function openLedger(context: Context, { id, name, write }: Grant): Ledger {
   const { routes, storage } = context;
-  const state = openState(context, id, ticket);
+  const state = openState(context, id);
   const payments = openPayments(context, state, id);
   const accountKey = `ledger/${id}/account`;
   const watches: Record<string, Live<bigint | undefined>> = {};

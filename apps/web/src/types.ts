@@ -1,3 +1,4 @@
+import type { Trust } from "./ledger/light.js";
 import type { Live, Stop } from "./live.js";
 
 /** What an app can be granted. */
@@ -77,6 +78,7 @@ export interface Storage {
 
 /** What every handle stands on. */
 export interface Context {
+  trust?: Trust;
   routes: Routes;
   storage: Storage;
   /** Returns the latest session, which is a stored one while offline. */

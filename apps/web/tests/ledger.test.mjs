@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import { NodeError, Unproved, memoryStorage, until } from "../dist/index.js";
 import { openLedger } from "../dist/ledger.js";
+import { trustTickets } from "../dist/ledger/ticket.js";
 import { startLedger } from "./dev-ledger.mjs";
 import { client, eventually, publish } from "./support.mjs";
 
@@ -23,9 +24,8 @@ function intercepted(t, node, { storage = memoryStorage(), ticket } = {}) {
   t.after(link.close);
   const routes = { online: { get: () => true }, call: async (_, ...call) => link.answer(...call) };
   const coins = openLedger(
-    { routes, storage, closed: closing.signal },
+    { routes, storage, closed: closing.signal, trust: ticket && trustTickets(ticket) },
     { id: node.ledger, write: true },
-    ticket,
   );
   return { coins, link };
 }
@@ -219,7 +219,7 @@ test("a recovered ledger is proved only with its new ticket", OPTIONS, async (t)
   const old = await node.aether("ledger", "ticket", "dev");
   const ticket = await node.aether("ledger", "recover", "dev", "--force");
   assert.equal(await balance(ticket), START);
-  await assert.rejects(balance(), /was recovered/);
-  await assert.rejects(balance(old), /was recovered/);
+  await assert.rejects(balance(), /quorum/);
+  await assert.rejects(balance(old), /quorum/);
   assert.throws(() => balance(ticket.slice(0, -9)), /invalid ledger ticket/);
 });

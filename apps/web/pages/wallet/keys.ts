@@ -75,7 +75,10 @@ export async function coinsOf(genesis: Genesis, address: string): Promise<bigint
   const path = `/v1/ledgers/${toHex(genesis.id)}/accounts/${address}/proof`;
   const proof = await bytesOf(await ask(path, { signal: AbortSignal.timeout(BALANCE_MS) }));
   // The wallet has no ticket, and takes the word of the node that serves it for a recovery.
-  const trusted = { ...genesis, trustsRecovery: () => true };
+  const trusted: Genesis = {
+    ...genesis,
+    trust: (_, { next }, signatures) => !!next && !signatures,
+  };
   const row = await readProof(trusted, proof, accountRow(readAddress(address)));
   return readAccount(row.value).coins;
 }

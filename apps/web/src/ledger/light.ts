@@ -24,20 +24,14 @@ export interface Genesis {
   name: string;
   validators: Validator[];
   application: Bytes;
-  /** The blocks that a ticket vouches for. */
-  pins?: Pin[];
-  /** Whether to follow a block that replaces the validators without their signatures. */
-  trustsRecovery?(block: Bytes): boolean;
+  trust?: Trust;
 }
 
-/** A block's place in a history. `next` is truthy if the block ends its epoch. */
-export interface Pin {
-  height: bigint;
-  epoch: bigint;
-  time: bigint;
-  hash: Bytes;
-  next: Bytes | boolean;
-}
+/**
+ * Judges a block that has this many signatures. Throws if it is of another history, and returns
+ * whether it is a recovery, which needs none.
+ */
+export type Trust = (group: Bytes, header: Header, signatures: number) => boolean;
 
 export interface ProvedRow {
   /** The row's value, or null if the row doesn't exist. */
@@ -50,8 +44,6 @@ export interface ProvedRow {
   /** How many of the validators signed. */
   signed: number;
   validators: number;
-  /** The last block in which a recovery replaced the validators, if any. */
-  recovered?: bigint;
 }
 
 /** The validators whose word counts in an epoch of a group. */
@@ -59,7 +51,7 @@ interface Trusted extends Genesis {
   epoch: bigint;
 }
 
-type Header = ReturnType<typeof readHeader>;
+export type Header = ReturnType<typeof readHeader>;
 
 const consensusHash = (subject: string, ...pieces: Bytes[]) =>
   hash(`aether 2026-11 consensus ${subject} v1`, ...pieces);
@@ -99,33 +91,25 @@ export function readHeader(reader: Reader, group: Bytes) {
   };
 }
 
-/** Whether one history can have both blocks. */
-function agree(one: Pin, other: Pin): boolean {
-  if (one.height > other.height) return agree(other, one);
-  if (one.height === other.height) return same(one.hash, other.hash);
-  return one.time <= other.time && one.epoch + (one.next ? 1n : 0n) <= other.epoch;
-}
-
-/** Verifies that a block is final. Returns how many validators signed: none for a recovery. */
+/** Verifies that a quorum finalized a block. Returns how many validators signed. */
 async function readCertificate(reader: Reader, trusted: Trusted, header: Header, verify: Verify) {
   const { id, epoch, validators } = trusted;
   const start = reader.at;
-  check(reader.number(1) === CHOICE_FINALIZE, "the certificate is not a finalization");
+  const isFinal = reader.number(1) === CHOICE_FINALIZE;
   check(reader.u64() === epoch && header.epoch === epoch, "the block is from the wrong epoch");
   reader.u64(); // The view.
-  check(same(reader.array(32), header.hash), "the certificate is for a different block");
+  check(isFinal && same(reader.array(32), header.hash), "no finalization, or of a different block");
   const digest = consensusHash("vote", id, reader.since(start));
   const signatures = reader.list<Signature>(MAX_VALIDATORS, () => [
     reader.number(2),
     reader.array(64),
   ]);
-  if (header.next && !signatures.length) {
-    check(trusted.trustsRecovery?.(header.hash), "the ledger was recovered: use its new ticket");
-    return 0;
-  }
   const total = validators.reduce((sum, { stake }) => sum + stake, 0n);
   const stake = signatures.reduce((sum, [signer]) => sum + (validators[signer]?.stake ?? 0n), 0n);
-  check(stake * 3n > total * 2n, "the signers do not form a quorum");
+  check(
+    trusted.trust?.(id, header, signatures.length) || stake * 3n > total * 2n,
+    "the signers do not form a quorum",
+  );
   const keys = validators.map(({ key }) => key);
   await checkSignatures(keys, signatures, digest, verify);
   return signatures.length;
@@ -141,31 +125,26 @@ export async function readProof(
   const reader = new Reader(bytes);
   check(fromUtf8(reader.array(ROW_PROOF.length)) === ROW_PROOF, "not a proof of a state row");
   const trusted: Trusted = { ...genesis, epoch: 0n };
-  const readPinned = () => {
-    const header = readHeader(reader, genesis.id);
-    check(!genesis.pins?.some((pin) => !agree(pin, header)), "the proof contradicts the ticket");
-    return header;
-  };
-  let recovered: bigint | undefined;
   for (const epoch = reader.u64(); trusted.epoch < epoch; trusted.epoch++) {
-    const header = readPinned();
-    if (!(await readCertificate(reader, trusted, header, verify))) recovered = header.height;
+    const header = readHeader(reader, genesis.id);
+    await readCertificate(reader, trusted, header, verify);
     const start = reader.at;
     trusted.validators = readValidators(reader);
     const next = consensusHash("validators", reader.since(start));
     check(header.next && same(header.next, next), "invalid validator handover");
   }
   check(same(reader.sized(), key), "the proof is for a different row");
-  const [first, ...later] = reader.list(MAX_HEADERS, readPinned);
+  const [first, ...later] = reader.list(MAX_HEADERS, () => readHeader(reader, genesis.id));
   check(first, "the proof has no header");
   let last = first;
   for (const header of later) {
-    const follows = same(header.parent, last.hash) && header.epoch === last.epoch;
-    check(follows, "the proof's headers do not form a chain");
+    check(
+      same(header.parent, last.hash) && header.epoch === last.epoch,
+      "the headers do not form a chain",
+    );
     last = header;
   }
   const signed = await readCertificate(reader, trusted, last, verify);
-  check(signed, "the signers do not form a quorum");
   return {
     value: readRow(reader, key, first.root),
     height: first.applied,
@@ -173,7 +152,6 @@ export async function readProof(
     time: first.time,
     signed,
     validators: trusted.validators.length,
-    recovered,
   };
 }
 

@@ -4,9 +4,8 @@ import type { Context } from "../types.js";
 import { path } from "../util.js";
 import { addressOf, readAddress } from "./address.js";
 import { type Bytes, check, fromHex, toInteger } from "./bytes.js";
-import { type ProvedRow, readGenesis, readProof } from "./light.js";
+import { type Genesis, type ProvedRow, readGenesis, readProof } from "./light.js";
 import { accountRow, readAccount, readReceipt, receiptRow, tokenRow } from "./rows.js";
-import { readTicket } from "./ticket.js";
 
 /** A transaction took effect, and that can't be undone. */
 export interface Final {
@@ -18,18 +17,18 @@ export interface Final {
 
 export type State = ReturnType<typeof openState>;
 
-export function openState({ routes, storage }: Context, ledger: string, ticket?: string) {
+export function openState({ routes, storage, trust }: Context, ledger: string) {
   const base = path`/v1/ledgers/${ledger}`;
   const seenKey = `ledger/${ledger}/seen`;
   const get = (route: string) => routes.call<Bytes>("GET", base + route);
   const newestSeen = async () => (await storage.get<bigint>(seenKey)) ?? 0n;
-  let verified = ticket ? readTicket(ticket, fromHex(ledger)) : undefined;
+  let verified: Genesis | undefined;
   const genesis = async () => (verified ??= readGenesis(await get("/genesis"), fromHex(ledger)));
 
   /** Proves a row, in a state at least as new as any that this app had seen before the call. */
   async function prove(route: string, key: Bytes): Promise<ProvedRow> {
     const seen = await newestSeen();
-    const row = await readProof(await genesis(), await get(`${route}/proof`), key);
+    const row = await readProof({ ...(await genesis()), trust }, await get(`${route}/proof`), key);
     // Neither time nor height decreases. Time goes first, because a development ledger keeps its
     // id when it is reset to height 0.
     const position = (row.time << 64n) + row.height;

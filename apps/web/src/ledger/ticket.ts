@@ -1,10 +1,38 @@
-// The checkpoint in a group's ticket. The formats are those of `PinnedTicket` and `Checkpoint`.
+// `aether-mesh/tickets`: the checkpoints in ledgers' tickets.
+// The formats are those of `PinnedTicket` and `Checkpoint`.
 
 import { hash } from "./blake3.js";
 import { type Bytes, Reader, check, same } from "./bytes.js";
-import { type Genesis, type Pin, readGenesis, readHeader, readValidators } from "./light.js";
+import { type Trust, readHeader, readValidators } from "./light.js";
 
 const MAX_PINS = 255;
+
+/** A block's place in a history. `next` is truthy if the block ends its epoch. */
+interface Pin {
+  height: bigint;
+  epoch: bigint;
+  time: bigint;
+  hash: Bytes;
+  next: Bytes | boolean;
+}
+
+/** Returns the client's option `trust`: proofs must fit these tickets, and pass their recoveries. */
+export function trustTickets(...tickets: string[]): Trust {
+  const checkpoints = tickets.map(readTicket);
+  return (group, header) => {
+    const { pins = [], recoveries = [] } = checkpoints.find(({ id }) => same(id, group)) ?? {};
+    const fits = [...pins, ...recoveries].every((pin) => agree(pin, header));
+    check(fits, `block ${header.height} is not of the history that the ticket names`);
+    return recoveries.some((recovery) => same(recovery.hash, header.hash));
+  };
+}
+
+/** Whether one history can have both blocks. */
+function agree(one: Pin, other: Pin): boolean {
+  if (one.height > other.height) return agree(other, one);
+  if (one.height === other.height) return same(one.hash, other.hash);
+  return one.time <= other.time && one.epoch + (one.next ? 1n : 0n) <= other.epoch;
+}
 
 function fromBase32(text: string): Bytes {
   const digit = (letter: string) => "abcdefghijklmnopqrstuvwxyz234567".indexOf(letter);
@@ -12,16 +40,15 @@ function fromBase32(text: string): Bytes {
   return Uint8Array.from(bits.match(/.{8}/g) ?? [], (byte) => parseInt(byte, 2));
 }
 
-/** Returns the genesis of the group with this id, and the blocks that its ticket pins. */
-export function readTicket(ticket: string, id: Bytes): Genesis {
+function readTicket(ticket: string): { id: Bytes; pins?: Pin[]; recoveries?: Pin[] } {
   const bytes = fromBase32(ticket.trim().toLowerCase().slice("group-".length));
   const reader = new Reader(bytes.subarray(0, -4));
   const sum = hash("aether 2026-12 group ticket v1", reader.bytes).subarray(0, 4);
   // Version 1, of a group that has started.
   check(same(sum, bytes.subarray(-4)) && reader.number(2) === 0x102, "invalid ledger ticket");
-  const genesis = readGenesis(reader.sized(), id);
+  const id = hash("aether 2026-11 consensus group id v1", reader.sized());
   for (let seeds = reader.number(1); seeds > 0; seeds--) reader.sized();
-  if (reader.at === reader.bytes.length) return genesis;
+  if (reader.at === reader.bytes.length) return { id };
   const pins = reader.list<Pin>(MAX_PINS, () => ({
     height: reader.u64(),
     epoch: reader.u64(),
@@ -34,9 +61,5 @@ export function readTicket(ticket: string, id: Bytes): Genesis {
     readValidators(reader);
     return header;
   });
-  return {
-    ...genesis,
-    pins: [...pins, ...recoveries],
-    trustsRecovery: (block) => recoveries.some((recovery) => same(recovery.hash, block)),
-  };
+  return { id, pins, recoveries };
 }
