@@ -30,6 +30,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 use self::{entry::Entry, proto::survey::Survey};
 pub use self::{
+    entry::note_held,
     members::{node_key, prepare_key},
     notice::Notice,
     proto::terms::Terms,

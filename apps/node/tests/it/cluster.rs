@@ -296,6 +296,20 @@ async fn the_sample_secret_founds_nothing() {
 }
 
 #[tokio::test]
+async fn an_only_member_founds_nothing_in_place_of_what_a_repair_has_dropped() {
+    let text = small(&["a"]);
+    let mut node = start(None, "a", &text, None).await;
+    until("the founding", || is_ready(&node)).await;
+    node.program.signal("TERM");
+    node.program.ended().await;
+    fs::write(node.data().join("store/engine/0.jnl"), [7; 100]).unwrap();
+    assert!(run(&node, "repair").status.success());
+    let node = start_in(node.home, "a", &text, None).await;
+    until_doctor_says(&node, "has lost its copy of the store default").await;
+    assert!(!is_ready(&node).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lost_copy_is_joined_again_and_one_that_was_left_is_not() {
     let text = small(&["a"]);
     let a = start(None, "a", &text, None).await;

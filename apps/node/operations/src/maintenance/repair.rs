@@ -17,7 +17,7 @@ use aether_crdt::{REPAIRED, Repaired, StartError, repair_spaces};
 use aether_mesh::{access::SecretKey, identity};
 use aether_node_api::replication::kind::Kind;
 use aether_node_frame::{
-    system,
+    founding, system,
     terminal::{Common, Output, output},
 };
 use aether_store::{CopyStats, DamagedStore, Options, Store, files};
@@ -204,6 +204,10 @@ fn rebuild(
     let spaces = spaces.with_context(failed)?;
     let engine = damaged_store.store().is_some();
     let inventory = inventory::read(data);
+    if !engine || damaged_store.journals() > 0 {
+        let held = inventory.as_deref().unwrap_or_default();
+        founding::note_held(&store, held).with_context(failed)?;
+    }
     let rebuilt = Rebuilt {
         damaged: damaged_store,
         new: &store,
