@@ -58,6 +58,8 @@ pub const RELEASES: &[Release] = &[
             // `Op::Advance` of `aether_kv`.
             "restoring or recovering a store or sharded map: that release lacks a command that \
              this puts in their logs",
+            "recovering a group, ledger or chain, and going back while a member has halted or \
+             waits to be admitted: neither that release nor 585bb69 knows of these",
             "EVM chains and apps: that release doesn't run them",
             "jobs and pipelines: that release doesn't run them, and lets clients change their \
              journals",
