@@ -52,7 +52,7 @@
 # to service. AETHER_CHAOS_SEEDS says how many seeds, AETHER_CHAOS_SEED the first, and
 # AETHER_CHAOS_AT_ONCE how many at a time. AETHER_OLD names the last release's program.
 #
-# The stage `drill` is `chaos` with narrower seeds: it has an operator give new disks to the nodes of a
+# The stage `drill`, which runs only when named, has an operator give new disks to the nodes of a
 # store, a sharded map or a broker, replace and remove them, restore and recover, by the guide's
 # commands and under writes. AETHER_DRILLS says how many seeds, and AETHER_DRILLS_AT_ONCE how many
 # at a time.

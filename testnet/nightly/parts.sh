@@ -52,7 +52,7 @@ part_store() {
     check histories "${histories[@]}" lab --stages store
     check shards "${histories[@]}" lab --stages shards
     check outage AETHER_KILLS="$(setting AETHER_KILLS 200 2)" lab --stages outage
-    check drill AETHER_DRILLS="$(setting AETHER_DRILLS 100 1)" ${short:+AETHER_DRILL_SEED=0} \
+    check drill AETHER_DRILLS="$(setting AETHER_DRILLS 100 1)" ${short:+AETHER_DRILL_SEED=1} \
         lab --nodes 2 --stages drill
     check cluster AETHER_CLUSTER_SEEDS="$(setting AETHER_CLUSTER_SEEDS 0..100 0..1)" \
         tests --workspace --test it -- cluster:: --ignored

@@ -10,6 +10,7 @@ mod documents;
 mod groups;
 mod ledgers;
 mod maps;
+mod replication;
 mod shardmaps;
 mod sites;
 mod stores;
@@ -30,6 +31,7 @@ pub use self::{
     sites::{Purged, Site},
 };
 pub(crate) use self::{
+    replication::Replication,
     shardmaps::MapStatus,
     stores::{BROKER, Paths, STORE, StoreStatus},
 };

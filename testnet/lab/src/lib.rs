@@ -41,6 +41,7 @@
 mod api;
 mod cluster;
 mod convergence;
+mod drill;
 pub mod equivocator;
 pub mod firewall;
 pub mod flood;
