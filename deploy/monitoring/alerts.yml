@@ -113,7 +113,7 @@ groups:
           severity: critical
         annotations:
           summary: 'The {{ $labels.kind }} {{ $labels.name }} is {{ $labels.state }} on this node.'
-          description: 'Run `aether status`: it names the members that are down, and what to type.'
+          description: 'Run `aether doctor`: it names the cause, the members concerned, and what to type.'
       - alert: AetherReplicaDegraded
         expr: 'aether_replica_state{state=~"degraded|joining"} == 1'
         for: 15m
@@ -138,6 +138,14 @@ groups:
         annotations:
           summary: '{{ $labels.group }} keeps electing leaders.'
           description: 'Check the members'' disks, and their round trips in `aether peers`.'
+      - alert: AetherGroupConcern
+        expr: 'aether_group_concerns > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The {{ $labels.kind }} {{ $labels.name }} has a concern: {{ $labels.concern }}.'
+          description: 'Run `aether group status {{ $labels.name }}`: it names the member, and what to type.'
       - alert: AetherValidatorLied
         expr: 'increase(aether_group_lies_total[1h]) * on (instance, job, group) group_left (name) aether_group_info > 0'
         for: 0m

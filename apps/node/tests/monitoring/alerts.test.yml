@@ -281,6 +281,22 @@ tests:
       - expr: count(ALERTS{alertname="AetherFrequentElections",alertstate="firing"}) or vector(0)
         eval_time: 30m
         exp_samples: [{ labels: '{}', value: 0 }]
+  - name: AetherGroupConcern fires 1
+    interval: 1m
+    input_series:
+      - { series: 'aether_group_concerns{kind="chain",name="a",concern="clock"}', values: '1x30' }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="AetherGroupConcern",alertstate="firing"}) or vector(0)
+        eval_time: 30m
+        exp_samples: [{ labels: '{}', value: 1 }]
+  - name: AetherGroupConcern fires 0
+    interval: 1m
+    input_series:
+      - { series: 'aether_group_concerns{kind="chain",name="a",concern="clock"}', values: '0x27 1x2' }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="AetherGroupConcern",alertstate="firing"}) or vector(0)
+        eval_time: 30m
+        exp_samples: [{ labels: '{}', value: 0 }]
   - name: AetherValidatorLied fires 1
     interval: 1m
     input_series:
