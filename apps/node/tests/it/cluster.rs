@@ -319,6 +319,7 @@ async fn a_lost_copy_is_joined_again_and_one_that_was_left_is_not() {
     b.program.signal("TERM");
     b.program.ended().await;
     fs::remove_file(b.data().join("store/logs/group-list.log")).unwrap();
+    assert!(run(&b, "repair").status.success());
 
     a.program.signal("STOP");
     let b = start_in(b.home, "b", &text, None).await;

@@ -207,14 +207,17 @@ async fn lone_node(signal: &str) -> Node {
         ok(&node, line);
     }
     ok(&node, "kv put early kept");
-    ok(&node, "group put club early kept");
+    ok(&node, "group put club early kept --text");
     node.program.signal("TERM");
     node.program.ended().await;
     let mut node = Node::start_in(node.home, "lone", &[]).await;
     ok(&node, &format!("kv put late {LATE}"));
-    ok(&node, &format!("group put club late {LATE}"));
+    ok(&node, &format!("group put club late {LATE} --text"));
     node.program.signal(signal);
     node.program.ended().await;
+    if signal == "KILL" {
+        fs::remove_file(node.data().join("api.json")).expect("a killed node leaves its address");
+    }
     node
 }
 
