@@ -125,7 +125,8 @@ impl<A: RaftApp> Resource for Founded<A> {
             let Some(handle) = withheld else { return ReplicationState::Joining };
             let report = handle.describe(self.registry.subject(&self.name)).await;
             let current = report.members.iter().filter(|one| one.state == ReplicaState::Current);
-            match report.state {
+            // A concern, such as a wrong clock, must not hold up the founding.
+            match report.condition.state() {
                 ReplicationState::Healthy if current.count() < members => ReplicationState::Joining,
                 state => state,
             }
