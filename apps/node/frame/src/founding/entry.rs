@@ -22,7 +22,6 @@ use super::{
     KEYSPACE, Notice, Resource, Terms,
     proto::{Answer, Copy, Progress, Role, Stage, Step, View, survey::Survey, terms::difference},
 };
-use crate::feature::Stored;
 
 /// How long a new resource may have no majority, with all members up, before it is founded anew.
 const STUCK_AFTER: Duration = Duration::from_secs(15);
@@ -78,15 +77,15 @@ fn record_key(label: &str) -> String {
     format!("record of {label}")
 }
 
-/// Notes in a repaired store that the node has held these resources. The damage may have taken the
-/// notes of that too, and the node would then found empty ones in their place.
-pub fn note_held(store: &Store, resources: &[Stored]) -> anyhow::Result<()> {
+/// Notes in a repaired store that the node has held the resources of these kinds and names. The
+/// damage may have taken the notes of that too, and the node would then found empty ones instead.
+pub fn note_held(store: &Store, resources: &[(&str, &str)]) -> anyhow::Result<()> {
     let stages = store.keyspace(KEYSPACE)?;
     let record = serde_json::to_vec(&Record { is_held: true, ..Record::default() })?;
     let open = serde_json::to_vec(&Stage::Open)?;
     let mut batch = Batch::new();
-    for resource in resources {
-        let label = format!("{} {}", resource.kind, resource.name);
+    for (kind, name) in resources {
+        let label = format!("{kind} {name}");
         batch.put(&stages, record_key(&label), &record).put(&stages, label, &open);
     }
     Ok(store.commit(batch, Durability::Synced).wait()?)

@@ -205,8 +205,8 @@ fn rebuild(
     let engine = damaged_store.store().is_some();
     let inventory = inventory::read(data);
     if !engine || damaged_store.journals() > 0 {
-        let held = inventory.as_deref().unwrap_or_default();
-        founding::note_held(&store, held).with_context(failed)?;
+        let held: Vec<_> = inventory.iter().flatten().map(|one| (&*one.kind, &*one.name)).collect();
+        founding::note_held(&store, &held).with_context(failed)?;
     }
     let rebuilt = Rebuilt {
         damaged: damaged_store,
