@@ -30,7 +30,7 @@ use super::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const READY_TIMEOUT: Duration = Duration::from_secs(90);
+const READY_TIMEOUT: Duration = Duration::from_secs(240);
 
 const HOME_PAGE: &str = "<!doctype html>\n<title>Aether testnet</title>\n<h1>It works</h1>\n\
     <p>Replace this page with <code>aether cdn publish FOLDER</code>.</p>\n";
