@@ -70,7 +70,7 @@ async fn members_meet_over_every_transport() {
         until("what it showed", || async { one.access_of(&two.id()).is_some() }).await;
         assert_eq!(one.access_of(&two.id()).unwrap().role, Role::Reader);
         // Otherwise the zero counts in other tests would prove nothing.
-        assert!(established(&one) > 0 && established(&two) > 0);
+        until("both to count", || async { established(&one) > 0 && established(&two) > 0 }).await;
         two.shutdown().await;
     }
     shutdown(vec![one]).await;
