@@ -61,7 +61,9 @@ pub(crate) async fn start<S: StateMachine>(
         LinkTargets { validators: genesis.validators.clone(), is_alone: false, searches: false };
     let (wants, wanted) = watch::channel(wanted);
     let prepare = preparer(&machine);
-    let (own, group, main) = (node.clone(), genesis.clone(), node.runtime().clone());
+    let own = node.clone();
+    let group = genesis.clone();
+    let main = node.runtime().clone();
     let ended = CancellationToken::new();
     let guard = ended.clone().drop_guard();
     let (exit, supervisor) = Exit::new();
@@ -126,7 +128,8 @@ impl<S: StateMachine> Driver<S> {
         has_joined_late: bool,
         (main, targets): (runtime::Handle, watch::Sender<LinkTargets>),
     ) -> Result<Self, OpenError> {
-        let (store, key) = (node.store().clone(), node.secret_key().clone());
+        let store = node.store().clone();
+        let key = node.secret_key().clone();
         let group = genesis.id()?;
         let (log, mut records) = LogFile::open(&store, &group)?;
         records.retain(|record| !anchor.overrules(record));
