@@ -76,6 +76,7 @@
 //! |---|---|
 //! | `env` | the clock and entropy |
 //! | `permits` | waiting for room in the channel of a driver's requests |
+//! | `clocks` | the voters' median clock, and jumps of time |
 //! | `simplex` | agreement on the order of blocks |
 //! | `comparison` | reports between members, and what follows from them |
 //! | `error` | errors of opening and using a group |
@@ -93,6 +94,7 @@
 //! | `conformance` | the determinism check |
 //! | `proto` | the public paths of the pure protocols |
 
+mod clocks;
 mod comparison;
 mod elections;
 mod execution;

@@ -19,14 +19,16 @@ use std::{collections::BTreeMap, time::Duration};
 use aether_core::{Hash, PublicKey, Time};
 use aether_light::Validators;
 
-use self::time::PeerClock;
 pub use self::{
     admission::{Admission, Origin},
     concerns::Concern,
     report::{Activity, Halt, Report},
-    time::{MAX_CLOCK_DRIFT, MAX_TIME_JUMP, TrustedTime},
 };
-use crate::simplex::proto::record::Nonce;
+pub use crate::clocks::proto::{MAX_CLOCK_DRIFT, MAX_TIME_JUMP, TrustedTime};
+use crate::{
+    clocks::proto::{PeerClock, value_above_weight},
+    simplex::proto::record::Nonce,
+};
 
 /// The interval between a member's reports. It also reports when its [`Activity`] changes.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -73,12 +75,20 @@ pub struct Comparison {
     older: BTreeMap<PublicKey, u64>,
     /// When this member last had all blocks that the validators reported.
     current_at: Option<Time>,
+    block_time: u64,
 }
 
 impl Comparison {
     /// Creates the comparison of the member `me`, which has heard nobody yet.
     pub const fn new(me: PublicKey, validators: Validators) -> Self {
-        Self { me, validators, peers: BTreeMap::new(), older: BTreeMap::new(), current_at: None }
+        Self {
+            me,
+            validators,
+            peers: BTreeMap::new(),
+            older: BTreeMap::new(),
+            current_at: None,
+            block_time: 0,
+        }
     }
 
     /// Enters an epoch with these validators.
@@ -215,7 +225,7 @@ impl Comparison {
         let mut heights: Vec<(u64, u64)> =
             self.heard_validators(now).map(|(stake, peer)| (peer.report.height, stake)).collect();
         heights.sort_unstable();
-        let honest = value_above_stake(heights.iter().rev().copied(), self.validators.faulty());
+        let honest = value_above_weight(heights.iter().rev().copied(), self.validators.faulty());
         honest.or(heights.first().map(|(height, _)| *height))
     }
 
@@ -233,15 +243,6 @@ impl Comparison {
 /// Adds up the stakes of those keys that are in `set`.
 fn stake<'a>(set: &Validators, keys: impl IntoIterator<Item = &'a PublicKey>) -> u64 {
     keys.into_iter().filter_map(|key| set.index(key)).map(|index| set.stake(index)).sum()
-}
-
-/// Adds up the stakes in pairs of value and stake. Returns the value at which they exceed `limit`.
-fn value_above_stake(pairs: impl IntoIterator<Item = (u64, u64)>, limit: u64) -> Option<u64> {
-    let mut sum = 0;
-    pairs.into_iter().find_map(|(value, stake)| {
-        sum += stake;
-        (sum > limit).then_some(value)
-    })
 }
 
 #[cfg(test)]

@@ -136,7 +136,7 @@ impl Comparison {
                 members.push((validator, peer.clock.at(now), peer.report.rules));
             }
         }
-        let median = self.median_time(now, own.clock).unwrap_or(own.clock);
+        let median = self.median(now, own.clock).map_or(own.clock, |median| median.time);
         let newest = members.iter().map(|(.., rules)| *rules).max().unwrap_or(own.rules);
         for (member, clock, rules) in members {
             if clock.abs_diff(median) > MAX_CLOCK_DRIFT {

@@ -116,6 +116,7 @@ impl<S: StateMachine> Driver<S> {
     /// Compares this member with the latest reports, and acts on the result.
     pub(super) fn compare(&mut self) {
         self.comparison.retain_links(|key| self.peers.linked_number(key).is_some());
+        self.comparison.set_block_time(self.simplex.tip().time);
         let own = |height| self.chain.hashes_at(height);
         for (key, height) in self.comparison.compare(self.clock.now(), self.chain.height(), own) {
             if let Some(peer) = self.peers.linked_number(&key)

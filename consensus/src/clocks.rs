@@ -1,0 +1,3 @@
+//! What time it is, when clocks may be wrong.
+
+pub(crate) mod proto;
