@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},
     thread,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use anyhow::anyhow;
@@ -28,7 +28,8 @@ const STARVED: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(crate) struct Record {
     pub(crate) judge: Judge,
-    pub(crate) history: Vec<(Duration, String)>,
+    /// The names that stand for peer ids in the history.
+    pub(crate) names: BTreeMap<String, String>,
     pub(crate) acknowledged: u64,
     /// When the latest visit began whose write and read were answered.
     pub(crate) worked: Duration,
@@ -43,6 +44,19 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    pub(crate) fn with_names(&self, text: String) -> String {
+        self.names.iter().fold(text, |text, (peer, name)| text.replace(peer, name))
+    }
+
+    /// Prints a line of the history, with the judge's time and that of the nodes' logs.
+    fn note(&self, event: String) {
+        let utc = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let minutes = utc.as_secs() / 60;
+        let seconds = utc.as_secs_f64() % 60.0;
+        let utc = format!("{:02}:{:02}:{seconds:05.2}", minutes / 60 % 24, minutes % 60);
+        println!("  {:6.2} {utc} {}", now().as_secs_f64(), self.with_names(event));
+    }
+
     fn next_number(&mut self) -> u64 {
         self.number += 1;
         self.number
@@ -65,7 +79,7 @@ impl Clients {
     }
 
     pub(crate) fn note(&self, event: String) {
-        self.record().history.push((now(), event));
+        self.record().note(event);
     }
 
     /// Gives a node a new client.
@@ -156,7 +170,7 @@ impl Client {
                     .map(|error| error.map_or("ok".to_owned(), ToString::to_string));
             let event =
                 format!("client {node}: ready: {ready}; write {write}: {written}; read: {read}");
-            record.history.push((now(), event));
+            record.note(event);
         }
         let [is_ready, has_written, has_read] = outcome;
         if has_written && has_read {

@@ -20,6 +20,8 @@ use crate::{
 };
 
 const KEY: &str = "identity.key";
+/// The one variable that nodes inherit.
+const LOG_FILTER: &str = "AETHER_LOG__FILTER";
 
 /// Returns the library that sets a process's clock, if it is installed.
 pub(crate) fn find_faketime() -> Option<String> {
@@ -111,6 +113,7 @@ impl Machine {
         let log = File::options().create(true).append(true).open(self.file("log"))?;
         let mut command = self.aether()?;
         command.arg("run").stdout(log.try_clone()?).stderr(log);
+        command.envs(env::var_os(LOG_FILTER).map(|filter| (LOG_FILTER, filter)));
         if let Some(library) = &self.faketime {
             command.envs([
                 ("LD_PRELOAD", library.as_str()),

@@ -9,6 +9,7 @@ mod recovery;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs,
     path::PathBuf,
     time::Duration,
 };
@@ -24,7 +25,7 @@ use crate::{
         laws::Rule,
         plan::{Family, Fault, Plan, Step},
     },
-    sandbox::Sandbox,
+    sandbox::{Sandbox, tool},
     workloads::{self, Workload},
 };
 
@@ -38,8 +39,6 @@ pub(crate) struct Programs {
 
 pub(crate) struct Outcome {
     pub(crate) has_passed: bool,
-    /// The plan, the history, and last the verdict.
-    pub(crate) report: String,
     pub(crate) tally: BTreeMap<&'static str, u64>,
 }
 
@@ -85,7 +84,9 @@ impl Run {
         })
     }
 
+    /// Carries out the plan. Prints it, then the history as it happens, and last the verdict.
     pub(crate) fn perform(mut self) -> Outcome {
+        println!("{}", self.plan);
         if let Err(error) = self.take_steps()
             && !self.is_over()
         {
@@ -93,28 +94,37 @@ impl Run {
             let causes = error.chain().skip(usize::from(rule.is_some())).map(ToString::to_string);
             self.convict(rule.unwrap_or(Rule::FAILED), causes.collect::<Vec<_>>().join(": "));
         }
+        self.clients.attached().into_iter().for_each(|node| self.clients.detach(node));
         if self.has_failed() {
             self.members.iter().for_each(|node| self.note_doctor(*node));
+            self.keep_evidence();
         }
         let record = self.clients.record();
         let Plan { seed, setting, .. } = self.plan;
         let title = format!("seed {seed}, {} of {}", setting.workload, setting.nodes);
-        let mut report = format!("{}\n", self.plan);
-        for (time, event) in &record.history {
-            report += &format!("  {:6.2} {event}\n", time.as_secs_f64());
-        }
         for (rule, (time, detail)) in &record.judge.breaches {
-            report += &format!("{title}: FAILED at {time:.2?}. {rule}: {detail}\n");
+            let detail = record.with_names(detail.clone());
+            println!("{title}: FAILED at {time:.2?}. {rule}: {detail}");
         }
         let has_passed = record.judge.breaches.is_empty();
         if has_passed {
-            report += &format!("{title}: ok, {} writes in {:.0?}\n", record.acknowledged, now());
-        }
-        for machine in self.machines.iter().filter(|machine| !machine.peer.is_empty()) {
-            report = report.replace(&machine.peer, &machine.name);
+            println!("{title}: ok, {} writes in {:.0?}", record.acknowledged, now());
         }
         self.tally.insert("writes acknowledged", record.acknowledged);
-        Outcome { has_passed, report, tally: self.tally }
+        Outcome { has_passed, tally: self.tally }
+    }
+
+    /// Saves what the nodes report and their data, as far as it can: the disks end with the seed.
+    fn keep_evidence(&mut self) {
+        for machine in &self.machines {
+            if let Ok(health) = machine.api.get("/v1/replication/health") {
+                let _ = fs::write(machine.file("health.json"), format!("{health:#}"));
+            }
+        }
+        self.machines.iter_mut().for_each(Machine::kill);
+        for machine in self.machines.iter().filter(|_| self.sandbox.is_some()) {
+            let _ = tool("cp", &["-a", "--sparse=always", &machine.data(), &machine.file("data")]);
+        }
     }
 
     fn take_steps(&mut self) -> Result<()> {

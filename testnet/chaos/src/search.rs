@@ -149,7 +149,6 @@ impl Search {
         });
         let outcome = Run::new(self.plan(self.seeds[0].start), programs)?.perform();
         fs::write(TALLY, serde_json::to_vec(&outcome.tally)?)?;
-        print!("{}", outcome.report);
         Ok(outcome.has_passed)
     }
 

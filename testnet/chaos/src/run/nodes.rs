@@ -61,6 +61,9 @@ impl Run {
         ensure!(has_come_up, "node {node} neither starts nor ends");
         if !machine.is_running() {
             self.clients.note(format!("node {node} has ended: {}", machine.last_words()));
+        } else if !self.clients.record().names.contains_key(&machine.peer) {
+            self.clients.note(format!("{} is {}", machine.name, machine.peer));
+            self.clients.record().names.insert(machine.peer.clone(), machine.name.clone());
         }
         Ok(machine.is_running())
     }
