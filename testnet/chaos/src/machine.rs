@@ -3,14 +3,15 @@
 use std::{
     env,
     fs::{self, File},
-    net::{Ipv4Addr, TcpListener},
+    net::{Ipv4Addr, TcpListener, UdpSocket},
+    ops::Range,
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 
 use crate::{
     clock,
@@ -20,12 +21,27 @@ use crate::{
 };
 
 const KEY: &str = "identity.key";
+/// Systems give outgoing connections higher ports, so none takes that of a node that is down.
+const HOST_PORTS: Range<u16> = 21_000..32_000;
 /// The one variable that nodes inherit.
 const LOG_FILTER: &str = "AETHER_LOG__FILTER";
 
 /// Returns the library that sets a process's clock, if it is installed.
 pub(crate) fn find_faketime() -> Option<String> {
     tool("faketime", &["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).ok()
+}
+
+/// Finds a free TCP port. A UDP socket with its number keeps other seeds from choosing it too.
+fn claim_port(claims: &mut Vec<UdpSocket>) -> Result<u16> {
+    for port in HOST_PORTS {
+        if let Ok(claim) = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))
+            && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+        {
+            claims.push(claim);
+            return Ok(port);
+        }
+    }
+    bail!("no port in {HOST_PORTS:?} is free")
 }
 
 /// How a command has ended.
@@ -52,6 +68,7 @@ pub(crate) struct Machine {
     /// Empty until the node has started.
     pub(crate) peer: String,
     process: Option<Child>,
+    _claims: Vec<UdpSocket>,
 }
 
 impl Machine {
@@ -59,9 +76,10 @@ impl Machine {
         let name = format!("node{index}");
         fs::create_dir(&name)?;
         sandbox.map(|sandbox| sandbox.mount_disk(&name)).transpose()?;
-        let port = |first: u16| match sandbox {
+        let mut claims = Vec::new();
+        let mut port = |first: u16| match sandbox {
             Some(_) => anyhow::Ok(first + u16::try_from(index)?),
-            None => Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port()),
+            None => claim_port(&mut claims),
         };
         Ok(Self {
             name,
@@ -71,6 +89,7 @@ impl Machine {
             api: Api { port: port(7100)?, listener_port: port(8100)? },
             peer: String::new(),
             process: None,
+            _claims: claims,
         })
     }
 
