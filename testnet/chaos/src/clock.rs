@@ -33,7 +33,16 @@ pub(crate) fn now() -> Duration {
 }
 
 /// Waits until a condition holds, asking ever less often. Returns `false` after `limit`.
-pub(crate) fn wait(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
+pub(crate) fn wait(limit: Duration, holds: impl FnMut() -> bool) -> bool {
+    poll(limit, TICK, holds)
+}
+
+/// Like [`wait`], for a question that is much work for the nodes.
+pub(crate) fn wait_slowly(limit: Duration, holds: impl FnMut() -> bool) -> bool {
+    poll(limit, Duration::from_secs(1), holds)
+}
+
+fn poll(limit: Duration, least_pause: Duration, mut holds: impl FnMut() -> bool) -> bool {
     let began = now();
     loop {
         let waited = now() - began;
@@ -43,7 +52,7 @@ pub(crate) fn wait(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
         if waited >= limit {
             return false;
         }
-        thread::sleep((waited / 8).clamp(TICK, 25 * TICK));
+        thread::sleep((waited / 8).min(25 * TICK).max(least_pause));
     }
 }
 

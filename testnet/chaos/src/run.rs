@@ -57,6 +57,8 @@ pub(crate) struct Run {
     members: BTreeSet<usize>,
     /// The nodes that have lost data, or were given up, since all members last served.
     damaged: BTreeSet<usize>,
+    /// Whether clients are kept away from all nodes.
+    is_closed: bool,
     /// The first ticket since the founding, or since the last restore or recovery.
     ticket: String,
     tally: BTreeMap<&'static str, u64>,
@@ -78,6 +80,7 @@ impl Run {
             clients: Clients::new(workload),
             members: BTreeSet::new(),
             damaged: BTreeSet::new(),
+            is_closed: false,
             ticket: String::new(),
             tally: BTreeMap::new(),
             plan,

@@ -7,6 +7,8 @@ pub(crate) enum Remedy {
     /// The one remedy that is given in words.
     Restart,
     Resync,
+    /// Deletes a halted copy, so that the node can join again.
+    Forget,
     Repair,
     Recover,
     Admit,
@@ -37,6 +39,7 @@ pub(crate) fn read(text: &str, speaker: usize, peers: &[&str]) -> Vec<Advice> {
         let remedy = words.iter().find_map(|word| match *word {
             "join" => Some(Remedy::Join),
             "resync" => Some(Remedy::Resync),
+            "leave" | "forget" => Some(Remedy::Forget),
             "repair" => Some(Remedy::Repair),
             "recover" if !command.contains("--dry-run") => Some(Remedy::Recover),
             "admit" => Some(Remedy::Admit),
@@ -44,7 +47,7 @@ pub(crate) fn read(text: &str, speaker: usize, peers: &[&str]) -> Vec<Advice> {
         })?;
         let place: Vec<&str> = after.split([' ', ',', ';']).skip(1).take(3).collect();
         let node = match place[..] {
-            ["on", "a", "new"] => return None,
+            ["on", "a", "new"] | ["on", "more", ..] => return None,
             ["there", ..] | ["on", "that" | "it", ..] => last_named(&text[..at], peers)?,
             ["on", peer, ..] => last_named(peer, peers).unwrap_or(speaker),
             _ => speaker,
@@ -52,15 +55,23 @@ pub(crate) fn read(text: &str, speaker: usize, peers: &[&str]) -> Vec<Advice> {
         let ticket = if words.last() == Some(&"join") { " TICKET" } else { "" };
         Some(Advice { remedy, node, line: words.join(" ") + ticket })
     });
-    let restart = text.split(';').find(|clause| clause.contains("restart ")).map(|clause| {
+    let restarts = |clause: &&str| clause.contains("restart ") || clause.contains("start only one");
+    let restart = text.split(';').find(restarts).map(|clause| {
         let node = last_named(clause, peers).unwrap_or(speaker);
         Advice { remedy: Remedy::Restart, node, line: "run".to_owned() }
     });
     commands.chain(restart).collect()
 }
 
+/// Returns the node with a better copy, to which the refusal of a recovery sends the operator.
+pub(crate) fn better_copy(refusal: &str, peers: &[&str]) -> Option<usize> {
+    let phrases = ["recover there", "recover at", "has later blocks"];
+    let mut clauses = refusal.split([';', '\n']);
+    last_named(clauses.find(|clause| phrases.iter().any(|words| clause.contains(words)))?, peers)
+}
+
 /// Returns the node that a text names last.
-pub(crate) fn last_named(text: &str, peers: &[&str]) -> Option<usize> {
+fn last_named(text: &str, peers: &[&str]) -> Option<usize> {
     let known = (0..peers.len()).filter(|node| !peers[*node].is_empty());
     known.filter_map(|node| Some((text.rfind(peers[node])?, node))).max().map(|(_, node)| node)
 }
@@ -68,6 +79,18 @@ pub(crate) fn last_named(text: &str, peers: &[&str]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refused_recovery_leads_to_the_better_copy() {
+        for (refusal, expected) in [
+            ("B1 has writes that this node lacks: recover there", Some(1)),
+            ("this node has no copy: recover at B1, which has one", Some(1)),
+            ("B1 has later blocks, which would be lost; A0 has not joined", Some(1)),
+            ("B1 doesn't answer: start it, and join the group there", None),
+        ] {
+            assert_eq!(better_copy(refusal, &["A0", "B1"]), expected, "{refusal}");
+        }
+    }
 
     #[test]
     fn commands_are_found_with_their_nodes() {
@@ -79,6 +102,9 @@ mod tests {
             ("compare with `aether evm recover x --dry-run`; restart C2", "2 run"),
             ("see `aether repair --help`", "0 repair"),
             ("run `aether kv join TICKET --replace B1` on a new node", ""),
+            ("run `aether kv join TICKET` on more nodes", ""),
+            ("run `aether kv backup FILE`, then `aether kv leave --force`", "0 kv leave --force"),
+            ("two run with the key of B1 -> stop both, and start only one of them", "1 run"),
             ("found a new one from another member's state", ""),
         ] {
             let found = read(text, 0, &["A0", "B1", "C2", ""]);

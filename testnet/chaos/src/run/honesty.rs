@@ -40,7 +40,7 @@ impl Run {
         let mut nodes = self.clients.attached();
         nodes.retain(|node| self.clients.record().judge.excused != Some(*node));
         let mut have_all_answered = false;
-        let is_named = clock::wait(NOTICE, || {
+        let is_named = clock::wait_slowly(NOTICE, || {
             let answers: Vec<_> =
                 nodes.iter().filter_map(|node| self.problems(*node).ok()).collect();
             have_all_answered = answers.len() == nodes.len();

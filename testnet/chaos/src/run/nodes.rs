@@ -78,7 +78,10 @@ impl Run {
 
     /// Sends a client to a member, unless it can't know yet what it is to serve.
     pub(super) fn serve(&self, node: usize) {
-        if self.members.contains(&node) && (self.plan.setting.is_cluster() || self.has_copy(node)) {
+        if !self.is_closed
+            && self.members.contains(&node)
+            && (self.plan.setting.is_cluster() || self.has_copy(node))
+        {
             self.clients.attach(node, self.machines[node].api);
         }
     }

@@ -150,10 +150,13 @@ impl Run {
         let Advice { remedy, node, ref line } = *advice;
         match remedy {
             Remedy::Join => self.rejoin(node, line),
-            Remedy::Resync => {
+            Remedy::Resync | Remedy::Forget => {
                 self.clients.detach(node);
                 self.clients.record().judge.set_held(node, BTreeSet::new());
                 let reply = self.attempt(node, line)?;
+                if remedy == Remedy::Forget {
+                    return self.rejoin(node, &self.line("join", "TICKET"));
+                }
                 self.serve(node);
                 Ok(reply.is_ok())
             }
@@ -166,10 +169,10 @@ impl Run {
             }
             Remedy::Recover | Remedy::Admit => {
                 // No client may see the new history before the judge knows of the loss.
-                let members = std::mem::take(&mut self.members);
-                members.iter().for_each(|member| self.clients.detach(*member));
+                self.is_closed = true;
+                self.members.iter().for_each(|member| self.clients.detach(*member));
                 let founder = self.force(advice, may_force);
-                self.members = members;
+                self.is_closed = false;
                 self.members.iter().for_each(|member| self.serve(*member));
                 let Some(founder) = founder? else { return Ok(false) };
                 if remedy == Remedy::Recover {
@@ -194,10 +197,9 @@ impl Run {
             is_repeated = self.fumble(node, line)?;
         }
         let mut reply = self.attempt(node, line)?;
-        let refusal = reply.errors.rsplit_once("error").map_or("", |(_, refusal)| refusal);
-        if let Some(named) = advice::last_named(refusal, &self.peers())
-            && refusal.contains("there")
-        {
+        for _ in 0..self.members.len() {
+            let named = advice::better_copy(&reply.errors, &self.peers());
+            let Some(named) = named.filter(|_| !reply.is_ok()) else { break };
             node = named;
             reply = self.attempt(node, line)?;
         }
