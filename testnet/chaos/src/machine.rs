@@ -8,6 +8,7 @@ use std::{
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    thread,
     time::Duration,
 };
 
@@ -186,6 +187,21 @@ impl Machine {
     pub(crate) fn set_clock(&self, seconds: i64) -> Result<()> {
         fs::write("clock", format!("{seconds:+}\n"))?;
         Ok(fs::rename("clock", self.file("clock"))?)
+    }
+
+    /// Copies the data folder while the process stands still, like a snapshot of its machine.
+    pub(crate) fn copy_folder(&mut self) -> Result<()> {
+        tool("rm", &["-rf", &self.file("copy")])?;
+        self.signal("STOP")?;
+        // A thread may still be in a system call.
+        thread::sleep(Duration::from_millis(100));
+        tool("cp", &["-a", &self.data(), &self.file("copy")])?;
+        self.signal("CONT")
+    }
+
+    pub(crate) fn put_copy_back(&self) -> Result<()> {
+        fs::remove_dir_all(self.data())?;
+        tool("mv", &[&self.file("copy"), &self.data()]).map(drop)
     }
 
     /// Deletes all data but the key.

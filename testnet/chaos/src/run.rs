@@ -178,6 +178,10 @@ impl Run {
         *self.tally.entry(what).or_default() += 1;
     }
 
+    fn counted(&self, what: &str) -> u64 {
+        self.tally.get(what).copied().unwrap_or(0)
+    }
+
     /// Repeats an attempt until it succeeds, and fails with its last error.
     fn until<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
         let mut last = None;

@@ -63,6 +63,10 @@ pub(crate) enum Fault {
     LostDisk,
     /// The node returns from a backup that was taken before the trouble.
     RestoredDisk,
+    /// The node returns on a plain copy of its folder from before the trouble, and isn't told.
+    OldCopy,
+    /// The same for the founder, with a copy from before the members grew.
+    FirstCopy,
     FlippedBit,
     /// A copy of the data folder runs as a second node.
     KeyTwice,
@@ -70,7 +74,11 @@ pub(crate) enum Fault {
 
 impl Fault {
     pub(crate) const fn destroys(self) -> bool {
-        matches!(self, Self::LostDisk | Self::RestoredDisk | Self::FlippedBit)
+        matches!(self, Self::LostDisk | Self::RestoredDisk | Self::FlippedBit) || self.is_copy()
+    }
+
+    pub(crate) const fn is_copy(self) -> bool {
+        matches!(self, Self::OldCopy | Self::FirstCopy)
     }
 }
 
@@ -148,6 +156,9 @@ impl Plan {
             false => Step::Trouble(planner.trouble(&faults, number == count)),
         });
         let mut steps: Vec<Step> = steps.collect();
+        if !matches!(steps.last(), Some(Step::Trouble(Trouble { healing: Healing::Never, .. }))) {
+            steps.extend(planner.old_copy().map(Step::Trouble));
+        }
         steps.extend(
             setting.released.filter(|node| planner.members.contains(node)).map(Step::Restart),
         );
@@ -291,6 +302,24 @@ impl Planner {
         }
     }
 
+    /// Sometimes draws a return on a plain copy. Only others can tell a node that its folder is
+    /// old, so no further fault strikes meanwhile.
+    fn old_copy(&mut self) -> Option<Trouble> {
+        let is_fair =
+            self.members.len() > 1 && self.setting.released.is_none() && self.keeps_all_shards(1);
+        // A lone voter needs nobody's vote to go on from an old copy.
+        if !is_fair || !self.dice.one_in(if self.setting.voters == 1 { 2 } else { 4 }) {
+            return None;
+        }
+        let (fault, node) = match self.dice.below(3) {
+            0 if self.members[0] == 0 && !self.setting.is_cluster() => (Fault::FirstCopy, 0),
+            0 | 1 => (Fault::OldCopy, self.members[0]),
+            _ => (Fault::OldCopy, self.dice.pick(&self.members)),
+        };
+        let faults = vec![(fault, vec![node])];
+        Some(Trouble { faults, healing: Healing::Soon, is_watched: false, gap: 0, drained: None })
+    }
+
     fn loss_of_two(&mut self) -> Trouble {
         let fault = self.dice.pick(&[Fault::Kill, Fault::LostDisk]);
         let faults = vec![(fault, self.dice.some(2, &self.members))];
@@ -330,7 +359,13 @@ impl Planner {
         // The founders of a cluster start over if none of them has its data.
         let counts = |node: usize| !self.setting.is_cluster() || node < self.setting.voters;
         self.members.iter().any(|node| !lost.contains(node) && counts(*node))
-            && (self.setting.family != Family::Shards || lost.len() < REPLICAS)
+            && self.keeps_all_shards(lost.len())
+    }
+
+    fn keeps_all_shards(&self, lost: usize) -> bool {
+        // A cluster of one or two founders has one copy of each shard, however many nodes join.
+        let is_small = self.setting.is_cluster() && self.setting.voters < REPLICAS;
+        self.setting.family != Family::Shards || lost < if is_small { 1 } else { REPLICAS }
     }
 }
 
@@ -355,7 +390,7 @@ mod tests {
         let text: String = plans().map(|plan| plan.to_string()).collect();
         let words = "ledger store map Ticket Elections MistypedSettings Kill Pause Cut Clock(- \
             FullDisk LostDisk RestoredDisk FlippedBit KeyTwice Soon Late Never Restart NewDisk Add \
-            Remove Replace Rewind UnknownRules";
+            Remove Replace Rewind UnknownRules OldCopy FirstCopy";
         words.split(' ').for_each(|word| assert!(text.contains(word), "no plan has {word}"));
         let sizes: BTreeSet<usize> = plans().map(|plan| plan.setting.nodes).collect();
         assert!(sizes.into_iter().eq(1..=7));

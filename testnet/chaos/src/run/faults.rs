@@ -44,6 +44,13 @@ impl Run {
             self.must(node, &format!("backup create {}", self.machines[node].file("backup")))?;
             self.works_within(PATIENCE);
         }
+        // Clients must be kept from a copy whose history was given up, so a later one is used.
+        let is_first_history = self.counted("recoveries") + self.counted("restores") == 0;
+        let is_taken = |fault| fault == Fault::FirstCopy && is_first_history;
+        for node in trouble.struck(|fault| fault.is_copy() && !is_taken(fault)) {
+            self.copy_folder(node)?;
+            self.settle()?;
+        }
         // What was acknowledged last is the most likely to be lost.
         self.clients.await_write(PATIENCE);
         for (fault, nodes) in &trouble.faults {
@@ -67,6 +74,18 @@ impl Run {
             self.bring_back_late(trouble.abandoned())?;
         }
         Ok(())
+    }
+
+    /// Copies the founder's folder, if the plan needs that later.
+    pub(super) fn take_first_copy(&mut self) -> Result<()> {
+        let faults = self.plan.troubles().flat_map(|trouble| &trouble.faults);
+        let copies = faults.filter(|(fault, _)| *fault == Fault::FirstCopy).count();
+        if copies > 0 { self.copy_folder(0) } else { Ok(()) }
+    }
+
+    fn copy_folder(&mut self, node: usize) -> Result<()> {
+        self.clients.note(format!("copy the folder of {node}"));
+        self.machines[node].copy_folder()
     }
 
     fn can_strike(&self, scene: &Scene, fault: Fault, nodes: &[usize]) -> bool {
@@ -218,6 +237,9 @@ impl Run {
         let has = |meant: Fault| trouble.struck(|fault| fault == meant).contains(&node);
         if has(Fault::LostDisk) {
             return self.machines[node].wipe();
+        }
+        if trouble.struck(Fault::is_copy).contains(&node) {
+            return self.machines[node].put_copy_back();
         }
         if let Some(held) = scene.backups.get(&node) {
             fs::remove_dir_all(self.machines[node].data())?;

@@ -56,6 +56,8 @@ impl Run {
         if self.is_simplex() {
             // A group that waits for its founders doesn't keep their nodes from being ready.
             self.clients.record().judge.suspend();
+        } else {
+            self.take_first_copy()?;
         }
         self.serve(0);
         (1..voters).try_for_each(|node| self.join(node, ""))?;
@@ -64,6 +66,7 @@ impl Run {
             self.clients.record().judge.resume(clock::now());
             // The first ticket doesn't list the validators.
             self.ticket = self.must(0, &self.line("ticket", ""))?;
+            self.take_first_copy()?;
         }
         (voters..self.machines.len()).try_for_each(|node| self.join(node, ""))
     }

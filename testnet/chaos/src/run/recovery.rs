@@ -266,10 +266,10 @@ impl Run {
 
     /// Goes on without some nodes, which then return after all.
     pub(super) fn bring_back_late(&mut self, nodes: &[usize]) -> Result<()> {
-        let recoveries = self.tally.get("recoveries").copied();
+        let recoveries = self.counted("recoveries");
         self.settle()?;
         self.damaged.extend(nodes);
-        let has_recovered = self.tally.get("recoveries").copied() != recoveries;
+        let has_recovered = self.counted("recoveries") != recoveries;
         // After a recovery, clients are kept away from old members until these have joined.
         self.members.extend(nodes.iter().filter(|_| !has_recovered));
         nodes.iter().try_for_each(|node| self.bring_up(*node))?;
