@@ -125,6 +125,13 @@ mod tests {
 
     use super::*;
 
+    fn eventually(holds: impl Fn() -> bool) -> bool {
+        (0..60_000).any(|_| {
+            thread::sleep(Duration::from_millis(1));
+            holds()
+        })
+    }
+
     #[test]
     fn the_files_of_compacted_tables_go_with_the_versions_that_were_held() {
         let store = Store::temporary(Options::default()).unwrap();
@@ -145,7 +152,8 @@ mod tests {
         drop(views.prune_versions(&keyspace.engine));
         assert_eq!(files(), 4);
         drop(held);
-        assert_eq!(files(), 1);
+        // The engine's thread may still hold the table that it has flushed last.
+        assert!(eventually(|| files() == 1), "{} files", files());
     }
 
     #[test]
@@ -160,6 +168,8 @@ mod tests {
                 batch.put(&keyspace, [key], &[round; 1000]);
             }
             store.commit(batch, Durability::Buffered).wait().unwrap();
+            // A view also holds the buffers that await a flush, of which a slow disk has more.
+            assert!(eventually(|| keyspace.engine.tree.sealed_memtable_count() == 0));
         };
         let mut open = Vec::new();
         for round in 0..100 {

@@ -92,11 +92,15 @@ fn a_merge_keeps_the_newest_of_each_key_while_others_are_written() {
 fn a_commit_that_hangs_fails_in_time_and_so_do_all_behind_it() {
     for stall in [Faults::stall, Faults::stall_tables] {
         let folder = tempfile::tempdir().unwrap();
+        // A slow disk may take longer for this commit than the store below would wait.
+        let (store, _) = open(folder.path());
+        let first = put(&store.keyspace("k").unwrap(), 1, b"v");
+        store.commit(first, Durability::Synced).wait().unwrap();
+        drop(store);
         let faults = Faults::with_patience(Duration::from_millis(600));
         let options = Options { faults: Some(faults.clone()), ..Options::default() };
         let store = Store::open(folder.path(), options).unwrap();
         let (keyspace, log) = (store.keyspace("k").unwrap(), store.log_apart("votes").unwrap().log);
-        store.commit(put(&keyspace, 1, b"v"), Durability::Synced).wait().unwrap();
         stall(&faults);
         // Large enough to make the store check on flush progress.
         let large = vec![7; 1 << 20];
