@@ -25,7 +25,7 @@ use crate::{
 const NOTE: &str = "synced";
 
 /// Reads a journal without its trailing zeros.
-fn read(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let mut bytes = vec![0; usize::try_from(data_end(&file)?).map_err(io::Error::other)?];
     file.read_exact_at(&mut bytes, 0)?;
@@ -80,7 +80,10 @@ fn data_end(file: &File) -> io::Result<u64> {
         let start = (end - 1) & !4095;
         let bytes = &mut chunk[..usize::try_from(end - start).unwrap_or(4096)];
         file.read_exact_at(bytes, start)?;
-        if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
+        // A copied journal has megabytes of zeros, and comparing slices is much faster.
+        if *bytes != [0; 4096][..bytes.len()]
+            && let Some(last) = bytes.iter().rposition(|byte| *byte != 0)
+        {
             return Ok(start + last as u64 + 1);
         }
         end = start;

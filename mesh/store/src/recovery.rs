@@ -331,6 +331,8 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
         let to = to.join(entry.file_name());
         if entry.file_type()?.is_dir() {
             copy_folder(&entry.path(), &to)?;
+        } else if to.extension().is_some_and(|extension| extension == "jnl") {
+            fs::write(&to, journal::read(&entry.path())?)?;
         } else if !is_tables || fs::hard_link(entry.path(), &to).is_err() {
             fs::copy(entry.path(), &to)?;
         }
