@@ -30,18 +30,44 @@ const CHUNK: usize = 4 << 20;
 /// `.salvage`, which is removed on drop. Tables are hard-linked where the file system allows, and
 /// the few other files are copied. In the copy, single flipped bits of the journals are mended, and
 /// the journals end before the first batch that is still damaged. If the engine fails to open even
-/// so, the keyspaces can't be read.
+/// so, the keyspaces can't be read. A second copy also has the batches
+/// [after the damage](Self::with_later_writes).
 #[derive(Debug)]
 pub struct DamagedStore {
     path: PathBuf,
     store: Option<Store>,
     journals: usize,
+    later: Option<Later>,
     /// The keyspaces whose tables have writes from after the point where the journals were cut.
     ahead: Vec<String>,
     mended: Mutex<BTreeSet<PathBuf>>,
     /// Must be dropped after the store.
     _copy: ScratchCopy,
     _lock: File,
+}
+
+/// A copy whose journals lack only their damaged parts.
+#[derive(Debug)]
+struct Later {
+    store: Option<Store>,
+    /// The number of batches after the first damaged one.
+    writes: usize,
+    /// Must be dropped after the store.
+    _copy: ScratchCopy,
+}
+
+impl Later {
+    fn open(of: &Path, options: &Options) -> Result<Self, OpenError> {
+        let copy = ScratchCopy::create(of, ".later.salvage")?;
+        let engine = copy.0.join(ENGINE);
+        let skipped = Whole::mend(&engine).and_then(|(whole, _)| whole.skip_damage(&engine));
+        let writes = skipped
+            .map(Some)
+            .or_else(ignore_missing)
+            .map_err(|source| OpenError::Io { path: engine, source })?;
+        let store = if writes.is_some() { copy.open(options)? } else { None };
+        Ok(Self { store, writes: writes.unwrap_or(0), _copy: copy })
+    }
 }
 
 /// A temporary data folder with a copy of an engine's files, removed on drop.
@@ -101,7 +127,7 @@ impl DamagedStore {
     pub fn open(path: impl AsRef<Path>, options: &Options) -> Result<Self, OpenError> {
         let path = path.as_ref().to_owned();
         let lock = folder::lock_existing(&path)?;
-        let copy = ScratchCopy::create(&path)?;
+        let copy = ScratchCopy::create(&path, ".salvage")?;
         let cut = copy.cut_journals(&path);
         let Journals { damaged, next_seqno, mended } =
             cut.map_err(|source| OpenError::Io { path: path.join(ENGINE), source })?;
@@ -110,8 +136,9 @@ impl DamagedStore {
             Some(store) if damaged > 0 => keyspaces_ahead(store, next_seqno),
             _ => Vec::new(),
         };
+        let later = (damaged > 0).then(|| Later::open(&path, options)).transpose()?;
         let mended = Mutex::new(mended);
-        Ok(Self { path, store, journals: damaged, ahead, mended, _copy: copy, _lock: lock })
+        Ok(Self { path, store, journals: damaged, later, ahead, mended, _copy: copy, _lock: lock })
     }
 
     /// Returns the store, if the engine could be opened.
@@ -119,8 +146,20 @@ impl DamagedStore {
         self.store.as_ref()
     }
 
+    /// Like [`store`](Self::store), but also with the readable writes that follow damage in the
+    /// journals. Any row may then be missing or outdated, so take only what can be verified.
+    pub fn with_later_writes(&self) -> Option<&Store> {
+        self.later.as_ref().and_then(|later| later.store.as_ref()).or(self.store.as_ref())
+    }
+
+    /// Returns the number of readable writes that follow damage in the journals. Each holds one or
+    /// more commits. A [`copy`](Self::copy) leaves them out.
+    pub fn later_writes(&self) -> usize {
+        self.later.as_ref().map_or(0, |later| later.writes)
+    }
+
     /// Returns the number of journals that were truncated or skipped. They may have held the only
-    /// copy of the latest writes.
+    /// copy of all writes since the damaged one, however long ago that was.
     pub const fn journals(&self) -> usize {
         self.journals
     }
@@ -232,9 +271,9 @@ fn copy_keyspace(from: &Store, to: &Store, name: &str) -> Result<CopyStats, Copy
 
 impl ScratchCopy {
     /// Copies the engine of a data folder, replacing any copy left by a killed process.
-    fn create(of: &Path) -> Result<Self, OpenError> {
+    fn create(of: &Path, suffix: &str) -> Result<Self, OpenError> {
         let mut name = of.file_name().unwrap_or_default().to_owned();
-        name.push(".salvage");
+        name.push(suffix);
         let path = of.with_file_name(name);
         let failed = |source| OpenError::Io { path: path.clone(), source };
         if path.try_exists().map_err(failed)? {

@@ -14,7 +14,7 @@ use crate::{
     LogError, Store,
     files::{self, FileExt as _},
     folder::is_name,
-    log::{HEADER_LEN, MAX_RECORD},
+    log::{self, HEADER_LEN, MAX_RECORD},
 };
 
 /// The extension of the folder with a log's segments, which are named by their numbers.
@@ -92,6 +92,14 @@ impl Segments {
             Ok(()) => verify(&record).ok_or(LogError::Corrupt { path, offset }),
             Err(source) => Err(LogError::Io { path, source }),
         }
+    }
+
+    /// Reads a segment's records, up to the first one that is damaged.
+    pub fn salvage(&self, segment: u64) -> Result<Vec<Vec<u8>>, LogError> {
+        let path = self.path(segment);
+        let bytes = fs::read(&path).map_err(|source| LogError::Io { path, source })?;
+        let name = self.folder.file_stem().unwrap_or_default().to_string_lossy();
+        Ok(log::salvage(&name, bytes, 0).records)
     }
 
     /// Deletes the segments below a number. The newest is kept, as the log may still be writing it.

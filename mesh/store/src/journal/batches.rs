@@ -1,4 +1,4 @@
-//! Finding the whole batches at the start of a journal.
+//! Finding the whole batches of a journal.
 //!
 //! The engine's own reader is private, truncates what it reads, and doesn't say where it failed.
 //! The engine's version is pinned, and it writes a batch as follows, in little endian:
@@ -10,6 +10,8 @@
 //! | end | 3, the XXH3 of the items (8), [`MAGIC`] |
 //!
 //! The lengths are those of the key (2), the value (4) and the value as it is stored (4).
+
+use std::ops::Range;
 
 use aether_core::wire::{Reader, WireError};
 use xxhash_rust::xxh3::xxh3_64;
@@ -57,6 +59,74 @@ pub(super) fn prefix(journal: &[u8]) -> Prefix {
         before = whole;
         whole = Prefix { len, next_seqno, is_before_damage: false };
     }
+}
+
+/// Returns all whole batches of a journal, also those after damage, with their sequence numbers.
+fn readable(journal: &[u8]) -> Vec<(u64, Range<usize>)> {
+    let mut batches: Vec<(u64, Range<usize>)> = Vec::new();
+    let mut start = 0;
+    while start < journal.len() {
+        let mut reader = Reader::new(&journal[start..]);
+        let seqno = read_batch(&mut reader).ok().flatten();
+        let Some(seqno) = seqno.filter(|seqno| *seqno < u64::MAX) else {
+            start += 1;
+            continue;
+        };
+        let end = journal.len() - reader.rest().len();
+        // Of two batches that are out of order, neither is kept.
+        if batches.pop_if(|(before, _)| *before > seqno).is_none() {
+            batches.push((seqno, start..end));
+        }
+        start = end;
+    }
+    batches
+}
+
+/// Appends all that is readable in a part of a journal to `out`, and advances `next_seqno`. Returns
+/// the number of whole batches.
+pub(super) fn salvage(part: &[u8], next_seqno: &mut u64, out: &mut Vec<u8>) -> usize {
+    let mut batches = readable(part);
+    batches.retain(|(seqno, _)| *seqno >= *next_seqno);
+    let mut end = 0;
+    for (seqno, batch) in &batches {
+        salvage_rows(&part[end..batch.start], (*next_seqno).min(*seqno), out);
+        out.extend_from_slice(&part[batch.clone()]);
+        *next_seqno = seqno + 1;
+        end = batch.end;
+    }
+    salvage_rows(&part[end..], *next_seqno, out);
+    batches.len()
+}
+
+/// Appends a batch for each uncompressed row among damaged bytes. Its own checksum is verified when
+/// it is read.
+fn salvage_rows(mut damaged: &[u8], seqno: u64, out: &mut Vec<u8>) {
+    while !damaged.is_empty() {
+        let row = plain_row(damaged);
+        if let Some(row) = row {
+            out.push(START);
+            out.extend(1_u32.to_le_bytes());
+            out.extend(seqno.to_le_bytes());
+            out.extend_from_slice(row);
+            out.push(END);
+            out.extend(xxh3_64(row).to_le_bytes());
+            out.extend(MAGIC);
+        }
+        damaged = &damaged[row.map_or(1, <[u8]>::len)..];
+    }
+}
+
+/// Returns the item at the start of `bytes`, if it looks like one that puts an uncompressed value.
+fn plain_row(bytes: &[u8]) -> Option<&[u8]> {
+    let mut reader = Reader::new(bytes.strip_prefix(&[ITEM, 0, 0])?);
+    let keyspace = u64::from_le_bytes(reader.array().ok()?);
+    let key_len = u16::from_le_bytes(reader.array().ok()?);
+    let len = u32::from_le_bytes(reader.array().ok()?);
+    let stored_len = u32::from_le_bytes(reader.array().ok()?);
+    reader.slice(key_len.into()).ok()?;
+    reader.slice(len as usize).ok()?;
+    let is_plausible = (1..1 << 16).contains(&keyspace) && key_len > 0 && len > 0;
+    (is_plausible && len == stored_len).then(|| &bytes[..bytes.len() - reader.rest().len()])
 }
 
 /// Returns a batch's sequence number, or `None` if it is invalid. Fails if the bytes end early.
@@ -136,10 +206,30 @@ mod tests {
     }
 
     #[test]
+    fn a_damaged_byte_hides_only_its_own_batch() {
+        let whole = written();
+        let all = readable(&whole);
+        assert_eq!(all.len(), 3);
+        for (index, (_, batch)) in all.iter().enumerate() {
+            let mut others = all.clone();
+            others.remove(index);
+            for offset in (0..5).chain(FRAME..batch.len()) {
+                let mut damaged = whole.clone();
+                damaged[batch.start + offset] ^= 0xff;
+                assert_eq!(readable(&damaged), others, "byte {offset} of batch {index}");
+                let mut salvaged = Vec::new();
+                assert_eq!(salvage(&damaged, &mut 0, &mut salvaged), 2);
+                assert_eq!(prefix(&salvaged).len, salvaged.len());
+            }
+        }
+    }
+
+    #[test]
     fn batches_that_are_out_of_order_are_damage() {
         let mut journal = written();
         journal[FRAME - 2] ^= 1;
         assert_eq!(prefix(&journal), Prefix { is_before_damage: true, ..Prefix::default() });
+        assert_eq!(readable(&journal).len(), 1);
     }
 
     proptest! {
@@ -147,6 +237,7 @@ mod tests {
         fn no_bytes_make_it_panic(tail in proptest::collection::vec(0..4_u8, 0..100)) {
             let mut journal = [&[START][..], &tail, &MAGIC].concat();
             prop_assert_eq!(prefix(&journal).len, 0);
+            prop_assert_eq!(salvage(&journal, &mut 0, &mut Vec::new()), 0);
             prop_assert!(!mend(&mut journal));
         }
     }

@@ -58,6 +58,23 @@ impl Whole {
         }
     }
 
+    /// Discards only the damaged parts. Returns the number of batches that follow the first.
+    pub(crate) fn skip_damage(&self, engine: &Path) -> io::Result<usize> {
+        Note::open(&engine.join(NOTE))?.withdraw()?;
+        let mut later = 0;
+        let mut next_seqno = self.next_seqno;
+        for number in ends(engine)?.split_off(&self.through.file).into_keys() {
+            let journal = path(engine, number);
+            let bytes = read(&journal)?;
+            let (whole, rest) =
+                bytes.split_at(if number == self.through.file { self.len } else { 0 });
+            let mut kept = whole.to_vec();
+            later += batches::salvage(rest, &mut next_seqno, &mut kept);
+            fs::write(journal, kept)?;
+        }
+        Ok(later)
+    }
+
     /// Discards all that follows the whole batches. Returns the number of journals concerned.
     pub(crate) fn cut(&self, engine: &Path) -> io::Result<usize> {
         if self.is_damaged {

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use aether_store::{Batch, DamagedStore, Durability, Faults, Options, Store};
+use aether_store::{Batch, DamagedStore, Durability, Faults, Options, Store, files::FileExt as _};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -93,6 +93,28 @@ fn any_damage_to_synced_bytes_is_refused_and_a_repair_keeps_the_prefix() {
             assert!(damaged.is_whole(&copy, "rows", b""), "{what} of {file}");
         }
     }
+}
+
+#[test]
+fn the_writes_after_damage_in_a_journal_can_be_read_apart() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    write(&data, COMMITS, |_| {});
+    let journal = fs::File::options().write(true).open(data.join(FILES[0])).unwrap();
+    // The second batch loses its row, and the fourth only its first byte.
+    let batch_len = 3552;
+    journal.write_all_at(&[0xff; 64], batch_len + 400).unwrap();
+    journal.write_all_at(&[0xff], 3 * batch_len).unwrap();
+    let damaged = DamagedStore::open(&data, &Options::default()).unwrap();
+    let keys = |store: Option<&Store>| -> Vec<u8> {
+        let rows = store.unwrap().keyspace("rows").unwrap();
+        rows.salvage(b"").flatten().map(|(key, _)| key[0]).collect()
+    };
+    assert_eq!(keys(damaged.store()), [0]);
+    assert_eq!(keys(damaged.with_later_writes()), [0, 2, 3, 4]);
+    assert_eq!(damaged.later_writes(), 2);
+    drop(damaged);
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
 }
 
 #[test]
