@@ -174,7 +174,7 @@ const INVARIANT: &str = "a membership has a founding in progress or a genesis";
 
 /// Opens the log and reads the group records.
 pub(super) fn open(store: &Store, me: PublicKey) -> Result<(Log, Vec<Membership>), FoundingError> {
-    let Opened { log, records, .. } = store.log(NAME)?;
+    let Opened { log, records, .. } = store.log_with_spare(NAME)?;
     let read = |record: &Vec<u8>| Membership::decode(record, me).ok_or(FoundingError::List);
     let listed = records.iter().map(read).collect::<Result<_, _>>()?;
     Ok((log, listed))

@@ -38,6 +38,7 @@
 
 mod preallocation;
 mod recovery;
+mod spare;
 
 use std::{
     fs::File,
@@ -49,7 +50,8 @@ use std::{
 
 use aether_core::{Domain, Hash, wire::Reader};
 
-pub(crate) use self::recovery::salvage;
+use self::spare::Spare;
+pub(crate) use self::{recovery::salvage, spare::salvage_either};
 use crate::{
     Faults,
     damage::{self, SECTOR},
@@ -329,6 +331,7 @@ pub(crate) struct LogFile {
     path: PathBuf,
     file: File,
     note: Note,
+    spare: Option<Spare>,
     chain: Chain,
     /// Number of bytes written to the file.
     len: u64,
@@ -426,9 +429,19 @@ impl LogFile {
         if let Some(faults) = faults {
             faults.synced_log(&path, len);
         }
-        let (name, pending, dirty) = (name.to_owned(), Vec::new(), false);
-        let log =
-            Self { name, path, file, note, chain, len, allocated, uncached: 0, pending, dirty };
+        let log = Self {
+            name: name.to_owned(),
+            spare: Spare::open(&path, &bytes[..end]),
+            path,
+            file,
+            note,
+            chain,
+            len,
+            allocated,
+            uncached: 0,
+            pending: Vec::new(),
+            dirty: false,
+        };
         Ok((log, records, truncated))
     }
 
@@ -495,6 +508,9 @@ impl LogFile {
             self.allocated = Some(self.len + self.pending.len() as u64);
         }
         self.file.write_all_at(&self.pending, self.len)?;
+        if let Some(spare) = &self.spare {
+            spare.write_at(&self.pending, self.len);
+        }
         self.len = end;
         self.pending.clear();
         Ok(())
@@ -514,6 +530,9 @@ impl LogFile {
         }
         self.note.withdraw().map_err(|error| self.write_error(error))?;
         self.file = folder::replace(&self.path, &bytes, faults).map_err(|e| self.write_error(e))?;
+        if let Some(spare) = &self.spare {
+            spare.replace(&bytes);
+        }
         (self.chain, self.len) = (chain, bytes.len() as u64);
         self.allocated = (version == PREALLOCATED).then_some(self.len);
         self.pending.clear();

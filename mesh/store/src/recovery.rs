@@ -217,11 +217,14 @@ impl DamagedStore {
             names.extend(name.map(str::to_owned).filter(|name| is_name(name)));
         }
         names.sort();
+        for log in log::deleted(&path).map_err(unread)? {
+            names.push(log.file_stem().unwrap_or_default().to_string_lossy().into_owned());
+        }
         let mut all = Vec::new();
         for name in names {
             let file = path.join(format!("{name}.log"));
             let synced = Synced::read(&file.with_extension(log::MARKER)).map_err(unread)?;
-            let salvaged = log::salvage(&name, fs::read(&file).map_err(unread)?, synced.end);
+            let salvaged = log::salvage_either(&name, &file, synced.end).map_err(unread)?;
             if salvaged.is_mended {
                 self.mended.lock().unwrap_or_else(PoisonError::into_inner).insert(file);
             }
@@ -233,10 +236,6 @@ impl DamagedStore {
             all.push(CopyStats { name, copied, lost });
         }
         segments::copy_all(&path, &to.inner.shared.folder.logs()).map_err(unread)?;
-        for log in log::deleted(&path).map_err(unread)? {
-            let name = log.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            all.push(CopyStats { name, copied: 0, lost: 1 });
-        }
         Ok(all)
     }
 }

@@ -318,7 +318,9 @@ async fn a_lost_copy_is_joined_again_and_one_that_was_left_is_not() {
     assert!(run(&b, "kv leave --force").status.success());
     b.program.signal("TERM");
     b.program.ended().await;
-    fs::remove_file(b.data().join("store/logs/group-list.log")).unwrap();
+    for file in ["group-list.log", "group-list.spare"] {
+        fs::remove_file(b.data().join("store/logs").join(file)).unwrap();
+    }
     assert!(run(&b, "repair").status.success());
 
     a.program.signal("STOP");

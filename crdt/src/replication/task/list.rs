@@ -83,7 +83,7 @@ pub(super) struct ListContents {
 
 impl SpaceList {
     pub(super) fn open(store: &Store) -> Result<(Self, ListContents), StartError> {
-        let Opened { log, records, .. } = store.log(NAME)?;
+        let Opened { log, records, .. } = store.log_with_spare(NAME)?;
         let mut read = ListContents::default();
         for record in &records {
             read.apply(record).ok_or(StartError::List)?;

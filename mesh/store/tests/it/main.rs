@@ -13,6 +13,7 @@ mod released;
 #[cfg(target_os = "linux")]
 mod lookups;
 mod recovery;
+mod spare;
 mod synced;
 mod throttle;
 
