@@ -40,7 +40,7 @@ const verify: Verify = (...signed) =>
 export async function readProof(genesis: light.Genesis, bytes: Bytes, key: Bytes) {
   let recovered: bigint | undefined;
   const trust: light.Trust = (_, header, signatures) => {
-    if (!header.next || signatures > 0) return false;
+    if (!header.next || signatures !== 0) return false;
     recovered = header.height;
     return true;
   };

@@ -217,9 +217,16 @@ test("a recovered ledger is proved only with its new ticket", OPTIONS, async (t)
   const balance = (ticket) => intercepted(t, node, { ticket }).coins.balance(node.bob.address);
   assert.equal(await balance(), START);
   const old = await node.aether("ledger", "ticket", "dev");
+  const earlier = intercepted(t, node);
+  const past = await earlier.link.honest(`/v1/ledgers/dev/accounts/${node.bob.address}/proof`);
+  const sent = await earlier.coins.pay({ to: node.alice.address, amount: 1n }, node.alice);
+  assert.equal(await statusOf(sent), "final");
   const ticket = await node.aether("ledger", "recover", "dev", "--force");
   assert.equal(await balance(ticket), START);
   await assert.rejects(balance(), /quorum/);
   await assert.rejects(balance(old), /quorum/);
+  const { coins, link } = intercepted(t, node, { ticket });
+  link.answer = (path) => (path.endsWith("proof") ? past : link.honest(path));
+  await assert.rejects(coins.balance(node.bob.address), /former validators/);
   assert.throws(() => balance(ticket.slice(0, -9)), /invalid ledger ticket/);
 });

@@ -29,9 +29,10 @@ export interface Genesis {
 
 /**
  * Judges a block that has this many signatures. Throws if it is of another history, and returns
- * whether it is a recovery, which needs none.
+ * whether it is a recovery, which needs none. The block that a proof rests on is judged once more,
+ * without the number.
  */
-export type Trust = (group: Bytes, header: Header, signatures: number) => boolean;
+export type Trust = (group: Bytes, header: Header, signatures?: number) => boolean;
 
 export interface ProvedRow {
   /** The row's value, or null if the row doesn't exist. */
@@ -96,9 +97,9 @@ async function readCertificate(reader: Reader, trusted: Trusted, header: Header,
   const { id, epoch, validators } = trusted;
   const start = reader.at;
   const isFinal = reader.number(1) === CHOICE_FINALIZE;
-  check(reader.u64() === epoch && header.epoch === epoch, "the block is from the wrong epoch");
+  check(reader.u64() === epoch && header.epoch === epoch, "block from the wrong epoch");
   reader.u64(); // The view.
-  check(isFinal && same(reader.array(32), header.hash), "no finalization, or of a different block");
+  check(isFinal && same(reader.array(32), header.hash), "unfinalized or different block");
   const digest = consensusHash("vote", id, reader.since(start));
   const signatures = reader.list<Signature>(MAX_VALIDATORS, () => [
     reader.number(2),
@@ -144,6 +145,7 @@ export async function readProof(
     );
     last = header;
   }
+  genesis.trust?.(genesis.id, last);
   const signed = await readCertificate(reader, trusted, last, verify);
   return {
     value: readRow(reader, key, first.root),

@@ -3,7 +3,7 @@
 
 import { hash } from "./blake3.js";
 import { type Bytes, Reader, check, same } from "./bytes.js";
-import { type Trust, readHeader, readValidators } from "./light.js";
+import { type Header, type Trust, readHeader, readValidators } from "./light.js";
 
 const MAX_PINS = 255;
 
@@ -19,19 +19,28 @@ interface Pin {
 /** Returns the client's option `trust`: proofs must fit these tickets, and pass their recoveries. */
 export function trustTickets(...tickets: string[]): Trust {
   const checkpoints = tickets.map(readTicket);
-  return (group, header) => {
+  return (group, header, signatures) => {
     const { pins = [], recoveries = [] } = checkpoints.find(({ id }) => same(id, group)) ?? {};
     const fits = [...pins, ...recoveries].every((pin) => agree(pin, header));
     check(fits, `block ${header.height} is not of the history that the ticket names`);
+    if (signatures === undefined && pins.some((pin) => nextEpoch(pin) > header.epoch)) {
+      const named = [...pins.map((pin) => pin.hash), ...recoveries.map(({ parent }) => parent)];
+      check(
+        named.some((block) => same(block, header.hash)),
+        `block ${header.height} is signed by former validators: ask a node that has caught up`,
+      );
+    }
     return recoveries.some((recovery) => same(recovery.hash, header.hash));
   };
 }
+
+const nextEpoch = (pin: Pin): bigint => pin.epoch + (pin.next ? 1n : 0n);
 
 /** Whether one history can have both blocks. */
 function agree(one: Pin, other: Pin): boolean {
   if (one.height > other.height) return agree(other, one);
   if (one.height === other.height) return same(one.hash, other.hash);
-  return one.time <= other.time && one.epoch + (one.next ? 1n : 0n) <= other.epoch;
+  return one.time <= other.time && nextEpoch(one) <= other.epoch;
 }
 
 function fromBase32(text: string): Bytes {
@@ -40,7 +49,7 @@ function fromBase32(text: string): Bytes {
   return Uint8Array.from(bits.match(/.{8}/g) ?? [], (byte) => parseInt(byte, 2));
 }
 
-function readTicket(ticket: string): { id: Bytes; pins?: Pin[]; recoveries?: Pin[] } {
+function readTicket(ticket: string): { id: Bytes; pins?: Pin[]; recoveries?: Header[] } {
   const bytes = fromBase32(ticket.trim().toLowerCase().slice("group-".length));
   const reader = new Reader(bytes.subarray(0, -4));
   const sum = hash("aether 2026-12 group ticket v1", reader.bytes).subarray(0, 4);
