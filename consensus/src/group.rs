@@ -5,6 +5,7 @@ mod exit;
 pub(crate) mod handle;
 pub(crate) mod health;
 pub(crate) mod joining;
+mod linking;
 mod links;
 pub(crate) mod metrics;
 pub(crate) mod options;

@@ -17,6 +17,9 @@ use crate::{
     vote::{Choice, Vote},
 };
 
+/// The number of latest handovers that a new checkpoint names. Each lengthens a ticket.
+const PINNED_HANDOVERS: usize = 8;
+
 /// What the issuer of a ticket knew of a group's history: recent blocks, and all recoveries.
 ///
 /// A *recovery* is a [`Handover`] that no validator has signed. An operator makes one when the
@@ -73,7 +76,8 @@ impl Checkpoint {
 
     /// Creates the checkpoint of a history from all its handovers, in order, and its latest block.
     pub fn new(group: &GroupId, handovers: &[Handover], latest: &Header) -> Self {
-        let headers = handovers.last().map(|last| &last.header).into_iter().chain([latest]);
+        let recent = &handovers[handovers.len().saturating_sub(PINNED_HANDOVERS)..];
+        let headers = recent.iter().map(|handover| &handover.header).chain([latest]);
         let mut pins: Vec<Pin> = headers.map(|header| Pin::of(group, header)).collect();
         pins.dedup();
         let recoveries = handovers.iter().filter(|handover| handover.finalization.is_unsigned());
@@ -114,6 +118,15 @@ impl Checkpoint {
                 Pin::of(group, recovery).agrees_with(&block)
                     && (!is_parent || recovery.parent == block.block)
             })
+    }
+
+    /// Whether the checkpoint has this block's hash. The block and all its ancestors are then of
+    /// the checkpoint's history, whoever has signed them.
+    pub fn names(&self, group: &GroupId, header: &Header) -> bool {
+        let block = header.hash(group);
+        let mut recoveries = self.recoveries.iter().map(|recovery| &recovery.header);
+        self.pins.iter().any(|pin| pin.block == block)
+            || recoveries.any(|recovery| recovery == header || recovery.parent == block)
     }
 
     /// Writes the encoding described in the table above.

@@ -74,6 +74,11 @@ impl LightClient {
 
     /// Trusts a ticket's checkpoint. The client then follows its recoveries, and rejects each block
     /// that it doesn't [allow](Checkpoint::allows).
+    ///
+    /// Validators of epochs before the checkpoint's prove nothing by their signatures: the headers
+    /// of such a proof must lead to a block that the checkpoint [names](Checkpoint::names). Their
+    /// handovers are followed only as the way to the checkpoint's epoch, so don't rely on
+    /// [`newest`](Self::newest) before that.
     #[must_use]
     pub fn with_checkpoint(self, checkpoint: Checkpoint) -> Self {
         Self { checkpoint, ..self }
@@ -88,7 +93,9 @@ impl LightClient {
     pub fn check<'a>(&self, now: u64, proof: &'a Proof) -> Result<&'a Header, LightError> {
         self.check_trust_period(now)?;
         self.check_history(&proof.finality.headers)?;
-        self.check_epoch(proof.verify(&self.group, &self.validators, &Strict)?)
+        let header = self.check_epoch(proof.verify(&self.group, &self.validators, &Strict)?)?;
+        self.check_linked(header, &proof.finality.headers)?;
+        Ok(header)
     }
 
     /// Verifies a row proof, and returns the header that commits to the state. Does not advance the
@@ -104,7 +111,20 @@ impl LightClient {
     ) -> Result<&'a Header, LightError> {
         self.check_trust_period(now)?;
         self.check_history(&proof.finality.headers)?;
-        self.check_epoch(proof.verify(&self.group, &self.validators, &Strict, key)?)
+        let header =
+            self.check_epoch(proof.verify(&self.group, &self.validators, &Strict, key)?)?;
+        self.check_linked(header, &proof.finality.headers)?;
+        Ok(header)
+    }
+
+    /// Checks that a block rests on more than the word of former validators. `chain` starts with
+    /// the block, and has been verified.
+    fn check_linked(&self, header: &Header, chain: &[Header]) -> Result<(), LightError> {
+        let is_named = |later: &Header| self.checkpoint.names(&self.group, later);
+        if header.epoch < self.checkpoint.epoch() && !chain.iter().any(is_named) {
+            return Err(LightError::Unlinked { height: header.height });
+        }
+        Ok(())
     }
 
     fn check_epoch<'a>(&self, header: &'a Header) -> Result<&'a Header, LightError> {
@@ -176,6 +196,9 @@ impl LightClient {
         } else if !self.checkpoint.recoveries().iter().any(is_this) {
             return Err(LightError::Recovered { height: header.height });
         }
+        if header.next.is_none() {
+            self.check_linked(header, &[*header])?;
+        }
         let next = match (&header.next, next) {
             (None, _) => None,
             (Some(hash), Some(next)) if next.hash() == *hash => Some(next.clone()),
@@ -245,6 +268,16 @@ pub enum LightError {
          recovered, get a new ticket from a member that you trust"
     )]
     Recovered {
+        /// The block's height.
+        height: u64,
+    },
+    /// The proof passes every other check, but its epoch ended before the client's checkpoint, and
+    /// its headers don't lead to a block that the checkpoint names.
+    #[error(
+        "block {height} was signed before the validators changed, and nothing links it to the \
+         ticket's checkpoint: get a new proof, or use a ticket from before the change"
+    )]
+    Unlinked {
         /// The block's height.
         height: u64,
     },

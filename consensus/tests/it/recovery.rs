@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aether_consensus::{Group, Objection, PinnedTicket, RecoveryError, Ticket, resync};
-use aether_light::{LightClient, LightError};
+use aether_light::{LightClient, LightError, Proof};
 
 use crate::{
     epochs::{Council, Motion, elect, note, notes, open, until},
@@ -49,6 +49,13 @@ async fn recover(
             return ticket.unwrap().to_string().parse().unwrap();
         }
     }
+}
+
+/// Returns the proof of a new note, after which there is another block.
+async fn prove(group: &Group<Council>) -> Proof {
+    let noted = soon("a note", group.submit(&Motion::Note(1, String::new()))).await.unwrap();
+    note(group, 2, 1).await;
+    group.prove(noted.height, noted.index).await.unwrap().unwrap()
 }
 
 async fn join(mesh: &Mesh, at: usize, ticket: &PinnedTicket) -> Group<Council> {
@@ -142,4 +149,28 @@ async fn a_validator_discards_its_copy_and_votes_on_but_never_the_last_copy() {
     let second = open(&mesh, 1, &genesis).await;
     assert_eq!(note(&second, 1, 1).await, 0);
     assert_eq!(soon("a query", second.query(notes)).await.unwrap(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proof_is_linked_to_an_election_and_to_a_recovery() {
+    let mesh = Mesh::new("linked", 2).await;
+    let mut groups = start(&mesh, 1, 2).await;
+    let before_election = prove(&groups[0]).await;
+    elect(&mesh, &groups[0], &[0, 1]).await;
+    assert_eq!(note(&groups[0], 3, 1).await, 1);
+    let before_recovery = prove(&groups[0]).await;
+    let ticket = recover(&mesh, &mut groups, 0, &[0]).await;
+    assert_eq!(note(&groups[0], 4, 1).await, 2);
+
+    let mut unpinned = LightClient::new(groups[0].genesis(), Duration::MAX).unwrap();
+    let election = groups[0].handovers().await.unwrap().remove(0);
+    for (mut proof, handover) in [(before_election, None), (before_recovery, Some(election))] {
+        if let Some(handover) = handover {
+            unpinned.follow(0, &handover).unwrap();
+        }
+        let client = unpinned.clone().with_checkpoint(ticket.checkpoint().clone());
+        assert!(matches!(client.check(0, &proof), Err(LightError::Unlinked { .. })));
+        groups[0].link(&mut proof.finality).await.unwrap();
+        assert_eq!(client.check(0, &proof).unwrap(), unpinned.check(0, &proof).unwrap());
+    }
 }

@@ -4,7 +4,10 @@ use aether_core::{
 };
 
 use super::*;
-use crate::{Applied, Evidence, EvidenceError, Finality, Inclusion, SignedVote, Validator, Vote};
+use crate::{
+    Applied, Evidence, EvidenceError, Finality, Inclusion, SignedVote, StateRoot, Validator, Vote,
+    sparse::SparseProof,
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -307,4 +310,56 @@ fn evidence_names_who_contradicted_itself_and_nobody_else() {
     let half = swapped.len() / 2;
     swapped.rotate_left(half);
     assert_eq!(Evidence::decode(&swapped), Err(EvidenceError::Order));
+}
+
+/// Checks a proof of an item and one of a row, for `chain[0]`, which must get the same verdict.
+fn check_both(client: &LightClient, keys: &[SecretKey], chain: &[Header]) -> Option<LightError> {
+    let vote = finalize(chain.last().unwrap(), &client.group);
+    let finalization = certify(keys, &[0, 1, 2], vote, &client.group);
+    let finality = Finality { headers: chain.to_vec(), finalization };
+    let leaves = [b"a", b"b", b"c"].map(|item| merkle::leaf_hash(item));
+    let inclusion = Inclusion { index: 0, proof: merkle::Proof::new(&leaves, 0).unwrap() };
+    let item = Proof { finality: finality.clone(), inclusion, item: b"a".into() };
+    let history = StateRoot::first(&client.group).history;
+    let presence = SparseProof { siblings: Vec::new(), entry: None };
+    let row = RowProof { finality, history, presence, value: None };
+    assert_eq!(client.check(0, &item), client.check_row(0, b"key", &row));
+    client.check(0, &item).err()
+}
+
+#[test]
+fn former_validators_prove_only_what_leads_to_the_checkpoint() {
+    let (keys, set) = keys(1);
+    let unpinned = LightClient::new(&genesis(set.clone()), HOUR).unwrap();
+    let group = unpinned.group;
+    let history = |proposer: u16| {
+        let mut parent = *group.as_hash();
+        [1, 2, 3, 4].map(|height| {
+            let next = (height == 4).then(|| set.hash());
+            let mut block = Header { parent, proposer, ..header(height, 0, next) };
+            block.applied.root = StateRoot::first(&group).hash();
+            parent = block.hash(&group);
+            block
+        })
+    };
+    let real = history(0);
+    let forged = history(1);
+    let recovery = Handover::unsigned(&group, real[3], set.clone());
+    let finalization = certify(&keys, &[0, 1, 2], finalize(&real[3], &group), &group);
+    let election = Handover { finalization, ..recovery.clone() };
+    let later = Handover { header: header(7, 1, Some(set.hash())), ..election.clone() };
+    for (end, first_named) in [(election, 3), (recovery, 2)] {
+        let checkpoint = Checkpoint::new(&group, &[end, later.clone()], &header(9, 2, None));
+        let mut client = unpinned.clone().with_checkpoint(checkpoint);
+        for (from, to) in (0..4).flat_map(|to| (0..=to).map(move |from| (from, to))) {
+            let unlinked = LightError::Unlinked { height: real[from].height };
+            let expected = (to < first_named).then_some(unlinked);
+            assert_eq!(check_both(&client, &keys, &real[from..=to]), expected);
+            assert!(check_both(&client, &keys, &forged[from..=to]).is_some());
+            assert_eq!(check_both(&unpinned, &keys, &real[from..=to]), None);
+        }
+        let signed = certify(&keys, &[0, 1, 2], finalize(&forged[0], &group), &group);
+        let advanced = client.advance(0, &forged[0], &signed, None);
+        assert_eq!(advanced, Err(LightError::Unlinked { height: 1 }));
+    }
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use aether_core::PublicKey;
-use aether_light::{Checkpoint, Handover, Proof};
+use aether_light::{Checkpoint, Finality, Handover, Header, Proof};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -27,6 +27,9 @@ use crate::{
     simplex::proto::block::Block,
 };
 
+/// The maximum number of headers in one reply. Reading them holds up the member's votes.
+const MAX_HEADERS: usize = 128;
+
 /// The reply channel for each part of a large command, or the reason that no part was accepted.
 type Parts<R> = Result<Vec<Answer<R>>, SubmitError>;
 
@@ -40,6 +43,8 @@ pub(crate) enum Request<S: StateMachine> {
     Commands { subscriber: Subscriber<S::Reply>, reply: oneshot::Sender<Result<u64, SubmitError>> },
     Prove { height: u64, index: u32, reply: oneshot::Sender<Result<Option<Proof>, SubmitError>> },
     ProveRow { key: Vec<u8>, reply: RowReply },
+    Headers { after: u64, reply: oneshot::Sender<Result<Vec<Header>, SubmitError>> },
+    Finality { height: u64, reply: oneshot::Sender<Result<Option<Finality>, SubmitError>> },
     Handovers(oneshot::Sender<Result<Vec<Handover>, SubmitError>>),
     Status(oneshot::Sender<Status>),
     Progress(oneshot::Sender<Progress>),
@@ -63,6 +68,8 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
             Self::Commands { .. } => "Commands",
             Self::Prove { .. } => "Prove",
             Self::ProveRow { .. } => "ProveRow",
+            Self::Headers { .. } => "Headers",
+            Self::Finality { .. } => "Finality",
             Self::Handovers(_) => "Handovers",
             Self::Status(_) => "Status",
             Self::Progress(_) => "Progress",
@@ -98,6 +105,7 @@ impl<S: StateMachine> Driver<S> {
     }
 
     fn on_request(&mut self, request: Request<S>) {
+        let unreadable = |error: OpenError| SubmitError::Read { reason: error.to_string() };
         match request {
             Request::Submit { bytes, reply } => self.on_submit(&bytes, reply),
             Request::SubmitLarge { bytes, reply } => drop(reply.send(self.submit_large(&bytes))),
@@ -125,8 +133,7 @@ impl<S: StateMachine> Driver<S> {
                 }
             },
             Request::Prove { height, index, reply } => {
-                let proof = self.chain.prove(height, index);
-                let proof = proof.map_err(|it| SubmitError::Read { reason: it.to_string() });
+                let proof = self.chain.prove(height, index).map_err(unreadable);
                 let _ = reply.send(self.check_state().and(proof));
             }
             Request::ProveRow { key, reply } => {
@@ -139,10 +146,15 @@ impl<S: StateMachine> Driver<S> {
                     let _ = reply.send(Err(SubmitError::Unproved));
                 }
             }
+            Request::Headers { after, reply } => {
+                let after = after.min(self.chain.height());
+                let _ = reply.send(self.chain.headers(after, MAX_HEADERS).map_err(unreadable));
+            }
+            Request::Finality { height, reply } => {
+                let _ = reply.send(self.chain.finality(height).map_err(unreadable));
+            }
             Request::Handovers(reply) => {
-                let handovers = self.chain.handovers(0);
-                let read = |it: OpenError| SubmitError::Read { reason: it.to_string() };
-                let _ = reply.send(handovers.map_err(read));
+                let _ = reply.send(self.chain.handovers(0).map_err(unreadable));
             }
             // The caller may have dropped the receiver.
             Request::Status(reply) => drop(reply.send(self.status())),

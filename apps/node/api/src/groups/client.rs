@@ -220,6 +220,13 @@ impl Client {
         self.bytes(self.http.get(url).timeout(TIMEOUT)).await
     }
 
+    /// Returns the encoded headers of the next few blocks above a height that the node has.
+    pub async fn group_headers(&self, group: &str, after: u64) -> Result<Bytes, ClientError> {
+        let mut url = self.path(["v1", "groups", group, "headers"])?;
+        url.query_pairs_mut().append_pair("after", &after.to_string());
+        self.bytes(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
     /// Exports the agreed state, at most 17 MiB, from which a new group can start.
     pub async fn group_snapshot(&self, group: &str, call: GroupCall) -> Result<Bytes, ClientError> {
         let mut url = self.path(["v1", "groups", group, "snapshot"])?;

@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 
 use super::config::parse_balance;
 use crate::groups::cli::{
-    ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs, Recovery,
+    ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs, Recovery, TrustArgs,
 };
 
 #[derive(Debug, Subcommand)]
@@ -61,9 +61,8 @@ pub enum EvmCommand {
     Verify {
         /// The file from `aether evm prove`
         file: PathBuf,
-        /// The chain's ticket; `-` reads it from stdin
-        #[arg(long)]
-        ticket: String,
+        #[command(flatten)]
+        trust: TrustArgs,
     },
 }
 

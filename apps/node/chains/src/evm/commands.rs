@@ -37,7 +37,7 @@ async fn run(common: &Common, command: EvmCommand) -> anyhow::Result<()> {
         EvmCommand::Prove { args, of, file, slot } => {
             proofs::prove(common, &args, &of, slot.as_deref(), &file).await
         }
-        EvmCommand::Verify { file, ticket } => proofs::verify(common, &file, ticket).await,
+        EvmCommand::Verify { file, trust } => proofs::verify(common, &file, trust).await,
     }
 }
 

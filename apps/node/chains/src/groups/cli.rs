@@ -16,6 +16,19 @@ pub struct GroupArgs {
     pub remote: Remote,
 }
 
+/// What a proof is verified against.
+#[derive(Debug, Args)]
+pub struct TrustArgs {
+    /// The ticket, which is the root of trust; `-` reads it from stdin
+    #[arg(long)]
+    pub(crate) ticket: String,
+    /// Accept a proof from before a change of validators that nothing links to the ticket
+    ///
+    /// Whoever has the keys of a former quorum can forge such a proof.
+    #[arg(long)]
+    pub(crate) trust_former_validators: bool,
+}
+
 /// Arguments that select a group and set a deadline for the call.
 #[derive(Debug, Args)]
 pub struct GroupCallArgs {
@@ -293,9 +306,8 @@ pub enum Group {
     Verify {
         /// The proof file
         file: PathBuf,
-        /// The group's ticket, which is the root of trust; `-` reads it from stdin
-        #[arg(long)]
-        ticket: String,
+        #[command(flatten)]
+        trust: TrustArgs,
     },
     /// Write the agreed state to a snapshot file, from which a new group can start
     Snapshot {

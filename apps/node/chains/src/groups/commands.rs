@@ -5,6 +5,7 @@ mod items;
 pub(crate) mod members;
 mod recovery;
 pub(crate) mod status;
+pub(crate) mod trust;
 
 use aether_consensus::PinnedTicket;
 use aether_node_api::groups::{self as types, GroupMotion};
@@ -55,7 +56,7 @@ pub(crate) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
         }
         Group::Recovery(command) => recovery::run(common, command).await,
         Group::Prove { target, place, file } => file::prove(common, &target, place, &file).await,
-        Group::Verify { file, ticket } => file::verify(common, &file, ticket).await,
+        Group::Verify { file, trust } => file::verify(common, &file, trust).await,
         Group::Snapshot { asked: args, file, local } => {
             file::snapshot(common, &args, &file, local).await
         }

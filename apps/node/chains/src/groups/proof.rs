@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use aether_core::wire::{Reader, WireError, Writer};
 use aether_light::{
-    Checkpoint, Genesis, Handover, Header, LightClient, LightError, Proof, ProofError, RowProof,
-    Validators,
+    Checkpoint, Finality, Genesis, Handover, Header, LightClient, LightError, Proof, ProofError,
+    RowProof, Validators,
 };
 
 const MAGIC: &[u8; 13] = b"aether proof\n";
@@ -22,6 +22,15 @@ pub(crate) enum Proved {
     Item(Proof),
     /// The value of a state row.
     Row { key: Vec<u8>, proof: RowProof },
+}
+
+impl Proved {
+    pub(super) const fn finality(&self) -> &Finality {
+        match self {
+            Self::Item(proof) => &proof.finality,
+            Self::Row { proof, .. } => &proof.finality,
+        }
+    }
 }
 
 /// A proof, with the chain of validator set handovers from the genesis to the validators who signed
@@ -46,20 +55,15 @@ pub(crate) struct ProofFile {
 impl ProofFile {
     /// Bundles a proof with the validator set handovers that are needed to verify it.
     pub(crate) fn new(proved: Proved, handovers: impl IntoIterator<Item = Handover>) -> Self {
-        let finality = match &proved {
-            Proved::Item(proof) => &proof.finality,
-            Proved::Row { proof, .. } => &proof.finality,
-        };
-        let epoch = finality.finalization.vote().epoch;
+        let epoch = proved.finality().finalization.vote().epoch;
         let before = handovers.into_iter().take_while(|handover| handover.header.epoch < epoch);
         Self { handovers: before.collect(), proved }
     }
 
     /// Verifies the proof against a ticket, and returns the header of the block it refers to.
     ///
-    /// Trusts a quorum of each epoch's validators, no matter how old the epoch is. An attacker who
-    /// later acquires such a quorum's keys can forge proofs (a long-range attack), but only of
-    /// blocks that the checkpoint [allows](Checkpoint::allows).
+    /// Trusts a quorum of the validators of the checkpoint's epoch and of each later one, no matter
+    /// how old the checkpoint is.
     pub(crate) fn verify(
         &self,
         genesis: &Genesis,
@@ -194,7 +198,7 @@ mod tests {
             Handover { header, finalization, next }
         });
         let (header, finalization) = block(&group, epoch, None);
-        let finality = aether_light::Finality { headers: vec![header], finalization };
+        let finality = Finality { headers: vec![header], finalization };
         let leaves = [merkle::leaf_hash(b"tea"), merkle::leaf_hash(b"milk")];
         let inclusion = Inclusion { index: 1, proof: merkle::Proof::new(&leaves, 1).unwrap() };
         let proof = Proof { finality, inclusion, item: b"milk".into() };

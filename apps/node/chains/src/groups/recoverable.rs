@@ -4,6 +4,7 @@ use aether_consensus::{
     Group, PinnedTicket, RecoveryError, RecoveryPlan, StateMachine, SubmitError,
 };
 use aether_core::PublicKey;
+use aether_light::Header;
 use aether_mesh::{Node, PeerId};
 use futures::future::{BoxFuture, FutureExt as _};
 
@@ -25,6 +26,8 @@ pub trait Recoverable: Sync {
         node: &'a Node,
         plan: &'a RecoveryPlan,
     ) -> BoxFuture<'a, Result<PinnedTicket, RecoveryError>>;
+
+    fn headers(&self, after: u64) -> BoxFuture<'_, Result<Vec<Header>, SubmitError>>;
 
     fn recovered_by(&self) -> Option<PeerId>;
 
@@ -55,6 +58,10 @@ impl<S: StateMachine> Recoverable for Group<S> {
         plan: &'a RecoveryPlan,
     ) -> BoxFuture<'a, Result<PinnedTicket, RecoveryError>> {
         Self::recover(self, node, plan).boxed()
+    }
+
+    fn headers(&self, after: u64) -> BoxFuture<'_, Result<Vec<Header>, SubmitError>> {
+        Self::headers(self, after).boxed()
     }
 
     fn recovered_by(&self) -> Option<PeerId> {

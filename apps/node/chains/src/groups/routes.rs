@@ -48,6 +48,7 @@ pub(super) fn table() -> Routes {
         .reader(routes!(items::value))
         .reader(routes!(events::watch))
         .reader(routes!(archive::prove))
+        .reader(routes!(archive::headers))
         .reader(routes!(archive::snapshot))
         .writer(routes!(ticket))
         .with(Role::Writer, Input::LARGE, routes!(items::put, items::remove))

@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 
 use super::commands::history::month;
 use crate::groups::cli::{
-    ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs, Recovery,
+    ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs, Recovery, TrustArgs,
 };
 
 /// Arguments for signing a transaction.
@@ -245,9 +245,8 @@ pub enum LedgerCommand {
     Verify {
         /// The proof file
         file: PathBuf,
-        /// The ledger's ticket, as printed by `aether ledger ticket`; `-` reads it from stdin
-        #[arg(long)]
-        ticket: String,
+        #[command(flatten)]
+        trust: TrustArgs,
     },
 }
 

@@ -120,7 +120,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
         LedgerCommand::Prove { args, what, file } => {
             proofs::prove(common, &args, &what, &file).await
         }
-        LedgerCommand::Verify { file, ticket } => proofs::verify(common, &file, ticket).await,
+        LedgerCommand::Verify { file, trust } => proofs::verify(common, &file, trust).await,
     }
 }
 

@@ -39,6 +39,14 @@ async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
     done(&two, &["send", "coins", "main", "1"]);
     assert_eq!(two.client.ledger("coins").await.unwrap().validators.len(), 1);
 
+    let latest = done(&two, &["ticket", "coins"]);
+    let verify = ["verify", "after.proof", "--ticket", &latest];
+    assert!(done(&two, &verify).contains("60 coins"));
+    let without_node =
+        |flags: &[&str]| run(&two, &[&verify[..], &["--data", "none"], flags].concat());
+    assert!(failure(&without_node(&[]), 1).contains("get a new proof"));
+    assert!(stdout(&without_node(&["--trust-former-validators"])).contains("60 coins"));
+
     assert!(output(&mut two.aether(&["backup", "create", "saved"])).status.success());
     let verified = stdout(&output(&mut two.aether(&["backup", "verify", "saved"])));
     let id = two.client.group_status("coins").await.unwrap().group.id;

@@ -10,7 +10,11 @@ use anyhow::{Context as _, bail};
 use data_encoding::BASE64;
 use serde_json::json;
 
-use crate::groups::{ProofFile, Proved, cli::GroupCallArgs, commands::file};
+use crate::groups::{
+    ProofFile, Proved,
+    cli::{GroupCallArgs, TrustArgs},
+    commands::{file, trust::Trusted},
+};
 
 pub(super) async fn prove(
     common: &Common,
@@ -32,8 +36,9 @@ pub(super) async fn prove(
     Ok(())
 }
 
-pub(super) async fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
-    let (genesis, checkpoint) = file::trusted(common, ticket).await?;
+pub(super) async fn verify(common: &Common, path: &Path, trust: TrustArgs) -> anyhow::Result<()> {
+    let trusted = Trusted::read(common, trust).await?;
+    let genesis = &trusted.genesis;
     let chain = aether_evm::ChainConfig::decode(&genesis.application).context("wrong ticket")?;
     let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
     let not_ours = || format!("{} is not a whole proof from `aether evm prove`", path.display());
@@ -41,7 +46,7 @@ pub(super) async fn verify(common: &Common, path: &Path, ticket: String) -> anyh
         serde_json::from_slice(&bytes).with_context(not_ours)?;
     let inclusion = inclusion.map(serde_json::from_value).transpose().with_context(not_ours)?;
     let row = ProofFile::decode(&BASE64.decode(row.as_bytes()).with_context(not_ours)?)?;
-    let header = file::check(&row, &genesis, &checkpoint)?;
+    let header = trusted.check(common, &row).await?;
     let Proved::Row { key, proof } = &row.proved else { bail!(not_ours()) };
     let fact = Fact::read(key, proof.value.as_deref(), inclusion.as_ref());
     let fact = fact.context("proof verification failed: it doesn't match the certified state")?;

@@ -6,22 +6,19 @@ use std::{
     path::Path,
 };
 
-use aether_consensus::{
-    PinnedTicket, TicketTarget,
-    proto::{ballots::Ballot, item::Item},
-};
-use aether_light::{Checkpoint, Genesis, Header};
+use aether_consensus::proto::{ballots::Ballot, item::Item};
 use aether_mesh::{access::Wall, identity::peer_id};
 use aether_node_api::groups::GroupMotion;
-use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, read_ticket};
+use aether_node_frame::terminal::{Common, Connected, Output, output};
 use aether_registry::{Archive, Command, Expected};
 use aether_tables::exact_json;
 use anyhow::{Context as _, bail};
 use comfy_table::Cell;
 use serde_json::{Value, json};
 
+use super::trust::Trusted;
 use crate::groups::{
-    cli::{GroupArgs, GroupCallArgs, Position},
+    cli::{GroupArgs, GroupCallArgs, Position, TrustArgs},
     proof::{ProofFile, Proved},
 };
 
@@ -85,64 +82,18 @@ pub(crate) fn write(file: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     write().with_context(|| format!("can't write {}", file.display()))
 }
 
-/// Returns what to verify proofs against. A ticket from before the start has no genesis, but the
-/// node in the data folder has checked which genesis came of it, if it took part.
-pub(crate) async fn trusted(
-    common: &Common,
-    ticket: String,
-) -> anyhow::Result<(Genesis, Checkpoint)> {
-    let ticket = PinnedTicket::decode(&read_ticket(ticket)?)?;
-    let draft = match &ticket.ticket().target {
-        TicketTarget::Genesis(genesis) => {
-            return Ok((genesis.clone(), ticket.checkpoint().clone()));
-        }
-        TicketTarget::Draft(draft) => draft,
-    };
-    let current = async {
-        let node = Connected::new(common, &Remote::default())?;
-        let current = node.client.group_ticket(&draft.id().to_string()).await?;
-        let current = PinnedTicket::decode(&current.ticket)?;
-        anyhow::Ok((current.genesis().cloned(), current.checkpoint().clone()))
-    };
-    let Ok((Some(genesis), checkpoint)) = current.await else {
-        bail!(
-            "the ticket predates the group's start and doesn't list the validators; get a current \
-             one with `aether group ticket`"
-        );
-    };
-    output::note("the ticket doesn't list the validators, so they were taken from your node");
-    Ok((genesis, checkpoint))
-}
-
-/// Verifies a proof, and warns if its signers have been replaced since.
-pub(crate) fn check<'a>(
-    file: &'a ProofFile,
-    genesis: &Genesis,
-    checkpoint: &Checkpoint,
-) -> anyhow::Result<&'a Header> {
-    let header = file.verify(genesis, checkpoint).context("proof verification failed")?;
-    if header.epoch < checkpoint.epoch() {
-        output::note(&format!(
-            "the proof is of the past: it rests on the validators of epoch {}, and the ticket is \
-             of epoch {}",
-            header.epoch,
-            checkpoint.epoch()
-        ));
-    }
-    Ok(header)
-}
-
-pub(super) async fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Result<()> {
-    let (genesis, checkpoint) = trusted(common, ticket).await?;
+pub(super) async fn verify(common: &Common, file: &Path, trust: TrustArgs) -> anyhow::Result<()> {
+    let trusted = Trusted::read(common, trust).await?;
+    let genesis = &trusted.genesis;
     let bytes = fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
     let file = ProofFile::decode(&bytes)?;
-    let header = check(&file, &genesis, &checkpoint)?;
+    let header = trusted.check(common, &file).await?;
     let Proved::Item(proof) = &file.proved else {
         bail!("this is a proof of ledger state: verify it with `aether ledger verify`");
     };
     let item = Item::decode(&proof.item).context("failed to decode the proved item")?;
     let peer = |epoch, place| {
-        let validators = file.validators(&genesis, epoch)?;
+        let validators = file.validators(genesis, epoch)?;
         validators.get(place).map(|validator| peer_id(&validator.key).to_string())
     };
     let proposer = peer(header.epoch, header.proposer)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aether_consensus::{Group, SubmitError};
-use aether_light::{GroupId, Proof};
+use aether_light::{GroupId, Header, Proof};
 use aether_node_api::{
     errors::error_chain,
     groups::{self as types, NewGroup},
@@ -41,6 +41,13 @@ pub(super) struct ProofQuery {
     index: u32,
 }
 
+/// Query parameters that select the blocks above a height.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct HeadersQuery {
+    after: u64,
+}
+
 /// Query parameters for founding a group from a snapshot.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -75,15 +82,40 @@ pub(super) async fn prove(
     let group = joined.registry().map_err(group_problem)?;
     let proof =
         wait_for_proof(group, ProofQuery { height, index }).await.map_err(submit_problem)?;
-    let proof = proof.ok_or_else(|| {
+    let mut proof = proof.ok_or_else(|| {
         let detail = format!(
             "item {index} of block {height} not found on this node; a node that joined late lacks \
              early blocks, so try another node"
         );
         Problem::new(StatusCode::NOT_FOUND, detail)
     })?;
+    group.link(&mut proof.finality).await.map_err(submit_problem)?;
     let handovers = group.handovers().await.map_err(submit_problem)?;
     Ok(octets(ProofFile::new(Proved::Item(proof), handovers).encode()))
+}
+
+/// Returns the encoded headers of the next few blocks that this node has of a group, ledger or
+/// chain. With them `verify` links an old proof to a newer ticket.
+#[utoipa::path(get, path = "/v1/groups/{group}/headers", operation_id = "getGroupHeaders",
+    params(
+        ("group" = String, Path, description = "The group's id, or its name."),
+        ("after" = u64, Query, description = "The height after which to start."),
+    ),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
+        (status = 404, description = "No such group.", body = Problem),
+        (status = 409, description = "The group hasn't started, or its name is ambiguous.",
+            body = Problem),
+    ))]
+pub(super) async fn headers(
+    State(api): State<Api>,
+    Path(group): Path<String>,
+    Query(HeadersQuery { after }): Query<HeadersQuery>,
+) -> Result<impl IntoResponse, Problem> {
+    let entry = api.groups.get(&group).await.map_err(group_problem)?;
+    let member = entry.member().map_err(group_problem)?;
+    let found = member.recovery().headers(after).await.map_err(submit_problem)?;
+    Ok(octets(found.iter().flat_map(Header::encode).collect()))
 }
 
 /// Builds a proof, waiting briefly for a newly finalized block to reach the disk.

@@ -10,7 +10,11 @@ use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
 use super::lists::resolve;
-use crate::groups::{ProofFile, Proved, cli::GroupCallArgs, commands::file};
+use crate::groups::{
+    ProofFile, Proved,
+    cli::{GroupCallArgs, TrustArgs},
+    commands::{file, trust::Trusted},
+};
 
 pub(super) async fn prove(
     common: &Common,
@@ -38,11 +42,12 @@ pub(super) async fn prove(
     Ok(())
 }
 
-pub(super) async fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
-    let (genesis, checkpoint) = file::trusted(common, ticket).await?;
+pub(super) async fn verify(common: &Common, path: &Path, trust: TrustArgs) -> anyhow::Result<()> {
+    let trusted = Trusted::read(common, trust).await?;
+    let genesis = &trusted.genesis;
     let bytes = std::fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
     let file = ProofFile::decode(&bytes)?;
-    let header = file::check(&file, &genesis, &checkpoint)?;
+    let header = trusted.check(common, &file).await?;
     let Proved::Row { key, proof } = &file.proved else {
         bail!("this is a proof of a group command: verify it with `aether group verify`");
     };
