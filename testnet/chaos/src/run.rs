@@ -1,6 +1,7 @@
 //! The operator, who carries out one plan, and knows only what the program and its guides say.
 
 mod commands;
+mod drill;
 mod faults;
 mod honesty;
 mod nodes;
@@ -131,6 +132,9 @@ impl Run {
     }
 
     fn take_steps(&mut self) -> Result<()> {
+        if self.plan.is_drill() {
+            return self.drill();
+        }
         self.found()?;
         self.settle()?;
         for step in self.plan.steps.clone() {

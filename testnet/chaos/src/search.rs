@@ -44,7 +44,7 @@ pub struct Search {
     /// How many seeds run at a time
     #[arg(long, value_name = "N", default_value = "3")]
     at_once: NonZeroUsize,
-    /// Draw only an operator's procedures for stores, sharded maps and the broker
+    /// Draw drills: a hasty operator's procedures for stores, sharded maps and the broker
     #[arg(long)]
     drill: bool,
     /// Print the plans, and run nothing

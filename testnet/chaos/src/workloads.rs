@@ -57,6 +57,11 @@ pub(crate) trait Workload: Sync {
     /// Looks for these writes, and may show others too.
     fn read(&self, api: Api, asked: &BTreeSet<u64>) -> Result<View>;
 
+    /// Returns those of these writes that a second way of reading shows too, if there is one.
+    fn confirm(&self, _api: Api, writes: BTreeSet<u64>) -> Result<BTreeSet<u64>> {
+        Ok(writes)
+    }
+
     /// Has the governor schedule a version of the rules, a few blocks ahead.
     fn schedule_rules(&self, _api: Api, version: u8) -> Result<()> {
         bail!("a {} has no rules of version {version}", self.name())

@@ -136,11 +136,24 @@ pub(crate) enum Step {
     UnknownRules,
 }
 
+/// A step of a drill. Which node it takes depends on what the status allows at the time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exercise {
+    NewDisk,
+    Replace,
+    /// Adds a fourth member, or removes one of four.
+    Resize,
+    Rewind,
+    LoseTwo,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) setting: Setting,
     pub(crate) steps: Vec<Step>,
+    /// What a drill has instead of steps.
+    pub(crate) exercises: Vec<Exercise>,
 }
 
 impl Plan {
@@ -162,11 +175,12 @@ impl Plan {
         steps.extend(
             setting.released.filter(|node| planner.members.contains(node)).map(Step::Restart),
         );
-        Self { seed, setting, steps }
+        Self { seed, setting, steps, exercises: Vec::new() }
     }
 
     /// Draws a drill: the procedures of Raft's workloads, which consecutive seeds take in turn.
     pub(crate) fn drill(seed: u64, workloads: &[(&'static str, Family)]) -> Self {
+        use Exercise::{LoseTwo, NewDisk, Replace, Resize, Rewind};
         let mut workloads = workloads.to_vec();
         workloads.retain(|(_, family)| *family != Family::Simplex);
         let (workload, family) = workloads[(seed % workloads.len() as u64) as usize];
@@ -174,14 +188,13 @@ impl Plan {
         let nodes = 3 + dice.below(2);
         let founding = Founding::Ticket;
         let setting = Setting { workload, family, nodes, voters: 3, founding, released: None };
-        let mut planner = Planner::new(dice, setting);
-        let steps = (0..4).map(|_| match planner.dice.one_in(6) {
-            true => Step::Trouble(planner.loss_of_two()),
-            false => planner.procedure(),
-        });
-        let mut steps: Vec<Step> = steps.collect();
-        steps.push(Step::Restart(planner.dice.pick(&planner.members)));
-        Self { seed, setting, steps }
+        let choices = [NewDisk, Replace, Resize, Resize, Rewind, LoseTwo];
+        let exercises = (0..4).map(|_| dice.pick(&choices)).collect();
+        Self { seed, setting, steps: Vec::new(), exercises }
+    }
+
+    pub(crate) const fn is_drill(&self) -> bool {
+        !self.exercises.is_empty()
     }
 
     pub(crate) fn troubles(&self) -> impl Iterator<Item = &Trouble> {
@@ -195,6 +208,7 @@ impl Plan {
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "seed {}: {:?}", self.seed, self.setting)?;
+        self.exercises.iter().try_for_each(|exercise| write!(f, "\n  {exercise:?}"))?;
         self.steps.iter().try_for_each(|step| write!(f, "\n  {step:?}"))
     }
 }
@@ -320,12 +334,6 @@ impl Planner {
         Some(Trouble { faults, healing: Healing::Soon, is_watched: false, gap: 0, drained: None })
     }
 
-    fn loss_of_two(&mut self) -> Trouble {
-        let fault = self.dice.pick(&[Fault::Kill, Fault::LostDisk]);
-        let faults = vec![(fault, self.dice.some(2, &self.members))];
-        Trouble { faults, healing: Healing::Late, is_watched: false, gap: 0, drained: None }
-    }
-
     fn victims(&mut self, fault: Fault) -> Vec<usize> {
         let count = match self.dice.below(5) {
             _ if matches!(fault, Fault::KeyTwice | Fault::Clock(_)) => 1,
@@ -399,8 +407,18 @@ mod tests {
     }
 
     #[test]
+    fn drills_take_the_workloads_of_raft_in_turn_and_draw_every_exercise() {
+        for (first, workload) in [(0, "store"), (1, "map")] {
+            let plans = (first..40).step_by(2).map(|seed| Plan::drill(seed, &WORKLOADS));
+            assert!(plans.clone().all(|plan| plan.is_drill() && plan.setting.workload == workload));
+            let drawn = plans.flat_map(|plan| plan.exercises).map(|one| format!("{one:?}"));
+            assert_eq!(drawn.collect::<BTreeSet<_>>().len(), 5);
+        }
+    }
+
+    #[test]
     fn steps_name_members_and_leave_a_copy() {
-        for plan in plans().chain((0..100).map(|seed| Plan::drill(seed, &WORKLOADS))) {
+        for plan in plans() {
             let mut members: BTreeSet<usize> = (0..plan.setting.nodes).collect();
             for step in &plan.steps {
                 let is_sound = match step {

@@ -11,8 +11,12 @@ use crate::machine::Reply;
 const MAX_INTERRUPTION: usize = 400;
 /// The exit status of a command that has timed out, and may be repeated.
 const TIMED_OUT: i32 = 4;
-/// The refusals of a removal or recovery that has happened already.
-const IS_DONE: [&str; 3] = ["is not a member of the", "is not in the map", "nothing to recover"];
+/// The verbs that refuse what has happened already, each with its words for that.
+const IS_DONE: [(&str, &str); 3] = [
+    (" remove ", "is not a member of the"),
+    (" drain ", "is not in the map"),
+    (" recover ", "nothing to recover"),
+];
 
 /// Makes one short line of a command or a message.
 fn shorten(text: &str, words: usize) -> String {
@@ -49,26 +53,32 @@ impl Run {
         let reply = self.until(|run| {
             let reply = run.attempt(node, line)?;
             is_repeated |= reply.status == Some(TIMED_OUT);
-            ensure!(reply.status != Some(TIMED_OUT), "{shown} times out");
+            ensure!(reply.status != Some(TIMED_OUT) || run.plan.is_drill(), "{shown} times out");
             Ok(reply)
         })?;
-        let is_done = is_repeated && IS_DONE.iter().any(|words| reply.errors.contains(words));
+        let fits =
+            |(verb, words): &(&str, &str)| line.contains(verb) && reply.errors.contains(words);
+        let is_done = is_repeated && IS_DONE.iter().any(fits);
         ensure!(reply.is_ok() || is_done, "{shown}: {}", shorten(&reply.errors, 120));
         Ok(reply.output)
     }
 
     /// Like [`must`](Self::must), but sometimes after a first attempt.
     pub(super) fn must_roughly(&mut self, node: usize, line: &str) -> Result<()> {
-        let is_repeated = self.fumble(node, line)?;
+        let is_repeated = self.fumble(node, line, false)?;
         self.finish(node, line, is_repeated).map(drop)
     }
 
     /// Sometimes runs a command ahead of its time: to its end, or until it or its node is killed.
     /// Returns whether it did.
-    pub(super) fn fumble(&mut self, node: usize, line: &str) -> Result<bool> {
+    pub(super) fn fumble(&mut self, node: usize, line: &str, may_fail: bool) -> Result<bool> {
         match self.dice.below(8) {
             0 => {
-                self.attempt(node, line)?;
+                if may_fail {
+                    self.attempt(node, line)?;
+                } else {
+                    self.must(node, line)?;
+                }
                 self.count("commands run twice");
             }
             luck @ (1 | 2) => {

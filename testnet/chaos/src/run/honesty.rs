@@ -88,10 +88,14 @@ impl Run {
     /// Stops a node that may be stopped, and checks that the others go on.
     pub(super) fn stop_as_allowed(&mut self, node: usize) -> Result<()> {
         self.stop(node)?;
+        self.expect_unmissed(node);
+        Ok(())
+    }
+
+    pub(super) fn expect_unmissed(&mut self, node: usize) {
         self.count("nodes stopped on the status's word");
         if !self.works_within(PATIENCE) {
             self.convict(Rule::MISSED, format!("nothing works without node {node}"));
         }
-        Ok(())
     }
 }

@@ -33,10 +33,13 @@ impl Run {
         let seed = self.plan.seed;
         let mut settings = format!(
             "preset = 'local'\nmesh = 'chaos-{seed}'\napi.listen = '127.0.0.1:{}'\n\
-             network.mdns = false\nnetwork.listen = ['{}']\nnetwork.seeds = {seeds:?}\n",
-            machine.api.port,
-            machine.address()
+             network.mdns = false\n",
+            machine.api.port
         );
+        if !self.plan.is_drill() {
+            let address = machine.address();
+            settings += &format!("network.listen = ['{address}']\nnetwork.seeds = {seeds:?}\n");
+        }
         if let Some(key) = self.workload.listener() {
             settings += &format!("{key} = '127.0.0.1:{}'\n", machine.api.listener_port);
         }
@@ -61,11 +64,16 @@ impl Run {
         ensure!(has_come_up, "node {node} neither starts nor ends");
         if !machine.is_running() {
             self.clients.note(format!("node {node} has ended: {}", machine.last_words()));
-        } else if !self.clients.record().names.contains_key(&machine.peer) {
+            return Ok(false);
+        }
+        if !self.clients.record().names.contains_key(&machine.peer) {
             self.clients.note(format!("{} is {}", machine.name, machine.peer));
             self.clients.record().names.insert(machine.peer.clone(), machine.name.clone());
         }
-        Ok(machine.is_running())
+        if self.plan.is_drill() {
+            self.introduce(node)?;
+        }
+        Ok(true)
     }
 
     /// Starts a node that has no reason to refuse.

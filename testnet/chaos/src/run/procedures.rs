@@ -1,5 +1,7 @@
 //! The procedures of the guides: founding, and changing members.
 
+use std::{collections::BTreeSet, time::Duration};
+
 use anyhow::{Result, ensure};
 
 use super::Run;
@@ -144,7 +146,9 @@ impl Run {
     /// Removes a member, dead or alive.
     pub(super) fn remove(&mut self, node: usize) -> Result<()> {
         self.count("nodes removed and drained");
-        let is_dead = self.dice.one_in(2) && self.drain(node)?;
+        if self.dice.one_in(2) {
+            self.drain(node)?;
+        }
         if self.is_simplex() {
             let voters = self.voters()?;
             let heir = self.members.iter().copied().find(|other| *other != node);
@@ -153,15 +157,20 @@ impl Run {
             }
         } else {
             self.dismiss(node)?;
-            if is_dead {
-                self.start(node)?;
-            }
-            self.until(|run| {
-                ensure!(!run.has_copy(node), "node {node} was removed, but keeps its copy");
-                Ok(())
-            })?;
+            self.expect_no_copy(node)?;
         }
         self.retire(node)
+    }
+
+    /// Checks that a removed node deletes its copy, even if it was down at the time.
+    pub(super) fn expect_no_copy(&mut self, node: usize) -> Result<()> {
+        if !self.machines[node].is_running() {
+            self.start(node)?;
+        }
+        self.until(|run| {
+            ensure!(!run.has_copy(node), "node {node} was removed, but keeps its copy");
+            Ok(())
+        })
     }
 
     pub(super) fn replace(&mut self, old: usize, new: usize) -> Result<()> {
@@ -184,7 +193,7 @@ impl Run {
     }
 
     /// Takes a node out of a store, a map or the broker.
-    fn dismiss(&mut self, node: usize) -> Result<()> {
+    pub(super) fn dismiss(&mut self, node: usize) -> Result<()> {
         self.members.remove(&node);
         self.clients.detach(node);
         let other = self.any_member()?;
@@ -204,17 +213,31 @@ impl Run {
         self.count("restores");
         let saved = self.clients.record().judge.due();
         let saver = self.any_member()?;
-        self.must_roughly(saver, &self.line("backup", "backup"))?;
-        self.must(saver, &self.line("verify", "backup"))?;
+        self.back_up(saver)?;
         {
             let judge = &mut self.clients.record().judge;
             self.members.iter().for_each(|node| judge.set_held(*node, saved.clone()));
             judge.accept_loss();
         }
         self.must_roughly(founder, &self.line("restore", "backup --replace"))?;
+        self.gather_at(founder)
+    }
+
+    pub(super) fn back_up(&mut self, node: usize) -> Result<()> {
+        self.must_roughly(node, &self.line("backup", "backup"))?;
+        self.must(node, &self.line("verify", "backup")).map(drop)
+    }
+
+    /// Has the other members join the node that has just restored or recovered.
+    pub(super) fn gather_at(&mut self, founder: usize) -> Result<()> {
+        if self.plan.is_drill() {
+            // What any member acknowledges from the next tick on must stay.
+            self.clients.record().judge.resume(clock::now() + Duration::from_millis(1));
+        }
+        self.serve(founder);
         self.ticket = self.must(founder, &self.line("ticket", ""))?;
-        let mut others = self.members.clone().into_iter().filter(|node| *node != founder);
-        others.try_for_each(|node| self.join(node, ""))
+        let others = &self.members - &BTreeSet::from([founder]);
+        others.into_iter().try_for_each(|node| self.join(node, ""))
     }
 
     /// It may be refused or never take effect, but service must go on.

@@ -70,11 +70,16 @@ impl Run {
         Ok(())
     }
 
-    fn audit(&mut self, node: usize, due: &BTreeSet<u64>) -> Result<()> {
+    /// Checks that a node shows these writes.
+    pub(super) fn audit(&mut self, node: usize, due: &BTreeSet<u64>) -> Result<()> {
         let mut rule = Rule::STUCK;
         let audit = self.until(|run| {
             let began = now();
-            let view = run.workload.read(run.machines[node].api, due)?;
+            let api = run.machines[node].api;
+            let mut view = run.workload.read(api, due)?;
+            if run.plan.is_drill() {
+                view.writes = run.workload.confirm(api, view.writes)?;
+            }
             rule = Rule::LOST;
             run.clients.record().judge.on_view(now(), node, began, &view);
             let lost = due - &view.writes;
@@ -194,7 +199,7 @@ impl Run {
             if self.attempt(node, &self.line("backup", "backup"))?.is_ok() {
                 self.must(node, &self.line("verify", "backup"))?;
             }
-            is_repeated = self.fumble(node, line)?;
+            is_repeated = self.fumble(node, line, true)?;
         }
         let mut reply = self.attempt(node, line)?;
         for _ in 0..self.members.len() {

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{NAME, Workload, store};
 use crate::{
-    http::Api,
+    http::{Api, list, text},
     proto::{laws::View, plan::Family},
 };
 
@@ -43,5 +43,20 @@ impl Workload for Map {
 
     fn read(&self, api: Api, _asked: &BTreeSet<u64>) -> Result<View> {
         store::scan(api, &format!("/v1/shardmaps/{NAME}"))
+    }
+
+    fn confirm(&self, api: Api, writes: BTreeSet<u64>) -> Result<BTreeSet<u64>> {
+        let mut listed = BTreeSet::new();
+        let mut query = String::new();
+        loop {
+            let page = api.get(&format!("/v1/shardmaps/{NAME}/keys{query}"))?;
+            for key in list(&page["keys"])? {
+                listed.insert(text(key)?.parse()?);
+                query = format!("?after={}", text(key)?);
+            }
+            if page["more"] != true {
+                return Ok(&writes & &listed);
+            }
+        }
     }
 }

@@ -40,6 +40,17 @@ impl Workload for Store {
     fn read(&self, api: Api, _asked: &BTreeSet<u64>) -> Result<View> {
         Ok(View { is_own: true, ..scan(api, "/v1/stores/default")? })
     }
+
+    fn confirm(&self, api: Api, mut writes: BTreeSet<u64>) -> Result<BTreeSet<u64>> {
+        for write in writes.clone() {
+            match api.get(&format!("/v1/stores/default/keys/{write}")) {
+                Ok(value) if value == write => {}
+                Err(error) if !error.to_string().starts_with("404") => return Err(error),
+                _ => _ = writes.remove(&write),
+            }
+        }
+        Ok(writes)
+    }
 }
 
 pub(super) fn put(api: Api, path: &str, write: u64) -> Result<View> {
