@@ -10,7 +10,6 @@ mod documents;
 mod groups;
 mod ledgers;
 mod maps;
-mod replication;
 mod shardmaps;
 mod sites;
 mod stores;
@@ -31,7 +30,6 @@ pub use self::{
     sites::{Purged, Site},
 };
 pub(crate) use self::{
-    replication::Replication,
     shardmaps::MapStatus,
     stores::{BROKER, Paths, STORE, StoreStatus},
 };

@@ -156,11 +156,6 @@ impl Cluster {
         &self.leash
     }
 
-    /// Returns the HTTP client that the nodes' APIs share.
-    pub(crate) const fn http(&self) -> &reqwest::Client {
-        &self.http
-    }
-
     /// Returns the name of the mesh.
     pub(crate) fn mesh(&self) -> &str {
         &self.mesh

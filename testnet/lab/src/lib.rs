@@ -41,7 +41,6 @@
 mod api;
 mod cluster;
 mod convergence;
-mod drill;
 pub mod equivocator;
 pub mod firewall;
 pub mod flood;

@@ -5,7 +5,6 @@ mod agree;
 mod chaos;
 mod churn;
 mod crash;
-mod drill;
 mod edge;
 #[cfg(feature = "evm")]
 mod evm;
@@ -170,8 +169,8 @@ impl Stage {
             Self::Outage => outage::run(lab).await,
             Self::Shards => shards::run(lab).await,
             Self::Queue => store::run(lab, self.name(), Subject::Broker).await,
-            Self::Drill => drill::run(lab).await,
-            Self::Chaos => chaos::run(lab).await,
+            Self::Drill => chaos::run(lab, &chaos::DRILL).await,
+            Self::Chaos => chaos::run(lab, &chaos::CHAOS).await,
             #[cfg(feature = "evm")]
             Self::Evm => evm::run(lab).await,
             Self::Jobs => jobs::run(lab).await,
