@@ -134,13 +134,14 @@ pub enum SubmitError {
     #[error("this node was removed from the group: join it again with a ticket")]
     Removed,
     /// This member of a Raft group has halted, because the leader lacks entries that it has
-    /// committed. It keeps its data. The command's outcome is unknown.
+    /// committed, or because it was the only voter and runs on an old copy of its disk. It keeps
+    /// its data. The command's outcome is unknown.
     #[error(
-        "the leader {peer} lacks writes that this member had committed by entry {index}, so a disk \
-         has lost data: back up this copy, delete it, and join again"
+        "this member's history up to entry {index} is not the one that {peer} knows, so a disk has \
+         lost data or is an old copy: back up this copy, then join again or recover the group"
     )]
     LogDiffers {
-        /// The leader.
+        /// The leader, or the node that has seen a later state of this disk.
         peer: PeerId,
         /// The last entry that this member has committed.
         index: u64,

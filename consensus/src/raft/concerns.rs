@@ -39,8 +39,7 @@ pub(super) fn find(findings: &BTreeMap<PublicKey, Finding>, members: &Membership
     let mut concerns = Vec::new();
     for report in findings.values().filter_map(Finding::report) {
         let node = report.replica.node;
-        let halt = report.vitals.as_ref().and_then(|vitals| vitals.halt);
-        concerns.extend(halt.map(|halt| Concern::Halted(node, halt)));
+        concerns.extend(report.halt().map(|halt| Concern::Halted(node, halt)));
         let Some(vitals) = vitals_of(&node) else { continue };
         if vitals.skew != 0 {
             concerns.push(Concern::Clock { node, skew: vitals.skew });

@@ -171,6 +171,11 @@ fn state(id: &ReplicaId, finding: Option<&Finding>, leader: Leader<'_>) -> Membe
     }
 }
 
+/// Whether a copy with this halt, or with none, is part of the group's own history.
+const fn is_sound(halt: Option<Halt>) -> bool {
+    !matches!(halt, Some(Halt::StateDiffers { .. } | Halt::OldCopy { .. }))
+}
+
 impl Health {
     pub(super) fn judge(findings: &BTreeMap<PublicKey, Finding>) -> Self {
         let leader = Leader::find(findings);
@@ -178,7 +183,7 @@ impl Health {
         let reports = reports.filter(|report| !report.membership.voters.is_empty());
         let best = match leader {
             Leader::Reporting(report) => Some(report),
-            _ => reports.clone().max_by_key(|report| report.last),
+            _ => reports.clone().max_by_key(|report| (is_sound(report.halt()), report.last)),
         };
         let membership = best.map(|report| report.membership.clone()).unwrap_or_default();
         let member = |id: &ReplicaId| Member {
@@ -280,13 +285,12 @@ impl Health {
 
     /// Returns the node with the most complete log: one that has every committed entry found in any
     /// of the [`copies`](Self::copies). Ties go to `preferred`. A copy whose state differs from
-    /// the others' comes last.
+    /// the others' comes last, and so does an [old one](Halt::OldCopy), whatever it has added.
     pub fn best_copy(&self, preferred: &PublicKey) -> Option<PublicKey> {
-        let is_sound = |node| !matches!(self.halt_of(node), Some(Halt::StateDiffers { .. }));
         let best = self
             .copies
             .iter()
-            .max_by_key(|&(node, last)| (is_sound(node), *last, node == preferred));
+            .max_by_key(|&(node, last)| (is_sound(self.halt_of(node)), *last, node == preferred));
         best.map(|(node, _)| *node)
     }
 }

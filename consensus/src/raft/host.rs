@@ -376,19 +376,13 @@ impl Host {
             self.yield_to_twin();
             return false;
         }
-        tracing::warn!(
-            witness = %aether_mesh::identity::peer_id(peer),
-            "this node has lost writes, for example by restoring a backup: it rejoins its Raft \
-             groups as a learner, and votes again once a majority of the other voters has a leader"
-        );
         self.finish_round();
         self.io.links.reset();
+        if !self.witness.is_new_disk(&seen) {
+            self.give_up_votes(peer);
+        }
         self.witness.forgive(&seen, &self.io.storage, &mut self.io.batch);
         self.deferred.push(Deferred::Notify(oneshot::channel().0));
-        for (slot, replica) in &mut self.replicas {
-            replica.raft.reincarnate(self.witness.incarnation(*slot));
-            replica.is_unchecked = true;
-        }
         false
     }
 

@@ -93,7 +93,7 @@ pub(super) struct Replica {
     /// Whether an inquiry has confirmed the group since it was opened: the leader has answered or,
     /// if this replica is the leader, another member has.
     is_confirmed: bool,
-    /// Whether the replica was reopened as the only voter of a group that wants more.
+    /// Whether the replica was reopened as the only voter of a group that may have company.
     was_alone: bool,
     /// Whether the replica has lost writes, and hasn't been compared with a leader since.
     pub(super) is_unchecked: bool,
@@ -114,16 +114,18 @@ impl Replica {
         Io { storage, metrics, .. }: &Io,
         (slot, me, group): (Slot, ReplicaId, Invitation),
         (machine, options): (Arc<dyn Machine>, Options),
+        has_seeds: bool,
         now: Time,
     ) -> Result<Self, OpenError> {
         let (stored, head) = storage.load(slot)?;
         let mut raft = Raft::new(me, options.raft, stored, random_number(), now);
-        let was_alone = raft.await_witnesses();
+        let was_alone = raft.await_witnesses(has_seeds);
         let halt = storage.halt(slot, &group.secret)?;
         let clocks = Clocks::new(now);
         let reading = clocks.read(now, env::wall(), head.time);
         let executor = Executor::open(storage, group.secret.id(), machine, head.clone())?;
         let status = status(&raft, &head);
+        let is_unchecked = status.has_lost_vote();
         let changes = executor.changes.reader();
         let logged = Logged::new(&status, now);
         let published = Published {
@@ -154,7 +156,7 @@ impl Replica {
             found: BTreeSet::new(),
             is_confirmed: false,
             was_alone,
-            is_unchecked: false,
+            is_unchecked,
             misses: BTreeMap::new(),
             clocks,
             reading,

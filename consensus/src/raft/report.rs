@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use aether_core::wire::{Reader, WireError, Writer};
 
-use super::proto::{LogId, Membership, ReplicaId, Vitals};
+use super::{
+    Halt,
+    proto::{LogId, Membership, ReplicaId, Vitals},
+};
 
 /// A replica's report on its own status.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +57,10 @@ impl Report {
     /// Whether the replica is running and believes that it is the leader.
     pub(super) fn leads(&self) -> bool {
         self.is_running && self.leader == Some(self.replica)
+    }
+
+    pub(super) fn halt(&self) -> Option<Halt> {
+        self.vitals.as_ref()?.halt
     }
 
     /// Whether the replica has lost writes, and no leader has taken it back yet.

@@ -97,7 +97,7 @@ impl Host {
         found.map(|(slot, _)| *slot).ok_or_else(|| OpenError::NotFound { name: name.to_owned() })
     }
 
-    fn replica_id(&self, slot: Slot) -> ReplicaId {
+    pub(super) fn replica_id(&self, slot: Slot) -> ReplicaId {
         let node = self.node.secret_key().public();
         ReplicaId { node, incarnation: self.witness.incarnation(slot) }
     }
@@ -287,7 +287,8 @@ impl Host {
     ) -> Result<Opened, OpenError> {
         let (group, storage) = (self.closed_group(slot)?, self.io.storage.clone());
         let (identity, now) = ((slot, self.replica_id(slot), group.clone()), self.clock.now());
-        let replica = Replica::open(&self.io, identity, (machine, options), now)?;
+        let has_seeds = !self.node.config().seeds.is_empty();
+        let replica = Replica::open(&self.io, identity, (machine, options), has_seeds, now)?;
         let (run, published) = (replica.run, replica.published.subscribe());
         self.slots.insert(group.secret, slot);
         self.replicas.insert(slot, replica);

@@ -70,11 +70,20 @@ impl Witness {
         self.lineage.covers(&self.mark, seen)
     }
 
-    /// Recovers from lost writes: gives all replicas new incarnations, and starts a new lineage. If
-    /// the batch is lost in a crash, that loss is in turn detected through peers that have seen the
-    /// new mark.
-    pub(super) fn forgive(&mut self, seen: &Mark, storage: &Storage, batch: &mut Batch) {
+    /// Whether this run began on an empty disk, and `seen` is a mark of the node's former one. No
+    /// group on this disk has then lost anything.
+    pub(super) fn is_new_disk(&self, seen: &Mark) -> bool {
+        self.mark.run == 1 && self.mark.nonce != seen.nonce && self.seen.is_empty()
+    }
+
+    /// Gives all replicas new incarnations.
+    pub(super) fn reincarnate(&mut self) {
         self.salt = random_number();
+    }
+
+    /// Starts a new lineage after lost writes. If the batch is lost in a crash, that loss is in
+    /// turn detected through peers that have seen the new mark.
+    pub(super) fn forgive(&mut self, seen: &Mark, storage: &Storage, batch: &mut Batch) {
         self.mark = self.lineage.forgive(&self.mark, seen, random_number());
         storage.put_lineage(batch, &self.lineage);
     }

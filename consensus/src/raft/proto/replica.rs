@@ -123,15 +123,16 @@ impl Raft {
         self.log.membership().has_quorum(|id| *id == self.me)
     }
 
-    /// Makes a founder that restarts alone, in a group that is meant to grow, wait an election
-    /// timeout before it leads. Its disk may be an old copy, which later members can show
-    /// meanwhile. Returns whether it waits.
+    /// Makes the only voter wait an election timeout after a restart, if its group has learners or
+    /// is meant to grow, or if its node has seeds. Its disk may be an old copy, which other members
+    /// can show meanwhile. Returns whether it waits.
     #[cfg(any(feature = "net", test))]
-    pub(crate) fn await_witnesses(&mut self) -> bool {
+    pub(crate) fn await_witnesses(&mut self, has_seeds: bool) -> bool {
         let last = self.log.entry(self.log.last().index);
-        let is_new = last.is_some_and(|entry| matches!(entry.payload, Payload::Membership(_)))
-            && self.log.membership().learners.is_empty();
-        let waits = self.is_only_voter() && self.log.membership().target > 1 && !is_new;
+        let is_new = last.is_some_and(|entry| matches!(entry.payload, Payload::Membership(_)));
+        let may_have_grown = (has_seeds || self.log.membership().target > 1) && !is_new;
+        let has_learners = !self.log.membership().learners.is_empty();
+        let waits = self.is_only_voter() && (has_learners || may_have_grown);
         if waits {
             self.reset_election_timer();
         }

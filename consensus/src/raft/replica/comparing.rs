@@ -21,7 +21,9 @@ const MAX_MISSES: u8 = 4;
 impl From<Halt> for SubmitError {
     fn from(halt: Halt) -> Self {
         match halt {
-            Halt::LogDiffers { peer, index } => Self::LogDiffers { peer: peer_id(&peer), index },
+            Halt::LogDiffers { peer, index } | Halt::OldCopy { peer, index } => {
+                Self::LogDiffers { peer: peer_id(&peer), index }
+            }
             Halt::StateDiffers { peer, index } => {
                 Self::StateDiffers { peer: peer_id(&peer), index }
             }
@@ -78,12 +80,13 @@ impl Replica {
 
     /// Whether this replica may be a copy of a founder's disk, from before the others joined.
     pub(super) fn may_be_outgrown(&self) -> bool {
-        self.was_alone && self.raft.is_only_voter()
+        self.was_alone && self.raft.is_only_voter() && self.raft.log().membership().target > 1
     }
 
     /// Opens a link to a node with a copy of the group, whose greeting shows any lost writes.
     pub(in crate::raft) fn seek_witness(&self, finding: &Finding, links: &mut Links) {
-        if let Some(report) = finding.report().filter(|_| self.may_be_outgrown()) {
+        let is_waiting = self.was_alone && self.raft.leader().is_none();
+        if let Some(report) = finding.report().filter(|_| is_waiting || self.may_be_outgrown()) {
             self.send(links, report.replica, Message { term: 0, body: Body::Stale });
         }
     }

@@ -121,3 +121,66 @@ async fn a_founder_that_went_on_from_an_old_copy_serves_nothing_once_it_meets_th
     assert!(matches!(read, Err(SubmitError::LogDiffers { .. } | SubmitError::StateDiffers { .. })));
     assert_eq!(bias(&others[0]).await.unwrap(), Some(0));
 }
+
+/// Has a lone voter go on from a copy of its disk, while its learner, which has more, is away.
+async fn fork_from_a_learner(name: &'static str, copy_knows_learner: bool) {
+    let mut mesh = Mesh::new(name, 2).await;
+    let voter = RaftGroup::found(mesh.node(0), "counter", 1, Counter, options()).await.unwrap();
+    voter.submit(&1).await.unwrap();
+    let copies = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    drop(copy_cut(mesh.node(0).store(), copies[0].path()));
+    let ticket = voter.ticket(mesh.node(0)).await.unwrap();
+    let learner = RaftGroup::join(mesh.node(1), &ticket, Counter, options()).await.unwrap();
+    until(&learner, "it has joined", Status::has_joined).await;
+    drop(copy_cut(mesh.node(0).store(), copies[1].path()));
+    learner.submit(&10).await.unwrap();
+    let path = mesh.node(0).store().path().to_owned();
+    drop((voter, learner));
+    stop(&mut mesh, 1).await;
+    stop(&mut mesh, 0).await;
+    fs::remove_dir_all(&path).unwrap();
+    copy(copies[usize::from(copy_knows_learner)].path(), &path);
+
+    mesh.start(0).await;
+    let voter = reopen(&mesh, 0, options()).await;
+    assert_eq!(voter.submit(&100).await.unwrap().reply, 101);
+    mesh.start(1).await;
+    let learner = reopen(&mesh, 1, options()).await;
+    assert!(soon("it halts", voter.wait_for(|_| false)).await.is_err());
+    let voter = reopen(&mesh, 0, options()).await;
+    assert!(matches!(voter.local_snapshot(), Err(SubmitError::LogDiffers { .. })));
+    for member in [&voter, &learner] {
+        let health = loop {
+            let health = member.health().await.unwrap();
+            if health.copies.len() == 2 {
+                break health;
+            }
+        };
+        assert!(matches!(health.halt_of(&key(&mesh, 0)), Some(Halt::OldCopy { .. })));
+        assert_eq!(health.best_copy(&key(&mesh, 0)), Some(key(&mesh, 1)));
+    }
+    let new = RaftGroup::recover(mesh.node(1), "counter", Counter, options()).await.unwrap();
+    let ticket = new.ticket(mesh.node(1)).await.unwrap();
+    let back = RaftGroup::join(mesh.node(0), &ticket, Counter, options()).await.unwrap();
+    assert_eq!(back.query(total).await.unwrap(), 11);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_voter_on_an_old_copy_halts_and_its_learner_has_the_best_copy() {
+    let known = Box::pin(fork_from_a_learner("raft-old-copy", true));
+    let later = Box::pin(fork_from_a_learner("raft-older-copy", false));
+    soon("both recover", futures::future::join(known, later)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_on_a_new_disk_is_not_blamed_for_the_former_disk() {
+    let mut mesh = Mesh::new("raft-new-disk", 2).await;
+    let path = mesh.node(0).store().path().to_owned();
+    drop(form(&mesh, 2, options()).await);
+    stop(&mut mesh, 0).await;
+    fs::remove_dir_all(&path).unwrap();
+    raft::forget(mesh.node(1), "counter").await.unwrap();
+    mesh.start(0).await;
+    let groups = form(&mesh, 2, options()).await;
+    assert_eq!(groups[1].submit(&1).await.unwrap().reply, 1);
+}

@@ -84,6 +84,10 @@ impl RaftApp for ShardedMap {
         raft::check_successor(node, ticket).await?;
         match current {
             Some(map) if map.is_replaceable() => Ok(map.ticket().await?.id() != ticket.id()),
+            // A halted map keeps its first reason for stopping.
+            Some(map) if map.table_status().is_err() => {
+                Ok(map.health().await.is_ok_and(|health| health.directory.successor.is_some()))
+            }
             _ => Ok(false),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fs::File, path::PathBuf};
 
-use aether_consensus::raft::{self, Health, MemberState};
+use aether_consensus::raft::{self, Halt, Health, MemberState};
 use aether_mesh::{Closed, identity::peer_id};
 use aether_node_api::{errors::error_chain, problem::Problem};
 use aether_node_frame::replication::Subject;
@@ -69,7 +69,14 @@ pub(crate) fn check_copy(
             "{} has writes that this node lacks: recover there, or discard them with --force",
             peer_id(&node)
         ))),
-        (None, None) => Ok(()),
+        (None, None) => match health.halt_of(&subject.me) {
+            Some(Halt::OldCopy { peer, .. }) => Err(Problem::conflict(format!(
+                "this node runs on an old copy of its data, and no later copy answers: start {} \
+                 and all other members, or discard the later writes with --force",
+                peer_id(&peer)
+            ))),
+            _ => Ok(()),
+        },
     }
 }
 

@@ -18,18 +18,36 @@ const ONE_KEY: &str = "stop both processes that have this key, and start only on
 pub(crate) fn stopped<'a>(
     subject: Subject<'_>,
     stopped: &Stopped,
-    mut groups: impl Iterator<Item = &'a Health>,
+    groups: impl Iterator<Item = &'a Health>,
 ) -> Verdict {
     let usual = subject.stopped_verdict(&stopped.why, stopped.successor);
     let verdict = Verdict { condition: stopped.condition, ..usual };
     match stopped.condition {
         ReplicaCondition::Diverged | ReplicaCondition::Forked => {
-            // The copy must not be deleted while a recovery may need it.
-            let goes_on = groups.all(|group| group.has_majority() || group.successor.is_some());
-            verdict.advise(if goes_on { rejoin(subject) } else { subject.lost_majority() })
+            verdict.advise(way_back(subject, &Vec::from_iter(groups)))
         }
         ReplicaCondition::DuplicateKey => verdict.advise(ONE_KEY),
         _ => verdict,
+    }
+}
+
+/// Returns the advice for a member whose copy differs. The first group is the one with the ticket.
+fn way_back(subject: Subject<'_>, groups: &[&Health]) -> String {
+    if let Some(successor) = groups.first().and_then(|group| group.successor) {
+        return subject.stopped_verdict("", Some(peer_id(&successor))).advice.unwrap_or_default();
+    }
+    // The copy must not be deleted while a recovery may need it.
+    let lost = groups.iter().find(|group| !group.has_majority() && group.successor.is_none());
+    let Some(lost) = lost else { return rejoin(subject) };
+    match lost.best_copy(&subject.me).filter(|best| *best != subject.me) {
+        Some(best) => format!(
+            "run {}, since writes that only this copy has will be lost; start the nodes that are \
+             down, and if that makes no majority, run {} on {}",
+            subject.command("backup", "FILE"),
+            subject.command("recover", ""),
+            peer_id(&best),
+        ),
+        None => subject.lost_majority(),
     }
 }
 
@@ -64,9 +82,13 @@ fn describe(subject: Subject<'_>, found: &Concern) -> Option<ReplicaConcern> {
             let summary = format!("two processes run with the key of {}", peer_id(node));
             concern(ConcernKind::Halted, Some(node), summary, ONE_KEY.to_owned())
         }
-        Concern::Halted(node, _) => {
+        Concern::Halted(node, halt) => {
             let peer = peer_id(node);
-            let summary = format!("{peer} has halted, because its copy differs");
+            let cause = match halt {
+                Halt::OldCopy { .. } => "it ran on an old copy, and may have writes of its own",
+                _ => "its copy differs",
+            };
+            let summary = format!("{peer} has halted, because {cause}");
             let advice =
                 format!("run {} on {peer} for the way back", subject.command("status", ""));
             concern(ConcernKind::Differs, Some(node), summary, advice)

@@ -83,17 +83,28 @@ fn states_are_compared_at_a_common_index_whenever_their_sums_began() {
 
 #[test]
 fn only_a_founder_that_may_have_been_outgrown_waits_before_it_leads() {
-    for target in [1, 3] {
+    for (target, has_seeds) in [(1, false), (1, true), (3, false), (3, true)] {
         let mut disk = Stored::default();
         disk.found(id(0), target);
         let mut net = Net::of(Config::default(), [disk]);
-        assert!(!net.nodes[0].raft.await_witnesses());
+        assert!(!net.nodes[0].raft.await_witnesses(has_seeds));
         net.elect(0);
         net.restart(0);
-        net.nodes[0].raft.await_witnesses();
+        net.nodes[0].raft.await_witnesses(has_seeds);
         net.run(ELECTION / 2);
-        assert_eq!(net.leaders().is_empty(), target > 1);
+        assert_eq!(net.leaders().is_empty(), target > 1 || has_seeds);
         net.run(2 * ELECTION);
         assert_eq!(net.leaders(), [0]);
     }
+}
+
+#[test]
+fn the_only_voter_waits_for_its_learners_before_it_leads() {
+    let mut net = Net::led_with(Config::default(), 1, 1);
+    net.restart(0);
+    assert!(net.nodes[0].raft.await_witnesses(false));
+    net.run(ELECTION / 2);
+    assert!(net.leaders().is_empty());
+    net.run(2 * ELECTION);
+    assert_eq!(net.leaders(), [0]);
 }
