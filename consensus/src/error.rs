@@ -160,7 +160,7 @@ pub enum SubmitError {
     },
     /// This member of a Raft group has halted until it is reopened. The command's outcome is
     /// unknown.
-    #[error("another process runs with this node's key: stop both, and start only one of them")]
+    #[error("another process runs with this node's key: stop one, and restart the other")]
     KeyInUse,
     /// Another Raft group has replaced this one, and this member has stopped permanently. It keeps
     /// its data. The command's outcome is unknown.

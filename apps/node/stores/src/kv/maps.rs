@@ -5,13 +5,13 @@ pub(super) mod commands;
 mod health;
 pub(super) mod routes;
 
-use aether_consensus::raft;
+use aether_consensus::{SubmitError, raft};
 use aether_kv::{OpenError, Options, ShardedMap, Ticket, sharded::Layout};
 use aether_mesh::Node;
 use aether_node_api::{
     kv::maps::MAP,
     problem::Problem,
-    replication::{ReplicaCondition, ReplicaHealth, kind::Kind},
+    replication::{ReplicaHealth, kind::Kind},
 };
 use aether_node_frame::replication::{Stopped, Subject};
 
@@ -48,11 +48,14 @@ impl RaftApp for ShardedMap {
     }
 
     fn stopped(&self) -> Option<Stopped> {
-        // The map replaces shards that were moved or superseded, but not those that differ.
-        let differs = |shard: &Stopped| {
-            matches!(shard.condition, ReplicaCondition::Diverged | ReplicaCondition::Forked)
+        // The map itself replaces shards that were moved, recovered or superseded.
+        let lasts = |error: &&SubmitError| {
+            !matches!(
+                error,
+                SubmitError::Removed | SubmitError::Closed | SubmitError::Superseded { .. }
+            )
         };
-        let shard = || self.shard_failures().iter().map(Stopped::by).find(differs);
+        let shard = || self.shard_failures().iter().find(lasts).map(Stopped::by);
         self.table().err().map(stopped_by).or_else(shard)
     }
 

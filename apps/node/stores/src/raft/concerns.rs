@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aether_consensus::raft::{Concern, Halt, Health};
+use aether_core::PublicKey;
 use aether_mesh::identity::peer_id;
 use aether_node_api::{
     queues::BROKER,
@@ -11,8 +12,13 @@ use aether_node_api::{
 use aether_node_frame::replication::{Stopped, Subject, Verdict, concern};
 use indicatif::HumanDuration;
 
-const ONE_KEY: &str = "stop both processes that have this key, and start only one of them; a \
-    further node needs a key and a data folder of its own";
+fn one_key(node: &PublicKey) -> String {
+    format!(
+        "stop the second process that has this key, and restart {}; a further node needs a key \
+         and a data folder of its own",
+        peer_id(node)
+    )
+}
 
 /// Returns the verdict of a member that has stopped, with its way back.
 pub(crate) fn stopped<'a>(
@@ -26,7 +32,7 @@ pub(crate) fn stopped<'a>(
         ReplicaCondition::Diverged | ReplicaCondition::Forked => {
             verdict.advise(way_back(subject, &Vec::from_iter(groups)))
         }
-        ReplicaCondition::DuplicateKey => verdict.advise(ONE_KEY),
+        ReplicaCondition::DuplicateKey => verdict.advise(one_key(&subject.me)),
         _ => verdict,
     }
 }
@@ -80,7 +86,7 @@ fn describe(subject: Subject<'_>, found: &Concern) -> Option<ReplicaConcern> {
         Concern::Halted(node, _) if *node == subject.me => return None,
         Concern::Halted(node, Halt::KeyInUse) => {
             let summary = format!("two processes run with the key of {}", peer_id(node));
-            concern(ConcernKind::Halted, Some(node), summary, ONE_KEY.to_owned())
+            concern(ConcernKind::DuplicateKey, Some(node), summary, one_key(node))
         }
         Concern::Halted(node, halt) => {
             let peer = peer_id(node);
