@@ -31,6 +31,9 @@ const FIRST_MESH_INTERVAL: Duration = Duration::from_millis(250);
 const LONGEST_MESH_INTERVAL: Duration = Duration::from_secs(8);
 /// The number of mesh nodes sampled for each round of inquiries.
 const MESH_SAMPLE: usize = 32;
+/// The most groups that are compared in a round without a special reason. Further ones take turns,
+/// so that a map of many shards doesn't fill a slow link with reports.
+const MAX_ROUTINE: usize = 16;
 
 /// The schedule of the host's own inquiries.
 #[derive(Debug, Default)]
@@ -38,11 +41,19 @@ pub(super) struct Schedule {
     next_members: Time,
     next_mesh: Time,
     mesh_interval: Duration,
+    /// The number of rounds of inquiries to members.
+    round: usize,
     /// The nodes whose answer is awaited.
     asked: BTreeSet<PublicKey>,
 }
 
 impl Schedule {
+    /// Whether this round includes the group at `position`, of `count` groups.
+    const fn has_turn(&self, position: usize, count: usize) -> bool {
+        let period = count.div_ceil(MAX_ROUTINE);
+        position % period == self.round % period
+    }
+
     /// Resets the schedule, because a group has just been opened.
     pub(super) fn restart(&mut self, now: Time) {
         self.next_members = now;
@@ -75,6 +86,7 @@ impl Host {
         }
         if now >= self.inquiries.next_members {
             self.inquiries.next_members = now + MEMBERS_INTERVAL;
+            self.inquiries.round = self.inquiries.round.wrapping_add(1);
             let members = self.replicas.values().flat_map(Replica::nodes_to_ask).collect();
             self.ask(members);
         }
@@ -105,12 +117,13 @@ impl Host {
     fn ask(&mut self, mut peers: BTreeSet<PublicKey>) {
         peers.remove(&self.node.secret_key().public());
         for peer in peers {
-            let concerned = self
-                .replicas
-                .iter()
-                .filter(|(_, replica)| replica.raft.compares_with(&peer) || replica.is_in_doubt());
+            let concerned = self.replicas.iter().enumerate().filter(|(position, (_, replica))| {
+                let is_due = self.inquiries.has_turn(*position, self.replicas.len())
+                    || replica.needs_answer(&peer);
+                (is_due && replica.raft.compares_with(&peer)) || replica.is_in_doubt()
+            });
             let (runs, groups): (Vec<_>, Vec<_>) = concerned
-                .map(|(slot, replica)| ((*slot, replica.run), replica.group.clone()))
+                .map(|(_, (slot, replica))| ((*slot, replica.run), replica.group.clone()))
                 .unzip();
             if groups.is_empty() || !self.inquiries.asked.insert(peer) {
                 continue;
@@ -164,6 +177,25 @@ impl Host {
         if succession.predecessors.is_empty() && !predecessors.is_empty() {
             succession.predecessors = predecessors.to_vec();
             self.put_succession(slot, succession);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_are_bounded_and_leave_no_group_out() {
+        for count in 1..300_usize {
+            let mut asked = BTreeSet::new();
+            for round in 0..count.div_ceil(MAX_ROUTINE) {
+                let schedule = Schedule { round, ..Schedule::default() };
+                let due = (0..count).filter(|position| schedule.has_turn(*position, count));
+                assert!(due.clone().count() <= MAX_ROUTINE);
+                asked.extend(due);
+            }
+            assert_eq!(asked.len(), count);
         }
     }
 }

@@ -72,6 +72,13 @@ impl Replica {
         self.executor.comparison.observe(peer, digest);
     }
 
+    /// Whether a decision waits for a voter's answer, so that the voter is asked out of turn.
+    pub(in crate::raft) fn needs_answer(&self, peer: &PublicKey) -> bool {
+        let is_disputed = self.misses.keys().any(|voter| self.executor.comparison.differs(voter));
+        let is_unclear = self.misses.get(peer).is_none_or(|count| (1..MAX_MISSES).contains(count));
+        self.is_unchecked || is_disputed || is_unclear
+    }
+
     /// Whether local requests must wait, because this replica's state may not be its leader's.
     pub(super) fn is_suspect(&self) -> bool {
         let leader = self.raft.leader().filter(|leader| *leader != self.raft.id());
