@@ -113,7 +113,7 @@ pub use self::{
     concerns::Concern,
     condition::Condition,
     error::OpenError,
-    handle::{MAX_COMMAND, Options, RaftGroup, check_successor, forget, list},
+    handle::{MAX_COMMAND, Options, RaftGroup, check_successor, confirm_time, forget, list},
     health::{Health, Member, MemberState},
     journal::{JOURNAL, needs_journal},
     namespace::Namespace,

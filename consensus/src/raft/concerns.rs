@@ -26,6 +26,14 @@ pub enum Concern {
     TimeAhead(Duration),
     /// These two voters follow, but can't reach each other. The lower key comes first.
     Cut(PublicKey, PublicKey),
+    /// The leader's clock has jumped ahead, and the log's time runs on from where it was. See
+    /// [`confirm_time`](super::confirm_time).
+    TimeJump {
+        /// The leader.
+        node: PublicKey,
+        /// The size of the jump.
+        by: Duration,
+    },
 }
 
 pub(super) fn find(findings: &BTreeMap<PublicKey, Finding>, members: &Membership) -> Vec<Concern> {
@@ -47,6 +55,9 @@ pub(super) fn find(findings: &BTreeMap<PublicKey, Finding>, members: &Membership
         let ahead = Duration::from_millis(vitals.ahead);
         if report.leads() && ahead > MAX_AHEAD {
             concerns.push(Concern::TimeAhead(ahead));
+        }
+        if report.leads() && vitals.jump > 0 {
+            concerns.push(Concern::TimeJump { node, by: Duration::from_millis(vitals.jump) });
         }
         // One side's word isn't enough: the other may have just restarted.
         let is_mutual = |other: &&PublicKey| {

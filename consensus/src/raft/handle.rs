@@ -123,6 +123,18 @@ pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
     admin(node, |reply| Admin::Forget(name.to_owned(), reply)).await?
 }
 
+/// Confirms to all open Raft groups of a node that its clock is right.
+///
+/// The log's time never goes back, so a leader follows a jump of more than 30 days only after this
+/// call. If the gap was there when the group was opened, it is also enough that most voters show
+/// it, or that it lasts for 15 minutes.
+///
+/// # Errors
+/// The node has stopped.
+pub async fn confirm_time(node: &Node) -> Result<(), OpenError> {
+    admin(node, Admin::ConfirmTime).await
+}
+
 /// Checks whether the ticket's group has replaced this node's group of the same name, by asking the
 /// members listed in the ticket. If so, stops the local group. [`RaftGroup::join`] calls this
 /// automatically.
@@ -388,7 +400,7 @@ impl<S> RaftGroup<S> {
 
     /// Returns the time with which this member would stamp an entry, in milliseconds since 1970.
     /// That is this node's clock, unless it is more than five seconds from the median of the
-    /// voters'. Use it for any time that goes into a command.
+    /// voters', or has [jumped](confirm_time). Use it for any time that goes into a command.
     pub fn clock(&self) -> u64 {
         let (time, read) = self.opened.published.borrow().clock;
         time.saturating_add(read.elapsed().as_millis().try_into().unwrap_or(u64::MAX))

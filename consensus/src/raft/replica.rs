@@ -99,7 +99,7 @@ pub(super) struct Replica {
     pub(super) is_unchecked: bool,
     /// How many inquiries in a row each voter has left unanswered.
     misses: BTreeMap<PublicKey, u8>,
-    clocks: Clocks,
+    pub(super) clocks: Clocks,
     reading: Reading,
     /// The reason for which the replica stops when it is next driven.
     pub(super) halt: Option<Halt>,
@@ -121,8 +121,10 @@ impl Replica {
         let mut raft = Raft::new(me, options.raft, stored, random_number(), now);
         let was_alone = raft.await_witnesses(has_seeds);
         let halt = storage.halt(slot, &group.secret)?;
-        let clocks = Clocks::new(now);
-        let reading = clocks.read(now, env::wall(), head.time);
+        // Earlier releases, which store no digest, followed any clock. An upgrade does so too.
+        let trusted = (head.time > 0 && head.digest.is_some()).then_some(head.time);
+        let mut clocks = Clocks::new(now, trusted);
+        let reading = clocks.read(now, env::wall(), true, head.time);
         let executor = Executor::open(storage, group.secret.id(), machine, head.clone())?;
         let status = status(&raft, &head);
         let is_unchecked = status.has_lost_vote();
@@ -167,7 +169,7 @@ impl Replica {
 
     pub(super) fn submit(&mut self, command: Vec<u8>, reply: Reply) {
         if self.raft.is_only_voter() {
-            self.clocks.confirm();
+            self.clocks.end_doubt();
         }
         self.proposals.submit(command, reply, self.max_waiting);
     }
@@ -251,7 +253,7 @@ impl Replica {
     /// The replica must stop.
     pub(super) fn drive(&mut self, now: Time, wall: u64, io: &mut Io) -> Result<(), SubmitError> {
         self.check_halt(now, io).inspect_err(|_| self.discard_fetched(io))?;
-        self.reading = self.clocks.read(now, wall, self.executor.head.time);
+        self.read_clocks(now, wall);
         self.published.send_if_modified(|published| {
             published.clock = (self.reading.time, env::now());
             false

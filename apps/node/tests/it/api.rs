@@ -62,7 +62,12 @@ async fn every_route_is_described_and_answers() {
         }
         if operations.contains_key("post") {
             let status = http.post(&url).send().await.unwrap().status();
-            assert_eq!(status, StatusCode::UNSUPPORTED_MEDIA_TYPE, "{path}");
+            let expected = match path.as_str() {
+                // This one takes no body.
+                "/v1/replication/clock" => StatusCode::NO_CONTENT,
+                _ => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            };
+            assert_eq!(status, expected, "{path}");
         }
     }
     for name in ["Status", "Peer", "Problem", "TopicEvent", "MemberChange", "Published", "Dial"] {

@@ -101,6 +101,7 @@ async fn status_follows_the_copies_and_the_founders_ticket_outlives_the_founder(
     let store = a.client.store("default").await.unwrap();
     assert_eq!(store.members.iter().filter(|member| member.is_self && member.is_voter).count(), 1);
     ok(&a, &format!("kv move-leader {founder}"));
+    ok(&a, "kv confirm-time");
     assert_eq!(ok(&a, "kv get tea"), "1");
     until("readiness", || async { probe(&a, "/health/ready").await == 200 }).await;
 

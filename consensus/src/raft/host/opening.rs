@@ -55,6 +55,8 @@ pub(crate) enum Admin {
     Discard(Table, Notify),
     /// Answers a node's inquiry.
     Answer(PublicKey, Vec<Question>, oneshot::Sender<Vec<Answer>>),
+    /// Has all open groups follow a jump of the clock.
+    ConfirmTime(oneshot::Sender<()>),
 }
 
 pub(crate) type Notify = oneshot::Sender<Result<(), OpenError>>;
@@ -127,6 +129,10 @@ impl Host {
             }
             Admin::Answer(asker, questions, reply) => {
                 let _ = reply.send(self.answer(asker, &questions));
+            }
+            Admin::ConfirmTime(done) => {
+                self.for_all(|replica, _| replica.clocks.confirm());
+                let _ = done.send(());
             }
             Admin::Open(target, opener) => match (self.prepare(&target), target) {
                 (Err(error), _) => drop(opener.2.send(Err(error))),

@@ -22,6 +22,8 @@ pub struct Vitals {
     /// The voters that didn't answer the replica's last few inquiries.
     pub(crate) unreachable: BTreeSet<PublicKey>,
     pub(crate) halt: Option<Halt>,
+    /// The milliseconds of a jump of the clocks that the replica doesn't follow, or 0.
+    pub(crate) jump: u64,
 }
 
 impl Vitals {
@@ -32,6 +34,7 @@ impl Vitals {
         writer.varint(self.unreachable.len() as u64);
         self.unreachable.iter().for_each(|key| _ = writer.array(key.as_bytes()));
         Halt::write(self.halt, writer);
+        writer.u64(self.jump);
     }
 
     /// Decodes vitals. Allocates in proportion to the input.
@@ -45,6 +48,7 @@ impl Vitals {
                 .map(|_| reader.array().map(PublicKey::from_bytes))
                 .collect::<Result<_, _>>()?,
             halt: Halt::read(reader)?,
+            jump: reader.u64()?,
         })
     }
 }

@@ -42,7 +42,18 @@ impl Replica {
             ahead: self.executor.head.time.saturating_sub(self.reading.time),
             unreachable: silent.map(|(node, _)| *node).collect(),
             halt: self.halt,
+            jump: self.reading.jump,
         }
+    }
+
+    pub(super) fn read_clocks(&mut self, now: Time, wall: u64) {
+        let is_voter = self.raft.compares_with(&self.raft.id().node);
+        let reading = self.clocks.read(now, wall, is_voter, self.executor.head.time);
+        if reading.jump > 0 && self.reading.jump == 0 {
+            let seconds = reading.jump / 1000;
+            tracing::warn!(seconds, "the clock has jumped ahead: set it, or confirm the time");
+        }
+        self.reading = reading;
     }
 
     /// Compares this replica with a node's answer.
@@ -50,7 +61,7 @@ impl Replica {
         let report = finding.report().filter(|report| report.is_running);
         let has_answered = report.is_some() || *finding == Finding::OlderRelease;
         if has_answered && (self.raft.compares_with(&peer) || self.raft.is_only_voter()) {
-            self.clocks.confirm();
+            self.clocks.end_doubt();
         }
         if has_answered && self.raft.leader().is_some_and(|leader| leader.node == peer) {
             self.is_unchecked = false;

@@ -64,6 +64,11 @@ impl Client {
             .await
     }
 
+    /// Confirms to the node's stores, maps and broker that its clock is right after a large jump.
+    pub async fn confirm_raft_time(&self) -> Result<(), ClientError> {
+        self.done(self.request(Method::POST, &["replication", "clock"], &[])?).await
+    }
+
     /// Recovers a cluster from the node's copy after the permanent loss of a majority. With
     /// `force`, proceeds even if another surviving member has more data.
     pub async fn recover(&self, cluster: Cluster<'_>, force: bool) -> Result<(), ClientError> {

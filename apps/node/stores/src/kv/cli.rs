@@ -120,6 +120,8 @@ pub enum Kv {
         #[command(flatten)]
         place: StoreArgs,
     },
+    /// Confirm that this node's clock is right after a large jump, for its stores, maps and broker
+    ConfirmTime(Remote),
     /// Leave a store, and delete this node's copy
     Leave {
         /// Don't notify the other members, and delete the copy even if it is the last one

@@ -81,6 +81,7 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
         Kv::MoveLeader { peer, place } => {
             node.explain(client.move_leader(Cluster::store(&place.store), peer).await)
         }
+        Kv::ConfirmTime(_) => node.explain(client.confirm_raft_time().await),
         Kv::Leave { force, place } => node.explain(client.leave_store(&place.store, force).await),
         Kv::Quota { bytes, place } => {
             node.explain(client.set_store_quota(&place.store, bytes).await)
@@ -106,7 +107,9 @@ impl Kv {
         match self {
             Self::Verify { .. } => None,
             Self::Create(new) | Self::Restore { new, .. } => Some(&new.remote),
-            Self::Join { remote, .. } | Self::List(remote) => Some(remote),
+            Self::Join { remote, .. } | Self::List(remote) | Self::ConfirmTime(remote) => {
+                Some(remote)
+            }
             Self::Status(place)
             | Self::Ticket(place)
             | Self::Recover { place, .. }

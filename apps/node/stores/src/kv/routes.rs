@@ -50,6 +50,7 @@ pub(super) fn table() -> Routes {
         .admin(routes!(leave))
         .admin(routes!(recover))
         .admin(routes!(set_quota))
+        .admin(routes!(confirm_time))
 }
 
 /// Converts the error of a read. Omits the warning about an unknown outcome, which applies only to
@@ -178,6 +179,15 @@ async fn lead(
     Path((name, peer)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     api.stores.move_leader(&name, &peer).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Confirms that this node's clock is right after a large jump, to all its stores and maps and to
+/// its broker. Their time never goes back.
+#[utoipa::path(post, path = "/v1/replication/clock", operation_id = "confirmStoresTime",
+    responses((status = 204)))]
+async fn confirm_time(State(api): State<Api>) -> Result<StatusCode, Problem> {
+    aether_consensus::raft::confirm_time(api.node()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -186,6 +186,8 @@ pub enum BrokerCommand {
         #[arg(value_parser = terminal::peer)]
         peer: PeerId,
     },
+    /// Confirm that this node's clock is right after a large jump, for its stores, maps and broker
+    ConfirmTime,
     /// Leave the broker, and delete this node's copy
     Leave {
         /// Don't notify the other members, and delete the copy even if it is the last one

@@ -104,8 +104,18 @@ fn describe(subject: Subject<'_>, found: &Concern) -> Option<ReplicaConcern> {
             let by = HumanDuration(Duration::from_millis(skew.unsigned_abs()));
             let side = if *skew > 0 { "ahead of" } else { "behind" };
             let summary = format!("the clock of {peer} is {by} {side} the other voters'");
-            let advice = "set the members' clocks, for example with NTP";
+            let advice = "check the clocks on both sides, and set them, for example with NTP";
             concern(ConcernKind::Clock, Some(node), summary, advice.to_owned())
+        }
+        Concern::TimeJump { node, by } => {
+            let peer = peer_id(node);
+            let by = HumanDuration(*by);
+            let summary = format!("the clock of {peer} has jumped {by} ahead of the log's time");
+            let family = if subject.kind.id == BROKER.id { "queue" } else { "kv" };
+            let advice = format!(
+                "set that clock; if it is right, run `aether {family} confirm-time` on {peer}"
+            );
+            concern(ConcernKind::TimeJump, Some(node), summary, advice)
         }
         Concern::TimeAhead(by) => {
             let summary = format!("the log's time is {} ahead of the clocks", HumanDuration(*by));

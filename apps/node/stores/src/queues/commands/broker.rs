@@ -50,6 +50,7 @@ pub(super) async fn run(
         BrokerCommand::Ticket => commands::print_ticket(common, node, cluster).await,
         BrokerCommand::Remove { peer } => node.explain(client.remove_broker_member(peer).await),
         BrokerCommand::MoveLeader { peer } => node.explain(client.move_leader(cluster, peer).await),
+        BrokerCommand::ConfirmTime => node.explain(client.confirm_raft_time().await),
         BrokerCommand::Leave { force } => node.explain(client.leave_broker(force).await),
         BrokerCommand::Quota { bytes } => node.explain(client.set_broker_quota(bytes).await),
         BrokerCommand::Backup { file } => {
