@@ -113,7 +113,10 @@ pub use self::{
     concerns::Concern,
     condition::Condition,
     error::OpenError,
-    handle::{MAX_COMMAND, Options, RaftGroup, check_successor, confirm_time, forget, list},
+    handle::{
+        MAX_COMMAND, Options, RaftGroup, check_successor, confirm_time, forget, known_concerns,
+        list,
+    },
     health::{Health, Member, MemberState},
     journal::{JOURNAL, needs_journal},
     namespace::Namespace,

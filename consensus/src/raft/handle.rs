@@ -12,6 +12,7 @@ use aether_mesh::{
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
+    concerns::Concern,
     error::OpenError,
     host::{self, Admin, GroupRequest, Opened, Request, Target},
     proto::Config,
@@ -121,6 +122,16 @@ pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
 /// The node is in no such group, or has stopped.
 pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
     admin(node, |reply| Admin::Forget(name.to_owned(), reply)).await?
+}
+
+/// Returns the concerns about this node and the voters of an open group, and of the groups that are
+/// named below it, such as a map's shards. Unlike [`RaftGroup::health`] it asks no other node, and
+/// uses their latest answers.
+///
+/// # Errors
+/// The node has stopped.
+pub async fn known_concerns(node: &Node, name: &str) -> Result<Vec<Concern>, OpenError> {
+    admin(node, |reply| Admin::Concerns(name.to_owned(), reply)).await
 }
 
 /// Confirms to all open Raft groups of a node that its clock is right.

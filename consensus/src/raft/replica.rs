@@ -20,6 +20,7 @@ use super::{
     error::OpenError,
     executor::{Executor, Machine},
     handle::Options,
+    inquiry::Finding,
     journal::Journal,
     links::{Envelope, Links},
     metrics::{Families, Metrics, State},
@@ -99,6 +100,8 @@ pub(super) struct Replica {
     pub(super) is_unchecked: bool,
     /// How many inquiries in a row each voter has left unanswered.
     misses: BTreeMap<PublicKey, u8>,
+    /// Each voter's latest answer.
+    answers: BTreeMap<PublicKey, Finding>,
     pub(super) clocks: Clocks,
     reading: Reading,
     /// The reason for which the replica stops when it is next driven.
@@ -160,6 +163,7 @@ impl Replica {
             was_alone,
             is_unchecked,
             misses: BTreeMap::new(),
+            answers: BTreeMap::new(),
             clocks,
             reading,
             halt,

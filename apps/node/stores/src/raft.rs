@@ -8,7 +8,7 @@
 pub(crate) mod backup;
 pub(crate) mod checks;
 pub(crate) mod commands;
-pub(crate) mod concerns;
+pub mod concerns;
 mod founded;
 pub(crate) mod health;
 mod members;

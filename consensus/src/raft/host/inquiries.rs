@@ -15,6 +15,7 @@ use crate::{
     env::random_number,
     error::SubmitError,
     raft::{
+        concerns::Concern,
         inquiry::{self, Answer, Finding, MAX_QUESTIONS, Parties, Question},
         replica::{Replica, ReplicaRun},
         storage::Slot,
@@ -77,6 +78,14 @@ impl Host {
             parties.answer(question, &self.groups[slot].secret, &self.succession(*slot), report)
         };
         questions.iter().map(answer).collect()
+    }
+
+    pub(super) fn concerns(&self, name: &str) -> Vec<Concern> {
+        let below = format!("{name}/");
+        let is_meant = |replica: &&Replica| {
+            replica.group.name == name || replica.group.name.starts_with(&below)
+        };
+        self.replicas.values().filter(is_meant).flat_map(Replica::concerns).collect()
     }
 
     /// Starts the inquiries that are due.

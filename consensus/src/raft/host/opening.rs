@@ -14,6 +14,7 @@ use crate::{
     env::{random_nonce, random_number},
     error::SubmitError,
     raft::{
+        concerns::Concern,
         error::OpenError,
         executor::Machine,
         handle::Options,
@@ -57,6 +58,8 @@ pub(crate) enum Admin {
     Answer(PublicKey, Vec<Question>, oneshot::Sender<Vec<Answer>>),
     /// Has all open groups follow a jump of the clock.
     ConfirmTime(oneshot::Sender<()>),
+    /// Lists the concerns of the open group of this name, and of its subgroups.
+    Concerns(String, oneshot::Sender<Vec<Concern>>),
 }
 
 pub(crate) type Notify = oneshot::Sender<Result<(), OpenError>>;
@@ -130,6 +133,7 @@ impl Host {
             Admin::Answer(asker, questions, reply) => {
                 let _ = reply.send(self.answer(asker, &questions));
             }
+            Admin::Concerns(name, reply) => drop(reply.send(self.concerns(&name))),
             Admin::ConfirmTime(done) => {
                 self.for_all(|replica, _| replica.clocks.confirm());
                 let _ = done.send(());

@@ -9,6 +9,7 @@ use crate::{
     error::SubmitError,
     raft::{
         Halt,
+        concerns::{self, Concern},
         inquiry::Finding,
         links::Links,
         proto::{Body, Message, Vitals},
@@ -67,10 +68,12 @@ impl Replica {
             self.is_unchecked = false;
         }
         self.clocks.retain(|node| self.raft.compares_with(node));
+        self.answers.retain(|node, _| self.raft.compares_with(node));
         self.misses.retain(|node, _| self.raft.compares_with(node));
         if !self.raft.compares_with(&peer) {
             return;
         }
+        self.answers.insert(peer, finding.clone());
         let misses = self.misses.entry(peer).or_default();
         *misses = if *finding == Finding::Down { misses.saturating_add(1) } else { 0 };
         if let Some(vitals) = report.and_then(|report| report.vitals.as_ref()) {
@@ -81,6 +84,15 @@ impl Replica {
         let report = report.filter(|report| voters.contains(&report.replica) || report.leads());
         let digest = report.and_then(|report| Some(report.vitals.as_ref()?.digest));
         self.executor.comparison.observe(peer, digest);
+    }
+
+    /// Returns the concerns that this replica's report and the voters' latest answers show.
+    pub(in crate::raft) fn concerns(&self) -> Vec<Concern> {
+        let mut findings = self.answers.clone();
+        findings.retain(|node, _| self.raft.compares_with(node));
+        let own = Finding::Copy { predecessors: Vec::new(), report: Some(self.report(true)) };
+        findings.insert(self.raft.id().node, own);
+        concerns::find(&findings, self.raft.log().membership())
     }
 
     /// Whether a decision waits for a voter's answer, so that the voter is asked out of turn.

@@ -1,6 +1,6 @@
 //! Members that differ from the others, and the ways back.
 
-use raft::Halt;
+use raft::{Concern, Halt};
 
 use super::*;
 
@@ -42,6 +42,14 @@ async fn diverge(mesh: &Mesh) -> (raft::Ticket, [RaftGroup<Biased>; 2]) {
 async fn a_member_that_differs_stays_halted_until_it_joins_anew() {
     let mut mesh = Mesh::new("raft-differs", 3).await;
     let (ticket, _others) = diverge(&mesh).await;
+    let names_it =
+        |concern: &Concern| matches!(concern, Concern::Halted(node, _) if *node == key(&mesh, 0));
+    let known = async {
+        while !raft::known_concerns(mesh.node(1), "biased").await.unwrap().iter().any(names_it) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    soon("another member knows of the halt", known).await;
     stop(&mut mesh, 0).await;
     mesh.start(0).await;
     let odd = RaftGroup::reopen(mesh.node(0), "biased", Biased(0), options()).await.unwrap();

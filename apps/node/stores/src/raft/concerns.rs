@@ -67,7 +67,7 @@ fn rejoin(subject: Subject<'_>) -> String {
 }
 
 /// Describes concerns. Those that several groups of a map share are listed once.
-pub(crate) fn explain<'a>(
+pub fn explain<'a>(
     subject: Subject<'_>,
     concerns: impl Iterator<Item = &'a Concern>,
 ) -> Vec<ReplicaConcern> {
