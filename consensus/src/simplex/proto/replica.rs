@@ -4,7 +4,7 @@
 //! # The rules
 //!
 //! An epoch is a sequence of views, numbered from 1, each with a [leader](super::leaders). `Q` is a
-//! [quorum](Validators::quorum).
+//! [quorum](crate::Validators::quorum).
 //!
 //! 1. **Propose.** The leader proposes a child of the latest block that `Q` notarized, provided
 //!    that `Q` nullified every view in between. It does so when there is something to agree on, or
@@ -68,19 +68,20 @@ use std::{
     time::Duration,
 };
 
-use aether_core::{Hash, Protocol, Signature, Time};
-use aether_light::{Applied, Certificate, Evidence, GroupId, Validators, Verify};
+use aether_core::{Hash, Protocol, Time};
+use aether_light::Certificate;
 
 use super::{
-    block::{Block, Payload},
+    block::Block,
     leaders::Leaders,
     message::Message,
-    pace::{Pacemaker, Pacing},
+    pace::Pacemaker,
     permit::VotingPermit,
     record::{LogState, Nonce, Record},
     round::{Round, Verifier},
 };
 use epochs::PeerAhead;
+pub use types::{Config, Draft, Epoch, Fault, Input, Output, Peer, Scheme, Tip, To};
 
 mod catch_up;
 mod certificates;
@@ -88,6 +89,8 @@ mod epochs;
 mod incarnations;
 #[cfg(feature = "net")]
 mod recovery;
+mod timers;
+mod types;
 mod voting;
 
 /// The number of views above its current one for which a validator accepts votes.
@@ -96,217 +99,6 @@ pub const WINDOW: u64 = 16;
 /// The maximum number of non-empty blocks that may follow the last block whose resulting state the
 /// validators have agreed on.
 pub const MAX_BACKLOG: u64 = 8;
-
-/// The local number of a peer in this group. Validators use their index; the driver assigns higher
-/// numbers to followers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Peer(pub u32);
-
-impl Peer {
-    /// Returns the peer number of a validator.
-    pub const fn validator(place: u16) -> Self {
-        Self(place as u32)
-    }
-}
-
-/// A signature scheme for votes.
-pub trait Scheme: Verify {
-    /// Signs a digest with this validator's key. Signing must be deterministic.
-    fn sign(&self, digest: &Hash) -> Signature;
-}
-
-/// A member's configuration for one epoch.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Config {
-    /// The group.
-    pub group: GroupId,
-    /// The epoch number.
-    pub epoch: u64,
-    /// The epoch's validator set.
-    pub validators: Validators,
-    /// This node's validator index, or `None` for a follower.
-    pub me: Option<u16>,
-    /// The bounds of the view timeout.
-    pub pacing: Pacing,
-    /// The interval at which a voting validator asks its peers to record a new incarnation number.
-    /// Restoring the log from a backup older than this interval is detected.
-    pub renewal: Duration,
-}
-
-/// The parameters of a new epoch.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Epoch {
-    /// The epoch number.
-    pub number: u64,
-    /// The epoch's validator set.
-    pub validators: Validators,
-    /// This node's validator index, or `None` for a follower.
-    pub me: Option<u16>,
-}
-
-/// The latest finalized block in the store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Tip {
-    /// The view that finalized the block, or 0 if it ended the previous epoch.
-    pub view: u64,
-    /// The block height.
-    pub height: u64,
-    /// The block hash, or the group id before the first block.
-    pub hash: Hash,
-    /// The block time.
-    pub time: u64,
-    /// The height of the state that the block commits to.
-    pub applied: u64,
-}
-
-/// The contents of a block to be proposed.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Draft {
-    /// The time by the proposer's clock, in milliseconds since 1970.
-    pub time: u64,
-    /// The latest state that this member has applied.
-    pub applied: Applied,
-    /// The items to agree on.
-    pub payload: Payload,
-    /// The hash of the next epoch's validator set, if this block is to end the epoch.
-    pub next: Option<Hash>,
-}
-
-/// An input to the protocol.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Input {
-    /// A message arrived over an authenticated link.
-    Message {
-        /// The sender.
-        from: Peer,
-        /// The message.
-        message: Message,
-    },
-    /// The deadline from `poll_timeout` has passed.
-    Timeout,
-    /// Whether the application has something to agree on.
-    Work(bool),
-    /// The reply to [`Output::Build`].
-    Draft {
-        /// The view of the request.
-        view: u64,
-        /// The block, or `None` if there is nothing to propose after all.
-        draft: Option<Draft>,
-    },
-    /// The reply to [`Output::Verify`]. All members must reach the same verdict, except on a block
-    /// whose time is still in the future.
-    Verdict {
-        /// The block hash.
-        block: Hash,
-        /// Whether the application accepts the block.
-        is_valid: bool,
-    },
-    /// All blocks finalized up to this view are on disk.
-    Stored {
-        /// The view's epoch.
-        epoch: u64,
-        /// The view.
-        view: u64,
-    },
-    /// The store is ahead of the protocol. Either a whole epoch is on disk, so the next epoch may
-    /// start, or the application has installed a snapshot of a later block.
-    Resumed {
-        /// The epoch of the next block, if it is a later one.
-        epoch: Option<Epoch>,
-        /// The latest stored block.
-        tip: Tip,
-        /// The certificate that finalized the block, if known.
-        finalization: Option<Certificate>,
-    },
-    /// A link to a peer was established.
-    Connected(Peer),
-}
-
-/// The recipients of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum To {
-    /// All other validators.
-    Validators,
-    /// All followers.
-    Followers,
-    /// All connected peers.
-    Everybody,
-    /// A single peer.
-    Peer(Peer),
-}
-
-/// A protocol violation that no honest peer commits. The peer's link may be closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Fault {
-    /// A signature that doesn't verify.
-    Signature,
-    /// An invalid certificate.
-    Certificate,
-    /// A vote or proposal in the name of another validator, or of one that doesn't exist.
-    Impostor,
-    /// Finalized blocks that do not form a chain, or do not extend the known chain.
-    Chunk,
-    /// Invalid evidence.
-    Evidence,
-}
-
-/// An action for the driver. Outputs take effect in order: nothing that follows a
-/// [`Persist`](Self::Persist) may be sent or shown before the record is synced.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Output {
-    /// Append a record to the log. All later outputs wait until it is on disk.
-    Persist(Record),
-    /// Send a message.
-    Send {
-        /// The recipients.
-        to: To,
-        /// The message.
-        message: Message,
-    },
-    /// Build a block to propose, and reply with [`Input::Draft`].
-    Build {
-        /// The view in which the block would be proposed.
-        view: u64,
-        /// The unfinalized ancestors, oldest first. Their items must not be proposed again.
-        ancestors: Vec<Arc<Block>>,
-        /// Whether to build a block even if it would be empty, because its ancestors are not final
-        /// yet.
-        even_empty: bool,
-    },
-    /// Check whether the application accepts a block, and reply with [`Input::Verdict`].
-    Verify {
-        /// The block.
-        block: Arc<Block>,
-        /// The unfinalized ancestors, oldest first.
-        ancestors: Vec<Arc<Block>>,
-    },
-    /// A block is final. Blocks are output in order, once per incarnation; report [`Input::Stored`]
-    /// when they are on disk. A block that commits to the next epoch's validators is the last;
-    /// report [`Input::Resumed`] when it is on disk.
-    Finalized {
-        /// The block.
-        block: Arc<Block>,
-        /// The certificate, or `None` if the block is final because of a descendant, which is
-        /// output next.
-        finalization: Option<Certificate>,
-    },
-    /// A validator equivocated. Output once per offender.
-    Evidence(Evidence),
-    /// A peer misbehaved.
-    Penalize {
-        /// The peer.
-        peer: Peer,
-        /// The violation.
-        fault: Fault,
-    },
-    /// Send a peer a [chunk](super::message::Chunk) of the finalized blocks above a height, if any.
-    Serve {
-        /// The recipient.
-        to: Peer,
-        /// The height.
-        after: u64,
-    },
-}
 
 /// The application's verdict on a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -518,35 +310,9 @@ impl<S: Scheme> Simplex<S> {
         self.config.me.is_some() && self.log.abstains_in(self.view)
     }
 
-    /// Returns how long there has been something to agree on in the current view, and the view's
-    /// timeout. Returns `None` if the group is idle.
-    #[cfg(feature = "net")]
-    pub(crate) fn view_timer(&self, now: Time) -> Option<(Duration, Duration)> {
-        Some((now.since(self.since?), self.timeout))
-    }
-
     /// Returns the state of the log, including records about to be written.
     pub const fn memory(&self) -> &LogState {
         &self.log
-    }
-
-    /// Nullifies the current view without waiting for the timeout, unless the group is idle or the
-    /// proposal has arrived. Call this when the leader is known to be absent.
-    pub fn skip_leader(&mut self, now: Time) {
-        let has_proposal = self.rounds.get(&self.view).is_some_and(|it| it.proposal.is_some());
-        if !has_proposal {
-            self.reject_leader(now);
-        }
-    }
-
-    /// Nullifies the current view, unless the group is idle or this validator has voted in it.
-    pub(super) fn reject_leader(&mut self, now: Time) {
-        if self.since.is_some() && self.log.voted(self.view).notarized.is_none() {
-            self.now = now;
-            self.nullify();
-            self.try_propose();
-            self.update_timers();
-        }
     }
 
     /// Returns the locally available blocks that are notarized but not final.
@@ -580,70 +346,6 @@ impl<S: Scheme> Simplex<S> {
     fn persist(&mut self, record: Record) {
         self.log.apply(&record);
         self.outputs.push_back(Output::Persist(record));
-    }
-
-    /// Whether the view timer should be running.
-    fn is_busy(&self) -> bool {
-        let set = &self.config.validators;
-        let starts = self.awaits_permit();
-        let open = || self.rounds.values().any(|round| round.notarized().is_some());
-        // The other validators may have finalized a block without this node noticing, because a
-        // Byzantine validator can withhold its vote from this node.
-        let others = || {
-            let mut rounds = self.rounds.range(self.view..);
-            rounds.any(|(_, round)| round.voted_stake(set) > set.faulty())
-        };
-        let waits = self.has_work || starts || self.ahead.is_some() || open() || others();
-        waits && !self.is_epoch_over
-    }
-
-    /// Starts or stops the view and fetch timers.
-    fn update_timers(&mut self) {
-        self.fetch_at = match self.fetch_at {
-            _ if !self.is_behind() => None,
-            None => Some(self.now + self.pacemaker.timeout() / 4),
-            set => set,
-        };
-        if !self.is_busy() {
-            self.since = None;
-        } else if self.since.is_none() {
-            (self.since, self.stage) = (Some(self.now), 0);
-            self.timeout = self.pacemaker.timeout();
-            self.due = self.now + self.timeout / 4;
-        }
-    }
-
-    fn on_timeout(&mut self) {
-        if self.fetch_at.is_some_and(|at| at <= self.now) {
-            self.fetch_at = Some(self.now + self.pacemaker.timeout());
-            self.fetch_turn = self.fetch_turn.wrapping_add(1);
-            self.source = None;
-            self.fetch_final();
-        }
-        if self.since.is_none() || self.now < self.due {
-            return;
-        }
-        self.stage = self.stage.saturating_add(1);
-        self.turn = self.turn.wrapping_add(1);
-        self.due = self.now
-            + match self.stage {
-                1 => self.timeout / 4,
-                2 => self.timeout / 2,
-                _ => self.timeout,
-            };
-        match self.stage {
-            1 => {
-                self.broadcast_latest();
-                self.fetch();
-            }
-            2 => (self.propose_empty, self.has_declined) = (true, false),
-            _ => {
-                self.nullify();
-                self.rebroadcast();
-                self.fetch();
-                self.fetch_final_from_non_signer();
-            }
-        }
     }
 
     fn on_message(&mut self, from: Peer, message: Message) {

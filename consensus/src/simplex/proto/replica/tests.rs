@@ -1,10 +1,12 @@
 //! Tests of each rule, which script one member's inputs and check its outputs.
 
-use aether_core::{Domain, PublicKey};
-use aether_light::{Choice, Header, SignedVote, Validator, Vote};
+use aether_core::{Domain, PublicKey, Signature};
+use aether_light::{
+    Applied, Choice, Evidence, GroupId, Header, SignedVote, Validator, Validators, Verify, Vote,
+};
 
 use super::*;
-use crate::simplex::proto::message::Chunk;
+use crate::simplex::proto::{block::Payload, message::Chunk, pace::Pacing};
 
 mod catch_up;
 mod epochs;
