@@ -5,6 +5,7 @@ use std::time::Duration;
 use aether_core::{PublicKey, Time};
 
 use super::{Activity, Comparison, Halt, MAX_CLOCK_DRIFT, Report, Reporter, stake};
+use crate::clocks::proto::Median;
 
 /// How long a validator may take to start voting, as after a restart or in a new epoch.
 const START_GRACE: Duration = Duration::from_secs(5);
@@ -36,13 +37,22 @@ pub enum Concern {
         /// What it does instead, or `None` if it has stopped reporting.
         activity: Option<Activity>,
     },
-    /// The clock of a validator, or of this member, differs from the validators' median.
+    /// The clock of a validator, or of this member, differs from most of these clocks.
     Clock {
         /// The member's key.
         member: PublicKey,
         /// The difference.
         by: Duration,
         /// Whether the clock is fast.
+        is_ahead: bool,
+    },
+    /// A validator's clock differs from this member's, and no majority shows which is right.
+    ClocksDiffer {
+        /// The validator's key.
+        validator: PublicKey,
+        /// The difference.
+        by: Duration,
+        /// Whether the validator's clock shows the later time.
         is_ahead: bool,
     },
     /// The program of a validator, or of this member, has older rules than another validator's.
@@ -136,12 +146,19 @@ impl Comparison {
                 members.push((validator, peer.clock.at(now), peer.report.rules));
             }
         }
-        let median = self.median(now, own.clock).map_or(own.clock, |median| median.time);
+        let clocks = members.iter().map(|(_, clock, _)| (*clock, 1)).collect();
+        let majority = Median::of(clocks, self.block_time)
+            .filter(|median| 2 * median.support > members.len() as u64);
+        let reference = majority.map_or(own.clock, |median| median.time);
         let newest = members.iter().map(|(.., rules)| *rules).max().unwrap_or(own.rules);
         for (member, clock, rules) in members {
-            if clock.abs_diff(median) > MAX_CLOCK_DRIFT {
-                let by = Duration::from_millis(clock.abs_diff(median));
-                concerns.push(Concern::Clock { member, by, is_ahead: clock > median });
+            if clock.abs_diff(reference) > MAX_CLOCK_DRIFT {
+                let by = Duration::from_millis(clock.abs_diff(reference));
+                let is_ahead = clock > reference;
+                concerns.push(match majority {
+                    Some(_) => Concern::Clock { member, by, is_ahead },
+                    None => Concern::ClocksDiffer { validator: member, by, is_ahead },
+                });
             }
             if rules < newest {
                 concerns.push(Concern::OlderRules { member, rules, newest });

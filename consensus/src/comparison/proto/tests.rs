@@ -187,3 +187,23 @@ fn time_follows_a_large_jump_only_once_it_is_trusted() {
     time.trust(HOUR, far);
     assert_eq!(time.limit(HOUR, far), far);
 }
+
+#[test]
+fn a_clock_is_blamed_only_if_most_clocks_agree_on_another_time() {
+    for heard in 2..=5_u8 {
+        for case in 0..3_u64.pow(heard.into()) {
+            let clock = |member: u8| NOON + case / 3_u64.pow(member.into()) % 3 * 60_000;
+            let report = |member| Report { clock: clock(member), ..sound(10) };
+            let others: Vec<_> = (1..heard).map(report).collect();
+            let concerns = among(5, &others).concerns(HOUR, &report(0));
+            let unlike = |one| (0..heard).filter(move |other| clock(*other) != clock(one));
+            let right = (0..heard).find(|one| 2 * unlike(*one).count() < usize::from(heard));
+            let blamed = concerns.iter().filter_map(|concern| match concern {
+                Concern::Clock { member, .. } => Some(*member),
+                _ => None,
+            });
+            assert!(blamed.eq(right.into_iter().flat_map(unlike).map(key)), "{concerns:?}");
+            assert_eq!(concerns.is_empty(), unlike(0).count() == 0);
+        }
+    }
+}

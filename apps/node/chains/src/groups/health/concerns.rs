@@ -41,6 +41,13 @@ pub(super) fn explain(subject: Subject<'_>, found: Concern) -> ReplicaConcern {
                 format!("set the clock of {peer} with NTP; if it is right, set the others' clocks")
             })
         }
+        Concern::ClocksDiffer { validator, by, is_ahead } => {
+            let keys = if is_ahead { [validator, subject.me] } else { [subject.me, validator] };
+            let [fast, slow] = keys.map(|key| peer_id(&key));
+            let says = format!("the clock of {fast} is {} ahead of that of {slow}", span(by));
+            let advice = "too few clocks agree to tell which is wrong: set both with NTP";
+            concern(ConcernKind::Clock, None, says, advice.to_owned())
+        }
         Concern::OlderRules { member, rules, newest } => {
             let says = format!("has rules up to version {rules}, but others have {newest}");
             about(ConcernKind::Rules, &member, &says, upgrade)

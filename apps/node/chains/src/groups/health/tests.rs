@@ -80,6 +80,7 @@ fn all_concerns() -> Vec<(Concern, &'static str, Option<PublicKey>)> {
     let own = [
         (Concern::TimeJump { by: LONG }, "time_jump", Some(key(0))),
         (Concern::BlockTimeAhead { by: LONG }, "block_time", None),
+        (Concern::ClocksDiffer { validator, by: LONG, is_ahead: true }, "clock", None),
     ];
     all.into_iter().map(|(concern, name)| (concern, name, Some(validator))).chain(own).collect()
 }
