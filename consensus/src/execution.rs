@@ -8,6 +8,8 @@ pub(crate) mod changes;
 pub(crate) mod executor;
 #[cfg(feature = "net")]
 pub(crate) mod machine;
+#[cfg(feature = "net")]
+pub(crate) mod offence;
 pub(crate) mod parts;
 #[cfg(feature = "net")]
 pub(crate) mod pool;

@@ -137,6 +137,7 @@ pub use self::{
     execution::{
         changes::{ChangeSet, ChangesError, RowChanges},
         machine::{Applied, Context, Prepare, State, StateMachine, View},
+        offence::Offence,
         read_rows::{KeyValues, ReadRows},
         reader::Reader,
         subscriber::Lagged,

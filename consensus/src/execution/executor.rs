@@ -19,6 +19,7 @@ use super::{
     batch::accepted_part,
     changes::ChangeLog,
     machine::{StateMachine, View},
+    offence::Offence,
     parts::proto::{Assembler, MAX_LARGE_COMMAND},
     proto::{Sessions, Skipped},
     quorum_rules::proto::QuorumRules,
@@ -82,7 +83,7 @@ pub(crate) struct Execution<S: StateMachine> {
     /// The newest rules that a quorum has, by the validators' reports.
     quorum_rules: Option<QuorumRules>,
     /// The equivocating validators that were reported to the application.
-    offenders: BTreeSet<(u64, u16)>,
+    offenders: BTreeMap<(u64, u16), Offence>,
     /// Evidence not yet reported to the application, by epoch and validator index.
     evidence: BTreeMap<(u64, u16), Evidence>,
     unverified: Vec<VerifyRequest>,
@@ -116,7 +117,7 @@ impl<S: StateMachine> Execution<S> {
             preimages: BTreeSet::new(),
             sessions: Sessions::default(),
             quorum_rules: None,
-            offenders: BTreeSet::new(),
+            offenders: BTreeMap::new(),
             evidence: BTreeMap::new(),
             unverified: Vec::new(),
             applied: 0,
@@ -139,15 +140,13 @@ impl<S: StateMachine> Execution<S> {
             let restored = sessions.restore(session, &value);
             restored.map_err(|_| OpenError::Row { row: "session" })?;
         }
-        let mut offenders = BTreeSet::new();
+        let mut offenders = BTreeMap::new();
         let prefix = row(&group, OFFENDERS, &[]);
         for item in chain.rows.prefix(&prefix) {
-            let (key, _) = item?;
-            let rest = &key[prefix.len()..];
-            let (Some(epoch), Some(place)) = (rest.first_chunk(), rest.last_chunk()) else {
-                return Err(OpenError::Row { row: "offender" });
-            };
-            offenders.insert((u64::from_be_bytes(*epoch), u16::from_be_bytes(*place)));
+            let (key, value) = item?;
+            let offence = Offence::from_row(&key[prefix.len()..], &value);
+            let offence = offence.ok_or(OpenError::Row { row: "offender" })?;
+            offenders.insert((offence.epoch, offence.index), offence);
         }
         let checkpoints = match chain.rows.get(&row(&group, CHECKPOINTS, &[]))? {
             None => Checkpoints::default(),
@@ -195,7 +194,7 @@ impl<S: StateMachine> Execution<S> {
 
     /// Whether there is evidence, final or not, against a validator of an epoch.
     pub(crate) fn has_equivocated(&self, epoch: u64, index: u16) -> bool {
-        self.offenders.contains(&(epoch, index)) || self.evidence.contains_key(&(epoch, index))
+        self.offenders.contains_key(&(epoch, index)) || self.evidence.contains_key(&(epoch, index))
     }
 
     /// Returns the number of commands and barriers applied since this member started.
@@ -240,7 +239,13 @@ impl<S: StateMachine> Execution<S> {
 
     /// Returns the epoch and index of each validator with finalized evidence against it.
     pub(crate) fn offenders(&self) -> Vec<(u64, u16)> {
-        self.offenders.iter().copied().collect()
+        self.offenders.keys().copied().collect()
+    }
+
+    /// Returns the offences in final blocks, and then those whose evidence waits for one.
+    pub(crate) fn offences(&self) -> Vec<Offence> {
+        let waiting = self.evidence.values().map(|evidence| Offence::new(evidence, None));
+        self.offenders.values().copied().chain(waiting).collect()
     }
 
     /// Checks that a block with this `time` would apply the batch rather than skip it.

@@ -30,6 +30,7 @@ use crate::{
     execution::{
         changes::ChangeReader,
         machine::{Applied, StateMachine, View},
+        offence::Offence,
         reader::Reader,
         replies::Answer,
     },
@@ -370,6 +371,14 @@ impl<S: StateMachine> Group<S> {
     /// The member stopped.
     pub async fn reports(&self) -> Result<Vec<(PublicKey, Report)>, SubmitError> {
         self.request(Request::Reports).await
+    }
+
+    /// Returns the equivocations that this member has evidence of, in final blocks or not.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn offences(&self) -> Result<Vec<Offence>, SubmitError> {
+        self.request(Request::Offences).await
     }
 
     /// Lets this validator vote although it has [no memory](Progress::is_unadmitted) and the others

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | 1, height (8) | a [block](super::block_row) |
 //! | 2, session (16) | the deduplication state of a session |
-//! | 3, epoch (8), index (2) | empty: the validator equivocated, and the application was notified |
+//! | 3, epoch (8), index (2) | an equivocation: its view (8) and its evidence's block (8), or empty |
 //! | 4, 0, key | an application row |
 //! | 4, 1, key | a page of the [tree](crate::proto::tree) over the provable rows |
 //! | 4, 2, key | a [part](crate::proto::parts::Assembler) of an incomplete command |

@@ -123,9 +123,9 @@ pub struct GroupLiar {
     pub peer: PeerId,
     /// The epoch of the equivocation.
     pub epoch: u64,
-    /// The view of the equivocation. Only a registry records it; otherwise it is 0.
+    /// The view of the equivocation, or 0 if this node hasn't recorded it, as after a snapshot.
     pub view: u64,
-    /// Height of the block with the evidence. Only a registry records it; otherwise it is 0.
+    /// Height of the block with the evidence, or 0 if there is none yet, or it isn't recorded.
     pub height: u64,
 }
 

@@ -1,6 +1,6 @@
 //! Applying a finalized block to the state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, btree_map::Entry};
 
 use aether_core::{Domain, Hash, wire::Writer};
 use aether_light::{Handover, Header, Validators};
@@ -13,6 +13,7 @@ use crate::{
     execution::{
         batch::{FinalBatch, notify},
         machine::{Context, State, StateMachine, View},
+        offence::Offence,
         pool::Pool,
         quorum_rules::proto::QuorumRules,
         replies::Completion,
@@ -123,16 +124,15 @@ impl<S: StateMachine> Execution<S> {
                 Item::Evidence(evidence) => offences.push(evidence),
             }
         }
-        for offence in offences {
-            self.evidence.remove(&(offence.epoch(), offence.offender()));
-            let set = elections.of(offence.epoch());
-            if let Some(offender) = set.and_then(|set| set.get(offence.offender()))
-                && self.offenders.insert((offence.epoch(), offence.offender()))
+        for evidence in offences {
+            let new = Offence::new(&evidence, Some(height));
+            self.evidence.remove(&(new.epoch, new.index));
+            if let Some(offender) = elections.of(new.epoch).and_then(|set| set.get(new.index))
+                && let Entry::Vacant(entry) = self.offenders.entry((new.epoch, new.index))
             {
-                let key = [&offence.epoch().to_be_bytes()[..], &offence.offender().to_be_bytes()]
-                    .concat();
-                batch.put(&self.keyspace(), row(&self.group, OFFENDERS, &key), &[]);
-                self.machine.punish(&context, &offender.key, &offence, &mut state);
+                let (key, value) = entry.insert(new).to_row();
+                batch.put(&self.keyspace(), row(&self.group, OFFENDERS, &key), &value);
+                self.machine.punish(&context, &offender.key, &evidence, &mut state);
             }
         }
         self.machine.end(&context, &mut state);

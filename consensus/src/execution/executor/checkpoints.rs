@@ -78,7 +78,7 @@ impl<S: StateMachine> Execution<S> {
             root: self.root,
             before: self.checkpoints.height(),
             sessions: self.sessions.encode_all(),
-            offenders: self.offenders.iter().copied().collect(),
+            offenders: self.offenders(),
             elections: self.elections.clone(),
         }
     }

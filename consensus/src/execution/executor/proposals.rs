@@ -22,7 +22,7 @@ use crate::{
 impl<S: StateMachine> Execution<S> {
     /// Queues evidence for a block, unless the group already knows of the offender.
     pub(crate) fn add_evidence(&mut self, evidence: Evidence) {
-        if !self.offenders.contains(&(evidence.epoch(), evidence.offender())) {
+        if !self.offenders.contains_key(&(evidence.epoch(), evidence.offender())) {
             self.evidence.insert((evidence.epoch(), evidence.offender()), evidence);
         }
     }

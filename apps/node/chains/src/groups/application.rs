@@ -6,7 +6,7 @@
 use std::{any::Any, fmt::Display, sync::Arc};
 
 use aether_consensus::{
-    Elective, Group, Health, Options, Progress, Status, SubmitError,
+    Elective, Group, Health, Offence, Options, Progress, Status, SubmitError,
     proto::ballots::{Election, Motion},
 };
 use aether_light::{Genesis, Handover};
@@ -55,6 +55,9 @@ pub trait Member: Any + Send + Sync {
 
     /// Returns the changes of the validator set, from the first.
     fn handovers(&self) -> BoxFuture<'_, Result<Vec<Handover>, SubmitError>>;
+
+    /// Returns the equivocations that this member has evidence of.
+    fn offences(&self) -> BoxFuture<'_, Result<Vec<Offence>, SubmitError>>;
 
     /// Returns the group's health, given the node that this member runs on.
     fn health<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<Health, SubmitError>>;
@@ -105,6 +108,10 @@ impl<M: ElectiveMember> Member for M {
 
     fn handovers(&self) -> BoxFuture<'_, Result<Vec<Handover>, SubmitError>> {
         self.group().handovers().boxed()
+    }
+
+    fn offences(&self) -> BoxFuture<'_, Result<Vec<Offence>, SubmitError>> {
+        self.group().offences().boxed()
     }
 
     fn health<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<Health, SubmitError>> {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use aether_consensus::{
-    Group, Health, Options, Progress, Status, SubmitError,
+    Group, Health, Offence, Options, Progress, Status, SubmitError,
     proto::ballots::{Ballot, BallotError, Election, Motion},
 };
 use aether_core::SecretKey;
@@ -80,6 +80,10 @@ impl Member for LedgerMember {
 
     fn handovers(&self) -> BoxFuture<'_, Result<Vec<Handover>, SubmitError>> {
         self.group().handovers().boxed()
+    }
+
+    fn offences(&self) -> BoxFuture<'_, Result<Vec<Offence>, SubmitError>> {
+        self.group().offences().boxed()
     }
 
     fn health<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<Health, SubmitError>> {

@@ -145,8 +145,9 @@ fn rows(agreed: &GroupAgreed, validators: usize, is_halted: bool) -> Vec<(&'stat
     };
     let liars = agreed.liars.iter().map(|liar| {
         let types::GroupLiar { peer, epoch, view, height } = liar;
-        match height {
-            0 => format!("{peer} in epoch {epoch}"),
+        match (view, height) {
+            (0, _) => format!("{peer} in epoch {epoch}"),
+            (_, 0) => format!("{peer} in view {view} of epoch {epoch}"),
             _ => format!("{peer} in view {view} of epoch {epoch}, evidence in block {height}"),
         }
     });

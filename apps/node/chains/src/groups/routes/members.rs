@@ -89,7 +89,7 @@ async fn list_members(api: &Api, joined: &GroupEntry) -> Result<GroupMembers, Pr
     let running = joined.member().map_err(group_problem)?;
     let status = joined.status().await.ok_or(SubmitError::Closed).map_err(submit_problem)?;
     let election = or_default_if_halted(running.election(status.epoch).await)?;
-    let offenders = offenders(joined, &status).await?;
+    let offenders = offenders(joined).await?;
     let validators = &status.validators;
     let members = (0_u16..).zip(validators.iter()).map(|(place, Validator { key, stake })| {
         let has_lied = offenders.iter().any(|offender| offender.peer == peer_id(key));

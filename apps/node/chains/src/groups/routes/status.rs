@@ -1,7 +1,6 @@
 //! Routes for a group's status and health. They also answer at a member that has halted.
 
-use aether_consensus::{Concern, Status, SubmitError};
-use aether_core::PublicKey;
+use aether_consensus::{Offence, Status, SubmitError};
 use aether_light::Validators;
 use aether_mesh::identity::peer_id;
 use aether_node_api::{
@@ -66,7 +65,7 @@ async fn agreed(joined: &GroupEntry, status: &Status) -> Result<GroupAgreed, Pro
         }
         Err(_) => (0, false),
     };
-    let liars = offenders(joined, status).await?;
+    let liars = offenders(joined).await?;
     let progress = joined.progress().await;
     let is_silent = progress.halt.is_some()
         || progress.is_disputed
@@ -103,11 +102,8 @@ pub(super) fn or_default_if_halted<T: Default>(read: Result<T, SubmitError>) -> 
 }
 
 /// Returns the validators that have signed conflicting votes, by the blocks or by this member's
-/// own evidence. Only a registry records the view and the block.
-pub(super) async fn offenders(
-    joined: &GroupEntry,
-    status: &Status,
-) -> Result<Vec<GroupLiar>, Problem> {
+/// own evidence. A registry's own record comes first, since snapshots keep it whole.
+pub(super) async fn offenders(joined: &GroupEntry) -> Result<Vec<GroupLiar>, Problem> {
     let mut liars = Vec::new();
     if let Ok(group) = joined.registry() {
         let recorded = group.query_local(|_, view| query::offenders(view)).await;
@@ -116,16 +112,13 @@ pub(super) async fn offenders(
         }
     }
     let mut epochs = Vec::from_iter(joined.genesis().map(|genesis| genesis.validators.clone()));
-    if !status.offenders.is_empty() {
-        let handovers = joined.member().map_err(group_problem)?.handovers().await;
+    let member = joined.member().map_err(group_problem)?;
+    let offences = member.offences().await.map_err(submit_problem)?;
+    if !offences.is_empty() {
+        let handovers = member.handovers().await;
         epochs.extend(or_default_if_halted(handovers)?.into_iter().map(|handover| handover.next));
     }
-    let concerns = joined.health().await.map(|health| health.concerns).unwrap_or_default();
-    let witnessed = concerns.iter().filter_map(|concern| match concern {
-        Concern::Equivocated { validator } => Some(liar(status.epoch, validator)),
-        _ => None,
-    });
-    for new in named(&status.offenders, &epochs).into_iter().chain(witnessed) {
+    for new in offences.iter().filter_map(|offence| named(offence, &epochs)) {
         if !liars.iter().any(|known| known.peer == new.peer && known.epoch == new.epoch) {
             liars.push(new);
         }
@@ -133,16 +126,15 @@ pub(super) async fn offenders(
     Ok(liars)
 }
 
-/// Looks up each offender's index in the validators of the epoch of its offence.
-fn named(offenders: &[(u64, u16)], epochs: &[Validators]) -> Vec<GroupLiar> {
-    let name = |&(epoch, index): &(u64, u16)| {
-        Some(liar(epoch, &epochs.get(usize::try_from(epoch).ok()?)?.get(index)?.key))
-    };
-    offenders.iter().filter_map(name).collect()
-}
-
-fn liar(epoch: u64, key: &PublicKey) -> GroupLiar {
-    GroupLiar { peer: peer_id(key), epoch, view: 0, height: 0 }
+/// Looks up an offender's index in the validators of the epoch of its offence.
+fn named(offence: &Offence, epochs: &[Validators]) -> Option<GroupLiar> {
+    let validator = epochs.get(usize::try_from(offence.epoch).ok()?)?.get(offence.index)?;
+    Some(GroupLiar {
+        peer: peer_id(&validator.key),
+        epoch: offence.epoch,
+        view: offence.view.unwrap_or(0),
+        height: offence.height.unwrap_or(0),
+    })
 }
 
 #[cfg(test)]
@@ -156,6 +148,12 @@ mod tests {
     fn the_successor_of_an_offender_is_not_blamed() {
         let keys = [1, 2].map(|seed| SecretKey::from_bytes([seed; 32]).public());
         let epochs = keys.map(|key| Validators::new([Validator { key, stake: 1 }]).unwrap());
-        assert_eq!(named(&[(0, 0), (2, 0)], &epochs), [liar(0, &keys[0])]);
+        let mut offence = Offence::default();
+        offence.view = Some(7);
+        offence.height = Some(9);
+        let liar = GroupLiar { peer: peer_id(&keys[0]), epoch: 0, view: 7, height: 9 };
+        assert_eq!(named(&offence, &epochs), Some(liar));
+        offence.epoch = 2;
+        assert_eq!(named(&offence, &epochs), None);
     }
 }
