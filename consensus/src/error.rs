@@ -178,10 +178,10 @@ pub enum SubmitError {
         /// The reason.
         halt: Halt,
     },
-    /// This validator has no memory, and reaches no other member. The command's outcome is unknown.
+    /// This validator lacks memory, and nobody admits it. The command's outcome is unknown.
     #[error(
-        "this validator has joined or was restored, and finds no other member to admit it: start \
-         the others, or if there are none, see `aether group recover --help`"
+        "this validator has joined or runs on an old copy, and no other validator admits it: start \
+         the others, or see `aether group admit --help` and `aether group recover --help`"
     )]
     Unadmitted,
 }

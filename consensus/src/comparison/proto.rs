@@ -207,8 +207,11 @@ impl Comparison {
     }
 
     /// Whether so many validators have another block or state that no quorum shares this member's.
+    /// Those that have halted on a fork don't count: they no longer stand by their history.
     pub fn is_disputed(&self) -> bool {
-        let different = self.peers.iter().filter(|(_, peer)| peer.differs_at.is_some());
+        let different = self.peers.iter().filter(|(_, peer)| {
+            peer.differs_at.is_some() && peer.report.activity != Activity::Halted(Halt::Fork)
+        });
         stake(&self.validators, different.map(|(key, _)| key)) > self.validators.faulty()
     }
 

@@ -159,6 +159,14 @@ pub(super) struct LinkTargets {
     pub(super) is_alone: bool,
     /// Whether to search once for members outside the validator set.
     pub(super) searches: bool,
+    /// The members that the search also tries, though they may not be connected.
+    pub(super) remembered: Vec<PeerId>,
+}
+
+impl LinkTargets {
+    pub(super) const fn new(validators: Validators) -> Self {
+        Self { validators, is_alone: false, searches: false, remembered: Vec::new() }
+    }
 }
 
 /// Returns the validators that this node dials.
@@ -270,9 +278,8 @@ impl Dialer {
     /// Links to the connected nodes outside the validator set that have the group open. They may be
     /// the validators of a later epoch, which have no reason to dial this node.
     async fn search(self) -> Option<PeerId> {
-        let network = self.node.status().await.ok()?;
-        let mut others: BTreeSet<PeerId> =
-            network.connections.iter().map(|open| open.peer).collect();
+        let mut others = self.connected().await?;
+        others.extend(&self.targets.borrow().remembered);
         for validator in self.targets.borrow().validators.iter() {
             others.remove(&peer_id(&validator.key));
         }
@@ -284,6 +291,18 @@ impl Dialer {
         self.inbound.events.send(Event::Searched(found)).await.ok()?;
         join_all(streams.into_iter().map(|stream| run_link(stream, 0, self.inbound.clone()))).await;
         None
+    }
+
+    /// Returns the connected nodes. A node that has just started gets a moment to reach a seed.
+    async fn connected(&self) -> Option<BTreeSet<PeerId>> {
+        let deadline = now() + SEARCH_TIMEOUT;
+        loop {
+            let connections = self.node.status().await.ok()?.connections;
+            if !connections.is_empty() || self.node.config().seeds.is_empty() || now() >= deadline {
+                return Some(connections.iter().map(|open| open.peer).collect());
+            }
+            tokio::time::sleep(BACKOFF.0).await;
+        }
     }
 
     /// Probes the mesh's live nodes, a few at a time, whenever there is no link.

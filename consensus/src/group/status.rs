@@ -62,7 +62,8 @@ pub struct Progress {
     /// Why this member has halted, if it has. It still answers local queries, unless its state
     /// [may be wrong](Halt::spoils_state).
     pub halt: Option<Halt>,
-    /// How many blocks this member lacks by the validators' reports, unless it is current.
+    /// How many blocks this member lacks by the validators' reports, unless it is current. It is 0
+    /// while a validator that decides alone asks the other members after its start.
     pub behind_by: Option<u64>,
     /// Whether this validator has joined, lost its disk or been restored, and only follows until
     /// the others or its [operator](crate::Group::admit) admit it.

@@ -11,6 +11,7 @@ mod dissemination;
 mod finalized;
 mod frames;
 mod halts;
+mod memory;
 mod opening;
 mod outputs;
 mod persistence;
@@ -41,6 +42,7 @@ pub(super) use self::opening::start;
 use self::{
     archive::Search,
     finalized::Unlogged,
+    memory::Companions,
     persistence::{ChainWriter, Unsynced, next_commit},
     probe::Probe,
     proposal_pacing::ProposalPacing,
@@ -138,8 +140,9 @@ struct Driver<S: StateMachine> {
     reporting: Reporting,
     is_disputed: bool,
     is_waiting_for_disk: bool,
-    /// Present while this member has no memory.
+    /// Present while this member has no memory, or hasn't checked it yet.
     admission: Option<Admission>,
+    companions: Companions,
     anchor: Anchor,
     timekeeper: Timekeeper,
     clock: Clock,
@@ -219,6 +222,7 @@ impl<S: StateMachine> Driver<S> {
 
     /// Syncs finalized blocks and waits for pending writes.
     async fn finish(&mut self) {
+        self.note_companions();
         self.broadcast_commands();
         self.commit_records();
         self.finish_writing().await;
@@ -260,6 +264,7 @@ impl<S: StateMachine> Driver<S> {
             self.ask_for_anchor(To::Everybody);
             self.note_lag();
             self.compare();
+            self.note_companions();
             self.fetch_reported_blocks();
             self.refuse_while_stranded();
             self.trust_time(self.time());

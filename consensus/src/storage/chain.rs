@@ -7,7 +7,7 @@
 //! |---|---|
 //! | 1, height (8) | a [block](super::block_row) |
 //! | 2, session (16) | the deduplication state of a session |
-//! | 3, epoch (8), index (2) | an equivocation: its view (8) and its evidence's block (8), or empty |
+//! | 3, epoch (8), index (2) | an equivocation: view (8), height of the evidence (8), or empty |
 //! | 4, 0, key | an application row |
 //! | 4, 1, key | a page of the [tree](crate::proto::tree) over the provable rows |
 //! | 4, 2, key | a [part](crate::proto::parts::Assembler) of an incomplete command |
@@ -22,6 +22,7 @@
 //! | 13 | the last time that this member has trusted (8) |
 //! | 16 | the checkpoint of a ticket that this member has accepted; it is never wiped |
 //! | 14 | empty: this validator has lost its disk, and joined again by the first ticket |
+//! | 15 | the keys of the members that a validator which decides alone hears before it votes |
 //!
 //! Integers are big endian. The blocks finalized by one certificate are written together with all
 //! rows that they change.
@@ -70,6 +71,7 @@ pub(crate) const HALT: u8 = 12;
 const TIME: u8 = 13;
 pub(crate) const ANCHOR: u8 = 16;
 const REJOINED: u8 = 14;
+const COMPANIONS: u8 = 15;
 
 /// The target number of blocks per chunk. A chunk extends to the next certificate.
 const CHUNK_BLOCKS: usize = 64;

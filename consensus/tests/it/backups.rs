@@ -41,7 +41,7 @@ async fn back_up(mesh: &Mesh, index: usize, how: Restored) {
     tokio::task::spawn_blocking(copy).await.unwrap();
 }
 
-async fn restore(mesh: &mut Mesh, index: usize) {
+pub(crate) async fn restore(mesh: &mut Mesh, index: usize) {
     let store = mesh.data(index).join("store");
     fs::remove_dir_all(&store).unwrap();
     fs::rename(mesh.data(index).with_extension("backup"), store).unwrap();

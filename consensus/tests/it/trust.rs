@@ -10,7 +10,10 @@ use aether_core::PublicKey;
 use aether_mesh::Node;
 use serde::{Deserialize, Serialize};
 
-use crate::groups::{Mesh, soon};
+use crate::{
+    backups::{copy_cut, restore},
+    groups::{Mesh, soon},
+};
 
 #[derive(Serialize, Deserialize)]
 enum Command {
@@ -164,6 +167,72 @@ async fn a_founder_that_was_forced_into_a_longer_history_halts_and_stays_halted(
     other.shutdown().await;
     founder.shutdown().await;
     assert_serves_nothing(&open(mesh.node(0), &genesis, SOUND).await).await;
+}
+
+/// Lets a lone validator add 1 five times, for a follower. Then closes both, and gives the
+/// validator a plain copy of its store from after the first addition.
+async fn go_back_in_time(mesh: &mut Mesh, is_follower_remembered: bool) -> Genesis {
+    let genesis = mesh.genesis(1);
+    let old = mesh.data(0).with_extension("backup");
+    for (additions, has_follower) in [(1, is_follower_remembered), (4, true)] {
+        let groups = open_all(mesh, &genesis, if has_follower { &[0, 0] } else { &[0] }).await;
+        for _ in 0..additions {
+            add(groups.last().unwrap(), 1).await;
+        }
+        for group in groups {
+            group.shutdown().await;
+        }
+        if !old.exists() {
+            let store = mesh.node(0).store().clone();
+            let folder = old.clone();
+            tokio::task::spawn_blocking(move || drop(copy_cut(&store, &folder))).await.unwrap();
+        }
+    }
+    mesh.stop(0).await;
+    restore(mesh, 0).await;
+    genesis
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_validator_on_an_old_copy_catches_up_and_waits_for_its_operator() {
+    for is_remembered in [true, false] {
+        let mut mesh = Mesh::new("copied", 2).await;
+        let genesis = go_back_in_time(&mut mesh, is_remembered).await;
+        let follower = open(mesh.node(1), &genesis, SOUND).await;
+        let validator = open(mesh.node(0), &genesis, SOUND).await;
+        if is_remembered {
+            let early = soon("an answer", validator.query(sum)).await;
+            assert!(matches!(early, Err(SubmitError::Unadmitted)), "{early:?}");
+        }
+        let height = follower.status().await.unwrap().height;
+        soon("catching up", async {
+            while validator.status().await.unwrap().height < height {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        })
+        .await;
+        validator.shutdown().await;
+        let validator = open(mesh.node(0), &genesis, SOUND).await;
+        reach(mesh.node(0), &validator, Condition::Unadmitted).await;
+        assert!(validator.admit().await.unwrap());
+        assert_eq!(add(&follower, 1).await, 6);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_validator_that_has_forked_halts_whichever_history_is_longer() {
+    let fork = |name: &'static str, additions: u32| async move {
+        let mut mesh = Mesh::new(name, 2).await;
+        let genesis = go_back_in_time(&mut mesh, false).await;
+        let validator = open(mesh.node(0), &genesis, SOUND).await;
+        for _ in 0..additions {
+            add(&validator, 2).await;
+        }
+        let _follower = open(mesh.node(1), &genesis, SOUND).await;
+        reach(mesh.node(0), &validator, Condition::Halted(Halt::Fork)).await;
+        assert_serves_nothing(&validator).await;
+    };
+    tokio::join!(fork("shorter", 1), fork("as-long", 4), fork("longer", 20));
 }
 
 #[tokio::test(flavor = "multi_thread")]

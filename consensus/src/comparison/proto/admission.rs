@@ -7,7 +7,8 @@
 //! them. Which views the member must then abstain in is found out as at every start.
 //!
 //! A new group, and one whose members were all restored, has nobody to ask. There the member looks
-//! for a later history first, and is admitted if there is none.
+//! for a later history first, and is admitted if there is none. So does a validator that decides
+//! alone, at each start, since its memory may be an old copy.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use super::{Comparison, Report, stake};
 /// How long a member waits for peers that it expects. It exceeds the pause between their dials.
 const PATIENCE: Duration = Duration::from_secs(6);
 
-/// Why a member has no memory.
+/// Why a member has no memory, or can't trust it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Origin {
@@ -29,6 +30,8 @@ pub enum Origin {
     Joined,
     /// All members were restored from backups.
     AllRestored,
+    /// It decides alone, and other members may have blocks that its copy lacks.
+    Reopened,
 }
 
 /// The decision to admit a member without memory.
@@ -37,6 +40,7 @@ pub struct Admission {
     origin: Origin,
     /// The members outside the validator set that a search has found, once it is over.
     found: Option<Vec<PublicKey>>,
+    remembered: Vec<PublicKey>,
     /// The member's height, and since when it has been there.
     level: (u64, Time),
 }
@@ -44,7 +48,17 @@ pub struct Admission {
 impl Admission {
     /// Starts to wait.
     pub const fn new(now: Time, origin: Origin) -> Self {
-        Self { origin, found: None, level: (0, now) }
+        Self { origin, found: None, remembered: Vec::new(), level: (0, now) }
+    }
+
+    /// Starts to wait for the members that a [reopened](Origin::Reopened) validator remembers.
+    pub const fn reopened(now: Time, members: Vec<PublicKey>) -> Self {
+        Self { origin: Origin::Reopened, found: None, remembered: members, level: (0, now) }
+    }
+
+    /// Returns the members that are waited for, whether a search finds them or not.
+    pub fn remembered(&self) -> &[PublicKey] {
+        &self.remembered
     }
 
     /// Returns why the member has no memory.
@@ -75,6 +89,10 @@ impl Admission {
         if self.level.0 != own.height {
             self.level = (own.height, now);
         }
+        // Proof of a later block would have changed the origin, and a claim must not hold it up.
+        if self.origin == Origin::Reopened && self.is_overdue(now) {
+            return true;
+        }
         let agreeing = peers.heard(now).filter(|(_, peer)| {
             peer.report.epoch == own.epoch && peer.is_compared && peer.differs_at.is_none()
         });
@@ -100,12 +118,14 @@ impl Admission {
                 || peer.is_some_and(|peer| peer.is_compared && peer.differs_at.is_none())
         };
         let all_validators = peers.validators.iter().all(|validator| has_no_more(&validator.key));
-        let all_others = found.iter().chain(peers.peers.keys()).all(has_no_more);
+        let all_others =
+            found.iter().chain(&self.remembered).chain(peers.peers.keys()).all(has_no_more);
         // A mere claim must not hold a group up for ever: who has more can send it.
         let is_settled = (all_validators && all_others) || self.is_overdue(now);
         match self.origin {
             Origin::Founded => own.height == 0 && is_settled,
             Origin::AllRestored => all_validators && is_settled,
+            Origin::Reopened => is_settled,
             Origin::Joined => false,
         }
     }

@@ -207,3 +207,27 @@ fn a_clock_is_blamed_only_if_most_clocks_agree_on_another_time() {
         }
     }
 }
+
+#[test]
+fn a_reopened_validator_hears_its_followers_but_neither_silence_nor_a_claim_holds_it_up() {
+    for (reports, is_behind, is_prompt) in [
+        (&[sound(10), sound(3)][..], false, true),
+        (&[sound(10), sound(10)], true, false),
+        (&[sound(10), sound(11)], false, false),
+        (&[sound(10), Report { block: hash(9), ..sound(10) }], false, false),
+        (&[sound(10)], false, false),
+    ] {
+        let peers = among(1, reports);
+        let mut admission = Admission::reopened(HOUR, vec![key(1), key(2)]);
+        admission.on_searched(Vec::new());
+        assert_eq!(admission.is_due(HOUR, &sound(10), is_behind, None, &peers), is_prompt);
+        let later = HOUR + Duration::from_secs(7);
+        assert!(admission.is_due(later, &sound(10), is_behind, None, &peers));
+    }
+}
+
+#[test]
+fn a_validator_that_has_halted_on_a_fork_disputes_nothing() {
+    let forked = Report { block: hash(9), activity: Activity::Halted(Halt::Fork), ..sound(9) };
+    assert!(!among(2, &[forked]).is_disputed());
+}

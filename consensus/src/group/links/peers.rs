@@ -117,6 +117,10 @@ impl Peers {
         self.links.get(&peer).map(|(key, _)| *key)
     }
 
+    pub(crate) fn keys(&self) -> impl Iterator<Item = PublicKey> {
+        self.links.values().map(|(key, _)| *key)
+    }
+
     pub(crate) fn on_greeting(&mut self, peer: Peer) {
         if let Some((_, link)) = self.links.get_mut(&peer) {
             link.has_greeted = true;

@@ -1,5 +1,6 @@
 //! Letting a member without memory vote, when [`Admission`] or the operator says so.
 
+use aether_core::Time;
 use aether_light::GroupId;
 use aether_mesh::Node;
 use tokio::sync::oneshot;
@@ -7,10 +8,11 @@ use tokio::sync::oneshot;
 use super::{Driver, vote_log::Held};
 use crate::{
     comparison::proto::{Admission, Origin},
-    error::SubmitError,
+    error::{OpenError, SubmitError},
     execution::machine::StateMachine,
     founding::handle::Memberships,
     simplex::proto::record::LogState,
+    storage::chain::Chain,
 };
 
 /// The reply channel of an operator's request to admit this member.
@@ -23,8 +25,25 @@ pub(super) async fn has_joined_late(node: &Node, group: GroupId) -> bool {
     list.iter().any(|listed| listed.id() == *group.as_hash() && listed.founding.is_none())
 }
 
+/// Returns what a member waits for before it votes. `may_be_old` says that no other validator's
+/// permission would reveal an old copy of its data.
+pub(super) fn at_start(
+    node: &Node,
+    log: &LogState,
+    chain: &Chain,
+    has_joined_late: bool,
+    may_be_old: bool,
+) -> Result<Option<Admission>, OpenError> {
+    if let Some(origin) = origin(log, chain.height(), has_joined_late || chain.has_rejoined()?) {
+        return Ok(Some(Admission::new(Time::ZERO, origin)));
+    }
+    let companions = Vec::from_iter(chain.noted_companions()?);
+    let expects_others = !companions.is_empty() || !node.config().seeds.is_empty();
+    Ok((may_be_old && expects_others).then(|| Admission::reopened(Time::ZERO, companions)))
+}
+
 /// Returns why a member with this log has no memory, or `None` if it has.
-pub(super) fn origin(log: &LogState, height: u64, has_joined_late: bool) -> Option<Origin> {
+fn origin(log: &LogState, height: u64, has_joined_late: bool) -> Option<Origin> {
     let has_past = height > 0 || log.views().next().is_some();
     match log.restored_with_all() {
         Some(true) => Some(Origin::AllRestored),
@@ -83,14 +102,16 @@ impl<S: StateMachine> Driver<S> {
     pub(super) fn is_unadmitted(&self) -> bool {
         let Some(admission) = &self.admission else { return false };
         let is_new = admission.origin() == Origin::Founded && self.chain.height() == 0;
-        self.config.me.is_some() && !is_new
+        self.config.me.is_some() && !is_new && !self.awaits_companions()
     }
 
     /// Answers the waiting requests of a validator that nobody is there to admit.
     pub(super) fn refuse_while_stranded(&mut self) {
         let now = self.clock.now();
         let is_overdue = self.admission.as_ref().is_some_and(|waiting| waiting.is_overdue(now));
-        if is_overdue && self.is_unadmitted() && self.peers.first().is_none() {
+        let is_behind = self.lacks_blocks() || self.simplex.has_peer_ahead();
+        let is_alone = self.peers.first().is_none() || (self.config.decides_alone() && !is_behind);
+        if is_overdue && self.is_unadmitted() && is_alone {
             self.fail_requests(&SubmitError::Unadmitted);
         }
     }

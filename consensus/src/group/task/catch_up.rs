@@ -105,8 +105,12 @@ impl<S: StateMachine> Driver<S> {
         // request.
         offer.handovers.retain(|handover| handover.header.epoch >= *epoch);
         if let Err(error) = offer.verify(group, (*epoch, validators), &self.anchor.checkpoint) {
-            self.penalize(from, &error.to_string());
-        } else if !self.waits_for_blocks(&offer) {
+            return self.penalize(from, &error.to_string());
+        }
+        let first = offer.handovers.first().map(|handover| &handover.finalization);
+        self.simplex.note_certified(first.unwrap_or(&offer.finality.finalization).vote());
+        self.check_memory();
+        if !self.waits_for_blocks(&offer) {
             self.snapshots.fetch(offer, self.peers.nodes(from).into_iter());
         }
     }

@@ -127,6 +127,7 @@ impl<S: StateMachine> Driver<S> {
             _ => {}
         }
         self.step(Input::Message { from, message });
+        self.check_memory();
         self.halt_on_conflict();
         if is_chunk && self.simplex.tip().height > height {
             self.search_on_blocks(from);

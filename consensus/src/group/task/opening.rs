@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, thread};
 
-use aether_core::{PublicKey, Time};
+use aether_core::PublicKey;
 use aether_light::{Genesis, GroupId};
-use aether_mesh::{AcceptError, Clock, Node};
+use aether_mesh::{AcceptError, Clock, Node, identity::peer_id};
 use aether_store::{Batch, Durability};
 use tokio::{
     runtime,
@@ -14,8 +14,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use super::{
-    ChainWriter, Driver, MAX_EVENTS, Probe, ProposalPacing, Proposals, Readers, Reporting, Request,
-    Signer, TICK, Timekeeper, Unlogged, VoteLog, admission, frames::preparer, replay::open_state,
+    ChainWriter, Companions, Driver, MAX_EVENTS, Probe, ProposalPacing, Proposals, Readers,
+    Reporting, Request, Signer, TICK, Timekeeper, Unlogged, VoteLog, admission, frames::preparer,
+    replay::open_state,
 };
 use crate::{
     comparison::proto::{Admission, Comparison, Origin},
@@ -57,9 +58,7 @@ pub(crate) async fn start<S: StateMachine>(
     })?;
     let (events, events_rx) = mpsc::channel(MAX_EVENTS);
     let (started, opened) = oneshot::channel();
-    let wanted =
-        LinkTargets { validators: genesis.validators.clone(), is_alone: false, searches: false };
-    let (wants, wanted) = watch::channel(wanted);
+    let (wants, wanted) = watch::channel(LinkTargets::new(genesis.validators.clone()));
     let prepare = preparer(&machine);
     let own = node.clone();
     let group = genesis.clone();
@@ -118,6 +117,16 @@ fn epoch_config(
     }
 }
 
+/// Returns the links to open. A validator that may admit itself first searches for other members.
+fn first_targets(config: &Config, anchor: &Anchor, admission: Option<&Admission>) -> LinkTargets {
+    let mut targets = LinkTargets::new(anchor.dialed(config.epoch, &config.validators).clone());
+    if let Some(admission) = admission {
+        targets.searches = admission.origin() != Origin::Joined && config.me.is_some();
+        targets.remembered = admission.remembered().iter().map(peer_id).collect();
+    }
+    targets
+}
+
 impl<S: StateMachine> Driver<S> {
     fn open(
         node: &Node,
@@ -137,14 +146,12 @@ impl<S: StateMachine> Driver<S> {
         // A killed process may have left unsynced writes in OS buffers, such as an epoch's end.
         store.commit(Batch::new(), Durability::Synced).wait()?;
         let config = epoch_config(group, execution.elections(), &key.public(), &options);
-        let dialed = anchor.dialed(config.epoch, &config.validators);
-        targets.send_modify(|targets| targets.validators.clone_from(dialed));
         let memory = LogState::replay_after((config.epoch, chain.newest().0.view), records);
-        let origin =
-            admission::origin(&memory, chain.height(), has_joined_late || chain.has_rejoined()?);
-        let may_start = matches!(origin, Some(Origin::Founded | Origin::AllRestored));
-        targets.send_modify(|targets| targets.searches = may_start && config.me.is_some());
-        let only_follows = origin.is_some() || chain.height() < anchor.height;
+        let is_anchored = chain.height() >= anchor.height;
+        let may_be_old = is_anchored && config.decides_alone();
+        let admission = admission::at_start(node, &memory, &chain, has_joined_late, may_be_old)?;
+        targets.send_replace(first_targets(&config, &anchor, admission.as_ref()));
+        let only_follows = admission.is_some() || !is_anchored;
         let create = if only_follows { Simplex::unadmitted } else { Simplex::new };
         let metrics = Metrics::new(node, &group);
         Ok(Self {
@@ -153,6 +160,7 @@ impl<S: StateMachine> Driver<S> {
             simplex: create(config.clone(), Signer(key), memory, chain.newest(), random_nonce()),
             writer: ChainWriter::new(chain.height()),
             timekeeper: Timekeeper::new(chain.noted_time()?),
+            companions: Companions::new(chain.noted_companions()?),
             execution,
             chain,
             pool: Pool::new(random_nonce(), options.max_waiting, metrics.finality.clone()),
@@ -181,7 +189,7 @@ impl<S: StateMachine> Driver<S> {
             reporting: Reporting::new(),
             is_disputed: false,
             is_waiting_for_disk: false,
-            admission: origin.map(|origin| Admission::new(Time::ZERO, origin)),
+            admission,
             anchor,
             clock: Clock::start(),
             next_tick: now() + TICK,

@@ -38,7 +38,8 @@ impl<S: StateMachine> Driver<S> {
     fn behind_by(&self) -> Option<u64> {
         let height = self.chain.height();
         let required = self.anchor.height.checked_sub(height).filter(|blocks| *blocks > 0);
-        self.comparison.behind_by(self.clock.now(), height).max(required)
+        let unknown = self.awaits_companions().then_some(0);
+        self.comparison.behind_by(self.clock.now(), height).max(required).max(unknown)
     }
 
     pub(super) fn activity(&self) -> Activity {

@@ -8,7 +8,7 @@ use aether_light::{Finality, Strict};
 
 use super::Driver;
 use crate::{
-    comparison::proto::{Activity, REPORT_INTERVAL, Report},
+    comparison::proto::{Activity, Halt, REPORT_INTERVAL, Report},
     env::{random_nonce, wall},
     execution::machine::StateMachine,
     group::links,
@@ -98,6 +98,20 @@ impl<S: StateMachine> Driver<S> {
         {
             self.send_finality(from, &end);
         }
+        // A member that has halted on a fork never reaches the peer's height, to compare there.
+        // A validator's halt is a concern to the others anyway, and the longer copy should stay
+        // available to it, unless that copy's owner can extend it alone.
+        let set = &self.config.validators;
+        let is_quorum = set.index(&key).is_some_and(|index| set.stake(index) >= set.quorum());
+        let forked = Activity::Halted(Halt::Fork);
+        if self.activity() == forked
+            && (self.config.me.is_none() || is_quorum)
+            && report.activity != forked
+            && report.height > self.chain.height()
+            && let Ok(Some(last)) = self.chain.finality(self.chain.height())
+        {
+            self.send_finality(from, &last);
+        }
     }
 
     /// Notes the epoch of a message, if it is from a peer that sends no reports.
@@ -139,11 +153,11 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    /// Shows a peer a final block that contradicts its own.
+    /// Shows a peer a final block that contradicts its own, even if this member has halted.
     fn send_finality(&mut self, to: Peer, finality: &Finality) {
         let mut writer = Writer::default();
         finality.write(writer.u8(links::FINALITY));
-        self.send(To::Peer(to), writer.finish().into());
+        self.peers.send(To::Peer(to), &writer.finish().into());
     }
 
     /// Halts if this epoch's validators have signed another block than this member has.

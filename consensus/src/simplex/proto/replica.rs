@@ -139,6 +139,7 @@ pub struct Simplex<S> {
     /// Whether this member may ask for permission to vote.
     is_admitted: bool,
     is_replaced: bool,
+    has_forgotten: bool,
     /// The sender of the latest finalization, while this member only follows. It has the blocks.
     source: Option<Peer>,
     /// A peer that is in a later epoch.
@@ -214,6 +215,7 @@ impl<S: Scheme> Simplex<S> {
             has_seen_fork: false,
             is_admitted: false,
             is_replaced: false,
+            has_forgotten: false,
             source: None,
             ahead: None,
             view: tip.view + 1,

@@ -1,11 +1,14 @@
 //! What a member reads and notes to check itself, and to execute its blocks again.
 
-use aether_core::{Hash, wire::Reader};
+use std::collections::BTreeSet;
+
+use aether_core::{Hash, PublicKey, wire::Reader};
 use aether_light::{Finality, Genesis, GroupId, Handover, Header, StateRoot};
 use aether_store::{Batch, Position, Store};
 
 use super::{
-    BASE, BLOCKS, Chain, HALT, HANDOVERS, REJOINED, StoredBlock, TIME, first_tip, row, tip_of,
+    BASE, BLOCKS, COMPANIONS, Chain, HALT, HANDOVERS, REJOINED, StoredBlock, TIME, first_tip, row,
+    tip_of,
 };
 use crate::{comparison::proto::Halt, error::OpenError, storage::block_row::BlockRow};
 
@@ -38,6 +41,21 @@ impl Chain {
     pub(crate) fn note_time(&self, time: u64) -> Batch {
         let mut batch = Batch::new();
         batch.put(&self.rows, row(&self.group, TIME, &[]), &time.to_be_bytes());
+        batch
+    }
+
+    /// Returns the members that were linked to this validator while it decided alone.
+    pub(crate) fn noted_companions(&self) -> Result<BTreeSet<PublicKey>, OpenError> {
+        let value = self.rows.get(&row(&self.group, COMPANIONS, &[]))?;
+        let (keys, _) = value.as_deref().unwrap_or_default().as_chunks();
+        Ok(keys.iter().copied().map(PublicKey::from_bytes).collect())
+    }
+
+    /// Returns a batch that notes [these members](Self::noted_companions).
+    pub(crate) fn note_companions(&self, keys: &BTreeSet<PublicKey>) -> Batch {
+        let value: Vec<u8> = keys.iter().flat_map(|key| *key.as_bytes()).collect();
+        let mut batch = Batch::new();
+        batch.put(&self.rows, row(&self.group, COMPANIONS, &[]), &value);
         batch
     }
 

@@ -249,6 +249,7 @@ impl<S: Scheme> Simplex<S> {
         if !is_valid {
             return self.penalize(from, Fault::Chunk);
         }
+        self.note_certified(&vote);
         if new[0].header().parent != self.tip.hash {
             self.has_seen_fork = true;
             return;

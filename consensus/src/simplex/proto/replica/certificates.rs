@@ -39,6 +39,7 @@ impl<S: Scheme> Simplex<S> {
         if !is_valid {
             return self.penalize(from, Fault::Certificate);
         }
+        self.note_certified(&vote);
         let was_behind = self.is_behind();
         self.add_certificate(certificate);
         // A member that only follows doesn't wait for proposals.

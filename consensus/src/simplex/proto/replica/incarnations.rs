@@ -1,13 +1,13 @@
 //! The incarnation handshake at startup. The module `permit` explains why it is needed.
 
 use aether_core::Time;
-use aether_light::Certificate;
+use aether_light::{Certificate, Vote};
 
 use super::{Fault, Peer, Scheme, Simplex, To};
 use crate::simplex::proto::{
     message::Message,
     permit::{Verdict, VotingPermit},
-    record::{Nonce, Record},
+    record::{Nonce, OwnVotes, Record},
 };
 
 impl<S: Scheme> Simplex<S> {
@@ -33,6 +33,30 @@ impl<S: Scheme> Simplex<S> {
     /// process then has the same key, and the driver should halt.
     pub const fn is_replaced(&self) -> bool {
         self.is_replaced
+    }
+
+    /// Notes the vote of a valid certificate. A validator that decides alone has signed every
+    /// certificate of its epoch, so its log must know of that view.
+    pub(crate) fn note_certified(&mut self, vote: &Vote) {
+        self.has_forgotten |= self.config.decides_alone()
+            && vote.epoch == self.config.epoch
+            && vote.view > self.tip.view
+            && !self.log.is_closed(vote.view)
+            && self.log.voted(vote.view) == OwnVotes::default();
+    }
+
+    /// Whether a certificate has shown since the last call that this validator, which decides
+    /// alone, has forgotten a vote. Its log is then lost, or an old copy.
+    pub const fn take_forgotten(&mut self) -> bool {
+        std::mem::replace(&mut self.has_forgotten, false)
+    }
+
+    /// Only follows until it is [admitted](Self::admit) again, and marks the log as restored.
+    #[cfg(feature = "net")]
+    pub(crate) fn withdraw(&mut self) {
+        self.is_admitted = false;
+        self.permit = VotingPermit::new(self.permit.incarnation(), self.permit.start());
+        self.persist(Record::restored(false));
     }
 
     /// Whether this validator has asked for permission to vote, and waits for replies.

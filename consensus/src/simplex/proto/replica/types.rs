@@ -48,6 +48,13 @@ pub struct Config {
     pub renewal: Duration,
 }
 
+impl Config {
+    /// Whether this node is a validator whose own stake is a quorum.
+    pub(crate) fn decides_alone(&self) -> bool {
+        self.me.is_some_and(|me| self.validators.stake(me) >= self.validators.quorum())
+    }
+}
+
 /// The parameters of a new epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Epoch {

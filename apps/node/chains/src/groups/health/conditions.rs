@@ -55,7 +55,8 @@ pub(super) fn way_back(subject: Subject<'_>, halt: Halt, node: &str) -> String {
     match halt {
         Halt::Fork => format!(
             "compare the copies with {}; to take the others' history, run {resync}; if its own is \
-             the right one, run {} on {node} instead",
+             the right one, run {} on {node} instead; if all have halted, run that on the \
+             copy to keep",
             subject.command("recover", "--dry-run"),
             subject.command("recover", "--force"),
         ),
@@ -132,8 +133,8 @@ fn advice(subject: Subject<'_>, health: &Health) -> Option<String> {
             subject.command("recover", "--force")
         ),
         Condition::Unadmitted if health.validators == 1 => format!(
-            "start the other members, which may have later blocks; if no other node has a copy, \
-             run {}",
+            "start the other members, which may have later blocks; once this node has all \
+             blocks that are left, run {}",
             subject.command("admit", "")
         ),
         Condition::Unadmitted | Condition::LostVotes => format!(
