@@ -34,7 +34,8 @@ use crate::{
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// A peer that hasn't reported for this long hangs, or is cut off.
 const MAX_SILENCE: Duration = Duration::from_secs(15);
-/// A member is current while it lags by no more than this time, and [`MAX_LAG_BLOCKS`].
+/// A member is current while it lags by no more than this time. It may lack [`MAX_LAG_BLOCKS`], or
+/// all since the previous reports: a fast group makes many while they cross a slow link.
 const MAX_LAG: Duration = Duration::from_secs(5);
 const MAX_LAG_BLOCKS: u64 = 128;
 
@@ -43,6 +44,8 @@ const MAX_LAG_BLOCKS: u64 = 128;
 struct Reporter {
     report: Report,
     received: Time,
+    /// The height in its previous report, if that was recent, and else in this one.
+    previous_height: u64,
     /// Since when the peer has had its current activity.
     active_since: Time,
     is_linked: bool,
@@ -103,6 +106,7 @@ impl Comparison {
         let peer = self.peers.entry(from).or_insert(Reporter {
             report,
             received: now,
+            previous_height: report.height,
             active_since: now,
             is_linked: true,
             is_compared: false,
@@ -130,6 +134,8 @@ impl Comparison {
             peer.active_since = now;
         }
         peer.clock.update(now, report.clock);
+        let is_recent = peer.is_linked && now.since(peer.received) <= MAX_LAG;
+        peer.previous_height = if is_recent { peer.report.height } else { report.height };
         peer.report = report;
         peer.received = now;
         peer.is_linked = true;
@@ -188,7 +194,7 @@ impl Comparison {
                 forked.push((*key, report.height));
             }
         }
-        self.current_at = match self.group_height(now) {
+        self.current_at = match self.group_height(now, |peer| peer.report.height) {
             Some(group) if group <= height => Some(now),
             Some(_) => self.current_at,
             None => None,
@@ -217,16 +223,18 @@ impl Comparison {
 
     /// Returns how many blocks a member at `height` lacks, unless it is current.
     pub fn behind_by(&self, now: Time, height: u64) -> Option<u64> {
-        let blocks = self.group_height(now)?.saturating_sub(height);
+        let blocks = self.group_height(now, |peer| peer.report.height)?.saturating_sub(height);
         let was_current = self.current_at.is_some_and(|at| now.since(at) <= MAX_LAG);
-        (blocks > if was_current { MAX_LAG_BLOCKS } else { 0 }).then_some(blocks)
+        let is_close = blocks <= MAX_LAG_BLOCKS
+            || self.group_height(now, |peer| peer.previous_height)? <= height;
+        (blocks > 0 && !(was_current && is_close)).then_some(blocks)
     }
 
     /// Returns the greatest height that an honest validator has reported, or the lowest one if too
     /// few validators are heard to tell.
-    fn group_height(&self, now: Time) -> Option<u64> {
+    fn group_height(&self, now: Time, height: fn(&Reporter) -> u64) -> Option<u64> {
         let mut heights: Vec<(u64, u64)> =
-            self.heard_validators(now).map(|(stake, peer)| (peer.report.height, stake)).collect();
+            self.heard_validators(now).map(|(stake, peer)| (height(peer), stake)).collect();
         heights.sort_unstable();
         let honest = value_above_weight(heights.iter().rev().copied(), self.validators.faulty());
         honest.or(heights.first().map(|(height, _)| *height))

@@ -231,3 +231,15 @@ fn a_validator_that_has_halted_on_a_fork_disputes_nothing() {
     let forked = Report { block: hash(9), activity: Activity::Halted(Halt::Fork), ..sound(9) };
     assert!(!among(2, &[forked]).is_disputed());
 }
+
+#[test]
+fn a_member_that_keeps_up_with_a_fast_group_over_a_slow_link_is_current() {
+    let mut comparison = among(4, &[sound(10); 3]);
+    for round in 1..10_u32 {
+        let now = HOUR + round * REPORT_INTERVAL;
+        let height = u64::from(round) * 1000;
+        hear(&mut comparison, now, height - 300, &[sound(height); 3]);
+        assert_eq!(comparison.behind_by(now, height - 300), None);
+        hear(&mut comparison, now + Duration::from_millis(600), height, &[]);
+    }
+}
