@@ -127,7 +127,7 @@ mod storage;
 pub use aether_light::{Genesis, GroupId, Validator, Validators};
 
 #[cfg(feature = "net")]
-pub use self::repaired::mark_repaired;
+pub use self::repaired::{RepairedGroup, mark_repaired};
 #[cfg(feature = "net")]
 pub use self::restored::{Restored, mark_restored};
 #[cfg(feature = "net")]

@@ -122,7 +122,7 @@ pub use self::{
     namespace::Namespace,
     opening::Opening,
     published::{Snapshot, Status},
-    repaired::{Repaired, mark_repaired},
+    repaired::{Repaired, mark_repaired, salvage_applied},
     storage::{KEYSPACES, salvage_names},
     survey::{namesakes, survey},
     ticket::Ticket,

@@ -1,11 +1,13 @@
 //! Making the Raft groups safe to run in a store that was copied from a damaged one.
 
+use aether_core::wire::Reader;
 use aether_store::{Batch, CopyStats, DamagedStore, Durability, Store};
 
 use super::{
     error::OpenError,
     journal::{JOURNAL, Journal, needs_journal},
     storage::{DISK, GROUPS, KEYSPACES, LINEAGE, REPLICAS, Slot, Storage, numbered},
+    ticket::Invitation,
 };
 
 /// What a repair has left of a node's Raft groups, apart from those that it dropped.
@@ -24,8 +26,8 @@ pub enum Repaired {
 /// Prepares the `copy` of a damaged store, before a node first opens it. `stats` is the result of
 /// [`DamagedStore::copy`].
 ///
-/// A group that lacks only its latest writes is kept. One that lacks any other rows is dropped,
-/// because it would serve a state that never existed.
+/// A group that lacks all writes since some moment is kept. One that lacks any other rows is
+/// dropped, because it would serve a state that never existed.
 ///
 /// # Errors
 /// The copy can't be read or written.
@@ -66,4 +68,20 @@ pub fn mark_repaired(
     }
     Journal::apply(&storage, &copy.log(JOURNAL)?.records, true)?;
     Ok(Repaired::Behind)
+}
+
+/// Returns the name of each readable group in a store that may be damaged, and the index of the
+/// last entry that its rows have applied.
+pub fn salvage_applied(store: &Store) -> Vec<(String, u64)> {
+    if !store.keyspaces().iter().any(|name| name == KEYSPACES[0]) {
+        return Vec::new();
+    }
+    let (Ok(storage), Ok(meta)) = (Storage::open(store), store.keyspace(KEYSPACES[0])) else {
+        return Vec::new();
+    };
+    let groups = meta.salvage(&[GROUPS]).flatten().filter_map(|(key, value)| {
+        let head = storage.head(Reader::new(&key[1..]).u64().ok()?).ok()?;
+        Some((Invitation::read(&mut Reader::new(&value)).ok()?.name, head.applied.last.index))
+    });
+    groups.collect()
 }

@@ -37,7 +37,7 @@ impl Anchor {
         }
     }
 
-    pub(super) fn write(&self, rows: &Keyspace, group: &GroupId, batch: &mut Batch) {
+    pub(crate) fn write(&self, rows: &Keyspace, group: &GroupId, batch: &mut Batch) {
         let mut writer = Writer::default();
         self.checkpoint.write(writer.u64(self.height));
         batch.put(rows, row(group, ANCHOR, &[]), &writer.finish());

@@ -25,10 +25,10 @@ const VERSION_2: u8 = 0xff;
 
 /// A finalized block without its payload.
 #[derive(Clone, Debug)]
-pub(super) struct FinalHeader {
-    pub(super) view: u64,
-    pub(super) finalization: Option<Certificate>,
-    pub(super) header: Header,
+pub(crate) struct FinalHeader {
+    pub(crate) view: u64,
+    pub(crate) finalization: Option<Certificate>,
+    pub(crate) header: Header,
 }
 
 impl From<&StoredBlock> for FinalHeader {
@@ -38,9 +38,9 @@ impl From<&StoredBlock> for FinalHeader {
 }
 
 /// A finalized block and the state root after it. Its payload is read only on demand.
-pub(super) struct BlockRow {
-    pub(super) head: FinalHeader,
-    pub(super) root: StateRoot,
+pub(crate) struct BlockRow {
+    pub(crate) head: FinalHeader,
+    pub(crate) root: StateRoot,
     body: Body,
 }
 
@@ -52,11 +52,11 @@ enum Body {
 }
 
 impl BlockRow {
-    pub(super) fn new(stored: &StoredBlock, root: StateRoot) -> Self {
+    pub(crate) fn new(stored: &StoredBlock, root: StateRoot) -> Self {
         Self { head: stored.into(), root, body: Body::InMemory(Arc::clone(&stored.block)) }
     }
 
-    pub(super) fn encode(stored: &StoredBlock, root: &StateRoot, at: Option<Position>) -> Vec<u8> {
+    pub(crate) fn encode(stored: &StoredBlock, root: &StateRoot, at: Option<Position>) -> Vec<u8> {
         let mut writer = Writer::default();
         if let Some(Position { segment, offset, len }) = at {
             writer.u8(VERSION_2).u64(segment).u64(offset).u32(len);
@@ -70,7 +70,7 @@ impl BlockRow {
         writer.finish()
     }
 
-    pub(super) fn decode(value: Slice) -> Result<Self, OpenError> {
+    pub(crate) fn decode(value: Slice) -> Result<Self, OpenError> {
         Self::read(value).ok_or(OpenError::Row { row: "block" })
     }
 
@@ -92,12 +92,12 @@ impl BlockRow {
         Some(Self { head: FinalHeader { view, finalization, header }, root, body })
     }
 
-    pub(super) const fn height(&self) -> u64 {
+    pub(crate) const fn height(&self) -> u64 {
         self.head.header.height
     }
 
     /// Returns the position of the payload, unless the payload is in the row.
-    pub(super) const fn position(&self) -> Option<Position> {
+    pub(crate) const fn position(&self) -> Option<Position> {
         match self.body {
             Body::Logged(position) => Some(position),
             Body::InMemory(_) | Body::Inline(..) => None,
@@ -105,7 +105,7 @@ impl BlockRow {
     }
 
     /// Reads the block, and verifies its payload.
-    pub(super) fn block(&self, group: &GroupId, log: &Segments) -> Result<Arc<Block>, OpenError> {
+    pub(crate) fn block(&self, group: &GroupId, log: &Segments) -> Result<Arc<Block>, OpenError> {
         let logged = |record: &[u8]| match Record::decode(group, record) {
             Ok(Record::Block(block)) if *block.header() == self.head.header => Some(block),
             _ => None,

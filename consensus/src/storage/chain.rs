@@ -51,7 +51,7 @@ use crate::{
     },
 };
 
-pub(super) const BLOCKS: u8 = 1;
+pub(crate) const BLOCKS: u8 = 1;
 pub(crate) const SESSIONS: u8 = 2;
 pub(crate) const OFFENDERS: u8 = 3;
 pub(crate) const ROWS: u8 = 4;

@@ -16,5 +16,6 @@ mod raft;
 mod readers;
 mod recovery;
 mod released;
+mod repaired;
 mod snapshots;
 mod trust;

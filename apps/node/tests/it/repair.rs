@@ -270,7 +270,10 @@ async fn after_a_cut_of_the_engines_journal_a_group_takes_its_blocks_from_its_lo
     let node = lone_node("TERM").await;
     damage_late(&node.data().join("store/engine"), 0xff);
     let report: Value = serde_json::from_str(&ok(&node, "repair -o json")).unwrap();
-    assert_eq!(report["incomplete"].as_array().unwrap().len(), 3, "{report}");
+    let incomplete = report["incomplete"].as_array().unwrap();
+    assert_eq!(incomplete.len(), 2, "{report}");
+    let store = incomplete.iter().find(|loss| loss["kind"] == "store").unwrap();
+    assert!(store["extent"].as_str().unwrap().contains("entries of its log, and loses"), "{store}");
     let node = Node::start_in(node.home, "lone", &[]).await;
     assert!(ok(&node, "group get club late").contains(LATE));
     ok(&node, "kv recover");

@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use aether_consensus::raft;
+use aether_consensus::{GroupId, Memberships, raft};
 use aether_crdt::{REPAIRED, Repaired, StartError, repair_spaces};
 use aether_mesh::{access::SecretKey, identity};
 use aether_node_api::replication::kind::Kind;
@@ -20,7 +20,7 @@ use aether_node_frame::{
     founding, system,
     terminal::{Common, Output, output},
 };
-use aether_store::{CopyStats, DamagedStore, Options, Store, files};
+use aether_store::{Batch, CopyStats, DamagedStore, Durability, Options, Store, files};
 use anyhow::{Context as _, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
@@ -29,6 +29,8 @@ use self::losses::{Loss, Losses, Rebuilt};
 use super::inventory;
 
 const STORE: &str = "store";
+
+const REVOCATIONS: &str = "revocations";
 
 /// Suffixes of the new store while it is being built, and once it is complete.
 const NEW: &str = ".repairing";
@@ -46,6 +48,8 @@ struct Report {
     engine: bool,
     /// The number of engine journals that were cut at their damage.
     journals: usize,
+    /// The number of readable writes after that damage, of which only verifiable rows are kept.
+    later_writes: usize,
     /// The files in which damage was undone.
     mended: Vec<PathBuf>,
     rows: Vec<Rows>,
@@ -127,6 +131,12 @@ pub fn repair(common: &Common, kinds: &[&'static Kind], is_dry: bool) -> anyhow:
         removed?;
         return show(common, &report);
     }
+    let damaged = unused_path(&data);
+    let report = Report { damaged: Some(damaged.clone()), ..made? };
+    // Losses are named first, so that no interruption can leave them untold.
+    if common.output != Output::Json {
+        show_losses(&report)?;
+    }
     // Give the new store the old store's owner: the repair may run as root, and the node as another
     // user.
     #[cfg(unix)]
@@ -136,7 +146,6 @@ pub fn repair(common: &Common, kinds: &[&'static Kind], is_dry: bool) -> anyhow:
     // Windows can't rename a folder with open files, which also protects a running node's store.
     #[cfg(windows)]
     drop(damaged_store);
-    let damaged = unused_path(&data);
     rename(&new, &whole)?;
     rename(&old, &damaged).with_context(|| {
         let old = old.display();
@@ -144,7 +153,6 @@ pub fn repair(common: &Common, kinds: &[&'static Kind], is_dry: bool) -> anyhow:
         format!("if {old} is a mount point, move its files away and those of {whole} into it")
     })?;
     rename(&whole, &old)?;
-    let report = Report { damaged: Some(damaged), ..made? };
     show(common, &report)?;
     if report.has_inventory {
         let written = inventory::write(&data, &report.losses.kept);
@@ -182,6 +190,18 @@ fn copy(
     Ok((store, rows, repaired))
 }
 
+/// Copies the revocations that follow damage in a journal. The node verifies their signatures.
+fn copy_later_revocations(damaged_store: &DamagedStore, new: &Store) -> anyhow::Result<()> {
+    let later = damaged_store.with_later_writes().filter(|_| damaged_store.journals() > 0);
+    let Some(later) = later else { return Ok(()) };
+    let revocations = new.keyspace(REVOCATIONS)?;
+    let mut batch = Batch::new();
+    for (key, value) in later.keyspace(REVOCATIONS)?.salvage(b"").flatten() {
+        batch.put(&revocations, &key[..], &value);
+    }
+    Ok(new.commit(batch, Durability::Synced).wait()?)
+}
+
 fn rebuild(
     damaged_store: &DamagedStore,
     new: &Path,
@@ -191,9 +211,14 @@ fn rebuild(
 ) -> anyhow::Result<Report> {
     let failed = || format!("failed to create the new store in {}", new.display());
     let (store, rows, raft) = copy(damaged_store, new).with_context(failed)?;
-    aether_consensus::mark_repaired(damaged_store, &store, &rows).with_context(failed)?;
+    let listed = Memberships::read(&store, key.public()).unwrap_or_default();
+    let started = listed.iter().filter(|group| group.genesis.is_some());
+    let ids: Vec<_> = started.map(|group| GroupId::from_hash(group.id())).collect();
+    let groups =
+        aether_consensus::mark_repaired(damaged_store, &store, &rows, &ids).with_context(failed)?;
+    copy_later_revocations(damaged_store, &store).with_context(failed)?;
     let bar = bar();
-    let spaces = repair_spaces(damaged_store.store(), &store, key, |progress| {
+    let spaces = repair_spaces(damaged_store.with_later_writes(), &store, key, |progress| {
         if progress.done % 256 == 0 {
             bar.set_length(progress.of);
             bar.set_position(progress.done);
@@ -211,7 +236,9 @@ fn rebuild(
     let rebuilt = Rebuilt {
         damaged: damaged_store,
         new: &store,
-        rows: &rows,
+        listed: &listed,
+        groups: &groups,
+        is_list_cut: rows.iter().any(|stats| stats.name == "group-list" && stats.lost > 0),
         spaces: &spaces,
         me: key.public(),
         raft_kinds: kinds,
@@ -222,6 +249,7 @@ fn rebuild(
         damaged: None,
         engine,
         journals: damaged_store.journals(),
+        later_writes: damaged_store.later_writes(),
         mended: damaged_store.mended(),
         rows: rows.into_iter().map(Rows::from).collect(),
         spaces: spaces.into_iter().map(Space::from).collect(),
@@ -255,10 +283,7 @@ fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
     renamed.with_context(|| format!("can't rename {} to {}", from.display(), to.display()))
 }
 
-fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
-    if common.output == Output::Json {
-        return Ok(output::json(report)?);
-    }
+fn show_losses(report: &Report) -> anyhow::Result<()> {
     let mut table = output::table(&["WHAT", "KEPT", "LOST", "WAITING"]);
     for Rows { name, kept, lost } in &report.rows {
         table.add_row([&format!("rows of {name}"), &kept.to_string(), &lost.to_string(), ""]);
@@ -280,21 +305,34 @@ fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
     }
     for loss in &report.losses.incomplete {
         let advice = &loss.advice;
-        output::note(&format!("the {} may have lost its latest writes: {advice}", named(loss)));
+        let extent = loss.extent.as_deref().unwrap_or_default();
+        output::note(&format!("the {} {extent}: {advice}", named(loss)));
     }
     if !report.engine {
         output::note(
-            "the storage engine's files are unreadable, so only the logs were recovered: this \
-             node's copies of all data in the store are lost",
+            "the storage engine's files are unreadable, so this node's copies of all data in the \
+             store are lost, but for the blocks in its logs",
         );
     } else if report.journals > 0 {
-        output::note("a journal is corrupt: the latest writes may be lost");
+        output::note(&format!(
+            "a journal is corrupt, with {} readable writes after the damage: all that was written \
+             since is lost, but for readable blocks, entries of spaces and revocations",
+            report.later_writes
+        ));
     }
     if !report.has_inventory {
         let file = inventory::FILE;
         output::note(&format!("{file} is missing or unreadable: a lost copy may not be named"));
     }
+    Ok(())
+}
+
+fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
+    if common.output == Output::Json {
+        return Ok(output::json(report)?);
+    }
     let Some(damaged) = &report.damaged else {
+        show_losses(report)?;
         output::note("nothing was changed; without --dry-run this is what a repair keeps");
         return Ok(());
     };

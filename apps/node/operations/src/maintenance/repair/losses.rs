@@ -1,15 +1,12 @@
-//! The replicas that a repair drops: those that the node had, and the new store lacks.
+//! What a repair loses: the replicas that the new store lacks, or has only a part of.
 
-use aether_consensus::{Membership, Memberships, raft};
+use aether_consensus::{Membership, RepairedGroup, raft};
 use aether_core::PublicKey;
 use aether_crdt::Repaired;
 use aether_node_api::replication::kind::Kind;
 use aether_node_frame::{feature::Stored, replication::Subject, terminal::output};
-use aether_store::{CopyStats, DamagedStore, Store};
+use aether_store::{DamagedStore, Store};
 use serde::Serialize;
-
-/// The keyspaces of groups and ledgers, whose keys start with the group's id.
-const GROUP_KEYSPACES: [&str; 2] = ["groups", "group-blocks"];
 
 /// A replica that was damaged.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -21,6 +18,9 @@ pub(super) struct Loss {
     #[serde(skip)]
     pub(super) noun: String,
     pub(super) name: Option<String>,
+    /// What an incomplete replica lacks, as the rest of a sentence about it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) extent: Option<String>,
     pub(super) advice: String,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Loss {
 pub(super) struct Losses {
     /// The replicas that were omitted entirely from the new store.
     pub(super) dropped: Vec<Loss>,
-    /// The replicas that were kept, but may lack their latest writes.
+    /// The replicas that were kept, but lack writes, or may.
     pub(super) incomplete: Vec<Loss>,
     /// The part of the inventory that the new store has.
     #[serde(skip)]
@@ -39,8 +39,11 @@ pub(super) struct Losses {
 pub(super) struct Rebuilt<'a> {
     pub(super) damaged: &'a DamagedStore,
     pub(super) new: &'a Store,
-    pub(super) rows: &'a [CopyStats],
+    pub(super) listed: &'a [Membership],
+    pub(super) groups: &'a [RepairedGroup],
     pub(super) spaces: &'a [Repaired],
+    /// Whether the list of groups has lost records.
+    pub(super) is_list_cut: bool,
     /// The node's key.
     pub(super) me: PublicKey,
     pub(super) raft_kinds: &'a [&'static Kind],
@@ -51,7 +54,6 @@ impl Rebuilt<'_> {
     /// Compares the new store with the damaged one, and with what the node stored when it last ran.
     pub(super) fn losses(&self, inventory: &[Stored]) -> Losses {
         let kept_raft = self.raft_replicas(self.new);
-        let kept_groups = Memberships::read(self.new, self.me).unwrap_or_default();
         let recorded =
             self.damaged.store().map(|store| self.raft_replicas(store)).unwrap_or_default();
         let mut losses = Losses::default();
@@ -63,30 +65,31 @@ impl Rebuilt<'_> {
             } else if let Some(id) = &stored.id {
                 let is_kept = self.spaces.iter().any(|kept| kept.space.to_string() == *id);
                 (!is_kept).then(|| loss(stored, JOIN_AGAIN))
-            } else if let Some(kept) = kept_groups.iter().find(|kept| kept.name() == stored.name) {
-                let advice =
-                    catch_up(&format!("`aether group recover {}`", output::quote(&stored.name)));
-                losses.incomplete.extend(self.is_cut(kept).then(|| loss(stored, &advice)));
-                None
             } else {
-                Some(loss(stored, JOIN_AGAIN))
+                let is_kept = self.listed.iter().any(|kept| kept.name() == stored.name);
+                (!is_kept).then(|| loss(stored, JOIN_AGAIN))
             };
             match dropped {
                 Some(loss) => losses.dropped.push(loss),
                 None => losses.kept.push(stored.clone()),
             }
         }
+        self.add_groups(inventory, &mut losses);
         for kept in &kept_raft {
             let groups = |all: &[Loss]| all.iter().filter(|other| *other == kept).count();
             let is_cut =
                 self.raft != raft::Repaired::Whole || groups(&kept_raft) < groups(&recorded);
-            let loss = Loss { advice: catch_up(&self.raft_recovery(kept)), ..kept.clone() };
-            if is_cut && !losses.incomplete.contains(&loss) {
-                losses.incomplete.push(loss);
+            let is_named = |named: &Loss| named.kind == kept.kind && named.name == kept.name;
+            if is_cut && !losses.incomplete.iter().any(is_named) {
+                let extent = Some(self.raft_extent(kept));
+                let advice = catch_up(&self.raft_recovery(kept));
+                losses.incomplete.push(Loss { extent, advice, ..kept.clone() });
             }
         }
         // The damaged store may know more: an earlier release kept no inventory.
-        for loss in recorded.into_iter().filter(|loss| !kept_raft.contains(loss)) {
+        let later = self.damaged.with_later_writes().map(|store| self.raft_replicas(store));
+        let later = later.into_iter().flatten().filter(|loss| loss.name.is_some());
+        for loss in recorded.into_iter().chain(later).filter(|loss| !kept_raft.contains(loss)) {
             if loss.name.is_none() || !losses.dropped.contains(&loss) {
                 losses.dropped.push(loss);
             }
@@ -94,18 +97,45 @@ impl Rebuilt<'_> {
         losses
     }
 
-    /// Whether a group may have lost votes, blocks or rows.
-    fn is_cut(&self, group: &Membership) -> bool {
-        let id = group.id();
-        let votes = format!("group-{:.32}", id.to_string());
-        let is_own = |name: &str| {
-            name == votes
-                || (GROUP_KEYSPACES.contains(&name)
-                    && !self.damaged.is_whole(self.new, name, id.as_bytes()))
+    /// Adds the groups that lack blocks, and those that have rows but are named nowhere.
+    fn add_groups(&self, inventory: &[Stored], losses: &mut Losses) {
+        let is_group = |stored: &&Stored| {
+            stored.id.is_none()
+                && self.raft_kinds.iter().all(|kind| kind.id.as_str() != stored.kind)
         };
-        self.damaged.journals() > 0
-            || self.damaged.store().is_none()
-            || self.rows.iter().any(|stats| stats.lost > 0 && is_own(&stats.name))
+        let named = |name: &str, advice: &str| {
+            let stored = inventory.iter().filter(is_group).find(|stored| stored.name == name);
+            let kind = stored.map_or("group", |stored| stored.kind.as_str());
+            described(kind, name, advice)
+        };
+        for group in self.groups {
+            let listed = self.listed.iter().find(|listed| listed.id() == *group.id.as_hash());
+            let Some(name) = listed.map(Membership::name) else {
+                if inventory.is_empty() && self.is_list_cut {
+                    losses.dropped.push(named(&group.id.to_string(), JOIN_AGAIN));
+                }
+                continue;
+            };
+            if let Some((extent, advice)) = group_loss(group, name) {
+                losses.incomplete.push(Loss { extent: Some(extent), ..named(name, &advice) });
+            }
+        }
+    }
+
+    /// Says how much of its log a Raft replica has lost.
+    fn raft_extent(&self, replica: &Loss) -> String {
+        let applied = |store: &Store| -> u64 {
+            let groups = raft::salvage_applied(store).into_iter();
+            let own = groups.filter(|(name, _)| self.raft_replica(Some(name.clone())) == *replica);
+            own.map(|(_, applied)| applied).sum()
+        };
+        let kept = applied(self.new);
+        match self.damaged.with_later_writes().map_or(0, applied).saturating_sub(kept) {
+            0 => format!("keeps {kept} entries of its log, and loses any that came after them"),
+            lost => {
+                format!("keeps {kept} entries of its log, and loses at least {lost} later ones")
+            }
+        }
     }
 
     /// Returns the command that recovers a Raft replica.
@@ -120,36 +150,65 @@ impl Rebuilt<'_> {
 
     /// Describes each Raft group of a store as if it were dropped. A sharded map has many groups.
     fn raft_replicas(&self, store: &Store) -> Vec<Loss> {
-        let describe = |group: Option<String>| {
-            let mut kinds = self.raft_kinds.iter();
-            match kinds.find_map(|kind| Some((kind, kind.namespace?.owner(group.as_ref()?)?))) {
-                Some((kind, name)) => raft_loss(kind, name),
-                None => Loss {
-                    kind: None,
-                    noun: "Raft group".to_owned(),
-                    name: group,
-                    advice: "join it again, or restore a backup".to_owned(),
-                },
-            }
-        };
-        raft::salvage_names(store).into_iter().map(describe).collect()
+        raft::salvage_names(store).into_iter().map(|group| self.raft_replica(group)).collect()
+    }
+
+    fn raft_replica(&self, group: Option<String>) -> Loss {
+        let mut kinds = self.raft_kinds.iter();
+        match kinds.find_map(|kind| Some((kind, kind.namespace?.owner(group.as_ref()?)?))) {
+            Some((kind, name)) => raft_loss(kind, name),
+            None => Loss {
+                kind: None,
+                noun: "Raft group".to_owned(),
+                name: group,
+                extent: None,
+                advice: "join it again, or restore a backup".to_owned(),
+            },
+        }
     }
 }
 
 const JOIN_AGAIN: &str = "join it again with its ticket";
 
+/// Says what a group lacks, if anything, and what to do about it.
+fn group_loss(group: &RepairedGroup, name: &str) -> Option<(String, String)> {
+    let RepairedGroup { kept, reached, may_lack_more, pruned, .. } = *group;
+    let command = |verb: &str| format!("`aether group {verb} {}`", output::quote(name));
+    let Some(kept) = kept else {
+        let advice = format!("start the node and run {}, or restore a backup", command("resync"));
+        return Some(("loses its state, and lacks the blocks to rebuild it".to_owned(), advice));
+    };
+    let lost = match (kept < reached, may_lack_more) {
+        (true, false) => format!("the final blocks {} to {reached}", kept + 1),
+        (true, true) => format!("the final blocks {} to {reached}, and any later ones", kept + 1),
+        (false, true) => "any later ones".to_owned(),
+        (false, false) if pruned == 0 => return None,
+        (false, false) => {
+            let extent = format!("keeps its whole state, but loses the old blocks up to {pruned}");
+            return Some((extent, "ask another member for proofs of them".to_owned()));
+        }
+    };
+    let extent = format!("keeps its state as of block {kept}, and loses {lost}");
+    Some((extent, catch_up(&command("recover"))))
+}
+
 fn catch_up(recovery: &str) -> String {
     format!(
-        "start the node, which takes them from its logs or from other members; if it stays \
-         unavailable for lack of members, accept the loss with {recovery}"
+        "start the node, which fetches them from other members; if it stays unavailable for lack \
+         of members, restore a backup, or accept the loss with {recovery}"
     )
 }
 
-fn loss(Stored { kind, name, .. }: &Stored, advice: &str) -> Loss {
+fn loss(stored: &Stored, advice: &str) -> Loss {
+    described(&stored.kind, &stored.name, advice)
+}
+
+fn described(kind: &str, name: &str, advice: &str) -> Loss {
     Loss {
-        kind: Some(kind.clone()),
-        noun: kind.clone(),
-        name: Some(name.clone()),
+        kind: Some(kind.to_owned()),
+        noun: kind.to_owned(),
+        name: Some(name.to_owned()),
+        extent: None,
         advice: advice.to_owned(),
     }
 }
@@ -159,6 +218,7 @@ fn raft_loss(kind: &Kind, name: &str) -> Loss {
         kind: Some(kind.id.as_str().to_owned()),
         noun: kind.to_string(),
         name: Some(name.to_owned()),
+        extent: None,
         advice: format!("join it again with `{0} join`, or run `{0} restore`", kind.command),
     }
 }
