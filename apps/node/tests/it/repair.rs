@@ -1,11 +1,15 @@
 //! End-to-end tests for disk corruption: it is reported and repaired, and lost data is fetched from
 //! another node.
 
-use std::{fs, path::Path};
+use std::{
+    fs::{self, File},
+    io::Read as _,
+    path::Path,
+};
 
 use aether_core::SecretKey;
 use aether_ledger::Signers;
-use aether_store::{Batch, Durability, Faults, Options, Store};
+use aether_store::{Batch, Durability, Faults, Options, Store, files::FileExt as _};
 use serde_json::{Value, json};
 
 use crate::{
@@ -13,12 +17,27 @@ use crate::{
     support::{DEADLINE, Node, aether, failure, http, output, stderr, stdout, until},
 };
 
+/// Reads as much of a file as these tests fill. The engine's journal is 64 MiB long from the start.
+fn beginning(file: &Path) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    File::open(file)
+        .expect("it is there")
+        .take(2 << 20)
+        .read_to_end(&mut bytes)
+        .expect("it is a file");
+    bytes
+}
+
+fn overwrite(file: &Path, offset: usize, bytes: &[u8]) {
+    let file = File::options().write(true).open(file).expect("it is there");
+    file.write_all_at(bytes, offset as u64).expect("there is room");
+}
+
 /// Flips a bit in the middle of a file's content.
 fn flip(file: &Path) {
-    let mut bytes = fs::read(file).expect("it is there");
+    let bytes = beginning(file);
     let end = bytes.iter().rposition(|byte| *byte > 0).map_or(1, |at| at + 1);
-    bytes[end / 2] ^= 4;
-    fs::write(file, bytes).expect("it can be written");
+    overwrite(file, end / 2, &[bytes[end / 2] ^ 4]);
 }
 
 async fn state(node: &Node) -> (String, Option<String>) {
@@ -145,21 +164,31 @@ async fn a_repair_names_each_replica_that_it_drops() {
     assert_eq!(node.client.replication().await.unwrap(), []);
 }
 
-/// Runs a node with one resource of several kinds, damages its store, and returns what a repair
-/// names as `dropped` and as `incomplete`.
-async fn named_after(damage: impl FnOnce(&Path)) -> [Vec<String>; 2] {
-    let mut node = Node::start("inventory", &[]).await;
-    for line in ["kv create orders", "queue create", "group create club --validators 1"] {
-        ok(&node, line);
+/// Copies a folder, but of the engine's journal only the beginning: the rest is zeros.
+fn copy_folder(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("there is room");
+    for entry in fs::read_dir(from).expect("it is there").flatten() {
+        let new = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_folder(&entry.path(), &new);
+        } else if new.ends_with("0.jnl") {
+            fs::write(new, beginning(&entry.path())).expect("there is room");
+        } else if entry.path().is_file() {
+            fs::copy(entry.path(), new).expect("there is room");
+        }
     }
-    for line in ["space create notes", "space create old", "space close old"] {
-        ok(&node, line);
-    }
-    node.program.signal("TERM");
-    node.program.ended().await;
-    damage(&node.data().join("store"));
+}
+
+/// Damages a copy of a stopped node, and returns what a repair names as `dropped` and `incomplete`.
+fn named_after(node: &Node, damage: impl FnOnce(&Path)) -> [Vec<String>; 2] {
+    let home = tempfile::tempdir().expect("there is room");
+    let data = crate::support::data(home.path());
+    copy_folder(&node.data(), &data);
+    damage(&data.join("store"));
     let repair = || {
-        let report: Value = serde_json::from_str(&ok(&node, "repair -o json")).expect("it is JSON");
+        let done = output(aether(home.path()).args(["repair", "-o", "json"]));
+        assert!(done.status.success(), "{}", stderr(&done));
+        let report: Value = serde_json::from_str(&stdout(&done)).expect("it is JSON");
         ["dropped", "incomplete"].map(|list| {
             let name = |one: &Value| format!("{} {}", one["kind"], one["name"]).replace('"', "");
             let mut names: Vec<_> =
@@ -175,26 +204,44 @@ async fn named_after(damage: impl FnOnce(&Path)) -> [Vec<String>; 2] {
 
 /// Overwrites the beginning of a file.
 fn spoil(file: &Path) {
-    let mut bytes = fs::read(file).expect("it is there");
-    bytes[..64].fill(0xff);
-    fs::write(file, bytes).expect("there is room");
+    overwrite(file, 0, &[0xff; 64]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repair_names_the_replicas_whose_records_are_lost_too() {
-    let raft_and_group = [vec!["broker default", "store orders"], vec!["group club"]];
-    assert_eq!(named_after(|store| spoil(&store.join("engine/0.jnl"))).await, raft_and_group);
-    let remove_engine = |store: &Path| fs::remove_dir_all(store.join("engine")).unwrap();
-    assert_eq!(named_after(remove_engine).await, raft_and_group);
-    let mended = named_after(|store| flip(&store.join("logs/group-list.log"))).await;
+    let mut node = Node::start("inventory", &[]).await;
+    for line in ["kv create orders", "queue create", "group create club --validators 1"] {
+        ok(&node, line);
+    }
+    for line in ["space create notes", "space create old", "space close old"] {
+        ok(&node, line);
+    }
+    node.program.signal("TERM");
+    node.program.ended().await;
+
+    // The group's log has all its blocks.
+    let raft = [vec!["broker default", "store orders"], vec![]];
+    assert_eq!(named_after(&node, |store| spoil(&store.join("engine/0.jnl"))), raft);
+    assert_eq!(named_after(&node, |store| fs::remove_dir_all(store.join("engine")).unwrap()), raft);
+    let mended = named_after(&node, |store| {
+        flip(&store.join("logs/group-list.log"));
+        fs::remove_file(store.join("logs/group-list.spare")).unwrap();
+        // A clean stop leaves nothing in the Raft journal.
+        fs::write(store.join("logs/raft-journal.log"), "").unwrap();
+    });
     assert!(mended.iter().all(Vec::is_empty), "{mended:?}");
-    let [dropped, _] = named_after(|store| spoil(&store.join("logs/group-list.log"))).await;
-    assert_eq!(dropped, ["group club"]);
-    let empty_journal = |store: &Path| fs::write(store.join("logs/raft-journal.log"), "").unwrap();
-    let [dropped, _] = named_after(empty_journal).await;
-    assert!(dropped.is_empty(), "a clean stop leaves nothing in the Raft journal: {dropped:?}");
-    let [dropped, _] = named_after(|store| spoil(&store.join("logs/space-list.log"))).await;
-    assert_eq!(dropped, ["space notes", "space old"]);
+    let spoil_lists = |store: &Path, extension: &str| {
+        for list in ["logs/group-list", "logs/space-list"] {
+            spoil(&store.join(list).with_extension(extension));
+        }
+    };
+    let restored = named_after(&node, |store| spoil_lists(store, "log"));
+    assert!(restored.iter().all(Vec::is_empty), "{restored:?}");
+    let [dropped, _] = named_after(&node, |store| {
+        spoil_lists(store, "log");
+        spoil_lists(store, "spare");
+    });
+    assert_eq!(dropped, ["group club", "space notes", "space old"]);
 }
 
 /// A value that is easy to find in a file.
@@ -229,10 +276,9 @@ fn find_late(bytes: &[u8]) -> Option<usize> {
 fn damage_late(folder: &Path, bits: u8) {
     for entry in fs::read_dir(folder).expect("it is there") {
         let file = entry.expect("it is listed").path();
-        let mut bytes = fs::read(&file).unwrap_or_default();
+        let bytes = if file.is_file() { beginning(&file) } else { Vec::new() };
         if let Some(offset) = find_late(&bytes) {
-            bytes[offset] ^= bits;
-            fs::write(file, bytes).expect("there is room");
+            overwrite(&file, offset, &[bytes[offset] ^ bits]);
         }
     }
 }
