@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use aether_consensus::raft::known_concerns;
 use aether_crdt::Space;
 use aether_mesh::Node;
 use aether_node_api::replication::{
-    ConcernKind, ReplicaCondition, ReplicaHealth, ReplicationState,
+    ConcernKind, ReplicaConcern, ReplicaCondition, ReplicationState,
     kind::{Cluster, Membership},
 };
 use aether_node_chains::groups::GroupsFeature;
@@ -14,7 +15,7 @@ use aether_node_frame::{
     replication::{Replicated, Subject},
 };
 use aether_node_spaces::spaces::SpacesFeature;
-use aether_node_stores::{kv::KvFeature, queues::QueuesFeature};
+use aether_node_stores::{kv::KvFeature, queues::QueuesFeature, raft::concerns};
 use futures::future::join_all;
 use tokio::time::timeout;
 
@@ -98,7 +99,7 @@ pub(super) async fn groups(node: &Node, features: &Features, readings: &mut Read
         readings.add("aether_group_info", &labels(group.cluster(), id), true);
         if let Ok(report) = report {
             add_state(readings, group.cluster(), id, report.state, report.condition);
-            add_concerns(readings, group.cluster(), id, report);
+            add_concerns(readings, group.cluster(), id, &report.concerns);
         }
     }
     reports.iter().all(Result::is_ok)
@@ -147,6 +148,10 @@ pub(super) async fn raft(
             condition => condition.unwrap_or(ReplicaCondition::Joining),
         };
         add_state(readings, cluster, &group, condition.state(), condition);
+        if let Ok(Ok(known)) = timeout(TIMEOUT, known_concerns(node, &group)).await {
+            let concerns = concerns::explain(Subject::new(cluster, node), known.iter());
+            add_concerns(readings, cluster, &group, &concerns);
+        }
     }
 }
 
@@ -171,11 +176,16 @@ fn add_state(
     readings.add("aether_replica_condition", &labels, true);
 }
 
-fn add_concerns(readings: &mut Readings, cluster: Cluster<'_>, group: &str, now: &ReplicaHealth) {
+fn add_concerns(
+    readings: &mut Readings,
+    cluster: Cluster<'_>,
+    group: &str,
+    now: &[ReplicaConcern],
+) {
     for kind in CONCERNS {
         let name = kind.to_string();
         let labels = [labels(cluster, group), vec![("concern", &name)]].concat();
-        let count = now.concerns.iter().filter(|concern| concern.kind == kind).count();
+        let count = now.iter().filter(|concern| concern.kind == kind).count();
         readings.add("aether_group_concerns", &labels, count);
     }
 }
@@ -245,7 +255,7 @@ mod tests {
                 let health = subject.report(Verdict { concerns, ..Verdict::new(condition, "") });
                 let mut readings = Readings::default();
                 add_state(&mut readings, cluster, "g", health.state, condition);
-                add_concerns(&mut readings, cluster, "g", &health);
+                add_concerns(&mut readings, cluster, "g", &health.concerns);
                 let text = readings.into_text();
                 for label in [
                     format!("condition=\"{condition}\""),
