@@ -19,7 +19,7 @@ use crate::maintenance::{inventory, repair};
 /// The result of a check of a folder that this program opens.
 #[derive(Debug, Serialize)]
 struct Report {
-    /// The latest earlier release that has the folder's formats.
+    /// The release that was asked for, or else the last one that has the folder's formats.
     release: &'static str,
     /// Whether that release opens all of the folder after this program has run on it.
     way_back: bool,
@@ -32,12 +32,12 @@ struct Report {
 }
 
 pub fn upgrade(common: &Common, command: &cli::Upgrade) -> anyhow::Result<()> {
-    let cli::Upgrade::Check = command;
+    let cli::Upgrade::Check { to } = command;
     let settings = match common.system_config()? {
         Some(file) => Sources::load(common.sections, Some(&file), std::env::vars_os(), Vec::new()),
         None => common.settings(),
     }?;
-    let report = check(&settings)?;
+    let report = check(&settings, to.as_deref())?;
     if common.output == Output::Json {
         return Ok(output::json(&report)?);
     }
@@ -52,13 +52,14 @@ pub fn upgrade(common: &Common, command: &cli::Upgrade) -> anyhow::Result<()> {
     Ok(output::fields(lines)?)
 }
 
-fn check(settings: &Sources) -> anyhow::Result<Report> {
+fn check(settings: &Sources, to: Option<&str>) -> anyhow::Result<Report> {
     let data = &settings.node.data;
     ensure!(
         !repair::is_interrupted(data),
         "a repair was interrupted: run `aether repair` again to finish it"
     );
-    let release = release_of(data)?;
+    let last = release_of(data)?;
+    let release = to.map_or(Ok(last), release_named)?;
     if release.formats != CURRENT {
         let why = "the first start changes the folder's format, which that release refuses: to be \
                    able to go back, copy the folder while the node is stopped";
@@ -87,6 +88,13 @@ impl Report {
     const fn closed(release: &Release, obstacles: Vec<String>) -> Self {
         Self { release: release.name, way_back: false, obstacles, steps: Vec::new(), avoid: &[] }
     }
+}
+
+fn release_named(name: &str) -> anyhow::Result<&'static Release> {
+    RELEASES.iter().find(|release| release.name == name).with_context(|| {
+        let names: Vec<_> = RELEASES.iter().map(|release| release.name).collect();
+        format!("unknown release {name:?}: pass one of {}", names.join(", "))
+    })
 }
 
 /// Finds the release by the folder's formats. Fails if this program doesn't open them.

@@ -11,8 +11,11 @@ fn check(home: &Path) -> Output {
 }
 
 fn report(home: &Path) -> Value {
-    let checked = check(home);
-    assert!(checked.status.success(), "{}", stderr(&checked));
+    parse(&check(home))
+}
+
+fn parse(checked: &Output) -> Value {
+    assert!(checked.status.success(), "{}", stderr(checked));
     serde_json::from_slice(&checked.stdout).expect("the output is JSON")
 }
 
@@ -47,15 +50,21 @@ fn other_formats_are_told_apart_and_left_alone() {
 }
 
 #[test]
-fn what_the_last_release_lacks_is_named() {
+fn what_each_release_lacks_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path();
     write(home, "store/FORMAT", "aether store 2\n");
     fs::create_dir_all(home.join(".config/aether")).unwrap();
     fs::write(home.join(".config/aether/config.toml"), "mesh = 'm'\njobs.slots = 2").unwrap();
-    let steps = report(home)["steps"].to_string();
+    let to =
+        |name: &str| output(aether(home).args(["upgrade", "check", "-o", "json", "--to", name]));
+    let steps = parse(&to("a1b1ee6"))["steps"].to_string();
     assert!(steps.contains("jobs.slots") && !steps.contains("mesh"), "{steps}");
     write(home, "replicas.json", r#"[{"kind":"chain","name":"shop"}]"#);
-    let closed = report(home);
+    let closed = parse(&to("a1b1ee6"));
     assert!(closed["way_back"] == false && closed.to_string().contains("chain shop"), "{closed}");
+    let last = report(home);
+    assert!(last["release"] == "585bb69" && last["way_back"] == true, "{last}");
+    assert_eq!(last["steps"], serde_json::json!([]));
+    assert!(failure(&to("1.0"), 1).contains("585bb69"));
 }

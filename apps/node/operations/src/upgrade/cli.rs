@@ -9,5 +9,9 @@ pub enum Upgrade {
     /// Run it with the new program before that replaces the old one. It changes nothing, and the
     /// node may be running. Exits with 1 if the formats are unknown, and with 2 if the settings
     /// are invalid.
-    Check,
+    Check {
+        /// The release to go back to [default: the last one with the folder's formats]
+        #[arg(long, value_name = "RELEASE")]
+        to: Option<String>,
+    },
 }

@@ -23,11 +23,14 @@ pub struct Release {
     pub(super) formats: Formats,
     /// The kinds of replicas that it can't open.
     pub(super) lacks_kinds: &'static [&'static str],
-    /// The sections, and the endings of keys, that keep it from starting.
+    /// The sections, keys and endings of keys that keep it from starting.
     lacks_settings: &'static [&'static str],
     /// What it can't take over, and what a check can't see in the folder.
     pub(super) avoid: &'static [&'static str],
 }
+
+const RECOVERIES: &str = "recovering a group, ledger or chain, and going back while a member has \
+    halted or waits to be admitted: that release knows of none of these";
 
 /// The releases whose folders this program opens, oldest first.
 pub const RELEASES: &[Release] = &[
@@ -58,14 +61,23 @@ pub const RELEASES: &[Release] = &[
             // `Op::Advance` of `aether_kv`.
             "restoring or recovering a store or sharded map: that release lacks a command that \
              this puts in their logs",
-            "recovering a group, ledger or chain, and going back while a member has halted or \
-             waits to be admitted: neither that release nor 585bb69 knows of these",
+            RECOVERIES,
             "EVM chains and apps: that release doesn't run them",
             "jobs and pipelines: that release doesn't run them, and lets clients change their \
              journals",
             // `Format::Journaled` of `aether_consensus::raft`.
             "going back right after a crash: that release can't read the journal of stores and \
              brokers, so start this one and stop it cleanly first",
+        ],
+    },
+    Release {
+        name: "585bb69",
+        formats: Formats { store: 2, blobs: 1 },
+        lacks_kinds: &[],
+        lacks_settings: &["cluster.first_secret", "cluster.first_secret_file"],
+        avoid: &[
+            RECOVERIES,
+            "going back while new rules wait for a quorum: that release doesn't wait",
         ],
     },
 ];
@@ -76,7 +88,7 @@ impl Release {
         let section = key.split('.').next();
         let covers = |lack: &&str| match lack.starts_with('_') {
             true => key.ends_with(lack),
-            false => section == Some(lack),
+            false => section == Some(lack) || key == *lack,
         };
         !self.lacks_settings.iter().any(covers)
     }
