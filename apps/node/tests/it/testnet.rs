@@ -73,20 +73,21 @@ async fn nothing_is_left_running_and_state_stays_until_reset() {
 
 #[tokio::test]
 async fn testnets_share_no_identity_and_end_with_their_folders() {
-    let mut meshes = Vec::new();
+    let mut secrets = Vec::new();
     let mut peers = Vec::new();
     for _ in 0..2 {
         let testnet = Testnet(TempDir::new().unwrap());
         let node = testnet.nodes("up -n 1 --port 0 --detach")[0].take();
         let folder = std::path::Path::new(node["data"].as_str().unwrap()).parent().unwrap();
         let settings = std::fs::read_to_string(folder.join("node1.toml")).unwrap();
-        meshes.extend(settings.lines().find(|line| line.starts_with("mesh")).map(str::to_owned));
+        assert!(settings.contains("mesh = \"testnet\""), "{settings}");
+        secrets.extend(settings.lines().find(|line| line.starts_with("secret")).map(str::to_owned));
         peers.push(node["peer"].clone());
         until("the folder to be gone", || async { std::fs::remove_dir_all(folder).is_ok() }).await;
         let address = node["beanstalkd"].as_str().unwrap();
         until("the node to stop", || async { TcpListener::bind(address).is_ok() }).await;
     }
-    assert!(meshes[0] != meshes[1] && peers[0] != peers[1], "{meshes:?} {peers:?}");
+    assert!(secrets[0] != secrets[1] && peers[0] != peers[1], "{secrets:?} {peers:?}");
 }
 
 /// Asks a node for a fault, and returns the status and the body.

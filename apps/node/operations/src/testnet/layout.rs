@@ -27,9 +27,10 @@ pub(super) const MAX_NODES: u8 = 30;
 const DEFAULT_NODES: u8 = 5;
 const DEFAULT_PORT: u16 = 7100;
 
-/// The secret and the mesh of all testnets that have no [`Identity`].
+/// The secret of all testnets that have no [`Identity`].
 const SHARED_SECRET: &str = "the public secret of every testnet";
-const SHARED_MESH: &str = "testnet";
+/// Programs join a testnet by this name.
+const MESH: &str = "testnet";
 
 pub(super) const ACCOUNTS: [&str; 4] = ["main", "alice", "bob", "carol"];
 pub(super) const COINS: u64 = 1_000_000;
@@ -70,11 +71,14 @@ impl Listener {
     ];
 }
 
-/// What keeps a testnet apart from all others, even on their ports.
+/// What keeps a testnet apart from all others, even on their ports: its nodes dial only the peer
+/// ids that follow from its secret.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Identity {
     secret: [u8; 32],
-    mesh: u32,
+    /// A suffix of the mesh's name, which new testnets don't have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mesh: Option<u32>,
 }
 
 /// What stays the same from one `up` to the next.
@@ -96,8 +100,8 @@ impl Manifest {
     }
 
     fn mesh(&self) -> String {
-        let own = self.identity.map(|own| format!("{SHARED_MESH}-{:08x}", own.mesh));
-        own.unwrap_or_else(|| SHARED_MESH.to_owned())
+        let suffix = self.identity.and_then(|own| own.mesh);
+        suffix.map_or_else(|| MESH.to_owned(), |suffix| format!("{MESH}-{suffix:08x}"))
     }
 
     pub(super) fn peer(&self, node: u8) -> PeerId {
@@ -305,9 +309,7 @@ impl Folder {
         if !file.exists() {
             identity::save(&file, &identity::generate()?)?;
         }
-        let [a, b, c, d, ..] = identity::generate()?.to_bytes();
-        let mesh = u32::from_be_bytes([a, b, c, d]);
-        Ok(Identity { secret: identity::load(&file)?.to_bytes(), mesh })
+        Ok(Identity { secret: identity::load(&file)?.to_bytes(), mesh: None })
     }
 
     /// Returns the stored manifest with the flags applied, or else a new one.
