@@ -22,6 +22,11 @@ pub struct Finding {
     /// A human-readable remedy.
     #[serde(default)]
     pub advice: Option<String>,
+    /// What is the same in all nodes' findings on one problem, whatever their words. It is for
+    /// the overview, and no part of the published API.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(ignore)]
+    pub key: Option<String>,
 }
 
 /// A diagnosis of a node's connectivity, with advice.

@@ -19,7 +19,14 @@ use aether_node_api::diagnosis::Finding;
 pub fn info(about: &str, says: &str, advice: Option<&str>) -> Finding {
     let about = about.to_owned();
     let says = says.to_owned();
-    Finding { about, hinders: false, critical: false, says, advice: advice.map(str::to_owned) }
+    Finding {
+        about,
+        hinders: false,
+        critical: false,
+        key: None,
+        says,
+        advice: advice.map(str::to_owned),
+    }
 }
 
 /// Returns a finding that does.
@@ -40,6 +47,7 @@ pub fn limited(mut findings: Vec<Finding>, command: &str) -> Vec<Finding> {
     findings.extend(rest.first().map(|first| Finding {
         says: format!("{} more findings are not shown", rest.len()),
         advice: Some(format!("see `{command}`")),
+        key: None,
         ..first.clone()
     }));
     findings

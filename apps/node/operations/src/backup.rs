@@ -59,6 +59,7 @@ impl BackupFeature {
             about: about.to_owned(),
             hinders: true,
             critical: false,
+            key: None,
             says: format!(
                 "this node has no vote in the {} {:?}, because its data was restored or lost",
                 subject.kind, subject.name

@@ -42,6 +42,7 @@ fn finding(status: PipelineStatus) -> Option<Finding> {
         about: "pipeline".into(),
         hinders: true,
         critical: false,
+        key: None,
         says: format!("pipeline {name} is {}: {reason}", part.state),
         advice: Some(format!("see `aether pipeline status {name}`")),
     })

@@ -240,6 +240,7 @@ impl SiteCertificate {
             about: "certificate".to_owned(),
             hinders,
             critical: false,
+            key: None,
             says: self.summary(),
             advice,
         }

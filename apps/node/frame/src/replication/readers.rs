@@ -25,10 +25,15 @@ pub fn findings(health: &ReplicaHealth) -> Vec<Finding> {
     let own = Finding {
         hinders: !matches!(condition, ReplicaCondition::Working | ReplicaCondition::Founding),
         critical: condition.is_outage(),
+        key: Some(format!("{name}: {condition}")),
         ..problem(&about, &format!("{name}: {summary}"), advice.as_deref())
     };
     let concerns = concerns.iter().map(|concern| {
-        problem(&about, &format!("{name}: {}", concern.summary), Some(&concern.advice))
+        let member = concern.peer.map_or_else(|| "all".to_owned(), |peer| peer.to_string());
+        Finding {
+            key: Some(format!("{name}: {} of {member}", concern.kind)),
+            ..problem(&about, &format!("{name}: {}", concern.summary), Some(&concern.advice))
+        }
     });
     [vec![own], limited(concerns.collect(), "aether status")].concat()
 }

@@ -96,7 +96,7 @@ impl Progress {
             advice.get_or_insert(remedy);
         }
         let advice = advice.map(str::to_owned);
-        Finding { about: "traces".to_owned(), hinders, critical: false, says, advice }
+        Finding { about: "traces".to_owned(), hinders, critical: false, key: None, says, advice }
     }
 
     fn health(&self) -> MutexGuard<'_, Health> {

@@ -170,7 +170,7 @@ fn hidden(viewer: PeerId, all: &[Observed], links: &[OverviewLink]) -> Vec<Overv
     [silent, refused, unsupported].into_iter().flatten().map(notice).collect()
 }
 
-/// Merges the findings that differ at most in their figures.
+/// Merges the findings that have one key, or have none and differ at most in their figures.
 fn merged(all: &[Observed]) -> Vec<OverviewProblem> {
     let mut problems = BTreeMap::<String, OverviewProblem>::new();
     let names = all.iter().map(|one| (one.node.peer.to_string(), one.node.name.as_str())).collect();
@@ -180,7 +180,8 @@ fn merged(all: &[Observed]) -> Vec<OverviewProblem> {
         for finding in hindering.take(MAX_FINDINGS_PER_NODE) {
             let about = shortened(&finding.about, MAX_ABOUT);
             let says = shortened(&finding.says, MAX_TEXT);
-            let id = format!("{about}: {}", without_figures(&says));
+            let key = finding.key.as_ref().map(|key| shortened(key, MAX_TEXT));
+            let id = format!("{about}: {}", key.unwrap_or_else(|| without_figures(&says)));
             let advice = finding.advice.as_ref().map(|advice| shortened(advice, MAX_TEXT));
             let problem = problems.entry(id.clone()).or_insert_with(|| OverviewProblem {
                 id,

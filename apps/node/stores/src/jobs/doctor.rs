@@ -16,6 +16,7 @@ fn problem(says: String, advice: &str) -> Finding {
         about: "jobs".to_owned(),
         hinders: true,
         critical: false,
+        key: None,
         says,
         advice: Some(advice.to_owned()),
     }

@@ -1,5 +1,9 @@
-use aether_node_api::overview::OverviewPath;
-use aether_node_frame::findings::problem;
+use aether_core::SecretKey;
+use aether_node_api::{kv::STORE, overview::OverviewPath, replication::ReplicaCondition};
+use aether_node_frame::{
+    findings::problem,
+    replication::{Subject, Verdict, readers},
+};
 
 use super::*;
 
@@ -115,4 +119,22 @@ fn other_nodes_cannot_grow_the_list_without_bound() {
     let found = problems(all[0].node.peer, &all, &[]);
     assert_eq!(found.len(), MAX_PROBLEMS + 1);
     assert!(found.iter().all(|problem| problem.says.len() <= MAX_TEXT));
+}
+
+#[test]
+fn a_replicas_findings_are_merged_by_type_and_not_by_words() {
+    let mut all = mesh(4);
+    let me = SecretKey::from_bytes([1; 32]).public();
+    for (one, (name, condition, words)) in all.iter_mut().zip([
+        ("a", ReplicaCondition::NoQuorum, "these words"),
+        ("a", ReplicaCondition::NoQuorum, "other words"),
+        ("a", ReplicaCondition::Stalled, "these words"),
+        ("b", ReplicaCondition::NoQuorum, "these words"),
+    ]) {
+        let subject = Subject { kind: &STORE, name, me };
+        one.findings = readers::findings(&subject.report(Verdict::new(condition, words)));
+    }
+    let nodes: Vec<_> = merged(&all).into_iter().map(|problem| problem.nodes).collect();
+    let [a, b, c, d] = [0, 1, 2, 3].map(|at| all[at].node.peer);
+    assert_eq!(nodes, [vec![a, b], vec![c], vec![d]]);
 }
