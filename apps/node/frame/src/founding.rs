@@ -75,6 +75,9 @@ pub trait Resource: Send + Sync {
     /// Warns if the open resource, which this many nodes hold, has too few voters.
     fn check_voters(&self, holders: usize) -> BoxFuture<'_, Option<Notice>>;
 
+    /// Closes the open copy and keeps its data. Clients are told `why`.
+    fn stop(&self, why: String) -> BoxFuture<'_, ()>;
+
     /// Deletes this node's copy, if it has one.
     fn discard(&self) -> BoxFuture<'_, Result<(), Problem>>;
 

@@ -267,6 +267,13 @@ async fn a_wiped_only_member_joins_what_others_hold_or_says_that_it_has_not() {
     let a = start(Some(a), "a", &text, Some(&b)).await;
     until_doctor_says(&a, "the ledger coins exists twice").await;
     assert!(!is_ready(&a).await);
+
+    let commands = ["kv put key lost", "ledger accounts coins"];
+    let is_refused = |node: &Node, line: &str| stderr(&run(node, line)).contains("exists twice");
+    until("both to stop", || async { commands.iter().all(|line| is_refused(&a, line)) }).await;
+    drop(b);
+    let a = start(Some(a), "a", &text, None).await;
+    assert!(commands.iter().all(|line| is_refused(&a, line)) && !is_ready(&a).await);
 }
 
 #[tokio::test]

@@ -162,6 +162,10 @@ impl Resource for Founded {
         .boxed()
     }
 
+    fn stop(&self, why: String) -> BoxFuture<'_, ()> {
+        self.groups.stop(&self.name, why).boxed()
+    }
+
     fn discard(&self) -> BoxFuture<'_, Result<(), Problem>> {
         async {
             match self.groups.leave(&self.name, true).await {

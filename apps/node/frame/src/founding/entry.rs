@@ -47,6 +47,8 @@ struct Record {
     is_founder: bool,
     /// The id of the copy that the node founded as the only member.
     founded_alone: Option<String>,
+    /// The name of a node that has shown that the cluster had the resource before that copy.
+    earlier_holder: Option<String>,
     /// Whether the node has an open copy. One that goes while the node runs was given up by an
     /// operator, and one that goes in between is lost.
     is_held: bool,
@@ -115,7 +117,7 @@ impl Entry {
         }
         let was_open = stage == Stage::Open;
         let is_lost = AtomicBool::new(was_open && record.is_held && !resource.is_held().await);
-        Ok(Self {
+        let entry = Self {
             label,
             kind,
             terms: resource.terms(),
@@ -127,7 +129,47 @@ impl Entry {
             stages,
             stage: Mutex::new(stage),
             unavailable_since: Mutex::default(),
-        })
+        };
+        entry.stop_if_second().await;
+        Ok(entry)
+    }
+
+    /// Whether the node got its copy from other nodes by its settings.
+    pub(super) async fn has_joined(&self) -> bool {
+        let is_by_settings = matches!(self.stages.get(self.label.as_bytes()), Ok(Some(_)));
+        is_by_settings && self.record.lock().await.founded_alone.is_none()
+    }
+
+    /// Returns the notice that this node's copy is a second one, if the node has noted that.
+    async fn second(&self) -> Option<Notice> {
+        let Record { founded_alone, earlier_holder, .. } = self.record.lock().await.clone();
+        let holder = earlier_holder?;
+        // A copy that has stopped may give no ticket.
+        let is_replaced =
+            self.resource.ticket().await.is_ok_and(|own| own.unzip().0 != founded_alone);
+        (!is_replaced).then(|| Notice::Twice { label: self.label.clone(), holder, is_second: true })
+    }
+
+    async fn stop_if_second(&self) {
+        if let Some(notice) = self.second().await {
+            self.resource.stop(format!("{}; {}", notice.says(), notice.advice())).await;
+        }
+    }
+
+    /// Stops a copy that only this node has, if others have joined an earlier one.
+    async fn give_way(&self, survey: &Survey) -> anyhow::Result<()> {
+        let record = self.record.lock().await.clone();
+        if let Some(id) = &record.founded_alone
+            && record.earlier_holder.is_none()
+            && survey.open_copies(&self.label).iter().all(|(_, copy)| copy.id != *id)
+            && let Some(holder) = survey.has_joined_another(&self.label, id)
+            && matches!(self.resource.ticket().await, Ok(Some((own, _))) if own == *id)
+        {
+            let earlier_holder = Some(holder.to_owned());
+            self.remember(|record| Record { earlier_holder, ..record }).await?;
+            self.stop_if_second().await;
+        }
+        Ok(())
     }
 
     pub(super) async fn is_open(&self) -> bool {
@@ -135,6 +177,9 @@ impl Entry {
     }
 
     pub(super) async fn answer(&self) -> Answer {
+        if self.second().await.is_some() {
+            return Answer::Unknown;
+        }
         // A slow step must not hold up the answers about the other resources.
         let Ok(stage) = timeout(STEP_WAIT, self.stage.lock()).await else { return Answer::Unknown };
         match self.resource.ticket().await {
@@ -151,7 +196,7 @@ impl Entry {
         let stepped = match self.is_open().await {
             false => self.step(round).await,
             true if self.is_lost.load(Ordering::Relaxed) => self.rejoin(round).await,
-            true => return None,
+            true => self.give_way(round.survey).await.map(|()| None),
         };
         let label = &self.label;
         stepped.unwrap_or_else(|error| Some(format!("failed to set up the {label}: {error:#}")))
@@ -201,7 +246,7 @@ impl Entry {
             self.resource.start_voting().await.map_err(failed)?;
         }
         let founded_alone = alone.filter(|_| is_founder);
-        self.remember(Record { is_founder: false, founded_alone, is_held: true }).await?;
+        self.remember(|_| Record { founded_alone, is_held: true, ..Record::default() }).await?;
         self.store(stage, Stage::Open).await?;
         self.resource.open().await;
         tracing::info!("the {} is open", self.label);
@@ -237,8 +282,7 @@ impl Entry {
         }
         let is_held = self.resource.is_held().await;
         let was_lost = self.is_lost.fetch_and(!is_held, Ordering::Relaxed);
-        let record = self.record.lock().await.clone();
-        self.remember(Record { is_held: is_held || was_lost, ..record }).await
+        self.remember(|record| Record { is_held: is_held || was_lost, ..record }).await
     }
 
     /// Returns the notices about an open resource. `why` explains why a lost one isn't back.
@@ -250,6 +294,9 @@ impl Entry {
                 true => Notice::Lost { label, command, why: why.to_owned() },
                 false => Notice::Left { label, command },
             }];
+        }
+        if let Some(second) = self.second().await {
+            return vec![second];
         }
         let Ok(Some((id, _))) = self.resource.ticket().await else { return Vec::new() };
         let copies = survey.open_copies(&label);
@@ -285,11 +332,12 @@ impl Entry {
     async fn start_over(&self, stage: &mut Stage, is_founder: bool) -> anyhow::Result<()> {
         self.store(stage, Stage::Joining).await?;
         self.resource.discard().await.map_err(failed)?;
-        self.remember(Record { is_founder, ..Record::default() }).await
+        self.remember(|_| Record { is_founder, ..Record::default() }).await
     }
 
-    async fn remember(&self, next: Record) -> anyhow::Result<()> {
+    async fn remember(&self, change: impl FnOnce(Record) -> Record) -> anyhow::Result<()> {
         let mut record = self.record.lock().await;
+        let next = change(record.clone());
         if *record != next {
             let mut batch = Batch::new();
             batch.put(&self.stages, record_key(&self.label), &serde_json::to_vec(&next)?);

@@ -79,6 +79,9 @@ impl Founding {
             if answer.open_copy().is_none() {
                 statement.terms.insert(entry.label.clone(), entry.terms.clone());
             }
+            if entry.has_joined().await {
+                statement.joined.insert(entry.label.clone());
+            }
             statement.answers.insert(entry.label.clone(), answer);
         }
         Ok(Reply { proof: self.own_proof(), name: self.settings.node.clone(), statement })
@@ -141,8 +144,11 @@ impl Founding {
         if own != list.parse().ok() {
             settings.insert("cluster.members".to_owned(), "another list".to_owned());
         }
-        let terms = BTreeMap::new();
-        Ok(Heard::Statement(Statement { answers, settings: Some(settings), terms }))
+        Ok(Heard::Statement(Statement {
+            answers,
+            settings: Some(settings),
+            ..Statement::default()
+        }))
     }
 
     async fn call<R>(&self, peer: PeerId, endpoint: &str) -> Result<R, CallFailed>

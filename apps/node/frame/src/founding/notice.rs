@@ -67,7 +67,7 @@ impl Notice {
         }
     }
 
-    fn says(&self) -> String {
+    pub(super) fn says(&self) -> String {
         match self {
             Self::Pending { labels, why, .. } => {
                 format!("not founded or joined yet: {}; {why}", labels.join(", "))
@@ -101,7 +101,7 @@ impl Notice {
         }
     }
 
-    fn advice(&self) -> String {
+    pub(super) fn advice(&self) -> String {
         let text = match self {
             Self::Pending { .. } => {
                 "start all of cluster.members with the same mesh and [cluster] settings, and with \
@@ -116,7 +116,8 @@ impl Notice {
             Self::Left { command, .. } => &format!("to return, run `{command} join TICKET`"),
             Self::Twice { is_second: true, .. } => {
                 "stop this node, move its data folder away, and start it with the other node's \
-                 address as --seed; what was written here meanwhile stays in that folder"
+                 address as --seed; what was written here meanwhile stays in that folder, and is \
+                 served again once [cluster] no longer lists the name"
             }
             Self::Twice { .. } => {
                 "run `aether doctor` on that node too; the node with the wrong one must leave it \

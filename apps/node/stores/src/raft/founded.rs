@@ -105,6 +105,10 @@ impl<A: RaftApp> Resource for Founded<A> {
         .boxed()
     }
 
+    fn stop(&self, why: String) -> BoxFuture<'_, ()> {
+        self.registry.stop(&self.name, why).boxed()
+    }
+
     fn discard(&self) -> BoxFuture<'_, Result<(), Problem>> {
         async {
             let withheld = self.withheld.lock().await.take();

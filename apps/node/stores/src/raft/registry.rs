@@ -139,6 +139,19 @@ impl<A: RaftApp> Registry<A> {
         self.remove(name).await?.ok()
     }
 
+    /// Closes an application, and lists it as failed.
+    pub(super) async fn stop(&self, name: &str, why: String) {
+        let entries = &self.0.entries;
+        let before = entries
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(name.to_owned(), Err(why));
+        (self.0.observer)(None).await;
+        if let Some(Ok(handle)) = before {
+            handle.close().await;
+        }
+    }
+
     /// Returns 503 if a name is reserved.
     fn check_free(&self, name: &str) -> Result<(), Problem> {
         let reserved = self.0.reserved.read().unwrap_or_else(PoisonError::into_inner);

@@ -101,6 +101,16 @@ impl Groups {
         self.while_closed(entry, resync.boxed()).await
     }
 
+    /// Closes a group, and lists it as failed.
+    pub(in crate::groups) async fn stop(&self, name: &str, why: String) {
+        let Ok(entry) = self.get(name).await else { return };
+        let failed = State::Failed { kind: entry.kind(), why };
+        let mut states = self.states().await;
+        if let Some(State::Open { member, .. }) = states.insert(entry.record.key(), failed) {
+            member.shutdown().await;
+        }
+    }
+
     async fn entry_of(&self, ticket: &PinnedTicket) -> Option<GroupEntry> {
         self.get(&ticket.genesis()?.id().ok()?.to_string()).await.ok()
     }

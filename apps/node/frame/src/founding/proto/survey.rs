@@ -1,6 +1,6 @@
 //! What a node concludes from the other nodes' replies in one round.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,8 @@ pub(crate) struct Statement {
     pub(crate) settings: Option<Terms>,
     /// The settings of each resource that isn't open, by label.
     pub(crate) terms: BTreeMap<String, Terms>,
+    /// The labels of the resources that the node has joined by its settings.
+    pub(crate) joined: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -88,6 +90,15 @@ impl Survey {
     pub(crate) fn open_copies(&self, label: &str) -> Vec<(&str, &Copy)> {
         let peers = self.members.iter().chain(&self.guests);
         peers.filter_map(|peer| Some((peer.name.as_str(), peer.open_copy(label)?))).collect()
+    }
+
+    /// Names a node that got another copy than `id` from the cluster, and not by hand.
+    pub(crate) fn has_joined_another(&self, label: &str, id: &str) -> Option<&str> {
+        let holder = self.members.iter().chain(&self.guests).find(|peer| {
+            peer.open_copy(label).is_some_and(|copy| copy.id != id)
+                && peer.statement().is_some_and(|said| said.joined.contains(label))
+        });
+        holder.map(|peer| peer.name.as_str())
     }
 
     /// Whether most of `members` members have opened the copy with this id.
@@ -168,6 +179,7 @@ mod tests {
             answers: [(label.to_owned(), Answer::Nothing)].into(),
             settings: Some(terms(settings)),
             terms: [(label.to_owned(), terms(own))].into(),
+            ..Statement::default()
         })
     }
 
@@ -192,6 +204,21 @@ mod tests {
             let why = survey.obstacle(LABEL, &terms("1")).unwrap();
             assert!(why.contains(expected), "{why}");
             assert_eq!(survey.answers(LABEL, &terms("1")), [Answer::Unknown], "{why}");
+        }
+    }
+
+    #[test]
+    fn only_another_copy_that_was_joined_by_settings_is_an_earlier_one() {
+        for (id, is_joined, holder) in
+            [("1", true, Some("x")), ("1", false, None), ("2", true, None)]
+        {
+            let stage = super::super::Stage::Open;
+            let copy = Copy { id: id.to_owned(), ticket: String::new(), stage };
+            let mut said = Statement::default();
+            said.answers.insert(LABEL.to_owned(), Answer::Has(copy));
+            said.joined.extend(is_joined.then(|| LABEL.to_owned()));
+            let survey = survey(Heard::Silence, Heard::Statement(said));
+            assert_eq!(survey.has_joined_another(LABEL, "2"), holder);
         }
     }
 
