@@ -117,12 +117,14 @@ fn peers(facts: &Facts) -> Finding {
             Some(match !facts.seeds.is_empty() && facts.seeds.iter().all(is_udp) {
                 true => {
                     "check that the seed is running and its port 4001 is open; UDP may be blocked \
-                     here, so also add its TCP address: /ip4/.../tcp/4001/p2p/..."
+                     here, so also add its TCP address: /ip4/.../tcp/4001/p2p/...; if the seeds \
+                     are gone for good, restart the node without them"
                 }
                 false => {
                     "check that the seed is running, is in the same mesh, and has port 4001 open; \
                      a local firewall may allow only outbound TCP to port 443, so have the seed \
-                     listen on that port too"
+                     listen on that port too; if the seeds are gone for good, restart the node \
+                     without them"
                 }
             }),
         ),
