@@ -1,6 +1,9 @@
 //! A member's side of a [recovery](crate::recovery).
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use aether_core::PublicKey;
 use aether_light::{Checkpoint, GroupId};
@@ -13,6 +16,7 @@ use crate::{
     error::SubmitError,
     execution::machine::StateMachine,
     recovery::{
+        anchor::Anchor,
         closed::ClosedGroup,
         error::RecoveryError,
         proto::{RecoveryPlan, Survivor},
@@ -51,7 +55,18 @@ impl<S: StateMachine> Group<S> {
         let others = survey::ask(node, self.id(), peers).await;
         let (own, mut status) = self.request(Request::Survivor).await?;
         status.unlink_silent(node);
-        Ok(RecoveryPlan::new(own, others, (&status.validators, &status.linked), validators)?)
+        let mut earlier = BTreeMap::new();
+        for other in &others {
+            if other.height < own.height
+                && let Ok(later) = self.headers(other.height).await
+            {
+                earlier.extend(later.first().map(|next| (next.height - 1, next.parent)));
+            }
+        }
+        let mut plan =
+            RecoveryPlan::new(own, others, (&status.validators, &status.linked), validators)?;
+        plan.check_history(Anchor::load(node.store(), &self.id())?.height, &earlier);
+        Ok(plan)
     }
 
     /// Ends the epoch without a quorum, and starts one with the plan's validators. The group keeps

@@ -30,10 +30,14 @@ use crate::{
 /// reached the height of the copy that is returned. [Shut it down](crate::Group::shutdown) first.
 ///
 /// # Errors
-/// No other member has a copy, the group is open, or storage fails.
+/// No other member has a copy that is as recent, the group is open, or storage fails.
 pub async fn resync(node: &Node, genesis: &Genesis) -> Result<Survivor, RecoveryError> {
     let closed = ClosedGroup::lock(node, genesis).await?;
     let source = closed.source(&closed.anchor).await?;
+    // A copy that can't be read has nothing to lose.
+    if closed.has_commands_after(&source).unwrap_or(false) {
+        return Err(RecoveryError::OthersBehind { height: source.height });
+    }
     // Blocks that an earlier ticket has pinned may be of the history that is discarded.
     let recoveries = closed.anchor.checkpoint.recoveries();
     let last = recoveries.last();
@@ -160,6 +164,14 @@ impl<'a> ClosedGroup<'a> {
         let others = survey::ask(self.node, self.group, survey::known_peers(self.node).await).await;
         let source = proto::source(&others, &anchor.lineage(&self.group));
         source.copied().ok_or(RecoveryError::NoOtherCopy)
+    }
+
+    /// Whether this copy continues another with blocks that aren't empty.
+    fn has_commands_after(&self, other: &Survivor) -> Result<bool, OpenError> {
+        let chain = self.chain()?;
+        let next = chain.header_at(other.height.saturating_add(1))?;
+        Ok(next.is_some_and(|next| next.parent == other.block)
+            && chain.read(other.height).flatten().any(|block| !block.is_empty()))
     }
 
     /// Marks the copy to be wiped, and drops the records that could bring its blocks back.

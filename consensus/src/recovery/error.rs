@@ -54,6 +54,16 @@ pub enum RecoveryError {
          start one that has not halted, or recover the group from this copy"
     )]
     NoOtherCopy,
+    /// The other copies are of the same history, but lack commands that the member's has.
+    #[error(
+        "this node's copy was kept, because the other member's ends at block {height} and lacks \
+         later commands: wait until it has caught up, start another, or recover the group"
+    )]
+    #[non_exhaustive]
+    OthersBehind {
+        /// The height of the copy that would replace the member's.
+        height: u64,
+    },
     /// The named validators don't form a valid set.
     #[error(transparent)]
     Validators(#[from] ValidatorsError),
@@ -77,6 +87,13 @@ impl fmt::Display for Objection {
             Self::Halted => {
                 return f.write_str(
                     "this node has halted, so its copy may be wrong: recover on one that has not",
+                );
+            }
+            Self::Behind(height) => {
+                return write!(
+                    f,
+                    "the history is known to reach block {height}, which would be lost: start a \
+                     member that has it, or restore a backup"
                 );
             }
             Self::Recovered(key) => (

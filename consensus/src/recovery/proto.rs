@@ -1,5 +1,7 @@
 //! Comparing the copies of a group, and deciding whether one should be recovered.
 
+use std::collections::BTreeMap;
+
 use aether_core::{
     Hash, PublicKey,
     wire::{Reader, WireError, Writer},
@@ -85,10 +87,12 @@ pub enum Objection {
     Halted,
     /// That member has the most blocks.
     Ahead(PublicKey),
-    /// That member has another block or state at the same height.
+    /// That member has another block than this one has at that height, or another state.
     Differs(PublicKey),
     /// That node would be a validator, but hasn't answered.
     Silent(PublicKey),
+    /// This member knows that the block at that height is final, but no copy that answered has it.
+    Behind(u64),
 }
 
 /// What [recovering](crate::Group::recover) a group from this member's copy would do.
@@ -150,6 +154,19 @@ impl RecoveryPlan {
         let silent = silent.map(|validator| Objection::Silent(validator.key));
         let objections = objections.into_iter().flatten().chain(silent).collect();
         Ok(Self { own, others, missing, validators, objections })
+    }
+
+    /// Adds the objections that follow from more than this member's latest block: the height that
+    /// it was told to reach, and the hashes of its earlier blocks, by height.
+    pub(crate) fn check_history(&mut self, anchor: u64, earlier: &BTreeMap<u64, Hash>) {
+        let forked = self.others.iter().find(|other| {
+            let differs = earlier.get(&other.height).is_some_and(|block| *block != other.block);
+            differs && other.lineage == self.own.lineage && !other.has_halted
+        });
+        self.objections.extend(forked.map(|other| Objection::Differs(other.key)));
+        if self.own.height + self.lost_blocks() < anchor {
+            self.objections.push(Objection::Behind(anchor));
+        }
     }
 
     /// Returns how many final blocks another survivor has beyond this member's.
@@ -241,6 +258,20 @@ mod tests {
         let recovered = Survivor { recoveries: 1, lineage: OTHER, ..copy(1) };
         assert_eq!(plan(recovered, &[copy(2)], &[]).objections, [NotJoined(key(2))]);
         assert_eq!(plan(recovered, &[copy(2)], &[key(1)]).objections, []);
+    }
+
+    #[test]
+    fn a_shorter_fork_and_a_block_that_nobody_has_are_objections() {
+        for (height, block, anchor, objection) in [
+            (5, copy(2).block, 9, None),
+            (5, OTHER, 9, Some(Differs(key(2)))),
+            (5, copy(2).block, 10, Some(Behind(10))),
+            (10, OTHER, 10, Some(Ahead(key(2)))),
+        ] {
+            let mut plan = plan(copy(1), &[Survivor { height, block, ..copy(2) }], &[]);
+            plan.check_history(anchor, &[(5, copy(1).block)].into());
+            assert_eq!(plan.objections, Vec::from_iter(objection));
+        }
     }
 
     #[test]

@@ -174,3 +174,19 @@ async fn a_proof_is_linked_to_an_election_and_to_a_recovery() {
         assert_eq!(client.check(0, &proof).unwrap(), unpinned.check(0, &proof).unwrap());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_is_behind_neither_replaces_the_latest_nor_is_recovered_unasked() {
+    let mesh = Mesh::new("behind", 2).await;
+    let genesis = mesh.genesis(1);
+    let groups = start(&mesh, 1, 2).await;
+    groups[1].clone().shutdown().await;
+    note(&groups[0], 1, 1).await;
+    let ticket = groups[0].pinned_ticket(mesh.node(0)).await.unwrap();
+    groups[0].clone().shutdown().await;
+    let follower = join(&mesh, 1, &ticket).await;
+    let kept = resync(mesh.node(0), &genesis).await;
+    assert!(matches!(kept, Err(RecoveryError::OthersBehind { .. })), "{kept:?}");
+    let plan = follower.plan_recovery(mesh.node(1), &[]).await.unwrap();
+    assert_eq!(plan.objections, [Objection::Behind(ticket.checkpoint().height())]);
+}
