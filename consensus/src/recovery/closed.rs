@@ -99,7 +99,10 @@ impl<'a> ClosedGroup<'a> {
         let epoch = last.map_or(0, |last| last.epoch + u64::from(last.next.is_some()));
         let snapshot = last.map_or(Hash::from_bytes([0; 32]), |last| last.applied.snapshot);
         let applied = Applied { height: tip.height, root: chain.root().hash(), snapshot };
-        let recovery = recovery::after(&self.group, &tip, epoch, applied, plan.validators.clone());
+        let [a, b, c, d, ..] = random_nonce();
+        let salt = u32::from_be_bytes([a, b, c, d]);
+        let recovery =
+            recovery::after(&self.group, &tip, epoch, applied, plan.validators.clone(), salt);
         let mut handovers = chain.handovers(0)?;
         handovers.push(recovery.clone());
         Ok(Checkpoint::new(&self.group, &handovers, &recovery.header))

@@ -190,3 +190,13 @@ async fn a_copy_that_is_behind_neither_replaces_the_latest_nor_is_recovered_unas
     let plan = follower.plan_recovery(mesh.node(1), &[]).await.unwrap();
     assert_eq!(plan.objections, [Objection::Behind(ticket.checkpoint().height())]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_recoveries_from_equal_copies_are_two_histories() {
+    let mesh = Mesh::new("twice", 3).await;
+    let mut groups = start(&mesh, 1, 3).await;
+    groups[0].clone().shutdown().await;
+    let first = recover(&mesh, &mut groups, 1, &[1]).await;
+    let second = recover(&mesh, &mut groups, 2, &[1]).await;
+    assert_ne!(first.checkpoint().recoveries(), second.checkpoint().recoveries());
+}

@@ -16,18 +16,22 @@ use crate::simplex::proto::{
 const ITEM: u8 = 0xff;
 
 /// Returns the recovery that ends `epoch` right after `tip`, whose state is `applied`.
+///
+/// `salt` tells two recoveries from one backup apart. It is added to the parent's view, which means
+/// nothing in a block that nobody votes for.
 pub(crate) fn after(
     group: &GroupId,
     tip: &Tip,
     epoch: u64,
     applied: Applied,
     next: Validators,
+    salt: u32,
 ) -> Handover {
     let header = Header {
         height: tip.height + 1,
         epoch,
         view: tip.view + 1,
-        parent_view: tip.view,
+        parent_view: tip.view + u64::from(salt),
         parent: tip.hash,
         proposer: 0,
         time: tip.time,
