@@ -10,6 +10,7 @@ mod links;
 pub(crate) mod metrics;
 pub(crate) mod options;
 mod recovery;
+mod starting;
 pub(crate) mod status;
 pub(crate) mod subscriptions;
 mod task;

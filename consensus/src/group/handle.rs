@@ -76,7 +76,7 @@ pub struct Group<S: StateMachine> {
     pub(super) recovered_by: watch::Receiver<Option<PeerId>>,
     /// The id that members link by: see [`Anchor::link_id`].
     pub(super) link_id: GroupId,
-    exit: Arc<Exit>,
+    pub(super) exit: Arc<Exit>,
     /// The number of commands sent, modulo 256.
     sent: Arc<AtomicU8>,
 }

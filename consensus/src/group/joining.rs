@@ -80,6 +80,10 @@ impl<S: StateMachine> Group<S> {
     /// Joins the group of a ticket, as a validator if its founding has a free slot and otherwise
     /// as a follower. Waits, without a timeout, until the group has started.
     ///
+    /// A ticket that you [made](Ticket::new) from a genesis starts the group once all its
+    /// validators have joined, if no connected node has a block of it. Its seeds must be
+    /// validators, and an only validator's ticket must have none.
+    ///
     /// The membership is stored, so the same call after a restart reopens the group. Cancelling
     /// does not withdraw from the founding: [`Memberships::leave`] does.
     ///
@@ -92,7 +96,11 @@ impl<S: StateMachine> Group<S> {
         options: Options,
     ) -> Result<Self, FoundingError> {
         let record = Memberships::open(node).await?.join(ticket, true).await?;
-        Self::open_listed(node, record.key(), machine, options).await
+        let group = Self::open_listed(node, record.key(), machine, options).await?;
+        if matches!(ticket.target, TicketTarget::Genesis(_)) {
+            group.start_if_new(node, &ticket.seeds).await;
+        }
+        Ok(group)
     }
 
     /// Like [`join`](Self::join), but does not apply for a validator slot.

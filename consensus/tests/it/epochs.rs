@@ -17,7 +17,7 @@ pub(crate) struct Council {
     is_earlier: bool,
 }
 
-const COUNCIL: Council = Council { is_earlier: false };
+pub(crate) const COUNCIL: Council = Council { is_earlier: false };
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Motion {

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use aether_consensus::{Group, Objection, PinnedTicket, RecoveryError, Ticket, resync};
+use aether_consensus::{
+    Group, Objection, Options, PinnedTicket, RecoveryError, Ticket, TicketTarget, resync,
+};
 use aether_light::{LightClient, LightError, Proof};
 
 use crate::{
-    epochs::{Council, Motion, elect, note, notes, open, until},
+    epochs::{COUNCIL, Council, Motion, elect, note, notes, open, until},
     groups::{Mesh, soon},
 };
 
@@ -199,4 +201,19 @@ async fn two_recoveries_from_equal_copies_are_two_histories() {
     let first = recover(&mesh, &mut groups, 1, &[1]).await;
     let second = recover(&mesh, &mut groups, 2, &[1]).await;
     assert_ne!(first.checkpoint().recoveries(), second.checkpoint().recoveries());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ticket_that_was_made_from_a_genesis_starts_the_group() {
+    for (validators, seeds) in [(1, 0), (2, 0), (4, 1)] {
+        let mesh = Mesh::new("handmade", validators).await;
+        let seeds = mesh.node(0).addresses().await.unwrap().into_iter().take(seeds);
+        let ticket = Ticket::new(TicketTarget::Genesis(mesh.genesis(validators)), seeds);
+        let mut groups = Vec::new();
+        for index in 0..validators {
+            let joining = Group::join(mesh.node(index), &ticket, COUNCIL, Options::default());
+            groups.push(joining.await.unwrap());
+        }
+        assert_eq!(note(&groups[0], 0, 1).await, 0);
+    }
 }
