@@ -45,7 +45,9 @@ impl PeerClock {
     }
 
     pub(crate) fn update(&mut self, now: Time, millis: u64) {
-        if millis >= self.at(now) || now.since(self.0.at) > READING_LIFETIME {
+        // No delay makes a report show less than an earlier one did.
+        let is_set_back = millis < self.0.millis;
+        if is_set_back || millis >= self.at(now) || now.since(self.0.at) > READING_LIFETIME {
             *self = Self::new(now, millis);
         }
     }

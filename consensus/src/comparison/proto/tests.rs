@@ -243,3 +243,10 @@ fn a_member_that_keeps_up_with_a_fast_group_over_a_slow_link_is_current() {
         hear(&mut comparison, now + Duration::from_millis(600), height, &[]);
     }
 }
+
+#[test]
+fn a_clock_that_is_set_back_counts_at_once() {
+    let mut comparison = among(3, &[Report { clock: NOON + 60_000, ..sound(10) }; 2]);
+    hear(&mut comparison, HOUR, 10, &[sound(10)]);
+    assert_eq!(comparison.time(HOUR, NOON), NOON);
+}
