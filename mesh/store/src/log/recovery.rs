@@ -28,10 +28,17 @@ pub(super) fn verify<'a>(
 
 /// Whether the record at `start` only looks torn, because it has zeros of its own.
 fn has_flipped_bit(chain: Chain, bytes: &[u8], start: usize) -> bool {
-    mend(chain, &mut bytes[start..].to_vec()).is_some_and(|offset| {
-        let flipped = start + offset;
-        let sector = start.max(flipped / SECTOR * SECTOR);
-        !damage::has_gap(bytes, sector..flipped + 1, SECTOR)
+    let end = record_end(bytes, start);
+    if end > bytes.len().min(start + MAX_MENDED) {
+        return false;
+    }
+    let mut record = bytes[start..].to_vec();
+    let sectors = (start / SECTOR..end.div_ceil(SECTOR))
+        .map(|sector| start.max(sector * SECTOR)..end.min((sector + 1) * SECTOR));
+    // A sector of zeros may never have been written.
+    sectors.filter(|sector| !damage::has_gap(bytes, sector.clone(), SECTOR)).any(|sector| {
+        let within = sector.start - start..sector.end - start;
+        damage::mend_bit(&mut record, within, |bytes| is_record(chain, bytes)).is_some()
     })
 }
 
@@ -41,8 +48,11 @@ fn mend(chain: Chain, bytes: &mut [u8]) -> Option<usize> {
     if end > bytes.len().min(MAX_MENDED) {
         return None;
     }
-    let is_valid = |bytes: &[u8]| matches!(next_record(chain, bytes), Next::Record { .. });
-    damage::mend_bit(bytes, 0..end, is_valid)
+    damage::mend_bit(bytes, 0..end, |bytes| is_record(chain, bytes))
+}
+
+fn is_record(chain: Chain, bytes: &[u8]) -> bool {
+    matches!(next_record(chain, bytes), Next::Record { .. })
 }
 
 /// What is left of a log.
