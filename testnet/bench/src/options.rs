@@ -203,7 +203,7 @@ impl ValueEnum for Workload {
             ),
             Self::Program => {
                 Some(PossibleValue::new("program").help(
-                    "The store, a ledger, the edge and a route of one `aether`, beside another",
+                    "The store, a ledger, a group and the edge of one `aether`, beside another",
                 ))
             }
             Self::Distance => Some(

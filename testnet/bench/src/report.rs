@@ -168,6 +168,7 @@ pub const GOALS: &[Goal] = &[
     at_least("program/puts", 0.95),
     at_least("program/gets", 0.95),
     at_least("program/payments", 0.95),
+    at_least("program/commands", 0.95),
     at_least("program/hits", 0.95),
     at_least("program/route", 0.95),
 ];

@@ -5,6 +5,7 @@
 //!   was put, and must return its value.
 //! - **Payments** by the HTTP API, 256 in flight. Each must be answered as final, and the accounts'
 //!   nonces and coins must add up in the end.
+//! - **Commands** to a group by the HTTP API, 256 in flight. Each must take effect once.
 //! - **Hits** of one edge, for a page of 1 KiB, by `wrk`. None may reach the origin.
 //! - **A route** that does little, `/health/live`, by `wrk`.
 //!
@@ -13,6 +14,7 @@
 //! encoded before a turn and answers are checked after it, so a debug build of the bench will do.
 
 mod clients;
+mod commands;
 mod grpc;
 mod http1;
 mod payments;
@@ -24,6 +26,7 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context as _, Result};
 
 use self::{
+    commands::Commands,
     payments::Payments,
     store::{Entries, Store},
     web::Site,
@@ -39,17 +42,19 @@ enum Load {
     Puts,
     Gets,
     Payments,
+    Commands,
     Hits,
     Route,
 }
 
 /// Each load, with its metric and the name of one operation.
-const LOADS: [(Load, &str, &str); 5] = [
+const LOADS: [(Load, &str, &str); 6] = [
     (Load::Hits, "hits", "hit"),
     (Load::Route, "route", "request"),
     (Load::Puts, "puts", "put"),
     (Load::Gets, "gets", "get"),
     (Load::Payments, "payments", "payment"),
+    (Load::Commands, "commands", "command"),
 ];
 
 /// The measurements of one turn.
@@ -75,6 +80,7 @@ struct Subject<'a> {
     testnet: Testnet,
     store: Store<'a>,
     payments: Payments,
+    commands: Commands,
     site: Site,
 }
 
@@ -82,8 +88,9 @@ impl<'a> Subject<'a> {
     async fn start(program: &Path, entries: &'a Entries) -> Result<Self> {
         let testnet = Testnet::up(program, None).await?;
         let payments = Payments::fund(&testnet).await?;
+        let commands = Commands::found(&testnet).await?;
         let site = Site::start(&testnet).await?;
-        Ok(Self { testnet, store: Store::new(entries), payments, site })
+        Ok(Self { testnet, store: Store::new(entries), payments, commands, site })
     }
 
     async fn take_turn(&mut self, load: Load) -> Result<Turn> {
@@ -91,6 +98,7 @@ impl<'a> Subject<'a> {
             Load::Puts => self.store.puts(&self.testnet),
             Load::Gets => self.store.gets(&self.testnet),
             Load::Payments => self.payments.pay(&self.testnet),
+            Load::Commands => self.commands.add(&self.testnet),
             Load::Hits => self.site.hits(&self.testnet).await,
             Load::Route => web::route(&self.testnet).await,
         }
@@ -98,6 +106,7 @@ impl<'a> Subject<'a> {
 
     async fn finish(self) -> Result<()> {
         self.payments.audit(&self.testnet).await?;
+        self.commands.audit(&self.testnet).await?;
         self.testnet.run(&["testnet", "down"]).await
     }
 }

@@ -77,12 +77,17 @@ impl Testnet {
 
     /// Runs a command of the program against the first node.
     pub(super) async fn run(&self, arguments: &[&str]) -> Result<()> {
+        self.run_at(1, arguments).await.map(drop)
+    }
+
+    /// Runs a command against a node, counted from 1, and returns what it prints.
+    pub(super) async fn run_at(&self, node: usize, arguments: &[&str]) -> Result<String> {
         let mut command = command(&self.program, &self.folder)?;
-        command.env("AETHER_DATA", self.folder.path().join("testnet/node1"));
+        command.env("AETHER_DATA", self.folder.path().join(format!("testnet/node{node}")));
         let output = command.env("AETHER_PASSWORD", "dev").args(arguments).output().await?;
         let said = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "`aether {}` failed: {said}", arguments.join(" "));
-        Ok(())
+        Ok(String::from_utf8(output.stdout)?)
     }
 
     /// Returns the CPU time that the nodes have used so far.

@@ -11,9 +11,9 @@ use peer_sample::now;
 
 use super::clients::Answers;
 
-pub(super) fn encode_post(path: &str, body: &[u8]) -> Vec<u8> {
+pub(super) fn encode_post(path: &str, media_type: &str, body: &[u8]) -> Vec<u8> {
     let head = format!(
-        "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/octet-stream\r\n\
+        "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: {media_type}\r\n\
          content-length: {}\r\n\r\n",
         body.len()
     );

@@ -54,7 +54,11 @@ impl Payments {
         for (payer, unsent) in self.unsent.iter_mut().enumerate() {
             while unsent.len() < STOCK {
                 let payment = self.payers.pay(&self.ledger, payer)?;
-                unsent.push(http1::encode_post(&path, &payment.encode()));
+                unsent.push(http1::encode_post(
+                    &path,
+                    "application/octet-stream",
+                    &payment.encode(),
+                ));
             }
         }
         let ports = &testnet.api_ports;
