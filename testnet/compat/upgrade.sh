@@ -10,7 +10,8 @@
 # AETHER_BUILT names a folder with this tree's `aether`, built already.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
-need_old "${1:-$last_release}"
+release=${1:-$last_release}
+need_old "$release"
 old=$(realpath "$AETHER_OLD")
 new=$("$root/testnet/built.sh" -p aether-node)/aether
 isolate
@@ -177,7 +178,7 @@ for kind in "${kinds[@]}"; do cp "$kind.so-far" "$kind.saved"; done
 must on 5 backup create node.backup
 must "$new" backup verify node.backup
 
-way_back=$(on 1 upgrade check -o json | jq -r .way_back)
+way_back=$(on 1 upgrade check --to "${release:0:7}" -o json | jq -r .way_back)
 if [[ $way_back == true ]]; then
     must on 1 drain --timeout 60s
     replace 1 "$old"
