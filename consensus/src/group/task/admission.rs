@@ -87,7 +87,9 @@ impl<S: StateMachine> Driver<S> {
         }
         let was_waiting = self.admission.is_some() && self.config.me.is_some();
         if was_waiting && self.lacks_blocks() {
-            let reason = "this member knows of later blocks: start a member that has them".into();
+            let reason = "this member knows of later blocks: start a member that has them, or \
+                          recover the group without them"
+                .into();
             return drop(reply.send(Err(SubmitError::Refused { reason })));
         }
         if was_waiting {
@@ -111,7 +113,8 @@ impl<S: StateMachine> Driver<S> {
         let is_overdue = self.admission.as_ref().is_some_and(|waiting| waiting.is_overdue(now));
         let is_behind = self.lacks_blocks() || self.simplex.has_peer_ahead();
         let is_alone = self.peers.first().is_none() || (self.config.decides_alone() && !is_behind);
-        if is_overdue && self.is_unadmitted() && is_alone {
+        let has_lost_blocks = self.config.decides_alone() && self.progress().behind_for.is_some();
+        if is_alone && (has_lost_blocks || (is_overdue && self.is_unadmitted())) {
             self.fail_requests(&SubmitError::Unadmitted);
         }
     }

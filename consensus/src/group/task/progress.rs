@@ -109,7 +109,8 @@ impl<S: StateMachine> Driver<S> {
             earlier.filter(|(at, _)| *at == height).unwrap_or((height, now()))
         };
         let is_waiting = self.simplex.view_timer(self.clock.now()).is_some();
-        self.behind_since = self.simplex.is_behind().then(|| since(self.behind_since));
+        let is_behind = self.simplex.is_behind() || height < self.anchor.height;
+        self.behind_since = is_behind.then(|| since(self.behind_since));
         self.waiting_since = is_waiting.then(|| since(self.waiting_since));
         self.is_waiting_for_disk = self.log.waited() > MIN_STALL
             || self.stalled_until.is_some()

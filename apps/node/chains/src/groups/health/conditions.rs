@@ -122,7 +122,9 @@ fn advice(subject: Subject<'_>, health: &Health) -> Option<String> {
         Condition::Voting => return start,
         Condition::CatchingUp(_) => "wait, and use another member meanwhile".to_owned(),
         Condition::Behind(_) => format!(
-            "it may be fetching a snapshot; if this lasts, compare the copies with {}",
+            "it may be fetching a snapshot; if this lasts, start the members that have the \
+             blocks, and compare the copies with {}; if none has them, restore a backup or run \
+             {recover}",
             subject.command("recover", "--dry-run")
         ),
         Condition::WaitingForDisk => "free up disk space on this node, or check its disk".into(),
