@@ -48,6 +48,11 @@ impl Setting {
     pub(crate) const fn is_cluster(&self) -> bool {
         matches!(self.founding, Founding::Settings | Founding::MistypedSettings(_))
     }
+
+    /// A cluster of one or two founders has one copy of each shard, however many nodes join.
+    pub(crate) fn has_lone_shards(&self) -> bool {
+        self.family == Family::Shards && self.is_cluster() && self.voters < REPLICAS
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -371,9 +376,8 @@ impl Planner {
     }
 
     fn keeps_all_shards(&self, lost: usize) -> bool {
-        // A cluster of one or two founders has one copy of each shard, however many nodes join.
-        let is_small = self.setting.is_cluster() && self.setting.voters < REPLICAS;
-        self.setting.family != Family::Shards || lost < if is_small { 1 } else { REPLICAS }
+        let copies = if self.setting.has_lone_shards() { 1 } else { REPLICAS };
+        self.setting.family != Family::Shards || lost < copies
     }
 }
 

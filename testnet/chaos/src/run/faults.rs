@@ -92,6 +92,8 @@ impl Run {
         match fault {
             Fault::Cut | Fault::FullDisk => self.sandbox.is_some(),
             Fault::Clock(_) => self.faketime.is_some(),
+            // Each of the two processes would be the whole quorum of its shards.
+            Fault::KeyTwice if self.plan.setting.has_lone_shards() => false,
             Fault::KeyTwice => scene.voters.len() >= 4 || !scene.voters.contains(&nodes[0]),
             _ => true,
         }
