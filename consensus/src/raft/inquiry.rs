@@ -12,7 +12,7 @@
 //! | first byte | the node has | then |
 //! |---|---|---|
 //! | 0 | no group of that name | |
-//! | 1 | another of that name | whether that is superseded (1), and the [`Tombstone`]s of its predecessors |
+//! | 1 | another of that name | whether that is superseded or halted (1), and the [`Tombstone`]s of its predecessors |
 //! | 2 | that group | its own proof (32), those tombstones, and a flag (1) with the [`Report`] if it has one |
 
 use std::time::Duration;
@@ -116,7 +116,13 @@ impl Parties {
         Answer(if question.proof == self.proof(ASKER, secret) {
             Held::Same { proof: self.proof(ANSWERER, secret), predecessors, report: report() }
         } else {
-            Held::Other { is_superseded: succession.successor.is_some(), predecessors }
+            // A halted copy asks nobody, so it never learns of a successor. It serves nothing.
+            let has_halted =
+                report().is_some_and(|report| !report.is_running && report.halt().is_some());
+            Held::Other {
+                is_superseded: succession.successor.is_some() || has_halted,
+                predecessors,
+            }
         })
     }
 

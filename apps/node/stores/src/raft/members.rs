@@ -109,6 +109,7 @@ impl<A: SingleGroup> Registry<A> {
             checks::check_recovery(registry.subject(&name), &health, force)?;
             let recovered = A::recover(registry.node(), &name).await?;
             registry.insert(&name, Ok(recovered)).await;
+            registry.wait_for_predecessor(&name).await;
             Ok(())
         })
         .await

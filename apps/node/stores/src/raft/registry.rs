@@ -332,7 +332,7 @@ impl<A: RaftApp> Registry<A> {
 
     /// Waits until the members of a replaced group have stopped, so that none of them acknowledges
     /// a write afterwards. The CLI warns about members that don't stop in time.
-    async fn wait_for_predecessor(&self, name: &str) {
+    pub(super) async fn wait_for_predecessor(&self, name: &str) {
         let cluster = Cluster { kind: A::KIND, name };
         let stopped = async {
             while namesakes(self.node(), cluster).await.is_ok_and(|nodes| !nodes.is_empty()) {
