@@ -31,7 +31,7 @@ pub const MAX_VALIDATORS: usize = 100;
 pub(crate) const STAKES: u8 = b's';
 
 /// The key prefix of seats: the weights of validators that a recovery has named, and for which no
-/// coins are staked. Staking for such a validator replaces its seat.
+/// coins are staked. A stake of at least that weight replaces the seat.
 const SEATS: u8 = b'S';
 
 /// The key of a node.
@@ -179,8 +179,9 @@ impl Host<'_> {
             Some(stake) => stake.coins,
         };
         let all = before.saturating_add(coins);
-        if all < least.max(1) {
-            return Err(StakeError::Few { least: least.max(1) });
+        let least = least.max(self.seat_of(validator).unwrap_or(1));
+        if all < least {
+            return Err(StakeError::Few { least });
         }
         self.pay(&sender, &stake_account(), coins)?;
         self.unseat(validator);
@@ -253,9 +254,13 @@ impl Host<'_> {
         }
     }
 
+    fn seat_of(&self, validator: &PublicKey) -> Option<u64> {
+        Some(u64::from_be_bytes(*self.row(&seat_row(validator))?.first_chunk()?))
+    }
+
     fn unseat(&mut self, validator: &PublicKey) {
         // Removing a row that doesn't exist would still change the state root.
-        if self.row(&seat_row(validator)).is_some() {
+        if self.seat_of(validator).is_some() {
             self.set_row(seat_row(validator), None);
             self.stakes_changed = true;
         }

@@ -34,7 +34,8 @@ async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
 
     done(&two, &["join", &old]);
     done(&two, &["redeem", "coins", "--node", &lost]);
-    done(&two, &["stake", "coins", "5"]);
+    assert!(failure(&run(&two, &["stake", "coins", "5"]), 1).contains("stake too low"));
+    done(&two, &["stake", "coins", "50"]);
     until("the new stake to count", || async { status().await.epoch == 3 }).await;
     done(&two, &["send", "coins", "main", "1"]);
     assert_eq!(two.client.ledger("coins").await.unwrap().validators.len(), 1);
