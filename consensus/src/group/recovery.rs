@@ -28,6 +28,9 @@ use crate::{
 /// The interval at which validators that are up, but not linked, are asked for their copies.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The time that a validator gets to open the group again, as after a recovery of its own.
+const REOPENING: Duration = Duration::from_secs(2);
+
 impl<S: StateMachine> Group<S> {
     /// Like [`ticket`](Self::ticket), with a checkpoint at this member's latest final block. Only
     /// such a ticket leads into a group that was [recovered](Self::recover).
@@ -48,11 +51,17 @@ impl<S: StateMachine> Group<S> {
         node: &Node,
         validators: &[PublicKey],
     ) -> Result<RecoveryPlan, RecoveryError> {
-        let mut peers = survey::known_peers(node).await;
+        let known = survey::known_peers(node).await;
         let current = self.status().await?.validators;
-        peers.extend(current.iter().map(|validator| peer_id(&validator.key)));
+        let current: BTreeSet<_> = current.iter().map(|one| peer_id(&one.key)).collect();
+        let mut peers = &known | &current;
         peers.extend(validators.iter().map(peer_id));
-        let others = survey::ask(node, self.id(), peers).await;
+        let mut others = survey::ask(node, self.id(), peers.clone()).await;
+        let answered: BTreeSet<_> = others.iter().map(|other| peer_id(&other.key)).collect();
+        if !(&known & &current).is_subset(&answered) {
+            tokio::time::sleep(REOPENING).await;
+            others = survey::ask(node, self.id(), peers).await;
+        }
         let (own, mut status) = self.request(Request::Survivor).await?;
         status.unlink_silent(node);
         let mut earlier = BTreeMap::new();
