@@ -185,7 +185,8 @@ impl<'a> Subject<'a> {
     pub fn unanswered(&self) -> Verdict {
         Verdict::new(ReplicaCondition::Joining, "joining: no member has responded yet").advise(
             format!(
-                "check that a member is running and listed by `aether peers`; to cancel, run {}",
+                "check that a member is running and listed by `aether peers`, and run `aether \
+                 doctor` there, since members without a majority admit no node; to cancel, run {}",
                 { self.forget_command() }
             ),
         )

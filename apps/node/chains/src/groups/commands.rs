@@ -89,14 +89,21 @@ async fn join(common: &Common, args: JoinArgs) -> anyhow::Result<()> {
     let JoinArgs { ticket, follow, force, remote } = args;
     let node = Connected::new(common, &remote)?;
     let ticket = read_ticket(ticket)?;
-    let is_recovered = PinnedTicket::decode(&ticket)
-        .is_ok_and(|ticket| !ticket.checkpoint().recoveries().is_empty());
-    let group = node.explain(match force || is_recovered || ticket.len() > LONG_TICKET {
+    let recoveries = |text: &str| {
+        PinnedTicket::decode(text).map_or(0, |ticket| ticket.checkpoint().recoveries().len())
+    };
+    let listed = recoveries(&ticket);
+    let group = node.explain(match force || listed > 0 || ticket.len() > LONG_TICKET {
         true => {
             node.client.accept_group_ticket(&types::GroupTicket { ticket, follow }, force).await
         }
         false => node.client.join_group(&ticket, follow).await,
     })?;
+    if node.client.group_ticket(&group.id).await.is_ok_and(|own| recoveries(&own.ticket) > listed) {
+        output::note(
+            "this node stays with a recovery that the ticket lacks; --force gives that history up",
+        );
+    }
     match common.output {
         Output::Json => Ok(output::json(&group)?),
         Output::Table => {

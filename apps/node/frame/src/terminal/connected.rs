@@ -94,6 +94,8 @@ impl Connected {
                 ClientError::Refused(Problem { status: 401, .. }) | ClientError::Untrusted { .. },
                 Some(system),
             ) => anyhow::Error::new(error).context(system.advice()),
+            (ClientError::Refused(Problem { status: 405, .. }), _) => anyhow::Error::new(error)
+                .context("the node's release may lack this request: upgrade the node"),
             _ => error.into(),
         })
     }

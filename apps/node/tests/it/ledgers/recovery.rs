@@ -1,7 +1,7 @@
 //! `aether ledger recover`.
 
 use super::{done, run};
-use crate::support::{Node, failure, output, stdout, until};
+use crate::support::{Node, failure, output, stderr, stdout, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
@@ -32,7 +32,8 @@ async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
     let stale = failure(&run(&two, &["verify", "after.proof", "--ticket", &old]), 1);
     assert!(stale.contains("get a new ticket"), "{stale}");
 
-    done(&two, &["join", &old]);
+    let outdated = run(&two, &["join", &old]);
+    assert!(outdated.status.success() && stderr(&outdated).contains("stays with a recovery"));
     done(&two, &["redeem", "coins", "--node", &lost]);
     assert!(failure(&run(&two, &["stake", "coins", "5"]), 1).contains("stake too low"));
     done(&two, &["stake", "coins", "50"]);

@@ -30,7 +30,10 @@ pub(super) async fn run(common: &Common, command: Recovery) -> anyhow::Result<()
         Recovery::Admit(GroupArgs { group, remote }) => {
             let node = Connected::new(common, &remote)?;
             let group = node.explain(node.client.admit_to_group(&group).await)?;
-            report(common, &group, "if this validator was waiting to be admitted, it no longer is")
+            let note = "this node no longer waits to be admitted; if it has lost its votes and \
+                        the other validators are no quorum, the group must still be recovered: \
+                        see `aether doctor`";
+            report(common, &group, note)
         }
         Recovery::ConfirmTime(GroupArgs { group, remote }) => {
             let node = Connected::new(common, &remote)?;
