@@ -239,10 +239,18 @@ fn clock(facts: &Facts) -> Option<Finding> {
     let mut ahead = facts.ahead.clone();
     ahead.sort_unstable();
     let median = ahead.len().checked_sub(1).map_or(Duration::ZERO, |last| ahead[last / 2]);
-    if median > MAX_LEAD {
-        let by = output::duration(median.as_secs_f64());
+    let by = output::duration(median.as_secs_f64());
+    if median > MAX_LEAD && ahead.len() > 1 {
         let says = format!("this machine's clock is at least {by} behind most members' clocks");
         return Some(problem("clock", &says, Some(ADVICE)));
+    }
+    if median > MAX_LEAD && facts.wrong_clocks.is_empty() {
+        // A member's start time never goes back, even after its clock was set.
+        let says = format!(
+            "the only other member dates its start {by} ahead: this machine's clock is slow, or \
+             that member's is or was fast"
+        );
+        return Some(info("clock", &says, Some(ADVICE)));
     }
     let seconds = *facts.wrong_clocks.first()?;
     let by = output::duration(seconds.unsigned_abs() as f64);

@@ -99,6 +99,7 @@ fn a_clock_is_wrong_if_most_others_are_ahead() {
     let some = Duration::from_secs(60);
     let clock = finding_text("clock", true, |facts| facts.ahead = vec![some, hour, hour]);
     has(&clock, &["1h", "behind", "NTP"]);
+    has(&finding_text("clock", false, |facts| facts.ahead = vec![hour]), &["1h", "or was fast"]);
     for ahead in [vec![], vec![some, some, hour], vec![Duration::ZERO, hour], vec![MAX_LEAD]] {
         let facts = Facts { ahead, ..at_home() };
         assert!(diagnose(&facts).ok, "{facts:?}");
