@@ -8,7 +8,7 @@ use super::{
     Halt,
     concerns::{self, Concern},
     inquiry::Finding,
-    proto::{LogId, ReplicaId},
+    proto::{LogId, Membership, ReplicaId},
     report::Report,
 };
 
@@ -86,6 +86,20 @@ impl Finding {
             _ => None,
         }
     }
+
+    pub(super) fn is_disk_full(&self) -> bool {
+        self.report().is_some_and(|report| report.is_running && !report.is_writable)
+    }
+}
+
+/// Whether full disks leave too few voters to store an entry. Those voters still confirm reads.
+pub(super) fn lacks_room(findings: &BTreeMap<PublicKey, Finding>, members: &Membership) -> bool {
+    let may_store = |id: &ReplicaId| {
+        let finding = findings.get(&id.node);
+        let state = state(id, finding, Leader::None);
+        finding.is_none() || (state.is_up() && state != MemberState::DiskFull)
+    };
+    findings.values().any(Finding::is_disk_full) && !members.has_quorum(may_store)
 }
 
 /// The leader of a group, as determined from the nodes' answers.

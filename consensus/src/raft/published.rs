@@ -75,6 +75,8 @@ pub(super) struct Published {
     pub(super) changes: ChangeReader,
     /// The time by the voters' clocks, and when they were read.
     pub(super) clock: (u64, Instant),
+    /// Whether other voters' full disks keep the group from taking writes.
+    pub(super) lacks_room: bool,
     /// The reason for which the replica has stopped.
     pub(super) stopped: Option<SubmitError>,
 }

@@ -20,6 +20,7 @@ use super::{
     error::OpenError,
     executor::{Executor, Machine},
     handle::Options,
+    health::lacks_room,
     inquiry::Finding,
     journal::Journal,
     links::{Envelope, Links},
@@ -139,6 +140,7 @@ impl Replica {
             layers: Vec::new(),
             changes,
             clock: (reading.time, env::now()),
+            lacks_room: false,
             stopped: halt.map(Into::into),
         };
         Ok(Self {
@@ -259,6 +261,7 @@ impl Replica {
         self.check_halt(now, io).inspect_err(|_| self.discard_fetched(io))?;
         self.read_clocks(now, wall);
         self.published.send_if_modified(|published| {
+            published.lacks_room = lacks_room(&self.answers, self.raft.log().membership());
             published.clock = (self.reading.time, env::now());
             false
         });

@@ -40,13 +40,16 @@ impl<S> RaftGroup<S> {
 
     /// Waits until this member is ready: it has finished joining, a majority has confirmed its
     /// leader, and it has applied all entries committed before the call. Fails immediately if the
-    /// member knows no leader or is still joining.
+    /// member knows no leader or is still joining, or if too many voters have full disks.
     ///
     /// # Errors
     /// The member is not ready, or has stopped.
     pub async fn ready(&self) -> Result<(), SubmitError> {
         let status = self.status()?;
-        if status.leader.is_none() || !status.has_joined() {
+        if status.leader.is_none()
+            || !status.has_joined()
+            || self.opened.published.borrow().lacks_room
+        {
             return Err(SubmitError::Expired);
         }
         self.call(GroupRequest::Read).await

@@ -188,3 +188,22 @@ fn halts_and_wrong_times_are_named() {
         assert_eq!(health.best_copy(&key(0)) == Some(key(0)), is_sound);
     }
 }
+
+#[test]
+fn room_is_lacking_if_a_full_disk_is_needed_for_a_majority() {
+    for voters in 1..=5_u8 {
+        for (full, down) in
+            (0..=voters).flat_map(|full| (0..=voters - full).map(move |down| (full, down)))
+        {
+            let Group(mut findings) = Group::new(&Vec::from_iter(0..voters), &[]);
+            let members = findings[&key(0)].report().unwrap().membership.clone();
+            for finding in findings.values_mut().take(full.into()) {
+                if let Finding::Copy { report: Some(report), .. } = finding {
+                    report.is_writable = false;
+                }
+            }
+            findings.extend((full..full + down).map(|node| (key(node), Finding::Down)));
+            assert_eq!(lacks_room(&findings, &members), full > 0 && 2 * (full + down) >= voters);
+        }
+    }
+}

@@ -99,7 +99,10 @@ impl Replica {
     pub(in crate::raft) fn needs_answer(&self, peer: &PublicKey) -> bool {
         let is_disputed = self.misses.keys().any(|voter| self.executor.comparison.differs(voter));
         let is_unclear = self.misses.get(peer).is_none_or(|count| (1..MAX_MISSES).contains(count));
-        self.is_unchecked || is_disputed || is_unclear
+        self.is_unchecked
+            || is_disputed
+            || is_unclear
+            || self.answers.get(peer).is_some_and(Finding::is_disk_full)
     }
 
     /// Whether local requests must wait, because this replica's state may not be its leader's.
