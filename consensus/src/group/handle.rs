@@ -11,7 +11,7 @@ use std::{
 use aether_core::{PublicKey, SecretKey};
 use aether_light::{Genesis, GroupId, Handover, Proof, RowProof};
 use aether_mesh::{
-    Node, PeerId, Running,
+    Node, Running,
     traces::{Span, SpanKind},
 };
 use tokio::sync::{mpsc, oneshot, watch};
@@ -35,7 +35,7 @@ use crate::{
         replies::Answer,
     },
     permits,
-    recovery::{anchor::Anchor, survey},
+    recovery::{anchor::Anchor, proto::lookout::Split, survey},
     simplex::proto::item::MAX_COMMAND,
 };
 
@@ -73,7 +73,7 @@ pub struct Group<S: StateMachine> {
     pub(super) key: Arc<SecretKey>,
     pub(super) requests: mpsc::Sender<Request<S>>,
     pub(super) changes: ChangeReader,
-    pub(super) recovered_by: watch::Receiver<Option<PeerId>>,
+    pub(super) split: watch::Receiver<Split>,
     /// The id that members link by: see [`Anchor::link_id`].
     pub(super) link_id: GroupId,
     pub(super) exit: Arc<Exit>,
@@ -90,7 +90,7 @@ impl<S: StateMachine> Clone for Group<S> {
             key: self.key.clone(),
             requests: self.requests.clone(),
             changes: self.changes.clone(),
-            recovered_by: self.recovered_by.clone(),
+            split: self.split.clone(),
             link_id: self.link_id,
             exit: self.exit.clone(),
             sent: self.sent.clone(),
@@ -152,7 +152,7 @@ impl<S: StateMachine> Group<S> {
         let (exit, changes) =
             task::start(node, genesis.clone(), machine, options, anchor, receiver).await?;
         let surveyor = Surveyor::new(node, id, &requests);
-        let recovered_by = surveyor.recovered_by.subscribe();
+        let split = surveyor.split.subscribe();
         surveyor.spawn(questions, Box::pin(exit.clone().ended()));
         let (genesis, key) = (Arc::new(genesis.clone()), Arc::new(node.secret_key().clone()));
         let sent = Arc::default();
@@ -163,7 +163,7 @@ impl<S: StateMachine> Group<S> {
             key,
             requests,
             changes,
-            recovered_by,
+            split,
             link_id,
             exit,
             sent,

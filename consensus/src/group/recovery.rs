@@ -2,12 +2,16 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use aether_core::PublicKey;
 use aether_light::{Checkpoint, GroupId};
-use aether_mesh::{Incoming, Node, PeerId, identity::peer_id};
+use aether_mesh::{
+    Incoming, Node, PeerId,
+    identity::{peer_id, public_key},
+};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -19,13 +23,16 @@ use crate::{
         anchor::Anchor,
         closed::ClosedGroup,
         error::RecoveryError,
-        proto::{RecoveryPlan, Survivor},
+        proto::{
+            RecoveryPlan, Survivor,
+            lookout::{Lookout, Split},
+        },
         survey,
         ticket::PinnedTicket,
     },
 };
 
-/// The interval at which validators that are up, but not linked, are asked for their copies.
+/// The interval between the rounds of the [`Lookout`].
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The time that a validator gets to open the group again, as after a recovery of its own.
@@ -100,10 +107,15 @@ impl<S: StateMachine> Group<S> {
         Ok(self.pin(node, checkpoint).await?)
     }
 
-    /// Returns a validator that claims to have accepted a recovery which this member has not. The
+    /// Returns a node that claims to have accepted a recovery which this member has not. The
     /// claim has no effect: it is for the operator, who may get a ticket from that node.
     pub fn recovered_by(&self) -> Option<PeerId> {
-        *self.recovered_by.borrow()
+        self.split.borrow().recovered.as_ref().map(peer_id)
+    }
+
+    /// Returns a node that claims to be in the group without this member's last recovery.
+    pub fn left_behind(&self) -> Option<PeerId> {
+        self.split.borrow().left_behind.as_ref().map(peer_id)
     }
 
     async fn pin(&self, node: &Node, checkpoint: Checkpoint) -> Result<PinnedTicket, SubmitError> {
@@ -120,7 +132,8 @@ pub(super) struct Surveyor {
     node: Node,
     group: GroupId,
     describe: Describe,
-    pub(super) recovered_by: watch::Sender<Option<PeerId>>,
+    lookout: Mutex<Lookout>,
+    pub(super) split: watch::Sender<Split>,
 }
 
 impl Surveyor {
@@ -139,7 +152,13 @@ impl Surveyor {
                 answer.await.ok()
             })
         });
-        Self { node: node.beside(), group, describe, recovered_by: watch::Sender::new(None) }
+        Self {
+            node: node.beside(),
+            group,
+            describe,
+            lookout: Mutex::default(),
+            split: watch::Sender::new(Split::default()),
+        }
     }
 
     /// Runs on the node until `ended`. The node's shutdown waits for it.
@@ -159,6 +178,9 @@ impl Surveyor {
             tokio::select! {
                 stream = questions.next(), if answers.len() < survey::MAX_AT_ONCE => {
                     let Some(stream) = stream else { return };
+                    if let Some(key) = public_key(&stream.peer()) {
+                        self.lookout().on_question(key);
+                    }
                     if let Some((own, _)) = (self.describe)().await {
                         answers.push(survey::answer(stream, own).boxed());
                     }
@@ -171,26 +193,34 @@ impl Surveyor {
     async fn watch(&self) {
         loop {
             tokio::time::sleep(WATCH_INTERVAL).await;
-            let peer = self.find_recovered().await;
-            if self.recovered_by.send_replace(peer).is_none()
-                && let Some(peer) = peer
+            let split = self.find_split().await.unwrap_or_default();
+            if self.split.send_replace(split).recovered.is_none()
+                && let Some(peer) = split.recovered.as_ref().map(peer_id)
             {
                 tracing::warn!(group = %self.group, %peer,
-                    "a validator has recovered the group: to follow it, join with its ticket");
+                    "a member has recovered the group: to follow it, join with its ticket");
             }
         }
     }
 
-    async fn find_recovered(&self) -> Option<PeerId> {
+    async fn find_split(&self) -> Option<Split> {
         let (own, status) = (self.describe)().await?;
-        let keys = status.validators.iter().map(|validator| &validator.key);
-        let unlinked: BTreeSet<PeerId> =
-            keys.filter(|key| !status.is_up(key)).map(peer_id).collect();
-        if unlinked.is_empty() {
-            return None;
+        let last = *self.split.borrow();
+        let keys = status.validators.iter().map(|validator| validator.key);
+        let unlinked: Vec<_> = keys.filter(|key| !status.is_up(key)).collect();
+        let mut known = Vec::new();
+        if own.recoveries > 0 || !unlinked.is_empty() {
+            known.extend(survey::known_peers(&self.node).await.iter().filter_map(public_key));
         }
-        let known = survey::known_peers(&self.node).await;
-        let others = survey::ask(&self.node, self.group, &unlinked & &known).await;
-        others.iter().filter(|other| other.has_left(&own)).map(|other| peer_id(&other.key)).min()
+        let mut suspects: Vec<_> = unlinked.into_iter().filter(|key| known.contains(key)).collect();
+        suspects.extend(last.recovered.into_iter().chain(last.left_behind));
+        known.retain(|key| own.recoveries > 0 && status.validators.index(key).is_none());
+        let asked = self.lookout().next_round(suspects, &known);
+        let peers = asked.iter().map(peer_id).collect();
+        Some(Split::new(&own, &survey::ask(&self.node, self.group, peers).await))
+    }
+
+    fn lookout(&self) -> MutexGuard<'_, Lookout> {
+        self.lookout.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,5 +1,7 @@
 //! Comparing the copies of a group, and deciding whether one should be recovered.
 
+pub(crate) mod lookout;
+
 use std::collections::BTreeMap;
 
 use aether_core::{

@@ -101,6 +101,11 @@ async fn a_recovery_takes_nobody_along_who_does_not_accept_it() {
     assert_eq!(note(&groups[1], 1, 1).await, 1);
     assert_eq!(note(&groups[0], 2, 1).await, 0);
     let old = groups[0].submit(&Motion::Note(3, String::new())).await.unwrap();
+    let is_named = || {
+        groups[0].recovered_by() == Some(mesh.node(1).id())
+            && groups[1].left_behind() == Some(mesh.node(0).id())
+    };
+    until(&groups[0], "both sides to name each other", |_| is_named()).await;
 
     let mut client = LightClient::new(groups[0].genesis(), Duration::MAX).unwrap();
     let handover = groups[1].handovers().await.unwrap().remove(0);

@@ -4,9 +4,8 @@ mod concerns;
 mod conditions;
 
 use aether_consensus::Health;
-use aether_mesh::PeerId;
 use aether_node_api::replication::{
-    ReplicaCondition, ReplicaHealth, ReplicationKind,
+    ReplicaConcern, ReplicaCondition, ReplicaHealth, ReplicationKind,
     kind::{Cluster, Kind, Membership, Selector},
 };
 use aether_node_frame::replication::{RESTART, Replicated, Subject, Verdict};
@@ -40,10 +39,7 @@ impl Replicated for GroupEntry {
     fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, ReplicaHealth> {
         async move {
             let report = match self.health().await {
-                Some(health) => {
-                    let by = self.member().ok().and_then(|member| member.recovery().recovered_by());
-                    describe(subject, &health, by)
-                }
+                Some(health) => describe(subject, &health, self.split(subject)),
                 None => ReplicaHealth { may_stop: true, ..subject.report(self.closed(subject)) },
             };
             ReplicaHealth { id: Some(self.id().to_string()), ..report }
@@ -56,6 +52,16 @@ impl GroupEntry {
     async fn condition(&self) -> ReplicaCondition {
         let health = self.health().await;
         health.as_ref().map_or_else(|| self.closed_condition(), conditions::condition)
+    }
+
+    /// Returns the concern that a member is on the other side of a recovery.
+    fn split(&self, subject: Subject<'_>) -> Option<ReplicaConcern> {
+        let member = self.member().ok()?;
+        let group = member.recovery();
+        match group.recovered_by() {
+            Some(peer) => Some(concerns::recovered(subject, peer)),
+            None => Some(concerns::left_behind(subject, group.left_behind()?)),
+        }
     }
 
     /// Returns why no member answers.
@@ -83,10 +89,9 @@ impl GroupEntry {
 }
 
 /// Describes a running group.
-fn describe(subject: Subject<'_>, health: &Health, recovered_by: Option<PeerId>) -> ReplicaHealth {
+fn describe(subject: Subject<'_>, health: &Health, split: Option<ReplicaConcern>) -> ReplicaHealth {
     let mut verdict = conditions::verdict(subject, health);
-    if let Some(peer) = recovered_by {
-        let concern = concerns::recovered(subject, peer);
+    if let Some(concern) = split {
         // A second recovery would split the group, so joining the first comes before it.
         verdict.advice = verdict.advice.map(|own| format!("{}; otherwise {own}", concern.advice));
         verdict.concerns.push(concern);

@@ -31,6 +31,8 @@ pub trait Recoverable: Sync {
 
     fn recovered_by(&self) -> Option<PeerId>;
 
+    fn left_behind(&self) -> Option<PeerId>;
+
     fn admit(&self) -> BoxFuture<'_, Result<bool, SubmitError>>;
 
     fn confirm_time(&self) -> BoxFuture<'_, Result<bool, SubmitError>>;
@@ -66,6 +68,10 @@ impl<S: StateMachine> Recoverable for Group<S> {
 
     fn recovered_by(&self) -> Option<PeerId> {
         Self::recovered_by(self)
+    }
+
+    fn left_behind(&self) -> Option<PeerId> {
+        Self::left_behind(self)
     }
 
     fn admit(&self) -> BoxFuture<'_, Result<bool, SubmitError>> {

@@ -75,7 +75,7 @@ pub(super) fn explain(subject: Subject<'_>, found: Concern) -> ReplicaConcern {
     }
 }
 
-/// Describes a recovery that a validator claims, and that this node's operator hasn't accepted.
+/// Describes a recovery that a member claims, and that this node's operator hasn't accepted.
 pub(super) fn recovered(subject: Subject<'_>, by: PeerId) -> ReplicaConcern {
     let says = format!("{by} has recovered the {}, and goes on without this node", subject.kind);
     let advice = format!(
@@ -84,6 +84,18 @@ pub(super) fn recovered(subject: Subject<'_>, by: PeerId) -> ReplicaConcern {
         subject.command("join", "TICKET"),
     );
     ReplicaConcern { peer: Some(by), ..concern(ConcernKind::Recovered, None, says, advice) }
+}
+
+/// Describes a member that hasn't accepted this node's recovery.
+pub(super) fn left_behind(subject: Subject<'_>, peer: PeerId) -> ReplicaConcern {
+    let says = format!("{peer} has not accepted the recovery, and stays with the earlier history");
+    let advice = format!(
+        "run {} here, and then {} on {peer}; if the recovery was a mistake, join here with that \
+         node's ticket and --force, which loses all blocks since",
+        subject.command("ticket", ""),
+        subject.command("join", "TICKET"),
+    );
+    ReplicaConcern { peer: Some(peer), ..concern(ConcernKind::Differs, None, says, advice) }
 }
 
 /// Returns a concern about a member, whose peer id is given to `advice`.

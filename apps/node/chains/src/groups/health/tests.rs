@@ -150,7 +150,8 @@ fn all_readers_name_each_concern_in_each_condition() {
 fn a_recovery_elsewhere_comes_first_in_the_advice_but_stops_nobody() {
     for (condition, ..) in CONDITIONS {
         let health = health(condition);
-        let report = describe(subject(), &health, Some(peer_id(&key(1))));
+        let split = concerns::recovered(subject(), peer_id(&key(1)));
+        let report = describe(subject(), &health, Some(split));
         assert_eq!(report.condition.is_outage(), !health.is_available());
         let advice = Replication::from(report).advice.unwrap();
         assert!(advice.starts_with("if you agree, run `aether group ticket sales`"), "{advice}");
