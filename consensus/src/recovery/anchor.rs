@@ -54,6 +54,11 @@ impl Anchor {
         GroupId::from_hash(self.lineage(group))
     }
 
+    /// Whether a checkpoint names a block that one of the recoveries has given up.
+    pub(super) fn has_given_up(&self, group: &GroupId, other: &Checkpoint) -> bool {
+        self.checkpoint.recoveries().iter().any(|recovery| !other.allows(group, &recovery.header))
+    }
+
     /// Returns whom a member in `epoch` dials: the validators before a recovery may all be gone.
     pub(crate) fn dialed<'a>(&'a self, epoch: u64, current: &'a Validators) -> &'a Validators {
         self.ahead(epoch).last().map_or(current, |recovery| &recovery.next)

@@ -120,7 +120,8 @@ impl<'a> ClosedGroup<'a> {
             later => later.is_some(),
         };
         if is_older && !may_discard {
-            return Ok(());
+            let is_given_up = self.anchor.has_given_up(&self.group, checkpoint);
+            return if is_given_up { self.check(checkpoint) } else { Ok(()) };
         }
         let anchor = Anchor::new(checkpoint.clone());
         match self.check(checkpoint) {

@@ -68,6 +68,16 @@ impl PinnedTicket {
         Ok(!own.recoveries().starts_with(self.checkpoint.recoveries()))
     }
 
+    /// Whether the ticket names a block that `node` has given up in a recovery.
+    ///
+    /// # Errors
+    /// Storage fails.
+    pub fn is_given_up(&self, node: &Node) -> Result<bool, OpenError> {
+        let Some(genesis) = self.genesis() else { return Ok(false) };
+        let group = genesis.id()?;
+        Ok(Anchor::load(node.store(), &group)?.has_given_up(&group, &self.checkpoint))
+    }
+
     /// Has `node` trust the checkpoint, unless it trusts a later one. Call this before the group is
     /// joined or reopened. The member then follows the checkpoint's recoveries, and neither votes
     /// nor is ready until it has reached the checkpoint.

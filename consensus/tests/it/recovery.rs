@@ -115,6 +115,11 @@ async fn a_recovery_takes_nobody_along_who_does_not_accept_it() {
     assert!(matches!(client.check(0, &proof), Err(LightError::OtherHistory { .. })));
     client.follow(0, &handover).unwrap();
 
+    let given_up = groups[0].pinned_ticket(mesh.node(0)).await.unwrap();
+    groups[1].clone().shutdown().await;
+    assert!(matches!(given_up.accept(mesh.node(1)).await, Err(RecoveryError::Conflict { .. })));
+    groups[1] = open(&mesh, 1, groups[0].genesis()).await;
+
     groups[0].clone().shutdown().await;
     assert!(matches!(ticket.accept(mesh.node(0)).await, Err(RecoveryError::Conflict { .. })));
     groups[0] = join(&mesh, 0, &ticket).await;

@@ -49,7 +49,10 @@ impl Groups {
     ) -> Result<GroupEntry, GroupsError> {
         let ticket = PinnedTicket::decode(text)?;
         let node = self.node().clone();
-        if force || ticket.has_new_recovery(&node).map_err(RecoveryError::from)? {
+        if force
+            || ticket.has_new_recovery(&node).map_err(RecoveryError::from)?
+            || ticket.is_given_up(&node).map_err(RecoveryError::from)?
+        {
             let entry = self.entry_of(&ticket).await;
             let accept = async move {
                 match force {
