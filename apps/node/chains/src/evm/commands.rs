@@ -16,7 +16,7 @@ use super::{
     routes::random_chain_id,
 };
 use crate::groups::{
-    cli::{Group, GroupArgs},
+    cli::{Group, GroupArgs, Recovery},
     commands::{self as groups, print_ticket},
 };
 
@@ -32,7 +32,14 @@ async fn run(common: &Common, command: EvmCommand) -> anyhow::Result<()> {
         EvmCommand::Show(target) => show(common, &target).await,
         EvmCommand::Ticket(target) => groups::run(common, Group::Ticket(target)).await,
         EvmCommand::Expel(args) => groups::run(common, Group::Expel(args)).await,
-        EvmCommand::Recovery(args) => groups::run(common, Group::Recovery(args)).await,
+        EvmCommand::Recovery(args) => {
+            if matches!(args, Recovery::Recover { .. }) {
+                output::note(
+                    "these are the group's block numbers; `aether evm show` has the chain's own",
+                );
+            }
+            groups::run(common, Group::Recovery(args)).await
+        }
         EvmCommand::Leave(args) => groups::run(common, Group::Leave(args)).await,
         EvmCommand::Prove { args, of, file, slot } => {
             proofs::prove(common, &args, &of, slot.as_deref(), &file).await
