@@ -8,7 +8,8 @@ use std::{
 };
 
 use aether_consensus::{
-    Condition, Context, Genesis, Group, Options, RepairedGroup, State, StateMachine, mark_repaired,
+    Condition, Context, Genesis, Group, Objection, Options, RepairedGroup, State, StateMachine,
+    mark_repaired,
     proto::record::{LogState, Record},
 };
 use aether_light::Choice;
@@ -166,7 +167,9 @@ async fn a_validator_that_lost_final_blocks_goes_on_only_by_a_recovery() {
     let behind_by = group.progress().await.unwrap().behind_by;
     assert_eq!(behind_by, Some(repaired.reached - status.height));
     let node = lone.mesh.node(0);
-    group.recover(node, &group.plan_recovery(node, &[]).await.unwrap()).await.unwrap();
+    let mut plan = group.plan_recovery(node, &[]).await.unwrap();
+    assert_eq!(std::mem::take(&mut plan.objections), [Objection::Behind(repaired.reached)]);
+    group.recover(node, &plan).await.unwrap();
     assert_eq!(lone.submit("second").await, 2);
 }
 

@@ -164,6 +164,33 @@ async fn a_repair_names_each_replica_that_it_drops() {
     assert_eq!(node.client.replication().await.unwrap(), []);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entries_and_revocations_survive_earlier_damage_in_the_journal() {
+    let mut node = Node::start("later", &[]).await;
+    for line in ["kv create", "space create guests"] {
+        ok(&node, line);
+    }
+    let put = [("ada".to_owned(), json!(36))].into_iter().collect();
+    let batch = aether_node::api::MapBatch { put, remove: vec![] };
+    node.client.write_map("guests", "ages", &batch).await.unwrap();
+    let before = state(&node).await;
+    node.program.signal("TERM");
+    node.program.ended().await;
+    let folder = node.data().join("store");
+    let open = || Store::open(&folder, Options::default()).unwrap();
+    let store = open();
+    let mut batch = Batch::new();
+    batch.put(&store.keyspace("revocations").unwrap(), b"key", b"revocation");
+    store.commit(batch, Durability::Synced).await.unwrap();
+    drop(store);
+    spoil(&folder.join("engine/0.jnl"));
+
+    ok(&node, "repair");
+    assert!(open().keyspace("revocations").unwrap().get(b"key").unwrap().is_some());
+    let node = Node::start_in(node.home, "later", &[]).await;
+    until("the space's entries", || async { state(&node).await == before }).await;
+}
+
 /// Copies a folder, but of the engine's journal only the beginning: the rest is zeros.
 fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("there is room");

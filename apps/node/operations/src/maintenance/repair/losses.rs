@@ -173,9 +173,10 @@ const JOIN_AGAIN: &str = "join it again with its ticket";
 /// Says what a group lacks, if anything, and what to do about it.
 fn group_loss(group: &RepairedGroup, name: &str) -> Option<(String, String)> {
     let RepairedGroup { kept, reached, may_lack_more, pruned, .. } = *group;
-    let command = |verb: &str| format!("`aether group {verb} {}`", output::quote(name));
+    let name = output::quote(name);
     let Some(kept) = kept else {
-        let advice = format!("start the node and run {}, or restore a backup", command("resync"));
+        let advice =
+            format!("start the node and run `aether group resync {name}`, or restore a backup");
         return Some(("loses its state, and lacks the blocks to rebuild it".to_owned(), advice));
     };
     let lost = match (kept < reached, may_lack_more) {
@@ -189,7 +190,8 @@ fn group_loss(group: &RepairedGroup, name: &str) -> Option<(String, String)> {
         }
     };
     let extent = format!("keeps its state as of block {kept}, and loses {lost}");
-    Some((extent, catch_up(&command("recover"))))
+    let force = if kept < reached { " --force" } else { "" };
+    Some((extent, catch_up(&format!("`aether group recover {name}{force}`"))))
 }
 
 fn catch_up(recovery: &str) -> String {
