@@ -1,7 +1,7 @@
 //! The health of a sharded map: the table compared with the state that its groups report.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, PoisonError},
 };
 
@@ -13,10 +13,11 @@ use aether_mesh::{
     PeerId,
     identity::{peer_id, public_key},
 };
-use futures::future::try_join_all;
+use futures::future::{select_ok, try_join_all};
 
 use super::{
     handle::ShardedMap,
+    replica::{Poll, Request},
     table::{Shard, Table},
 };
 use crate::error::Error;
@@ -163,5 +164,31 @@ impl ShardedMap {
             }
         }
         Ok(try_join_all(checks).await.map(drop)?)
+    }
+
+    /// Checks that the shards which this node lacks have a ready replica that it can reach. Shards
+    /// on the same nodes fail together, so only one of them is asked.
+    ///
+    /// # Errors
+    /// Some keys can't be used through this node.
+    pub async fn check_remote_shards(&self) -> Result<(), Error> {
+        let router = self.router();
+        let mut by_holders = BTreeMap::new();
+        for (number, shard) in self.table()?.shards.iter().enumerate() {
+            if !shard.is_splitting && !shard.replicas.contains(&router.node.id()) {
+                by_holders.insert(&(&shard.replicas | &shard.leaving) | &shard.joining, number);
+            }
+        }
+        let request = Request::Poll(Poll { needs_ready: true, ..Poll::default() });
+        let mut checks = Vec::new();
+        for (holders, number) in by_holders {
+            if holders.is_empty() {
+                return Err(SubmitError::Expired.into());
+            }
+            let ask = |node: PeerId| Box::pin(router.attempt(node, number, &request));
+            checks.push(select_ok(holders.into_iter().map(ask)));
+        }
+        try_join_all(checks).await?;
+        Ok(())
     }
 }

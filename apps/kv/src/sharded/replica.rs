@@ -92,6 +92,9 @@ pub(super) struct Poll {
     /// How long to wait for a newer revision.
     #[prost(uint64)]
     pub(super) timeout_millis: u64,
+    /// Whether to fail unless the replica is [ready](RaftGroup::ready). Earlier releases ignore it.
+    #[prost(bool)]
+    pub(super) needs_ready: bool,
 }
 
 /// The response to any [`Request`]. Only the fields for that kind of request are set.
@@ -183,7 +186,12 @@ impl Replica {
     }
 
     async fn poll(&self, request: Poll) -> Result<Response, Error> {
-        let mut snapshot = self.group.snapshot().await?;
+        let mut snapshot = if request.needs_ready {
+            self.group.ready().await?;
+            self.group.local_snapshot()?
+        } else {
+            self.group.snapshot().await?
+        };
         let revision = snapshot.read(|view| view.meta().revision)?;
         let Some(after) = request.after else {
             return Ok(Response { revision, ..Response::default() });

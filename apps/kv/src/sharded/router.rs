@@ -174,7 +174,7 @@ impl Router {
         self.options.group.timeout / 3
     }
 
-    async fn attempt(
+    pub(super) async fn attempt(
         &self,
         node: PeerId,
         number: usize,

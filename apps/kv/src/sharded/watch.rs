@@ -129,6 +129,7 @@ impl Watch {
             prefix: self.prefix.clone(),
             after: Some(self.cursor.0[number]),
             timeout_millis,
+            needs_ready: false,
         };
         let poll = async move {
             tokio::time::sleep(delay).await;

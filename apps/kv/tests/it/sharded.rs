@@ -279,3 +279,17 @@ async fn a_node_rejoins_after_losing_its_data_and_after_a_drain() {
     settled(map, 3, 4).await;
     rejoin(back).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_notices_the_loss_of_a_shard_that_it_does_not_hold() {
+    let members = cluster(2, layout(2, 1)).await;
+    let first = &members[0].1;
+    soon("all shards to answer", async {
+        while first.check_remote_shards().await.is_err() {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    members[1].1.clone().shutdown().await;
+    assert!(first.check_remote_shards().await.is_err());
+}

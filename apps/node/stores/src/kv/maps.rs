@@ -60,7 +60,7 @@ impl RaftApp for ShardedMap {
     }
 
     async fn is_ready(&self) -> bool {
-        self.ready().await.is_ok()
+        futures::future::try_join(self.ready(), self.check_remote_shards()).await.is_ok()
     }
 
     fn raft_status(&self) -> Option<raft::Status> {
