@@ -3,7 +3,7 @@
 //! Leaders take turns, so a validator that is down would cost the group a timeout every few blocks.
 //! A member therefore votes to nullify a view immediately if it has no link to the leader. It does
 //! the same for a leader that is linked but hangs or is far behind, from the first view that this
-//! leader misses until its votes are up to date again.
+//! leader misses until its votes are up to date again, and for one that has given its view up.
 //!
 //! A leader that votes, but whose own turns keep failing, is suspended for a while. If that is true
 //! of more stake than may be faulty, the fault is this member's or the network's, and none is.
@@ -28,6 +28,8 @@ const SUSPENSION: Duration = Duration::from_secs(30);
 pub struct Absences {
     /// The last view in which each validator has voted.
     voted: BTreeMap<Peer, u64>,
+    /// The view that each validator last voted to nullify.
+    given_up: BTreeMap<Peer, u64>,
     /// The last view led by each validator that this member voted to nullify.
     missed: BTreeMap<Peer, u64>,
     /// Each validator's number of failed turns in a row, and the time of the last.
@@ -42,6 +44,9 @@ impl Absences {
         let is_validator = usize::try_from(from.0).is_ok_and(|at| at < config.validators.len());
         if is_validator && vote.epoch == config.epoch {
             self.note_vote(from, vote.view);
+            if vote.choice == Choice::Nullify {
+                self.given_up.insert(from, vote.view);
+            }
         }
     }
 
@@ -93,10 +98,11 @@ impl Absences {
     ) {
         let index = simplex.leader(simplex.view());
         let leader = Peer::validator(index);
+        let has_given_up = self.given_up.get(&leader) == Some(&simplex.view());
         if self.failing_leaders(now, simplex).contains(&index) {
             simplex.reject_leader(now);
         } else if simplex.config().me != Some(index)
-            && (!is_linked(leader) || self.is_absent(leader))
+            && (!is_linked(leader) || self.is_absent(leader) || has_given_up)
         {
             simplex.skip_leader(now);
         }

@@ -95,7 +95,8 @@ impl<S: Scheme> Simplex<S> {
         match (choice, self.since) {
             (Choice::Nullify, _) => self.pacemaker.on_nullified(),
             (_, Some(since)) if view == self.view => {
-                self.pacemaker.on_notarized(self.now.since(since))
+                // A longer wait was an outage, which says nothing about the usual pace.
+                self.pacemaker.on_notarized(self.now.since(since).min(self.timeout));
             }
             _ => {}
         }

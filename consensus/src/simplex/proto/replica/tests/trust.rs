@@ -79,3 +79,26 @@ fn a_leader_that_keeps_failing_is_skipped_for_a_while_unless_many_do() {
     let failing = [3, 7, 11].map(|view| fail(&mut absences, &script.simplex, view));
     assert_eq!(failing, [vec![1], vec![1], vec![]]);
 }
+
+#[test]
+fn nobody_waits_for_a_leader_that_has_nullified_its_own_view() {
+    let mut script = Script::new();
+    let mut absences = Absences::default();
+    script.certify(1, Choice::Nullify);
+    script.give(Input::Work(true));
+    for (from, view, expected) in [(2, 2, &[][..]), (1, 1, &[]), (1, 2, &[Choice::Nullify])] {
+        let vote = Vote { epoch: 0, view, choice: Choice::Nullify };
+        absences.on_vote(&script.simplex, Peer::validator(from), &vote);
+        absences.skip_absent_leader(Time::ZERO, &mut script.simplex, |_| true);
+        assert_eq!(votes(&script.give(Input::Timeout)), expected);
+    }
+}
+
+#[test]
+fn an_outage_does_not_count_as_the_usual_pace() {
+    let mut script = Script::new();
+    script.give(Input::Work(true));
+    script.wait(Duration::from_secs(60));
+    script.certify(1, Choice::Notarize(*block(1, b"item").hash()));
+    assert_eq!(script.simplex.timeout, 4 * Pacing::default().least);
+}
