@@ -135,8 +135,8 @@ fn advice(subject: Subject<'_>, health: &Health) -> Option<String> {
             subject.command("recover", "--force")
         ),
         Condition::Unadmitted if health.validators == 1 => format!(
-            "start the other members, which may have later blocks; once this node has all \
-             blocks that are left, run {}",
+            "start the other members, which may have later blocks; if any may be lost, run \
+             {recover}, so that new tickets reject their proofs; once this node has all, run {}",
             subject.command("admit", "")
         ),
         Condition::Unadmitted | Condition::LostVotes => format!(
