@@ -169,9 +169,9 @@ impl Plan {
         let mut planner = Planner::new(dice, setting);
         let faults = planner.faults();
         let count = 2 + planner.dice.below(3);
-        let steps = (1..=count).map(|number| match planner.dice.one_in(4) {
+        let steps = (1..=count).flat_map(|number| match planner.dice.one_in(4) {
             true => planner.procedure(),
-            false => Step::Trouble(planner.trouble(&faults, number == count)),
+            false => vec![Step::Trouble(planner.trouble(&faults, number == count))],
         });
         let mut steps: Vec<Step> = steps.collect();
         if !matches!(steps.last(), Some(Step::Trouble(Trouble { healing: Healing::Never, .. }))) {
@@ -268,12 +268,13 @@ impl Planner {
         faults
     }
 
-    fn procedure(&mut self) -> Step {
+    fn procedure(&mut self) -> Vec<Step> {
         let node = self.dice.pick(&self.members);
         let is_simplex = self.setting.family == Family::Simplex;
         let is_current = self.setting.released.is_none();
         let least = if is_simplex { 1 } else { REPLICAS };
-        match self.dice.below(6) {
+        let mut steps = Vec::new();
+        let last = match self.dice.below(6) {
             0 if is_current && self.keeps_a_copy(&[node].into()) => Step::NewDisk(node),
             1 if self.members.len() < MAX_MEMBERS => Step::Add(self.add()),
             2 if self.members.len() > least => {
@@ -281,13 +282,21 @@ impl Planner {
                 Step::Remove(node)
             }
             3 => {
+                // A map lets a node go only if one stays for each replica.
+                let is_wide =
+                    self.setting.family == Family::Shards && !self.setting.has_lone_shards();
+                while is_wide && self.members.len() < REPLICAS {
+                    steps.push(Step::Add(self.add()));
+                }
                 self.members.retain(|member| *member != node);
                 Step::Replace { old: node, new: self.add() }
             }
             4 if !is_simplex => Step::Rewind(node),
             4 if is_current && !self.setting.is_cluster() => Step::UnknownRules,
             _ => Step::Restart(node),
-        }
+        };
+        steps.push(last);
+        steps
     }
 
     fn add(&mut self) -> usize {
