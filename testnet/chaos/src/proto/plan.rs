@@ -116,6 +116,21 @@ impl Trouble {
         faults.flat_map(|(_, nodes)| nodes).copied().collect()
     }
 
+    /// Whether the members that still run can notice one of the faults. A clock shows only beside
+    /// another, and a cut only between two of them.
+    pub(crate) fn has_witness(&self, fault: Fault, members: &BTreeSet<usize>) -> bool {
+        let stops = |other: Fault| matches!(other, Fault::Kill | Fault::Pause) || other.destroys();
+        let running = members - &self.struck(stops);
+        let struck = self.struck(|other| other == fault);
+        match fault {
+            Fault::Cut if struck != *members => {
+                !running.is_disjoint(&struck) && !running.is_subset(&struck)
+            }
+            Fault::Cut | Fault::Clock(_) => running.len() > 1,
+            _ => true,
+        }
+    }
+
     /// Returns the nodes that the operator gives up.
     pub(crate) fn abandoned(&self) -> &[usize] {
         if self.healing == Healing::Soon { &[] } else { &self.faults[0].1 }
@@ -426,6 +441,24 @@ mod tests {
             assert!(plans.clone().all(|plan| plan.is_drill() && plan.setting.workload == workload));
             let drawn = plans.flat_map(|plan| plan.exercises).map(|one| format!("{one:?}"));
             assert_eq!(drawn.collect::<BTreeSet<_>>().len(), 5);
+        }
+    }
+
+    #[test]
+    fn cuts_and_clocks_show_only_between_members_that_run() {
+        for (fault, struck, killed, expected) in [
+            (Fault::Cut, vec![0], vec![1], true),
+            (Fault::Cut, vec![0], vec![1, 2], false),
+            (Fault::Cut, vec![0, 1], vec![2], false),
+            (Fault::Cut, vec![0, 1, 2], vec![2], true),
+            (Fault::Clock(120), vec![0], vec![1], true),
+            (Fault::Clock(120), vec![0], vec![1, 2], false),
+            (Fault::FullDisk, vec![0], vec![1, 2], true),
+        ] {
+            let faults = vec![(fault, struck), (Fault::Kill, killed)];
+            let trouble =
+                Trouble { faults, healing: Healing::Soon, is_watched: true, gap: 0, drained: None };
+            assert_eq!(trouble.has_witness(fault, &[0, 1, 2].into()), expected, "{trouble:?}");
         }
     }
 

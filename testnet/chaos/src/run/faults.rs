@@ -27,7 +27,7 @@ struct Scene {
     voters: BTreeSet<usize>,
     /// The writes that each node had shown when it was backed up.
     backups: BTreeMap<usize, BTreeSet<u64>>,
-    /// The faults that `doctor` should name.
+    /// The faults that have struck a voter, which `doctor` should name.
     visible: Vec<Fault>,
     twin: Option<Machine>,
 }
@@ -100,10 +100,7 @@ impl Run {
     }
 
     fn strike(&mut self, scene: &mut Scene, fault: Fault, nodes: &[usize]) -> Result<()> {
-        let needs_witness = matches!(fault, Fault::Cut | Fault::Clock(_));
-        if nodes.iter().any(|node| scene.voters.contains(node))
-            && !(needs_witness && self.members.len() == 1)
-        {
+        if nodes.iter().any(|node| scene.voters.contains(node)) {
             scene.visible.push(fault);
         }
         if fault == Fault::Kill || fault.destroys() {
@@ -156,6 +153,7 @@ impl Run {
     fn watch(&mut self, scene: &mut Scene, trouble: &Trouble) -> Result<()> {
         let began = now();
         clock::pass(6);
+        scene.visible.retain(|fault| trouble.has_witness(*fault, &self.members));
         let has_twin_ended = scene.twin.as_mut().is_some_and(|twin| !twin.is_running());
         if !scene.visible.is_empty() && !has_twin_ended {
             self.expect_named(&format!("{:?}", scene.visible));
