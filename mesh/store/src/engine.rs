@@ -146,7 +146,7 @@ fn attempt<T>(folder: &Folder, step: impl FnOnce() -> fjall::Result<T>) -> Resul
     })
 }
 
-fn is_lack_of_resources(error: &io::Error) -> bool {
+pub(crate) fn is_lack_of_resources(error: &io::Error) -> bool {
     use io::ErrorKind::{
         FileTooLarge, OutOfMemory, PermissionDenied, QuotaExceeded, ReadOnlyFilesystem,
         StorageFull, WouldBlock,

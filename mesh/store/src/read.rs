@@ -15,7 +15,7 @@ use std::{
 
 use fjall::Readable;
 
-use crate::{MAX_KEY, compaction, store::Inner, views::View};
+use crate::{MAX_KEY, compaction, engine, store::Inner, views::View};
 
 /// Length of the checksum that follows a value.
 const CHECKSUM_LEN: usize = 4;
@@ -168,7 +168,21 @@ impl Keyspace {
     }
 
     fn engine_error(&self, source: fjall::Error) -> ReadError {
+        match &source {
+            fjall::Error::Io(error) | fjall::Error::Storage(lsm_tree::Error::Io(error))
+                if engine::is_lack_of_resources(error) => {}
+            _ => self.note_damage(),
+        }
         ReadError::Engine { keyspace: self.name.to_string(), source }
+    }
+
+    fn note_damage(&self) {
+        if self.store.shared.unreadable.set(Arc::clone(&self.name)).is_ok() {
+            tracing::error!(
+                keyspace = %self.name,
+                "stored rows are unreadable: check the disk, stop the node and run `aether repair`"
+            );
+        }
     }
 
     fn verify(&self, key: &[u8], stored: fjall::Slice) -> Result<Slice, ReadError> {
@@ -179,6 +193,7 @@ impl Keyspace {
             }
             _ => {
                 tracing::error!(keyspace = %self.name, key = %key.escape_ascii(), "corrupt value");
+                self.note_damage();
                 Err(ReadError::Corrupt { keyspace: self.name.to_string(), key: key.to_vec() })
             }
         }

@@ -390,6 +390,11 @@ impl Store {
         self.inner.shared.usage(queued, max_queued)
     }
 
+    /// Returns the first keyspace in which a read has met damage since the store was opened.
+    pub fn damaged_keyspace(&self) -> Option<&str> {
+        self.inner.shared.unreadable.get().map(|name| &**name)
+    }
+
     /// Checks whether the store still accepts commits. After an error, it must be reopened. A full
     /// disk isn't reported here; see [`check_room`](Self::check_room).
     pub fn health(&self) -> Result<(), CommitError> {

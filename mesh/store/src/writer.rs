@@ -137,6 +137,8 @@ pub(crate) struct Shared {
     pub(crate) db: fjall::Database,
     pub(crate) folder: Folder,
     poison: OnceLock<Arc<WriteError>>,
+    /// The first keyspace in which a read has met damage.
+    pub(crate) unreadable: OnceLock<Arc<str>>,
     counts: [AtomicU64; 3],
     /// Whether a full disk has been logged.
     is_full: AtomicBool,
@@ -184,6 +186,7 @@ impl Shared {
             db,
             folder,
             poison: OnceLock::new(),
+            unreadable: OnceLock::new(),
             counts: Default::default(),
             is_full: AtomicBool::default(),
             reserved: AtomicU64::new(settings.reserve),

@@ -30,6 +30,11 @@ pub(crate) fn disk(store: &Store, data: &Path) -> Option<Finding> {
         return Some(critical("disk", &says, Some(advice)));
     }
     let is_full = matches!(store.check_room(MIN_ROOM), Err(CommitError::DiskFull { .. }));
+    if let Some(keyspace) = store.damaged_keyspace().filter(|_| !is_full) {
+        let says = format!("stored rows of {keyspace} are damaged, and reads of them fail");
+        let advice = "check the disk, stop the node and run `aether repair`";
+        return Some(critical("disk", &says, Some(advice)));
+    }
     Some(space(store.free_space().ok()?, is_full, data))
 }
 
@@ -128,6 +133,22 @@ mod tests {
         faults.fail_next_sync();
         store.commit(batch, Durability::Synced).wait().unwrap_err();
         assert!(says().contains("a write or sync failed"), "{}", says());
+    }
+
+    #[test]
+    fn the_store_tells_of_damage_that_a_read_has_met() {
+        let faults = Faults::new();
+        let options = Options { faults: Some(faults.clone()), ..Options::default() };
+        let store = Store::temporary(options).unwrap();
+        let keyspace = store.keyspace("k").unwrap();
+        let mut batch = Batch::new();
+        batch.put(&keyspace, b"key", b"value");
+        faults.flip_next_write(0);
+        store.commit(batch, Durability::Synced).wait().unwrap();
+        assert_eq!(store.damaged_keyspace(), None);
+        keyspace.get(b"key").unwrap_err();
+        let found = disk(&store, store.path()).unwrap();
+        assert!(found.critical && found.advice.unwrap().contains("`aether repair`"));
     }
 
     #[test]
