@@ -142,6 +142,8 @@ struct Driver<S: StateMachine> {
     is_waiting_for_disk: bool,
     /// Present while this member has no memory, or hasn't checked it yet.
     admission: Option<Admission>,
+    /// Whether the others have admitted this validator, but have yet to permit it to vote.
+    is_newly_admitted: bool,
     companions: Companions,
     anchor: Anchor,
     timekeeper: Timekeeper,

@@ -55,6 +55,7 @@ fn origin(log: &LogState, height: u64, has_joined_late: bool) -> Option<Origin> 
 
 impl<S: StateMachine> Driver<S> {
     pub(super) fn try_admission(&mut self) {
+        self.is_newly_admitted &= self.config.me.is_some() && !self.simplex.is_voting();
         if self.admission.is_none() || self.halt.is_some() {
             return;
         }
@@ -70,7 +71,9 @@ impl<S: StateMachine> Driver<S> {
         let is_due = |admission: &mut Admission| {
             admission.is_due(now, &own, is_behind, electors, &self.comparison) || is_just_recovered
         };
+        let was_unadmitted = self.is_unadmitted();
         if self.admission.take_if(is_due).is_some() {
+            self.is_newly_admitted = was_unadmitted;
             self.simplex.admit(now);
         }
     }
@@ -102,7 +105,11 @@ impl<S: StateMachine> Driver<S> {
 
     /// Whether this validator waits for admission by others, rather than for a new group's start.
     pub(super) fn is_unadmitted(&self) -> bool {
-        let Some(admission) = &self.admission else { return false };
+        let Some(admission) = &self.admission else {
+            // Only the replies to its request for a permit show whether it must abstain.
+            let is_answered = self.simplex.is_voting() || self.simplex.is_abstaining();
+            return self.is_newly_admitted && !is_answered && self.is_linked_to_quorum();
+        };
         let is_new = admission.origin() == Origin::Founded && self.chain.height() == 0;
         self.config.me.is_some() && !is_new && !self.awaits_companions()
     }

@@ -190,6 +190,7 @@ impl<S: StateMachine> Driver<S> {
             is_disputed: false,
             is_waiting_for_disk: false,
             admission,
+            is_newly_admitted: false,
             anchor,
             clock: Clock::start(),
             next_tick: now() + TICK,

@@ -56,7 +56,7 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    fn is_linked_to_quorum(&self) -> bool {
+    pub(super) fn is_linked_to_quorum(&self) -> bool {
         let set = &self.config.validators;
         let is_linked =
             |index| self.config.me == Some(index) || self.peers.is_linked(Peer::validator(index));
