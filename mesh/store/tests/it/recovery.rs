@@ -50,7 +50,9 @@ fn filled(folder: &Path) -> Rows {
     drop(store);
     // Trim the journal's trailing zeros, which are slow to copy.
     for journal in files(&folder.join("engine")).iter().filter(|file| file.ends_with("0.jnl")) {
-        let end = fs::read(journal).unwrap().iter().rposition(|byte| *byte > 0).unwrap() + 1;
+        let bytes = fs::read(journal).unwrap();
+        let pages = bytes.chunks_exact(4096).rposition(|page| *page != [0; 4096]).unwrap() + 1;
+        let end = bytes[..pages * 4096].iter().rposition(|byte| *byte > 0).unwrap() + 1;
         fs::File::options().write(true).open(journal).unwrap().set_len(end as u64).unwrap();
     }
     rows
