@@ -82,6 +82,12 @@ impl Replica {
         // A voter's node may be back as another replica, whose state has no say yet.
         let voters = &self.raft.log().membership().voters;
         let report = report.filter(|report| voters.contains(&report.replica) || report.leads());
+        // A lone voter may run on an old copy. It learns that before it can lead this replica.
+        let report = report.filter(|report| {
+            let is_followed =
+                self.raft.leader() == Some(report.replica) && self.raft.term() == report.term;
+            is_followed || report.membership.voters.len() > 1
+        });
         let digest = report.and_then(|report| Some(report.vitals.as_ref()?.digest));
         self.executor.comparison.observe(peer, digest);
     }
