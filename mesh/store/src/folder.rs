@@ -74,7 +74,8 @@ pub enum OpenError {
     /// A newer release wrote the folder. Nothing was modified.
     #[error(
         "{} has unsupported format version {version} (this release reads up to {VERSION}): upgrade \
-         to a newer release",
+         to a newer release; if none has used this folder, its file {FORMAT} is damaged: empty \
+         that file, and run `aether repair`",
         path.display()
     )]
     Newer {

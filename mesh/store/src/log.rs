@@ -127,10 +127,10 @@ pub enum LogError {
     /// A write or sync of the store failed, so the file may hold unacknowledged records.
     #[error("an earlier write or sync failed: reopen the store before opening its logs")]
     Poisoned,
-    /// A newer release wrote the log.
+    /// A newer release wrote the log, or its version, which no checksum covers, is damaged.
     #[error(
         "{} has unsupported format version {version} (this release reads {VERSION}): upgrade to a \
-         newer release",
+         newer release; if none has used this folder, the file is damaged: run `aether repair`",
         path.display()
     )]
     Newer {

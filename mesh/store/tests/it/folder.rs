@@ -93,6 +93,7 @@ fn a_newer_format_is_refused_and_left_alone() {
         let before = contents(folder.path());
         let error = refused(folder.path());
         assert!(matches!(error, OpenError::Newer { version: 3 | 7, .. }), "{error}");
+        assert!(error.to_string().contains("FORMAT is damaged"), "{error}");
         assert_eq!(contents(folder.path()), before);
     }
 }

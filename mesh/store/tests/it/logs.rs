@@ -130,6 +130,8 @@ fn a_log_of_a_newer_format_or_another_name_is_refused() {
     drop(store);
     let (store, _) = open(folder.path());
     assert!(matches!(store.log("votes"), Err(LogError::Newer { version: 3, .. })));
+    // A flipped bit looks the same.
+    assert!(store.log("votes").unwrap_err().to_string().contains("`aether repair`"));
 }
 
 #[test]
