@@ -21,7 +21,7 @@ use self::refusals::Refused;
 use super::{
     executor::Execution,
     machine::StateMachine,
-    proto::Skipped,
+    proto::{LASTING, Skipped},
     replies::{Completion, QueryFn, Reply},
 };
 use crate::{
@@ -371,7 +371,9 @@ impl<S: StateMachine> Pool<S> {
     /// belonged to the current session.
     pub(crate) fn expire(&mut self, time: u64, error: &SubmitError) -> bool {
         const GRACE: u64 = 2_000;
-        let old = self.entries.iter().filter(|(_, it)| it.expires.saturating_add(GRACE) < time);
+        // An item that was dated by a fast clock fits no block, and would hold up all after it.
+        let valid = time.saturating_sub(GRACE)..=time.saturating_add(LASTING + GRACE);
+        let old = self.entries.iter().filter(|(_, entry)| !valid.contains(&entry.expires));
         let old: Vec<CommandBatchId> = old.map(|(id, _)| *id).collect();
         for id in &old {
             self.remove(id);
@@ -475,6 +477,19 @@ mod tests {
         type Reply = ();
 
         fn apply(&self, _: &Context<'_>, (): (), _: &mut State<'_>) {}
+    }
+
+    #[test]
+    fn what_a_fast_clock_has_dated_expires_once_the_time_is_right() {
+        for (expires, is_dropped) in [(LASTING, false), (LASTING + 60_000, true), (u64::MAX, true)]
+        {
+            let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
+            let (reply, mut answer) = oneshot::channel();
+            pool.submit(&[1], reply);
+            assert_eq!(pool.take_unsent(expires).len(), 1);
+            assert_eq!(pool.expire(0, &SubmitError::Expired), is_dropped);
+            assert_eq!(matches!(answer.try_recv(), Ok(Err(SubmitError::Expired))), is_dropped);
+        }
     }
 
     #[test]
