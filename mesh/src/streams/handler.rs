@@ -28,6 +28,7 @@ use libp2p::{
         ConnectionHandler, ConnectionHandlerEvent, Stream, StreamUpgradeError, SubstreamProtocol,
         handler::{
             ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound,
+            ProtocolsChange,
         },
     },
 };
@@ -201,6 +202,8 @@ pub(crate) struct Handler {
     /// Limits outbound streams.
     permits: PollSemaphore,
     opened: VecDeque<InboundStream>,
+    /// Whether the peer has the common protocol, once it has listed its protocols.
+    peer_has_common: Option<bool>,
     waker: Option<Waker>,
 }
 
@@ -208,7 +211,36 @@ impl Handler {
     pub(crate) fn new(protocols: watch::Receiver<AcceptUpgrade>, in_use: Arc<()>) -> Self {
         let (to_open, opened) = (VecDeque::new(), VecDeque::new());
         let permits = PollSemaphore::new(Arc::new(Semaphore::new(MAX_OPEN)));
-        Self { protocols, in_use, to_open, permits, opened, waker: None }
+        Self { protocols, in_use, to_open, permits, opened, peer_has_common: None, waker: None }
+    }
+
+    fn on_peer_protocols<'a>(&mut self, mut added: impl Iterator<Item = &'a StreamProtocol>) {
+        let common = self.protocols.borrow().common().clone();
+        *self.peer_has_common.get_or_insert(false) |= added.any(|protocol| *protocol == common);
+    }
+
+    /// Tells a refusal from a failure. Callers take a refusal as the peer's word, for example that
+    /// it has no copy of a group.
+    fn failure(&self, error: StreamUpgradeError<io::Error>) -> OpenFailure {
+        match error {
+            StreamUpgradeError::Apply(error) if error.kind() == io::ErrorKind::NotFound => {
+                OpenFailure::Unsupported
+            }
+            // libp2p reports a closed stream like an unknown protocol. Only a peer without the
+            // common protocol refuses in this way.
+            StreamUpgradeError::NegotiationFailed if self.peer_has_common == Some(false) => {
+                OpenFailure::Unsupported
+            }
+            StreamUpgradeError::NegotiationFailed => {
+                OpenFailure::Unreachable("the stream ended before it was accepted".to_owned())
+            }
+            StreamUpgradeError::Timeout => {
+                OpenFailure::Unreachable("timed out opening the stream".to_owned())
+            }
+            StreamUpgradeError::Apply(error) | StreamUpgradeError::Io(error) => {
+                OpenFailure::Unreachable(error.to_string())
+            }
+        }
     }
 
     fn wake(&mut self) {
@@ -288,20 +320,40 @@ impl ConnectionHandler for Handler {
                 let _ = request.reply.send(Ok(OutboundStream { stream, in_use, permit }));
             }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info: (request, _), error }) => {
-                let refusal = match error {
-                    StreamUpgradeError::NegotiationFailed => OpenFailure::Unsupported,
-                    StreamUpgradeError::Apply(error) if error.kind() == io::ErrorKind::NotFound => {
-                        OpenFailure::Unsupported
-                    }
-                    StreamUpgradeError::Apply(error) => OpenFailure::Unreachable(error.to_string()),
-                    StreamUpgradeError::Timeout => {
-                        OpenFailure::Unreachable("timed out opening the stream".to_owned())
-                    }
-                    StreamUpgradeError::Io(error) => OpenFailure::Unreachable(error.to_string()),
-                };
-                let _ = request.reply.send(Err(refusal));
+                let _ = request.reply.send(Err(self.failure(error)));
+            }
+            ConnectionEvent::RemoteProtocolsChange(ProtocolsChange::Added(added)) => {
+                self.on_peer_protocols(added);
             }
             _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const COMMON: StreamProtocol = StreamProtocol::new("/common");
+    const OTHER: StreamProtocol = StreamProtocol::new("/other");
+
+    #[test]
+    fn a_failed_negotiation_is_a_refusal_only_from_a_peer_without_the_common_protocol() {
+        let cases = [
+            (vec![], false),
+            (vec![COMMON], false),
+            (vec![COMMON, OTHER], false),
+            (vec![OTHER, COMMON], false),
+            (vec![OTHER], true),
+        ];
+        for (listed, is_refusal) in cases {
+            let (_sender, protocols) = watch::channel(AcceptUpgrade::new(COMMON, Vec::new()));
+            let mut handler = Handler::new(protocols, Arc::default());
+            for protocol in &listed {
+                handler.on_peer_protocols(std::iter::once(protocol));
+            }
+            let failure = handler.failure(StreamUpgradeError::NegotiationFailed);
+            assert_eq!(matches!(failure, OpenFailure::Unsupported), is_refusal, "{listed:?}");
         }
     }
 }
