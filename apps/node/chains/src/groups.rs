@@ -14,6 +14,7 @@ mod health;
 mod manager;
 mod proof;
 mod recoverable;
+pub mod recovered;
 mod registry;
 mod routes;
 
@@ -53,7 +54,8 @@ impl GroupsFeature {
     ) -> anyhow::Result<Self> {
         let settings: config::Groups = start.settings.section()?;
         let options = Options { archives: settings.archive, ..Options::default() };
-        let groups = Groups::open(start.node, options, applications).await;
+        let data = start.settings.node.data.clone();
+        let groups = Groups::open(start.node, data, options, applications).await;
         let groups = groups.context("failed to open the groups")?;
         for name in &start.founding.settings.groups {
             let application = RegistryInit::default().encode();

@@ -6,6 +6,7 @@ pub mod releases;
 
 use std::{fs, io, path::Path};
 
+use aether_node_chains::groups::recovered;
 use aether_node_frame::{
     settings::Sources,
     terminal::{Common, Output, output},
@@ -67,9 +68,15 @@ fn check(settings: &Sources, to: Option<&str>) -> anyhow::Result<Report> {
     }
     let stored = inventory::read(data).unwrap_or_default();
     let unknown = stored.iter().filter(|one| release.lacks_kinds.contains(&one.kind.as_str()));
-    let obstacles: Vec<_> = unknown
+    let mut obstacles: Vec<_> = unknown
         .map(|one| format!("that release can't run the {} {}", one.kind, one.name))
         .collect();
+    if !release.follows_recoveries {
+        let groups = recovered::list(data)
+            .with_context(|| format!("can't read the recovered groups in {}", data.display()))?;
+        let why = |title| format!("the {title} was recovered, and that release can't continue it");
+        obstacles.extend(groups.into_iter().map(why));
+    }
     if !obstacles.is_empty() {
         return Ok(Report::closed(release, obstacles));
     }

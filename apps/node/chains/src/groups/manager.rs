@@ -5,6 +5,7 @@ mod restore;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
     sync::Arc,
     time::Duration,
 };
@@ -24,6 +25,7 @@ use super::{
     Application, GROUP,
     entry::{GroupEntry, State},
     error::GroupsError,
+    recovered,
 };
 
 /// The interval between rounds of background work.
@@ -38,6 +40,8 @@ pub struct Groups(Arc<Inner>);
 
 struct Inner {
     node: Node,
+    /// The data folder.
+    data: PathBuf,
     options: Options,
     applications: &'static [&'static dyn Application],
     memberships: Memberships,
@@ -56,12 +60,14 @@ impl Groups {
     /// A group that fails to open is listed with its error, and does not affect the others.
     pub(super) async fn open(
         node: &Node,
+        data: PathBuf,
         options: Options,
         applications: &'static [&'static dyn Application],
     ) -> Result<Self, GroupsError> {
         let memberships = Memberships::open(node).await?;
         let groups = Self(Arc::new(Inner {
             node: node.clone(),
+            data,
             options,
             applications,
             memberships,
@@ -184,6 +190,7 @@ impl Groups {
         if let Ok(member) = entry.member() {
             member.shutdown().await;
         }
+        recovered::set(&self.0.data, entry.id(), None).await;
         self.unpin_unused().await;
         Ok(())
     }
@@ -311,9 +318,20 @@ impl Groups {
             let why = "the group runs an unknown application: upgrade the node".to_owned();
             return State::Failed { kind: &GROUP, why };
         };
-        match application.open(&self.0.node, genesis, self.0.options).await {
-            Ok(member) => State::Open { application, member, node: self.0.node.clone() },
-            Err(why) => State::Failed { kind: application.kind(), why },
+        let node = self.0.node.clone();
+        let kind = application.kind();
+        let member = match application.open(&node, genesis, self.0.options).await {
+            Ok(member) => member,
+            Err(why) => return State::Failed { kind, why },
+        };
+        // A group is opened anew whenever it takes up a recovery, or gives one up.
+        if let Ok(ticket) = member.recovery().pinned_ticket(&node).await
+            && let Ok(id) = genesis.id()
+        {
+            let is_recovered = !ticket.checkpoint().recoveries().is_empty();
+            let title = is_recovered.then(|| format!("{} {}", kind.id.as_str(), genesis.name));
+            recovered::set(&self.0.data, *id.as_hash(), title).await;
         }
+        State::Open { application, member, node }
     }
 }

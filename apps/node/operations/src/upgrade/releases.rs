@@ -23,6 +23,8 @@ pub struct Release {
     pub(super) formats: Formats,
     /// The kinds of replicas that it can't open.
     pub(super) lacks_kinds: &'static [&'static str],
+    /// Whether it continues a group, ledger or chain that was recovered.
+    pub(super) follows_recoveries: bool,
     /// The sections, keys and endings of keys that keep it from starting.
     lacks_settings: &'static [&'static str],
     /// What it can't take over, and what a check can't see in the folder.
@@ -38,6 +40,7 @@ pub const RELEASES: &[Release] = &[
         name: "7561603",
         formats: Formats { store: 1, blobs: 1 },
         lacks_kinds: &[],
+        follows_recoveries: false,
         lacks_settings: &[],
         avoid: &[],
     },
@@ -45,6 +48,7 @@ pub const RELEASES: &[Release] = &[
         name: "a1b1ee6",
         formats: Formats { store: 2, blobs: 1 },
         lacks_kinds: &["chain"],
+        follows_recoveries: false,
         lacks_settings: &[
             "apps",
             "audit",
@@ -74,6 +78,7 @@ pub const RELEASES: &[Release] = &[
         name: "585bb69",
         formats: Formats { store: 2, blobs: 1 },
         lacks_kinds: &[],
+        follows_recoveries: false,
         lacks_settings: &["cluster.first_secret", "cluster.first_secret_file"],
         avoid: &[
             RECOVERIES,

@@ -1,0 +1,47 @@
+//! Which of the node's groups have a recovery in their history, for `aether upgrade check`, which
+//! can't open the store of a running node. Each has a file in `recovered/`, named by its id.
+
+use std::{fs, io, path::Path};
+
+use aether_core::Hash;
+use aether_store::files::{self, Readers};
+
+const FOLDER: &str = "recovered";
+
+/// Returns the kind and name of each recovered group, such as `ledger coins`.
+pub fn list(data: &Path) -> io::Result<Vec<String>> {
+    let entries = match fs::read_dir(data.join(FOLDER)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut titles = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        // A crash may leave a temporary file.
+        if entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_hexdigit) {
+            titles.push(fs::read_to_string(entry.path())?);
+        }
+    }
+    titles.sort();
+    Ok(titles)
+}
+
+/// Lists a group under `title`, or takes it off the list. The group works without its file, so a
+/// failure is only logged.
+pub(super) async fn set(data: &Path, group: Hash, title: Option<String>) {
+    let path = data.join(FOLDER).join(group.to_string());
+    let update = move || match title {
+        Some(title) if !path.exists() => {
+            fs::create_dir_all(files::parent(&path))?;
+            files::replace(&path, title.as_bytes(), Readers::Default)
+        }
+        None if path.exists() => fs::remove_file(&path),
+        _ => Ok(()),
+    };
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(update).await {
+        tracing::warn!(
+            "failed to update {FOLDER}/{group}: {error}; `aether upgrade check` may be wrong about \
+             this group until the node restarts"
+        );
+    }
+}
