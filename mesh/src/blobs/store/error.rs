@@ -69,9 +69,11 @@ pub enum OpenError {
         /// The folder.
         path: PathBuf,
     },
-    /// A newer release wrote the folder. Nothing was modified.
+    /// A newer release wrote the folder, or its version, which no checksum covers, is damaged.
+    /// Nothing was modified.
     #[error(
-        "{} has unsupported format version {version}: upgrade to a newer release",
+        "{} has unsupported format version {version}: upgrade to a newer release; if none has \
+         used this folder, its file FORMAT is damaged: empty that file, and start again",
         path.display()
     )]
     Newer {

@@ -27,6 +27,19 @@ fn a_newer_folder_is_refused() {
 }
 
 #[test]
+fn the_advice_for_a_damaged_version_works() {
+    let (folder, store) = fresh();
+    let id = store.add_bytes(b"kept").unwrap().id();
+    drop(store);
+    fs::write(folder.path().join("FORMAT"), "aether blobs 3\n").unwrap();
+    let refused = BlobStore::open(folder.path(), Options::default()).unwrap_err();
+    assert!(refused.to_string().contains("FORMAT is damaged: empty that file"), "{refused}");
+    fs::write(folder.path().join("FORMAT"), "").unwrap();
+    let store = BlobStore::open(folder.path(), Options::default()).unwrap();
+    assert_eq!(store.read_at(&id, 0, &mut [0; 8]).unwrap(), 4);
+}
+
+#[test]
 fn one_store_has_a_folder() {
     let (folder, store) = fresh();
     let refused = BlobStore::open(folder.path(), Options::default()).unwrap_err();
