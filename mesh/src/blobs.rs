@@ -2,6 +2,7 @@
 //!
 //! - [`Blobs`]: the handle to a node's blobs: add, get, read, export, pin.
 //! - [`BlobStore`]: the on-disk store and its rules. It also works without a node.
+//! - [`PrivateBlobs`]: a further store, which only chosen peers can fetch from.
 //!
 //! A single driver task tracks the blobs being served and searched for. Each download runs the
 //! [`proto::fetch`] protocol in its own task, and each stream has a task at both ends. Disk I/O and
@@ -51,6 +52,8 @@ mod handle;
 #[cfg(feature = "net")]
 mod metrics;
 #[cfg(feature = "net")]
+mod private;
+#[cfg(feature = "net")]
 mod provider;
 #[cfg(feature = "net")]
 mod pulls;
@@ -65,6 +68,7 @@ mod task;
 pub use self::{
     config::Config,
     handle::{Blobs, GetBuilder, GetError, MAX_READ},
+    private::{Circle, PrivateBlobs},
     store::{
         AddError, Added, BeginError, BlobInfo, BlobStatus, BlobStore, Collection, CollectionError,
         Download, Encoder, Entry, Eviction, ExportError, FileError, FinishedBlob, GROUP, MAX_SIZE,

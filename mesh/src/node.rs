@@ -26,13 +26,13 @@ use self::{
     shutdown::{Shutdown, ShutdownGuard, SubsystemGuard},
 };
 use crate::{
-    blobs::{self, BlobStore, Blobs},
+    blobs::{self, BlobStore, Blobs, Circle, PrivateBlobs},
     common::{
         clock::Clock,
         handle::{Closed, KeepAlive, request},
     },
     config::{Config, Preset},
-    driver::Command,
+    driver::{Command, DriverContext},
     identity::{peer_id, public_key},
     membership::{self, Member, MemberEvent, MemberEvents},
     metrics::MetricsRegistry,
@@ -210,6 +210,29 @@ impl Node {
     /// Returns the node's content-addressed blobs, stored locally and fetched from peers.
     pub fn blobs(&self) -> Blobs {
         Blobs::new(self.keep_alive(), self.inner.blob_store.clone(), self.inner.blobs.clone())
+    }
+
+    /// Starts the transfers of a further blob store, which only a circle of peers may know of.
+    /// Downloads open streams named `name`. [Accept](Self::accept_streams) those, and pass the ones
+    /// of admitted peers to [`PrivateBlobs::serve`]. Fails if the name is invalid.
+    pub fn private_blobs(
+        &self,
+        store: BlobStore,
+        name: &str,
+        circle: Arc<dyn Circle>,
+    ) -> Result<PrivateBlobs, OpenError> {
+        let protocol = streams::protocol(&self.mesh(), name)
+            .ok_or_else(|| OpenError::Name { name: name.to_owned() })?;
+        let common = DriverContext {
+            mesh: self.mesh(),
+            key: self.inner.key.clone(),
+            // Transfers don't use it.
+            incarnation: 0,
+            clock: self.inner.clock,
+            network: self.inner.network.clone(),
+        };
+        let config = self.inner.config.blobs.clone();
+        Ok(PrivateBlobs::spawn(self.runtime(), config, common, store, protocol, circle))
     }
 
     /// Returns all known instances of all services, regardless of health.

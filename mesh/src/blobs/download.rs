@@ -20,6 +20,7 @@ use tokio::{
 use super::{
     handle::GetError,
     metrics::Metrics,
+    private::Circle,
     proto::{
         GROUP, Ranges,
         fetch::{Blame, Config, Fetch, Input, Output, ProviderError, Reason, Stats},
@@ -49,6 +50,8 @@ pub(crate) struct Waiter {
     pub(super) progress: Option<watch::Sender<(u64, Option<u64>)>>,
     /// Timeout for finding a provider. If `None`, the fetch's own timeout applies.
     pub(super) look_for: Option<Duration>,
+    /// The largest size that is accepted, if this caller starts the download.
+    pub(super) max_size: u64,
     pub(super) done: oneshot::Sender<Result<(), GetError>>,
 }
 
@@ -89,6 +92,7 @@ pub(super) struct Parts {
     pub(super) store: BlobStore,
     pub(super) network: mpsc::Sender<Command>,
     pub(super) protocol: StreamProtocol,
+    pub(super) circle: Option<Arc<dyn Circle>>,
     pub(super) events: mpsc::Sender<FromDownload>,
     /// Whether no provider is available.
     pub(super) is_idle: Arc<AtomicBool>,
@@ -383,6 +387,7 @@ impl DownloadTask {
             store: self.parts.store.clone(),
             network: self.parts.network.clone(),
             protocol: self.parts.protocol.clone(),
+            circle: self.parts.circle.clone(),
             inputs: self.inputs.0.clone(),
         };
         self.streams.spawn(provider::run(parts, peer, self.next_stream, asked));
@@ -447,7 +452,15 @@ mod tests {
 
     fn join(range: Option<Range<u64>>, done: oneshot::Sender<Result<(), GetError>>) -> ToDownload {
         let (from, look_for) = (Vec::new(), None);
-        ToDownload::Join(Waiter { from, within: None, range, progress: None, look_for, done })
+        ToDownload::Join(Waiter {
+            from,
+            within: None,
+            range,
+            progress: None,
+            look_for,
+            max_size: u64::MAX,
+            done,
+        })
     }
 
     fn task(events: mpsc::Sender<FromDownload>) -> DownloadTask {
@@ -461,6 +474,7 @@ mod tests {
             store: BlobStore::temporary(Options::default()).unwrap(),
             network,
             protocol: StreamProtocol::new("/blob"),
+            circle: None,
             events,
             is_idle: Arc::default(),
         })

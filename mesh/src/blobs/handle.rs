@@ -60,6 +60,8 @@ pub struct Blobs {
     within: Option<BlobId>,
     /// See [`look_for`](Self::look_for).
     look_for: Option<Duration>,
+    /// See [`at_most`](Self::at_most).
+    max_size: u64,
     /// Must be dropped after the store, since dropping it may signal that the data folder is free.
     _node: KeepAlive,
 }
@@ -82,7 +84,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 
 impl Blobs {
     pub(crate) fn new(node: KeepAlive, store: BlobStore, requests: mpsc::Sender<Request>) -> Self {
-        Self { _node: node, store, requests, within: None, look_for: None }
+        Self { _node: node, store, requests, within: None, look_for: None, max_size: u64::MAX }
     }
 
     /// Returns a handle for fetching the files of a [`Collection`]. It asks the collection's
@@ -96,6 +98,12 @@ impl Blobs {
     /// come online.
     pub fn look_for(&self, timeout: Duration) -> Self {
         Self { look_for: Some(timeout), ..self.clone() }
+    }
+
+    /// Returns a handle whose downloads skip providers that claim more than `size` bytes. A caller
+    /// that joins a running download of the same blob shares that download's limit.
+    pub fn at_most(&self, size: u64) -> Self {
+        Self { max_size: size, ..self.clone() }
     }
 
     /// Returns the on-disk store. Its methods block.
@@ -198,7 +206,8 @@ impl Blobs {
         let (done, ended) = oneshot::channel();
         let from = from.iter().filter_map(public_key).collect();
         let (within, look_for) = (self.within, self.look_for);
-        let join = Waiter { from, within, range, progress, look_for, done };
+        let join =
+            Waiter { from, within, range, progress, look_for, max_size: self.max_size, done };
         self.requests.send(Request::Get { id, waiter: join }).await.map_err(|_| Closed)?;
         ended.await.map_err(|_| Closed)?
     }

@@ -1,13 +1,14 @@
 //! A stream to a provider: sends requests, and receives and verifies pieces.
 
-use std::{collections::VecDeque, ops::Range, time::Duration};
+use std::{collections::VecDeque, io, ops::Range, sync::Arc, time::Duration};
 
 use aether_core::{BlobId, PublicKey};
 use bytes::Bytes;
 use libp2p::StreamProtocol;
-use tokio::{sync::mpsc, task::JoinHandle};
+use tokio::{io::AsyncWriteExt as _, sync::mpsc, task::JoinHandle};
 
 use super::{
+    private::Circle,
     proto::{
         Ranges,
         fetch::{Blame, Input},
@@ -21,7 +22,7 @@ use crate::{
     driver::Command,
     identity::peer_id,
     streams::{
-        self,
+        self, Stream,
         framed::{Framed, IoEvent, Pipe},
     },
 };
@@ -46,6 +47,8 @@ pub(super) struct Parts {
     pub(super) store: BlobStore,
     pub(super) network: mpsc::Sender<Command>,
     pub(super) protocol: StreamProtocol,
+    /// The peers that may be asked, if the blob is private.
+    pub(super) circle: Option<Arc<dyn Circle>>,
     /// Inputs carry the stream number, so that late ones from a closed stream are recognized.
     pub(super) inputs: mpsc::Sender<(u64, Input)>,
 }
@@ -93,8 +96,7 @@ pub(super) async fn run(
     number: u64,
     queue: mpsc::Receiver<ToProvider>,
 ) {
-    let opened = streams::open(&parts.network, peer_id(&peer), parts.protocol.clone(), "blobs");
-    let stream = match opened.await {
+    let stream = match open(&parts, &peer).await {
         Ok(stream) => stream,
         Err(error) => {
             tracing::debug!(peer = %peer_id(&peer), %error, "failed to reach a blob provider");
@@ -103,6 +105,18 @@ pub(super) async fn run(
         }
     };
     run_on(Box::new(stream), parts, peer, number, queue).await;
+}
+
+async fn open(parts: &Parts, peer: &PublicKey) -> io::Result<Stream> {
+    let peer = peer_id(peer);
+    let greeting = match &parts.circle {
+        Some(circle) => circle.greeting(peer).await.ok_or(io::ErrorKind::PermissionDenied)?,
+        None => Vec::new(),
+    };
+    let opened = streams::open(&parts.network, peer, parts.protocol.clone(), "blobs");
+    let mut stream = opened.await.map_err(io::Error::other)?;
+    stream.write_all(&greeting).await?;
+    Ok(stream)
 }
 
 /// Runs the protocol on a stream that is already open.

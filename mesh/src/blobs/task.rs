@@ -23,6 +23,7 @@ use super::{
     Config,
     download::{self, DownloadTask, FromDownload, TICK, ToDownload, Waiter},
     metrics::Metrics,
+    private::Circle,
     proto::{
         Ranges, fetch,
         finder::{self, Finder, QueryReply},
@@ -73,6 +74,11 @@ pub(crate) enum Request {
     },
     /// Reply once peers have fetched the given blobs.
     Await(PullWaiter),
+    /// Serve a stream as long as the caller waits. `caller` is dropped when the stream ends.
+    Serve {
+        stream: Box<Stream>,
+        caller: oneshot::Sender<()>,
+    },
 }
 
 /// The driver's handle to a running download.
@@ -89,6 +95,8 @@ pub(crate) struct BlobsDriver {
     store: BlobStore,
     metrics: Metrics,
     protocol: StreamProtocol,
+    /// If the blobs are private, the peers to ask. The finder then gets no input.
+    circle: Option<Arc<dyn Circle>>,
     finder: Finder,
     serve: Serve,
     served: u64,
@@ -143,6 +151,7 @@ impl BlobsDriver {
             metrics: Metrics::new(registry),
             protocol: StreamProtocol::try_from_owned(name)
                 .expect("the protocol name starts with a slash"),
+            circle: None,
             finder: Finder::new(config.finder.clone(), me, driver::seed()),
             serve: Serve::new(config.serve.clone()),
             served: 0,
@@ -167,6 +176,17 @@ impl BlobsDriver {
         }
     }
 
+    pub(super) fn private(
+        config: Config,
+        common: DriverContext,
+        store: BlobStore,
+        protocol: StreamProtocol,
+        circle: Arc<dyn Circle>,
+    ) -> Self {
+        let public = Self::new(config, common, store, &mut Registry::default());
+        Self { protocol, circle: Some(circle), ..public }
+    }
+
     /// Runs until the network stops or all handles are dropped.
     pub(crate) async fn run(
         mut self,
@@ -180,9 +200,6 @@ impl BlobsDriver {
         self.publish = Some(queries.publish);
         self.announce_stored();
         loop {
-            let timeouts =
-                [self.finder.poll_timeout(), self.serve.poll_timeout(), self.pulls.poll_timeout()];
-            let wake = timeouts.into_iter().flatten().chain([self.next_tick]).min();
             tokio::select! {
                 event = events.recv() => match event {
                     None => return,
@@ -192,30 +209,59 @@ impl BlobsDriver {
                     None => return,
                     Some(request) => self.on_request(request),
                 },
-                Some(stream) = incoming.recv() => self.on_incoming(stream),
-                Some((stream, event)) = self.from_streams.1.recv() => {
-                    self.on_stream(stream, event);
-                }
-                Some(piece) = self.reads.next(), if !self.reads.is_empty() => self.on_read(piece),
-                Some(event) = self.from_downloads.1.recv() => self.on_download(event),
+                Some(stream) = incoming.recv() => self.on_incoming(stream, std::future::pending()),
                 received = queries.messages.next() => match received {
                     None => return,
                     Some(event) => self.on_gossip(event),
                 },
-                Some(found) = self.lookups.next(), if !self.lookups.is_empty() => {
-                    if let Some((id, peers)) = found {
-                        let peers = peers.iter().filter_map(public_key).collect();
-                        self.find(finder::Input::Found { id, peers });
-                    }
-                }
-                Some(_) = self.stream_tasks.join_next(), if !self.stream_tasks.is_empty() => {}
-                Some(_) = self.download_tasks.join_next(), if !self.download_tasks.is_empty() => {}
-                () = self.common.clock.sleep_until(wake) => self.on_timeout(),
+                () = self.advance() => {}
             }
             self.pulls.check(self.common.clock.now());
             if driver::flush(&self.common.network, &mut self.commands).await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Like [`run`](Self::run), but accepts no streams and hears no gossip.
+    pub(super) async fn run_private(mut self, mut requests: mpsc::Receiver<Request>) {
+        let network = self.common.network.clone();
+        loop {
+            tokio::select! {
+                request = requests.recv() => match request {
+                    None => return,
+                    Some(request) => self.on_request(request),
+                },
+                () = network.closed() => return,
+                () = self.advance() => {}
+            }
+            if driver::flush(&network, &mut self.commands).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Handles the next event of the transfers, searches and timers. Cancel safe.
+    async fn advance(&mut self) {
+        let is_idle = self.streams.is_empty() && self.downloads.is_empty();
+        // An idle driver ticks only for its metrics, which a private one doesn't report.
+        let tick = (self.circle.is_none() || !is_idle).then_some(self.next_tick);
+        let search = self.finder.poll_timeout().filter(|_| self.circle.is_none());
+        let timeouts = [search, self.serve.poll_timeout(), self.pulls.poll_timeout(), tick];
+        let wake = timeouts.into_iter().flatten().min();
+        tokio::select! {
+            Some((stream, event)) = self.from_streams.1.recv() => self.on_stream(stream, event),
+            Some(piece) = self.reads.next(), if !self.reads.is_empty() => self.on_read(piece),
+            Some(event) = self.from_downloads.1.recv() => self.on_download(event),
+            Some(found) = self.lookups.next(), if !self.lookups.is_empty() => {
+                if let Some((id, peers)) = found {
+                    let peers = peers.iter().filter_map(public_key).collect();
+                    self.find(finder::Input::Found { id, peers });
+                }
+            }
+            Some(_) = self.stream_tasks.join_next(), if !self.stream_tasks.is_empty() => {}
+            Some(_) = self.download_tasks.join_next(), if !self.download_tasks.is_empty() => {}
+            () = self.common.clock.sleep_until(wake) => self.on_timeout(),
         }
     }
 
@@ -253,6 +299,9 @@ impl BlobsDriver {
             Request::Hold { id } => self.find(finder::Input::Hold { id, pinned: true }),
             Request::Release { id } => self.find(finder::Input::Release { id }),
             Request::Await(awaited) => self.pulls.wait(awaited),
+            Request::Serve { stream, mut caller } => {
+                self.on_incoming(*stream, async move { caller.closed().await });
+            }
         }
     }
 
@@ -275,17 +324,19 @@ impl BlobsDriver {
         }
         let (queue, asked) = mpsc::channel(64);
         let within = waiter.within;
+        let max_size = waiter.max_size.min(self.config.fetch.max_size);
         let _ = queue.try_send(ToDownload::Join(waiter));
         let is_idle = Arc::<AtomicBool>::default();
         let parts = download::Parts {
             id,
             within,
-            config: fetch::Config { begin: driver::seed(), ..self.config.fetch.clone() },
+            config: fetch::Config { begin: driver::seed(), max_size, ..self.config.fetch.clone() },
             clock: self.common.clock,
             metrics: self.metrics.clone(),
             store: self.store.clone(),
             network: self.common.network.clone(),
             protocol: self.protocol.clone(),
+            circle: self.circle.clone(),
             events: self.from_downloads.0.clone(),
             is_idle: is_idle.clone(),
         };
@@ -339,13 +390,19 @@ impl BlobsDriver {
         }
     }
 
-    fn on_incoming(&mut self, stream: Stream) {
+    /// Serves a stream until it ends, or `cut` completes.
+    fn on_incoming(&mut self, stream: Stream, cut: impl Future<Output = ()> + Send + 'static) {
         let Some(peer) = public_key(&stream.peer()) else { return };
         self.next_stream += 1;
         let number = self.next_stream;
         let (queue, asked) = mpsc::channel(serving::QUEUE);
         let events = self.from_streams.0.clone();
-        self.stream_tasks.spawn(serving::run(number, stream, asked, events));
+        self.stream_tasks.spawn(async move {
+            tokio::select! {
+                () = serving::run(number, stream, asked, events.clone()) => {}
+                () = cut => drop(events.send((number, FromStream::Closed)).await),
+            }
+        });
         self.streams.insert(number, queue);
         self.pulls.on_opened(number, peer);
         self.serve(serve::Input::Opened { stream: number, peer });
@@ -453,7 +510,28 @@ impl BlobsDriver {
         }
     }
 
+    /// Stands in for the finder: any peer of the circle may hold a blob, and nobody else is told.
+    fn find_in(&mut self, circle: Arc<dyn Circle>, input: finder::Input) {
+        match input {
+            finder::Input::Look { id, .. } => {
+                self.lookups.push(Box::pin(async move { Some((id, circle.peers().await)) }));
+            }
+            finder::Input::Found { id, mut peers } => {
+                // A download's queue may not take all of them, so each search starts elsewhere.
+                let first = driver::seed() as usize % peers.len().max(1);
+                peers.rotate_left(first);
+                for peer in peers {
+                    self.on_finder_output(finder::Output::Found { id, peer, preferred: false });
+                }
+            }
+            _ => {}
+        }
+    }
+
     fn find(&mut self, input: finder::Input) {
+        if let Some(circle) = self.circle.clone() {
+            return self.find_in(circle, input);
+        }
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             self.finder.handle(self.common.clock.now(), input);

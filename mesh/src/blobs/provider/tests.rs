@@ -47,8 +47,14 @@ impl Pair {
         let (sender, inputs) = mpsc::channel(64);
         let (network, _) = mpsc::channel(1);
         let protocol = StreamProtocol::new("/blob");
-        let parts =
-            Parts { id: self.id, store: self.ours.clone(), network, protocol, inputs: sender };
+        let parts = Parts {
+            id: self.id,
+            store: self.ours.clone(),
+            network,
+            protocol,
+            circle: None,
+            inputs: sender,
+        };
         #[expect(clippy::disallowed_methods, reason = "ends with its queue")]
         tokio::spawn(run_on(Box::new(pipe), parts, PEER, 1, asked));
         (end, queue, inputs)
