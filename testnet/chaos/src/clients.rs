@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},
     thread,
-    time::{Duration, UNIX_EPOCH},
+    time::Duration,
 };
 
 use anyhow::anyhow;
@@ -48,13 +48,8 @@ impl Record {
         self.names.iter().fold(text, |text, (peer, name)| text.replace(peer, name))
     }
 
-    /// Prints a line of the history, with the judge's time and that of the nodes' logs.
     fn note(&self, event: String) {
-        let utc = UNIX_EPOCH.elapsed().unwrap_or_default();
-        let minutes = utc.as_secs() / 60;
-        let seconds = utc.as_secs_f64() % 60.0;
-        let utc = format!("{:02}:{:02}:{seconds:05.2}", minutes / 60 % 24, minutes % 60);
-        println!("  {:6.2} {utc} {}", now().as_secs_f64(), self.with_names(event));
+        clock::note(&self.with_names(event));
     }
 
     fn next_number(&mut self) -> u64 {

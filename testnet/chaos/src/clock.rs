@@ -9,7 +9,7 @@ use std::{
         atomic::{AtomicU32, Ordering},
     },
     thread,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 const TICK: Duration = Duration::from_millis(20);
@@ -30,6 +30,15 @@ pub(crate) fn now() -> Duration {
         });
     });
     TICK * TICKS.load(Ordering::Relaxed)
+}
+
+/// Prints a line of the history, with this time and that of the nodes' logs.
+pub(crate) fn note(event: &str) {
+    let utc = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let minutes = utc.as_secs() / 60;
+    let seconds = utc.as_secs_f64() % 60.0;
+    let utc = format!("{:02}:{:02}:{seconds:05.2}", minutes / 60 % 24, minutes % 60);
+    println!("  {:6.2} {utc} {event}", now().as_secs_f64());
 }
 
 /// Waits until a condition holds, asking ever less often. Returns `false` after `limit`.

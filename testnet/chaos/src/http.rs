@@ -4,6 +4,7 @@
 //! or sent on a connection to an earlier process.
 
 use std::{
+    fmt,
     io::{Read as _, Write as _},
     net::{Ipv4Addr, TcpStream},
     time::Duration,
@@ -35,6 +36,10 @@ impl Api {
         self.request("POST", path, "application/json", body.to_string().as_bytes())
     }
 
+    pub(crate) fn put(self, path: &str, body: &Value) -> Result<Value> {
+        self.request("PUT", path, "application/json", body.to_string().as_bytes())
+    }
+
     pub(crate) fn send(self, method: &str, path: &str, body: &[u8]) -> Result<Value> {
         self.request(method, path, "application/octet-stream", body)
     }
@@ -53,10 +58,27 @@ impl Api {
         let mut response = String::new();
         stream.read_to_string(&mut response).context("no answer")?;
         let (head, body) = response.split_once("\r\n\r\n").context("no answer")?;
-        let status = head.split(' ').nth(1).unwrap_or_default();
-        ensure!(status.starts_with('2'), "{status} {:.300}", reason(body));
+        let status: u16 = head.split(' ').nth(1).unwrap_or_default().parse()?;
+        ensure!(status / 100 == 2, Refusal { status, reason: reason(body) });
         Ok(if body.is_empty() { Value::Null } else { serde_json::from_str(body)? })
     }
+}
+
+#[derive(Debug)]
+struct Refusal {
+    status: u16,
+    reason: String,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {:.300}", self.status, self.reason)
+    }
+}
+
+/// Returns the status with which a request was refused, or `None` if it got no answer.
+pub(crate) fn status_of(error: &anyhow::Error) -> Option<u16> {
+    error.downcast_ref::<Refusal>().map(|refusal| refusal.status)
 }
 
 /// Returns the telling part of a refusal.

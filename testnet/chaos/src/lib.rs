@@ -26,10 +26,12 @@
 //! | `workloads` | what the nodes keep, one file for each |
 //! | `clients` | the threads that write and read |
 //! | `run` | the operator, who carries out one plan |
+//! | `devices` | devices that share a space, which have plans of their own |
 //! | `search` | many seeds, each in a process of its own |
 
 mod clients;
 mod clock;
+mod devices;
 mod http;
 mod machine;
 mod proto;

@@ -204,6 +204,11 @@ impl Machine {
         tool("mv", &[&self.file("copy"), &self.data()]).map(drop)
     }
 
+    /// Copies the data off a disk that ends with the seed, as far as it can.
+    pub(crate) fn keep_data(&self) {
+        let _ = tool("cp", &["-a", "--sparse=always", &self.data(), &self.file("data")]);
+    }
+
     /// Deletes all data but the key.
     pub(crate) fn wipe(&self) -> Result<()> {
         for entry in fs::read_dir(self.data())? {

@@ -26,12 +26,12 @@ use crate::{
         laws::Rule,
         plan::{Family, Fault, Plan, Step},
     },
-    sandbox::{Sandbox, tool},
+    sandbox::Sandbox,
     workloads::{self, Workload},
 };
 
 /// The limit of any wait for which no time is promised. Only a fault exceeds it.
-const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) struct Programs {
     pub(crate) current: PathBuf,
@@ -126,9 +126,7 @@ impl Run {
             }
         }
         self.machines.iter_mut().for_each(Machine::kill);
-        for machine in self.machines.iter().filter(|_| self.sandbox.is_some()) {
-            let _ = tool("cp", &["-a", "--sparse=always", &machine.data(), &machine.file("data")]);
-        }
+        self.machines.iter().filter(|_| self.sandbox.is_some()).for_each(Machine::keep_data);
     }
 
     fn take_steps(&mut self) -> Result<()> {

@@ -16,8 +16,9 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 
 use crate::{
+    devices::Devices,
     machine::find_faketime,
-    proto::plan::Plan,
+    proto::{devices, plan::Plan},
     run::{Programs, Run},
     sandbox, workloads,
 };
@@ -47,6 +48,9 @@ pub struct Search {
     /// Draw drills: a hasty operator's procedures for stores, sharded maps and the broker
     #[arg(long)]
     drill: bool,
+    /// Draw devices that share a space, and sleep, are killed, restored, expelled and upgraded
+    #[arg(long, conflicts_with = "drill")]
+    spaces: bool,
     /// Print the plans, and run nothing
     #[arg(long)]
     plans: bool,
@@ -79,7 +83,10 @@ impl Search {
     pub fn run(&self) -> Result<bool> {
         let seeds = self.seeds.iter().cloned().flatten();
         if self.plans {
-            seeds.for_each(|seed| println!("{}", self.plan(seed)));
+            seeds.for_each(|seed| match self.spaces {
+                true => println!("{}", devices::Plan::draw(seed)),
+                false => println!("{}", self.plan(seed)),
+            });
             return Ok(true);
         }
         let programs = self.programs()?;
@@ -126,10 +133,10 @@ impl Search {
     }
 
     fn name_omissions(&self) {
-        let has_sandbox = sandbox::enter(Path::new("true")).is_some();
+        let has_sandbox = self.spaces || sandbox::enter(Path::new("true")).is_some();
         for (is_there, what) in [
             (has_sandbox, "cuts and full disks, which need namespaces, iproute2 and nftables"),
-            (find_faketime().is_some(), "wrong clocks, which need faketime"),
+            (self.spaces || find_faketime().is_some(), "wrong clocks, which need faketime"),
             (self.old.is_some(), "nodes of the last release, whose program --old names"),
         ] {
             if !is_there && !self.drill {
@@ -147,7 +154,11 @@ impl Search {
             }
             process::exit(130);
         });
-        let outcome = Run::new(self.plan(self.seeds[0].start), programs)?.perform();
+        let seed = self.seeds[0].start;
+        let outcome = match self.spaces {
+            true => Devices::new(devices::Plan::draw(seed), programs)?.perform(),
+            false => Run::new(self.plan(seed), programs)?.perform(),
+        };
         fs::write(TALLY, serde_json::to_vec(&outcome.tally)?)?;
         Ok(outcome.has_passed)
     }
@@ -159,6 +170,7 @@ impl Search {
         let mut words = vec![seed.to_string(), format!("--aether={}", programs.current.display())];
         words.extend(programs.old.iter().map(|old| format!("--old={}", old.display())));
         words.extend(self.drill.then(|| "--drill".to_owned()));
+        words.extend(self.spaces.then(|| "--spaces".to_owned()));
 
         let this = env::current_exe()?;
         let file = folder.path().join("history.txt");

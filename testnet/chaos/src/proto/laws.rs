@@ -33,6 +33,10 @@ impl Rule {
     const FORGOTTEN: Self = Self(Law::Kept, "a node has forgotten what it showed");
     const REWRITTEN: Self = Self(Law::Kept, "a final block has changed");
     const FORK: Self = Self(Law::Same, "two nodes have different blocks");
+    pub(crate) const DIFFERENT: Self = Self(Law::Same, "two members of a space stay different");
+    pub(crate) const FORKED_FEED: Self = Self(Law::Same, "a device has signed two histories");
+    pub(crate) const UNTOLD: Self = Self(Law::Honest, "an expelled device doesn't say so");
+    pub(crate) const REFUSED: Self = Self(Law::Honest, "a member of a space can't write");
     const STALE: Self = Self(Law::Honest, "a ready node serves old data");
     const IDLE: Self = Self(Law::Honest, "a ready node doesn't serve");
     pub(crate) const MISSED: Self = Self(Law::Honest, "a node that might be stopped was needed");

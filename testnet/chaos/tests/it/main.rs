@@ -27,3 +27,15 @@ fn a_search_that_would_try_nothing_is_refused() {
         assert_eq!(chaos(arguments).0, Some(2), "{arguments:?}");
     }
 }
+
+#[test]
+fn a_failure_of_devices_is_repeated_with_their_flag() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().to_str().unwrap();
+    let (status, text) = chaos(&["7", "--spaces", "--aether", "/bin/sh", "--data", folder]);
+    assert_eq!(status, Some(1), "{text}");
+    let (_, plan) = chaos(&["7", "--spaces", "--plans"]);
+    for part in [&plan, "ExpelAt", "has ended", "Recoverable: ", " --spaces\n"] {
+        assert!(text.contains(part), "no {part:?} in {text}");
+    }
+}
