@@ -92,7 +92,12 @@ pub(super) struct Layered {
 
 impl Layered {
     pub(super) fn new(storage: &Storage, table: Table, layers: Vec<Arc<Layer>>) -> Self {
-        Self { stored: storage.store.snapshot(), keyspace: storage.rows.clone(), table, layers }
+        Self {
+            stored: storage.store.snapshot_of(&[&storage.rows]),
+            keyspace: storage.rows.clone(),
+            table,
+            layers,
+        }
     }
 
     /// Iterates over the application's rows or the sessions.

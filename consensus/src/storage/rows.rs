@@ -93,7 +93,7 @@ impl Rows {
             layers
         });
         FrozenRows {
-            stored: store.snapshot(),
+            stored: store.snapshot_of(&[&self.keyspace]),
             keyspace: self.keyspace.clone(),
             prefix: self.prefix.clone(),
             unwritten: shared.clone(),

@@ -77,6 +77,8 @@ pub struct Batch {
     pub(crate) bytes: u64,
     pub(crate) waits_if_full: bool,
     pub(crate) uses_reserve: bool,
+    /// Whether the journals are blanked before the batch is written.
+    pub(crate) blanks_journals: bool,
     pub(crate) refused: Option<CommitError>,
 }
 

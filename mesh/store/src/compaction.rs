@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use fjall::{AbstractTree as _, Keyspace, PersistMode, compaction::Leveled};
+use fjall::{AbstractTree as _, Keyspace, PersistMode, SeqNo, compaction::Leveled};
 use lsm_tree::compaction::PullDown;
 
 use crate::{WriteError, views::Versions, writer::Shared};
@@ -163,8 +163,9 @@ fn max_output(mut levels: impl Iterator<Item = u64>) -> u64 {
 
 /// Flushes the memtables of all keyspaces. Only flushed data is compacted. Also, the engine retains
 /// a journal until every keyspace has a table at least as new as that journal, and a keyspace that
-/// holds only tombstones would have no table after the compaction.
-fn flush_all(shared: &Shared) -> fjall::Result<()> {
+/// holds only tombstones would have no table after the compaction. Returns whether the flushes
+/// have finished.
+pub(crate) fn flush_all(shared: &Shared) -> fjall::Result<bool> {
     let all = shared.all_keyspaces();
     for keyspace in &all {
         keyspace.rotate_memtable()?;
@@ -173,17 +174,26 @@ fn flush_all(shared: &Shared) -> fjall::Result<()> {
     // The wait is bounded, because a failed engine never flushes again.
     for _ in 0..MAX_FLUSH_POLLS {
         if all.iter().all(is_written) {
-            break;
+            return Ok(true);
         }
         thread::sleep(Duration::from_millis(10));
     }
-    Ok(())
+    Ok(false)
 }
 
-/// Compacts all tables of a keyspace into one level. Starts with the lowest level, so that an older
-/// table is never above a newer one.
+/// Flushes a keyspace and compacts all its tables.
 pub(crate) fn compact_all(shared: &Shared, keyspace: &Keyspace) -> fjall::Result<()> {
     flush_all(shared)?;
+    merge_levels(shared, keyspace, shared.gc_watermark())
+}
+
+/// Compacts all tables of a keyspace into one level, without the overwritten rows below
+/// `watermark`. Starts with the lowest level, so that an older table is never above a newer one.
+pub(crate) fn merge_levels(
+    shared: &Shared,
+    keyspace: &Keyspace,
+    watermark: SeqNo,
+) -> fjall::Result<()> {
     let _guard: MutexGuard<'_, ()> = shared.lock_compaction();
     let tree = &keyspace.tree;
     let is_filled = |level: &u8| tree.level_table_count(usize::from(*level)) > Some(0);
@@ -198,7 +208,7 @@ pub(crate) fn compact_all(shared: &Shared, keyspace: &Keyspace) -> fjall::Result
         if !shared.has_capacity_for(size(level) + size(LAST_LEVEL)) {
             return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
-        tree.compact(Arc::new(PullDown(level, LAST_LEVEL)), shared.gc_watermark())?;
+        tree.compact(Arc::new(PullDown(level, LAST_LEVEL)), watermark)?;
     }
     Ok(())
 }

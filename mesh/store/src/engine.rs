@@ -90,7 +90,8 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
     if let Some(faults) = &options.faults {
         faults.synced_engine(&engine).map_err(failed)?;
     }
-    Ok((db, Progress::open(&engine, recovered).map_err(failed)?, trimmed))
+    let found = before.into_keys().next_back();
+    Ok((db, Progress::open(&engine, found, recovered).map_err(failed)?, trimmed))
 }
 
 /// Cuts off the writes that a crash has interrupted, and syncs the rest. Fails if more is missing.

@@ -5,6 +5,7 @@
 //! notes its [progress], and after a crash does the [recovery] itself.
 
 pub(crate) mod batches;
+pub(crate) mod blank;
 pub(crate) mod progress;
 pub(crate) mod recovery;
 

@@ -13,6 +13,7 @@
 //! - [`Batch`], [`Durability`] and [`Ticket`]: writes and their acknowledgement.
 //! - [`Log`]: a small append-only file, for actions that must never be repeated or forgotten.
 //! - [`Segments`]: a log's earlier files, for large records that rows refer to.
+//! - [`Store::erase`]: takes removed rows out of all files.
 //! - [`Cut`]: everything at one moment, for backups.
 //! - [`DamagedStore`]: recovery of data from a corrupted data folder.
 //! - [`Faults`]: failed syncs, torn writes, lost tails, full disks and flipped bits, for tests.
@@ -79,6 +80,7 @@ mod cut;
 mod damage;
 mod dedicated_log;
 mod engine;
+mod erasure;
 mod faults;
 pub mod files;
 mod folder;
@@ -102,6 +104,7 @@ mod writer;
 pub use batch::{Batch, Durability, MAX_KEY, MAX_VALUE};
 pub use close::CloseWaiter;
 pub use cut::{Cut, FlushRequest, FlushRequests};
+pub use erasure::EraseError;
 pub use faults::Faults;
 pub use folder::OpenError;
 pub use log::{Log, LogError, MAX_RECORD, Opened};

@@ -222,12 +222,17 @@ impl Snapshot {
         Self { view: store.shared.views.newest(), store: Arc::clone(store) }
     }
 
+    pub(crate) fn of(store: &Arc<Inner>, keyspaces: &[&Keyspace]) -> Self {
+        let ids = keyspaces.iter().map(|keyspace| keyspace.engine.id()).collect();
+        Self { view: store.shared.views.newest_of(ids), store: Arc::clone(store) }
+    }
+
     /// Returns the value of `key` in this snapshot, or `None` if it is absent.
     ///
     /// # Panics
     /// If the keyspace belongs to another store. The same applies to the other reads.
     pub fn get(&self, keyspace: &Keyspace, key: &[u8]) -> Result<Option<Slice>, ReadError> {
-        self.assert_same_store(keyspace);
+        self.assert_readable(keyspace);
         // The engine panics on keys of invalid length.
         if key.is_empty() || key.len() > MAX_KEY {
             return Ok(None);
@@ -240,7 +245,7 @@ impl Snapshot {
     /// Scans the keys in a range and their values, in byte order. A range that ends before it
     /// starts is empty.
     pub fn range<K: AsRef<[u8]>>(&self, keyspace: &Keyspace, range: impl RangeBounds<K>) -> Scan {
-        self.assert_same_store(keyspace);
+        self.assert_readable(keyspace);
         let start = match range.start_bound().map(AsRef::as_ref) {
             // A key that is too long sorts directly after its first `MAX_KEY` bytes, with no valid
             // key in between.
@@ -262,17 +267,18 @@ impl Snapshot {
 
     /// Scans the keys that start with `prefix` and their values, in byte order.
     pub fn prefix(&self, keyspace: &Keyspace, prefix: &[u8]) -> Scan {
-        self.assert_same_store(keyspace);
+        self.assert_readable(keyspace);
         let iter =
             (prefix.len() <= MAX_KEY).then(|| self.view.snapshot.prefix(&keyspace.engine, prefix));
         Scan { iter, keyspace: keyspace.clone() }
     }
 
-    fn assert_same_store(&self, keyspace: &Keyspace) {
+    fn assert_readable(&self, keyspace: &Keyspace) {
         assert_eq!(
             self.store.id, keyspace.store.id,
             "the snapshot and the keyspace must belong to the same store"
         );
+        assert!(self.view.covers(&keyspace.engine), "the snapshot must include the keyspace");
     }
 }
 

@@ -302,6 +302,13 @@ impl Store {
         Snapshot::new(&self.inner)
     }
 
+    /// Takes a snapshot of some keyspaces, which panics if another one is read through it. Use this
+    /// for a snapshot that is kept for long: it doesn't hold up the [erasure](Self::erase) of
+    /// other keyspaces.
+    pub fn snapshot_of(&self, keyspaces: &[&Keyspace]) -> Snapshot {
+        Snapshot::of(&self.inner, keyspaces)
+    }
+
     /// Queues a batch. Commits are written in the order in which they are queued.
     ///
     /// Blocks while the queue is full; async code calls [`try_commit`](Self::try_commit).

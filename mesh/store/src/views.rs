@@ -7,6 +7,7 @@
 
 use std::{
     any::Any,
+    collections::BTreeSet,
     path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak},
 };
@@ -26,7 +27,9 @@ pub(crate) type Versions = Box<dyn Any>;
 pub(crate) struct View {
     pub(crate) snapshot: Snapshot,
     /// Rows with a lower sequence number are visible.
-    end: SeqNo,
+    pub(crate) end: SeqNo,
+    /// The ids of the keyspaces that can be read, if not all can.
+    only: Option<Vec<u64>>,
 }
 
 /// The set of open views.
@@ -50,14 +53,21 @@ impl Views {
     /// Makes all writes so far visible to new reads.
     pub(crate) fn publish(&self, db: &fjall::Database) {
         let mut open = self.open();
-        let view = Arc::new(View::new(db));
-        // Most views are dropped as soon as a newer view exists.
-        if open.len() == open.capacity() {
-            open.retain(|view| view.strong_count() > 0);
-        }
-        open.push(Arc::downgrade(&view));
+        let view = register(&mut open, View::new(db));
         drop(open);
         *self.newest.write().unwrap_or_else(PoisonError::into_inner) = view;
+    }
+
+    /// Returns a copy of the newest view that retains only the keyspaces with these ids.
+    pub(crate) fn newest_of(&self, ids: Vec<u64>) -> Arc<View> {
+        let newest = self.newest();
+        let view = View { snapshot: newest.snapshot.clone(), end: newest.end, only: Some(ids) };
+        register(&mut self.open(), view)
+    }
+
+    /// Returns the end of the oldest view of a keyspace.
+    pub(crate) fn oldest_end(&self, keyspace: &Keyspace) -> SeqNo {
+        ends(&self.open(), keyspace).first().copied().unwrap_or(OLDEST)
     }
 
     fn open(&self) -> MutexGuard<'_, Vec<Weak<View>>> {
@@ -73,10 +83,7 @@ impl Views {
     pub(crate) fn prune_versions(&self, keyspace: &Keyspace) -> Versions {
         // Hold the lock throughout: a view opened meanwhile might need a pruned version.
         let open = self.open();
-        let mut ends: Vec<SeqNo> =
-            open.iter().filter_map(Weak::upgrade).map(|view| view.end).collect();
-        ends.sort_unstable();
-        ends.dedup();
+        let ends = ends(&open, keyspace);
         let mut versions = keyspace.tree.get_version_history_lock();
         // The engine removes versions, and their manifest files, from the oldest up to the first
         // one that a view needs. No version may be listed twice, because removing the first entry
@@ -104,14 +111,34 @@ impl Views {
     }
 }
 
+fn register(open: &mut Vec<Weak<View>>, view: View) -> Arc<View> {
+    // Most views are dropped as soon as a newer view exists.
+    if open.len() == open.capacity() {
+        open.retain(|view| view.strong_count() > 0);
+    }
+    let view = Arc::new(view);
+    open.push(Arc::downgrade(&view));
+    view
+}
+
+/// Returns the ends of the open views of a keyspace.
+fn ends(open: &[Weak<View>], keyspace: &Keyspace) -> BTreeSet<SeqNo> {
+    let views = open.iter().filter_map(Weak::upgrade);
+    views.filter(|view| view.covers(keyspace)).map(|view| view.end).collect()
+}
+
 impl View {
+    pub(crate) fn covers(&self, keyspace: &Keyspace) -> bool {
+        self.only.as_ref().is_none_or(|ids| ids.contains(&keyspace.id()))
+    }
+
     fn new(db: &fjall::Database) -> Self {
         loop {
             let end = db.visible_seqno();
             let snapshot = db.snapshot();
             // A concurrent flush also consumes a sequence number.
             if db.visible_seqno() == end {
-                return Self { snapshot, end };
+                return Self { snapshot, end, only: None };
             }
         }
     }

@@ -432,9 +432,29 @@ impl Shared {
             disk.logs[*index].apply(write, self.faults())?;
         }
         let syncs = self.flush_logs(&mut disk, sync)?;
+        if group.batches.iter().any(|batch| batch.blanks_journals) {
+            self.blank_journals()?;
+        }
         self.write_changes(changes, &disk.keyspaces).map_err(WriteError::Engine)?;
         self.persist(sync)?;
         Ok(syncs + u64::from(sync))
+    }
+
+    /// Moves all rows into tables, and blanks the journals. Nothing may be written meanwhile.
+    pub(crate) fn blank_journals(&self) -> Result<(), WriteError> {
+        self.persist(self.is_durable())?;
+        while !compaction::flush_all(self).map_err(WriteError::Engine)? {
+            // This fails if the engine has failed. If it hangs, the watchdog fails the commit.
+            self.persist(false)?;
+        }
+        self.check_power()?;
+        // The engine needs this lock to move on to its next journal.
+        let _keyspaces = self.db.supervisor.keyspaces.read();
+        self.progress().blank()?;
+        if let Some(faults) = self.faults() {
+            faults.synced_engine(&self.folder.engine())?;
+        }
+        Ok(())
     }
 
     fn flush_logs(&self, disk: &mut Disk, sync: bool) -> Result<u64, WriteError> {

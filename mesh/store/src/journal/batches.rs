@@ -116,6 +116,19 @@ fn salvage_rows(mut damaged: &[u8], seqno: u64, out: &mut Vec<u8>) {
     }
 }
 
+/// Returns the first and last bytes of a batch of `len` bytes that has zeros between them, unless
+/// no batch has that length. Its one row is for keyspace 0, which the engine never replays.
+pub(super) fn filler(len: u64) -> Option<(Vec<u8>, Vec<u8>)> {
+    // The item has a header of 21 bytes and a key of one.
+    let value_len = u32::try_from(len.checked_sub(2 * FRAME as u64 + 22)?).ok()?;
+    let stated = value_len.to_le_bytes();
+    let header = [&[ITEM][..], &[0; 10], &1_u16.to_le_bytes(), &stated, &stated].concat();
+    let mut item = vec![0; header.len() + 1 + value_len as usize];
+    item[..header.len()].copy_from_slice(&header);
+    let head = [&[START][..], &1_u32.to_le_bytes(), &0_u64.to_le_bytes(), &header].concat();
+    Some((head, [&[END][..], &xxh3_64(&item).to_le_bytes(), &MAGIC].concat()))
+}
+
 /// Returns the item at the start of `bytes`, if it looks like one that puts an uncompressed value.
 fn plain_row(bytes: &[u8]) -> Option<&[u8]> {
     let mut reader = Reader::new(bytes.strip_prefix(&[ITEM, 0, 0])?);
