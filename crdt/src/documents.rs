@@ -15,6 +15,8 @@ mod history;
 #[cfg(feature = "net")]
 mod lanes;
 #[cfg(feature = "net")]
+mod limits;
+#[cfg(feature = "net")]
 mod open_document;
 pub mod proto;
 #[cfg(feature = "net")]

@@ -1,5 +1,7 @@
 //! The replica of a space, and its anti-entropy protocol.
 
+#[cfg(any(feature = "net", test))]
+pub(crate) mod lineage;
 pub(crate) mod partition;
 pub mod replica;
 pub mod sync;

@@ -56,6 +56,11 @@ pub(crate) enum Request {
         file: Vec<u8>,
         writer: Writer,
     },
+    /// Reports that a document is near a limit.
+    NearLimit {
+        space: SpaceId,
+        usage: super::proto::replica::Usage,
+    },
     /// Changes a member's access.
     Change {
         space: SpaceId,

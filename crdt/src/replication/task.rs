@@ -7,6 +7,7 @@
 mod dispatch;
 mod documents;
 mod import;
+mod limits;
 mod list;
 mod marker;
 mod opening;
@@ -25,7 +26,7 @@ use std::{
 
 use aether_core::{Protocol as _, PublicKey, SecretKey, Time};
 use aether_mesh::{Clock, PeerId};
-use aether_store::{Batch, CommitError, Durability, Log, Store, Ticket};
+use aether_store::{Batch, CommitError, Durability, Store, Ticket};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
 use self::{
@@ -111,12 +112,8 @@ pub(crate) struct Driver {
     store: Store,
     keyspaces: Keyspaces,
     list: SpaceList,
-    /// A log of the last local entry of each space. It is written at a clean shutdown, along with
-    /// the data folder's marker, and erased before the next write. If the record is missing,
-    /// differs from the store, or has another marker, the node can't know which entries it has
-    /// already signed, and starts a new feed.
-    tips_log: Log,
-    has_saved_tips: bool,
+    saved_tips: saved_tips::SavedTips,
+    /// The last entry of each local feed that may be continued.
     tips: BTreeMap<(SpaceId, PublicKey), EntryId>,
     key: SecretKey,
     clock: Clock,
@@ -299,12 +296,7 @@ impl Driver {
                                                                            the same number");
                 }
                 Output::Warned(warning) => self.on_warning(space, &warning),
-                Output::Outrun { feed } => tracing::warn!(
-                    %space,
-                    incarnation = feed.incarnation,
-                    "peers have entries of this node's feed that are missing from its disk: \
-                     starting a new feed"
-                ),
+                Output::Outrun { feed } => self.on_outrun(space, feed),
                 Output::Unreadable { error } => tracing::error!(
                     %space,
                     error,
@@ -466,6 +458,7 @@ impl Driver {
             left.extend(self.fail());
             return self.abort_removals(left, &error);
         }
+        self.saved_tips.on_synced();
         for (space, generation) in changes.generations {
             self.handle(space, Input::Persisted { generation });
         }

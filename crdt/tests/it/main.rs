@@ -14,6 +14,8 @@ mod documents;
 mod embedding;
 mod hostile;
 #[cfg(feature = "net")]
+mod kills;
+#[cfg(feature = "net")]
 mod lanes;
 mod mutants;
 mod oracle;

@@ -85,6 +85,8 @@ mod coverage;
 mod discarding;
 mod import;
 mod ingest;
+mod late_feeds;
+mod limits;
 mod members;
 mod session;
 mod staging;
@@ -113,6 +115,7 @@ use self::{
     warnings::Warnings,
 };
 pub use self::{
+    limits::{Limit, Usage},
     session::SyncPeer,
     types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
 };
@@ -244,8 +247,8 @@ fn ends_with(feed: &Feed, last: &EntryId) -> bool {
 impl<B: Base> Replica<B> {
     /// Opens the replica stored in a base, which must be fully synced.
     ///
-    /// `keys` sign local entries. `own` holds the last local entries as recorded at the previous
-    /// shutdown, and is empty if that shutdown wasn't clean. If such an entry is also the last
+    /// `keys` sign local entries. `own` holds the last local entries that were synced, and is
+    /// empty if the base may be an old copy. If such an entry is also the last
     /// stored entry of an unforked feed, that feed is continued. Otherwise this node may have
     /// signed entries that it doesn't have, so the next write starts a new feed.
     pub fn open(
@@ -280,7 +283,7 @@ impl<B: Base> Replica<B> {
             synced: store.last(),
             citations: CitationQueue::default(),
             access,
-            incarnations: Incarnations::default(),
+            incarnations: late_feeds::incarnations(&config),
             pinned: BTreeMap::new(),
             awaited: BTreeSet::new(),
             staging: BTreeMap::new(),

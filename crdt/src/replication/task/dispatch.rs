@@ -93,6 +93,7 @@ impl Driver {
             Request::Discard { space, runs, reply } => {
                 self.write(space, reply, |token| Input::Discard { token, runs });
             }
+            Request::NearLimit { space, usage } => self.on_near_limit(space, usage),
             Request::Members { space, reply } => self.inspect(&space, reply, Member::all),
             Request::Role { space, member, reply } => {
                 let open = active_space(&mut self.spaces, &space);

@@ -13,7 +13,8 @@ use super::{
     list::{SpaceList, SpaceRecord, SpaceState},
     partitions,
     removal::SpaceRemovals,
-    saved_tips, wall,
+    saved_tips::SavedTips,
+    wall,
 };
 use crate::{
     log::proto::{
@@ -23,7 +24,7 @@ use crate::{
     },
     replication::{
         EventSource, OpenError, TaskSet,
-        proto::replica::{Change, Config, Input, Keys, Replica},
+        proto::replica::{Change, Config, Input, Keys, Replica, Warning},
     },
 };
 
@@ -82,13 +83,11 @@ impl Driver {
         if store.keyspaces().iter().any(|name| name == "space-list") {
             return Err(StartError::List);
         }
-        let aether_store::Opened { log, records, .. } = store.log("space-ends")?;
-        let tips = saved_tips::read(&store, &records)?;
+        let (saved_tips, tips) = SavedTips::open(&store, &keyspaces)?;
         let mut driver = Self {
             keyspaces,
             list,
-            tips_log: log,
-            has_saved_tips: !records.is_empty(),
+            saved_tips,
             tips,
             key,
             clock: aether_mesh::Clock::start(),
@@ -109,6 +108,7 @@ impl Driver {
         };
         for (space, listed) in listed.spaces {
             driver.removals.reserve_number(listed.number);
+            driver.load_tips(space, listed.number);
             // Partitions are opened when their map is.
             if !matches!(listed.listing, SpaceState::Open | SpaceState::Map) {
                 driver.removals.close(listed);
@@ -174,6 +174,9 @@ impl Driver {
         let mut replica =
             Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?;
         replica.handle(self.now(), Input::Wall(wall()));
+        let near =
+            replica.warnings(self.now()).filter(|near| matches!(near, Warning::NearLimit(_)));
+        near.for_each(|warning| self.on_warning(space, &warning));
         let feeds = FeedTable::default();
         feeds.extend(replica.book().catalog().feeds().iter().map(|known| known.id()));
         let part = (listing == SpaceState::Part).then(partitions::PartitionState::default);

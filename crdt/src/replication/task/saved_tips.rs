@@ -1,77 +1,222 @@
-//! The tips of local feeds, recorded at a clean shutdown of the driver.
+//! The tips of local feeds, saved with each commit so that the next run can continue the feeds.
+//!
+//! | space number | row | value |
+//! |---|---|---|
+//! | the space's | 255, author (32) | the marker's id (8), the author's last entry (80) |
+//! | 2³² - 1 | 255 | the [`Lineage`] |
+//!
+//! Earlier releases ignore these rows, and save tips in a log at a clean shutdown. That log is
+//! taken over and never written, so those releases never extend a feed behind the marker's back.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+};
 
 use aether_core::{
     Hash, PublicKey,
     wire::{Reader, Writer},
 };
-use aether_store::{Batch, Durability, Store};
+use aether_store::{Batch, Durability, Log, Store};
 
-use super::{Commit, Driver, OpenSpace, StartError, marker};
-use crate::log::proto::id::{EntryId, SpaceId};
+use super::{
+    Commit, Driver, Keyspaces, SpaceStore, StartError,
+    marker::{self, Marker},
+    opening::seed,
+};
+use crate::{
+    log::proto::{
+        id::{EntryId, FeedId, SpaceId},
+        rows::Base as _,
+    },
+    replication::proto::lineage::{Lineage, Start},
+};
 
-/// Reads the tips saved by the previous run. Returns none unless that run shut down cleanly and
-/// used this same folder.
-pub(super) fn read(
-    store: &Store,
-    records: &[Vec<u8>],
-) -> Result<BTreeMap<(SpaceId, PublicKey), EntryId>, StartError> {
-    // The first record is the marker of the folder in which that run stopped.
-    let mark = marker::read(store.path());
-    match records.split_first() {
-        Some((first, ends)) if mark.as_ref() == Some(first) => {
-            ends.iter().map(|record| read_tip(record).ok_or(StartError::List)).collect()
+const ROW: u8 = 255;
+/// The log and the marker of earlier releases.
+pub(super) const OLD_LOG: &str = "space-ends";
+pub(super) const OLD_MARKER: &str = "spaces-ended";
+
+type Tips = BTreeMap<(SpaceId, PublicKey), EntryId>;
+
+/// What the driver needs to save tips.
+#[derive(Debug)]
+pub(super) struct SavedTips {
+    /// The rows that belong to no space.
+    rows: SpaceStore,
+    state: Start,
+    marker: Option<Marker>,
+    boot: Option<Hash>,
+    /// The log of an earlier release, until it is taken over.
+    old_log: Option<Log>,
+    /// Feeds that the next run must not continue.
+    ended: BTreeSet<FeedId>,
+    has_warned: bool,
+}
+
+impl SavedTips {
+    /// Decides whether feeds go on, and returns the tips that an earlier release saved. Commits
+    /// nothing, so neither a crash nor a full disk matters here.
+    pub(super) fn open(store: &Store, keyspaces: &Keyspaces) -> Result<(Self, Tips), StartError> {
+        let aether_store::Opened { log, records, .. } = store.log(OLD_LOG)?;
+        let rows = SpaceStore::new(keyspaces.clone(), u32::MAX);
+        // An unreadable row only ends the feeds.
+        let stored = rows.get(&[ROW]).ok().flatten().and_then(|row| Lineage::decode(&row));
+        let marker = Marker::find(store.path());
+        let boot = marker::boot();
+        let state = Start::decide(stored, marker.as_ref().map(|marker| marker.mark), boot);
+        if stored.is_some() && matches!(state, Start::Anew { .. }) {
+            tracing::info!(
+                "the data folder may be a restored copy: writes to spaces begin new feeds"
+            );
         }
-        _ => Ok(BTreeMap::new()),
+        let old_log = (!records.is_empty()).then_some(log);
+        let mut saved =
+            Self { rows, state, marker, boot, old_log, ended: BTreeSet::new(), has_warned: false };
+        // The last run may have crashed between a commit and the rename.
+        saved.on_synced();
+        Ok((saved, read_old_log(store, &records)?))
+    }
+
+    /// Advances the marker. Must be called after each commit, before any of its entries is sent.
+    pub(super) fn on_synced(&mut self) {
+        if let (Start::Continue(lineage), Some(marker)) = (self.state, &mut self.marker)
+            && let Err(error) = marker.advance(lineage.mark.commits)
+        {
+            self.state = Start::Anew { doubts: lineage.doubts };
+            self.warn(&error);
+        }
+    }
+
+    /// Adds the next lineage to a batch, with a new marker if need be. Returns the marker's id.
+    fn count_commit(&mut self, store: &Store, batch: &mut Batch) -> Option<u64> {
+        let mut lineage = match self.state {
+            Start::Continue(lineage) => lineage,
+            Start::Anew { doubts } => {
+                let id = u64::from_be_bytes(*seed().first_chunk()?);
+                let marker = Marker::create(store.path(), id).inspect_err(|error| self.warn(error));
+                Lineage { mark: self.marker.insert(marker.ok()?).mark, doubts, boot: None }
+            }
+        };
+        lineage.count_commit(self.boot);
+        self.put(lineage, batch);
+        Some(lineage.mark.id)
+    }
+
+    fn put(&mut self, lineage: Lineage, batch: &mut Batch) {
+        self.state = Start::Continue(lineage);
+        self.rows.write(&[(vec![ROW], Some(lineage.encode()))].into(), batch);
+    }
+
+    fn warn(&mut self, error: &std::io::Error) {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                %error,
+                "failed to write {} in the store's folder: a restart may begin new feeds",
+                marker::FOLDER
+            );
+        }
     }
 }
 
 impl Driver {
-    /// Tracks the new tips of local feeds, and erases the tips saved at the last clean shutdown
-    /// before any entry is written. The log of tips is synced before the storage engine.
+    /// Reads the saved tips of a space, if its feeds go on.
+    pub(super) fn load_tips(&mut self, space: SpaceId, number: u32) {
+        let Start::Continue(lineage) = self.saved_tips.state else { return };
+        let rows = SpaceStore::new(self.keyspaces.clone(), number);
+        for (_, value) in rows.scan(&[ROW], None).map_while(Result::ok) {
+            if let Some(tip) = value.strip_prefix(&lineage.mark.id.to_be_bytes())
+                && let Ok(tip) = EntryId::read(&mut Reader::new(tip))
+            {
+                self.tips.entry((space, tip.feed.author)).or_insert(tip);
+            }
+        }
+    }
+
+    /// Saves the new tips of local feeds, atomically with their entries.
     pub(super) fn track_tips(&mut self, changes: &mut Commit) {
-        if !changes.tips.is_empty() && self.has_saved_tips {
-            changes.batch.rewrite(&self.tips_log, Vec::new());
-            self.has_saved_tips = false;
+        if changes.tips.is_empty() {
+            return;
         }
-        self.tips.extend(changes.tips.iter().map(|(of, tip)| (*of, *tip)));
+        let saved = &mut self.saved_tips;
+        changes.tips.retain(|_, tip| !saved.ended.contains(&tip.feed));
+        self.tips.extend(&changes.tips);
+        let saves_all = saved.old_log.is_some() || matches!(saved.state, Start::Anew { .. });
+        if let Some(log) = saved.old_log.take() {
+            changes.batch.rewrite(&log, Vec::new());
+            // It would vouch for a restored copy of the log. It may be gone already.
+            let _ = fs::remove_file(self.store.path().join(OLD_MARKER));
+        }
+        let Some(id) = saved.count_commit(&self.store, &mut changes.batch) else { return };
+        let tips = if saves_all { &self.tips } else { &changes.tips };
+        for ((space, author), tip) in tips {
+            let Some(rows) = self.rows_of(space) else { continue };
+            let mut writer = Writer::default();
+            tip.write(writer.u64(id));
+            rows.write(&[(tip_row(author), Some(writer.finish()))].into(), &mut changes.batch);
+        }
     }
 
-    /// Records the tips of local feeds, so that the next run can continue them.
+    pub(super) fn on_outrun(&mut self, space: SpaceId, feed: FeedId) {
+        tracing::warn!(
+            %space,
+            incarnation = feed.incarnation,
+            "peers have entries of this node's feed that are missing from its disk: starting a \
+             new feed"
+        );
+        self.forget_tip(space, feed);
+    }
+
+    /// Keeps later runs from continuing a local feed.
+    pub(super) fn forget_tip(&mut self, space: SpaceId, feed: FeedId) {
+        if self.saved_tips.ended.insert(feed)
+            && let Some(rows) = self.rows_of(&space)
+        {
+            self.tips.remove(&(space, feed.author));
+            rows.write(&[(tip_row(&feed.author), None)].into(), &mut self.pending.batch);
+        }
+    }
+
+    /// Records a clean shutdown, after which the saved tips are trusted in any boot.
     pub(super) async fn save_tips(&mut self) {
-        let goes_on = |((space, _), tip): &(&(SpaceId, PublicKey), &EntryId)| {
-            let goes_on =
-                |open: &OpenSpace| !open.replica.has_failed() && open.replica.continues(&tip.feed);
-            self.spaces.get(space).map_or_else(|| self.removals.is_closed(space), goes_on)
-        };
-        let ends = self.tips.iter().filter(goes_on).map(|((space, _), tip)| write_tip(space, tip));
-        let ends: Vec<Vec<u8>> = ends.collect();
-        let mark = marker::make(self.store.path()).unwrap_or_else(|error| {
-            tracing::warn!(
-                %error,
-                "failed to write the data folder's marker file: a restart will begin new feeds"
-            );
-            None
-        });
-        let Some(mark) = mark else { return };
+        let Start::Continue(lineage) = self.saved_tips.state else { return };
+        if lineage.boot.is_none() || self.committing.is_some() {
+            return;
+        }
         let mut batch = Batch::new();
-        batch.rewrite(&self.tips_log, [vec![mark], ends].concat()).use_reserve();
+        batch.use_reserve();
+        self.saved_tips.put(Lineage { boot: None, ..lineage }, &mut batch);
         if let Err(error) = self.store.commit(batch, Durability::Synced).await {
-            tracing::warn!(%error, "failed to save the positions of this node's feeds: new feeds \
-                                    will be started after a restart");
+            tracing::warn!(%error, "failed to record the shutdown: it will count as a crash");
+        }
+    }
+
+    /// Returns the rows of an open or closed space.
+    fn rows_of(&self, space: &SpaceId) -> Option<SpaceStore> {
+        let closed = || SpaceStore::new(self.keyspaces.clone(), self.removals.number_of(space));
+        match self.spaces.get(space) {
+            Some(open) => Some(open.opened.storage.clone()),
+            None => self.removals.is_closed(space).then(closed),
         }
     }
 }
 
-fn write_tip(space: &SpaceId, tip: &EntryId) -> Vec<u8> {
-    let mut writer = Writer::default();
-    writer.array(space.as_hash().as_bytes());
-    tip.write(&mut writer);
-    writer.finish()
+fn tip_row(author: &PublicKey) -> Vec<u8> {
+    [&[ROW][..], author.as_bytes()].concat()
 }
 
-fn read_tip(record: &[u8]) -> Option<((SpaceId, PublicKey), EntryId)> {
+/// Reads the tips that an earlier release saved, if it shut down cleanly in this same folder.
+fn read_old_log(store: &Store, records: &[Vec<u8>]) -> Result<Tips, StartError> {
+    let stamp = marker::change_stamp(&store.path().join(OLD_MARKER)).ok();
+    match records.split_first() {
+        Some((first, ends)) if stamp.as_ref() == Some(first) => {
+            ends.iter().map(|record| read_old_tip(record).ok_or(StartError::List)).collect()
+        }
+        _ => Ok(Tips::new()),
+    }
+}
+
+fn read_old_tip(record: &[u8]) -> Option<((SpaceId, PublicKey), EntryId)> {
     let mut reader = Reader::new(record);
     let space = SpaceId::from_hash(Hash::from_bytes(reader.array().ok()?));
     let tip = EntryId::read(&mut reader).ok()?;

@@ -3,6 +3,7 @@
 mod partitions;
 mod removal;
 mod repair;
+mod restarts;
 
 use std::path::Path;
 

@@ -41,6 +41,7 @@ fn describe(warning: &Warning, now: Wall) -> String {
             peer_id(author),
             humanize(until.since(now))
         ),
+        Warning::NearLimit(usage) => usage.to_string(),
         Warning::Twin => {
             "another node is writing with this node's key, which is unsupported and may lose \
              writes of either node: stop one of them and give it its own data folder"

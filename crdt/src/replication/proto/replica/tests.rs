@@ -11,6 +11,8 @@ mod flow_control;
 mod forks;
 mod import;
 mod ingest;
+mod lifetime;
+mod limits;
 mod members;
 mod messages;
 mod readers;

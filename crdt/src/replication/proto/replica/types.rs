@@ -23,7 +23,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Maximum number of feeds, about 500 bytes each. Entries of further feeds are rejected. 65,536
-    /// by default.
+    /// by default. One author may have half of them, or 1,024 if that is more.
     pub max_feeds: usize,
     /// Maximum number of sessions. Each uses about 32 KiB for the rows of 256 feeds, and 121 bytes
     /// per additional feed. 256 by default.
@@ -137,7 +137,7 @@ pub enum Output {
         generation: u64,
         /// The rows to put and to delete.
         changes: Arc<Changes>,
-        /// Each feed's last locally signed entry in the changes, to record at a clean shutdown.
+        /// Each feed's last locally signed entry in the changes, to save along with them.
         own: Vec<EntryId>,
     },
     /// Send a message.
@@ -239,6 +239,8 @@ pub enum Warning {
     },
     /// Another node has written with this node's key since this node started.
     Twin,
+    /// Three quarters or more of a limit are used up.
+    NearLimit(super::Usage),
 }
 
 /// The outcome of offering records.
@@ -280,7 +282,7 @@ pub enum WriteError {
     #[error("disk I/O failed (see the node's log); writes are disabled until a restart")]
     Failed,
     /// The feed limit is reached.
-    #[error("the space has reached its limit of feeds")]
+    #[error("the space has reached its limit of feeds; copy its data into a new space")]
     Feeds,
     /// The draft doesn't form a valid entry.
     #[error("failed to build a log entry from the write")]
@@ -302,6 +304,9 @@ pub enum WriteError {
     /// was applied.
     #[error("counter overflow: this author's total would not fit in 64 bits")]
     Overflow,
+    /// The write has a document change that no replica accepts.
+    #[error("the write has a malformed document change, or one by another feed's actor")]
+    Invalid,
 }
 
 /// The outcome of offering an entry.

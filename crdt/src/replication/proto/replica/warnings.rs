@@ -42,7 +42,7 @@ impl<B: Base> Replica<B> {
     /// Returns the active warnings.
     pub fn warnings(&self, now: Time) -> impl Iterator<Item = Warning> {
         let active = self.warnings.iter().filter(move |(_, until)| *until > now);
-        active.map(|(warning, _)| *warning)
+        active.map(|(warning, _)| *warning).chain(self.limit_warnings())
     }
 
     /// Issues a warning, or only refreshes it if it is still active.
@@ -50,7 +50,7 @@ impl<B: Base> Replica<B> {
         self.warn_until(now + WARNING_TTL, now, warning);
     }
 
-    fn warn_until(&mut self, until: Time, now: Time, warning: Warning) {
+    pub(super) fn warn_until(&mut self, until: Time, now: Time, warning: Warning) {
         self.warnings.retain(|(_, until)| *until > now);
         let is_alike = |(known, _): &&mut (Warning, Time)| subject(known) == subject(&warning);
         if let Some(known) = self.warnings.iter_mut().find(is_alike) {
