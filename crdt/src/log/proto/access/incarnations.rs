@@ -6,18 +6,30 @@ use aether_core::PublicKey;
 
 use crate::log::proto::{entry::Authority, id::FeedId};
 
-/// Maximum number of feeds retained per author and authority.
+/// The number of feeds per author and authority that every release retains.
 pub const MAX_INCARNATIONS: usize = 1_024;
 
-/// The feeds to store: for each author and authority, the 1,024 feeds with the smallest incarnation
-/// numbers. That choice is independent of arrival order.
+/// The feeds to store: for each author and authority, a limited number of feeds with the smallest
+/// incarnation numbers, by default [`MAX_INCARNATIONS`]. That choice is independent of arrival
+/// order.
 ///
 /// An honest author starts one feed at its first write, and another each time it restores a backup.
 /// In an open space the limit is per key, and one person can create many keys.
 ///
 /// Memory: 80 bytes per author and authority, 8 per feed, plus tree overhead.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Incarnations(BTreeMap<(PublicKey, Authority), BTreeSet<u64>>);
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Incarnations {
+    feeds: BTreeMap<(PublicKey, Authority), BTreeSet<u64>>,
+    limit: usize,
+    /// The number of feeds after their author's first [`MAX_INCARNATIONS`].
+    late: usize,
+}
+
+impl Default for Incarnations {
+    fn default() -> Self {
+        Self::with_limit(MAX_INCARNATIONS)
+    }
+}
 
 /// The outcome of checking a new feed against the limit on feeds per author.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,15 +39,43 @@ pub enum FeedAdmission {
     Kept,
     /// The feed replaces the given one, which is dropped.
     Instead(FeedId),
-    /// The feed isn't stored: the author already has 1,024 feeds with smaller incarnation numbers.
+    /// The feed isn't stored: feeds with smaller incarnation numbers use up the author's limit.
     Surplus,
 }
 
 impl Incarnations {
+    pub(crate) const fn with_limit(limit: usize) -> Self {
+        Self { feeds: BTreeMap::new(), limit, late: 0 }
+    }
+
+    pub(crate) const fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Returns the most feeds that an author has under one authority.
+    pub(crate) fn most_of(&self, author: PublicKey) -> usize {
+        let from = self.feeds.range((author, Authority::Genesis)..);
+        from.take_while(|((of, _), _)| *of == author).map(|(_, all)| all.len()).max().unwrap_or(0)
+    }
+
+    /// Whether any feed is [late](Self::is_late).
+    pub(crate) const fn has_late(&self) -> bool {
+        self.late > 0
+    }
+
+    /// Whether a feed comes after its author's first [`MAX_INCARNATIONS`].
+    pub(crate) fn is_late(&self, feed: FeedId, authority: Authority) -> bool {
+        let known = self.feeds.get(&(feed.author, authority));
+        let first_late = known.and_then(|known| known.iter().nth(MAX_INCARNATIONS));
+        first_late.is_some_and(|first| feed.incarnation >= *first)
+    }
+
     /// Returns the outcome for a feed written under `authority`, without inserting it.
     pub fn judge(&self, feed: FeedId, authority: Authority) -> FeedAdmission {
-        let Some(known) = self.0.get(&(feed.author, authority)) else { return FeedAdmission::Kept };
-        if known.len() < MAX_INCARNATIONS || known.contains(&feed.incarnation) {
+        let Some(known) = self.feeds.get(&(feed.author, authority)) else {
+            return FeedAdmission::Kept;
+        };
+        if known.len() < self.limit || known.contains(&feed.incarnation) {
             return FeedAdmission::Kept;
         }
         match known.last() {
@@ -53,10 +93,12 @@ impl Incarnations {
         if admission == FeedAdmission::Surplus {
             return admission;
         }
-        let known = self.0.entry((feed.author, authority)).or_default();
-        known.insert(feed.incarnation);
+        let known = self.feeds.entry((feed.author, authority)).or_default();
+        let is_new = known.insert(feed.incarnation);
         if let FeedAdmission::Instead(other) = admission {
             known.remove(&other.incarnation);
+        } else if is_new && known.len() > MAX_INCARNATIONS {
+            self.late += 1;
         }
         admission
     }
@@ -65,10 +107,12 @@ impl Incarnations {
     /// offered again.
     pub fn remove(&mut self, feed: FeedId, authority: Authority) {
         let key = (feed.author, authority);
-        let Some(known) = self.0.get_mut(&key) else { return };
-        known.remove(&feed.incarnation);
+        let Some(known) = self.feeds.get_mut(&key) else { return };
+        if known.remove(&feed.incarnation) && known.len() >= MAX_INCARNATIONS {
+            self.late -= 1;
+        }
         if known.is_empty() {
-            self.0.remove(&key);
+            self.feeds.remove(&key);
         }
     }
 }

@@ -8,7 +8,9 @@ use super::{
     types::{Output, WriteError},
 };
 use crate::log::proto::{
-    entry::{Authority, Draft, DraftError, MAX_ROWS_PER_FEED, Place},
+    access::{FeedAdmission, Refusal},
+    change,
+    entry::{Authority, Draft, DraftError, Entry, MAX_ROWS_PER_FEED, Place},
     id::{EntryId, FeedId},
     map::{self, Edit},
     rows::{Base, ReadRecorder},
@@ -181,6 +183,9 @@ impl<B: Base> Replica<B> {
         if let Err(violation) = entry.header().fits(&self.genesis, authority) {
             return Ok(Err(violation.into()));
         }
+        if let Err(why) = self.admit_own(&entry, authority) {
+            return Ok(Err(why));
+        }
         self.ingest(now, &entry, authority)?;
         let id = entry.header().id();
         self.batch.own.insert(feed, id);
@@ -189,6 +194,20 @@ impl<B: Base> Replica<B> {
         let signers = self.owner.iter_mut().chain([&mut self.own]);
         signers.filter(|signer| signer.feed == Some(feed)).for_each(|signer| signer.last = last);
         Ok(Ok(id))
+    }
+
+    /// Puts a local entry through the checks that peers apply, so that no write is acknowledged
+    /// that a peer with the same entries would refuse.
+    fn admit_own(&self, entry: &Entry, authority: Authority) -> Result<(), WriteError> {
+        self.access.admit(entry.header(), authority).map_err(|refusal| match refusal {
+            Refusal::Full(full) => WriteError::Full(full),
+            Refusal::Void(_) | Refusal::Beyond { .. } => WriteError::NotGranted,
+        })?;
+        // Peers would also take a feed in place of another, but that one has acknowledged writes.
+        if self.incarnations.judge(entry.header().feed(), authority) != FeedAdmission::Kept {
+            return Err(WriteError::Feeds);
+        }
+        change::op::check(&self.space, entry).map_err(|_| WriteError::Invalid)
     }
 
     /// Cites the retained tips of a feed. Skips tips dated too far ahead, since no peer would

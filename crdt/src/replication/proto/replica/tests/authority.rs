@@ -68,7 +68,8 @@ fn a_change_of_access_that_a_smaller_hash_evicts_has_no_effect_any_more() {
 
 #[test]
 fn of_an_author_are_kept_as_many_feeds_as_there_may_be() {
-    let mut node = Node::new();
+    let config = Config { max_feeds: 2 * MAX_INCARNATIONS, ..Config::default() };
+    let mut node = Node::open(100, config, Memory::new(), None);
     let signed = |incarnation| {
         let feed = FeedId { author: peer(1), incarnation };
         let place = Place::first(genesis().space_id(), feed, Authority::Genesis);
