@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Maximum number of lanes of one feed.
-const MAX_LEASES: usize = 128;
+pub(super) const MAX_LEASES: usize = 128;
 
 /// A holder's name lets it write in its lane, so only a hash of the name is replicated.
 const HOLDER: Domain = Domain::new("aether 2026-12 lane holder v1");
@@ -137,7 +137,7 @@ impl Space {
     /// [submit](super::Document::submit) changes to any document of the space. `holder` is a random
     /// name that the editor keeps. The lease is durable on return, and asking again returns it.
     ///
-    /// A lease ends when this node starts a new feed, as it does after a crash, or after 128 newer
+    /// A lease ends when this node starts a new feed, as after a restore, or after 128 newer
     /// leases. The holder must then lease again, and rewrite the changes that the document lacks.
     /// Each lane lowers the limit of [drafts](super::Draft) by one.
     ///

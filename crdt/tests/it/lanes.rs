@@ -17,8 +17,6 @@ fn write(editor: &mut AutoCommit, key: &str) -> Vec<u8> {
     editor.get_last_local_change().unwrap().raw_bytes().to_vec()
 }
 
-// On other platforms, each run of a node has a new feed.
-#[cfg(unix)]
 #[tokio::test]
 async fn a_lease_survives_a_restart_and_no_other_writer_gets_its_slot() {
     let folder = tempfile::tempdir().unwrap();
@@ -83,4 +81,27 @@ fn a_template_is_a_first_change_of_the_template_actor() {
     let text = Template::text();
     assert_eq!(Template::from_change(text.change().unwrap().1).unwrap(), text);
     assert!(Template::from_change(&write(&mut AutoCommit::new(), "a")).is_err());
+}
+
+#[tokio::test]
+async fn slots_that_run_low_are_warned_of_and_freed_by_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    for (feeds, count) in [(1, 100), (2, 0)] {
+        let node = node_on_disk("lanes", &data).await;
+        let spaces = Spaces::open(&node).await.unwrap();
+        let space =
+            if feeds == 1 { spaces.create("office").await } else { spaces.get("office").await };
+        let space = space.unwrap();
+        let document = space.document("notes");
+        let mut drafts = Vec::new();
+        for _ in 0..count {
+            drafts.push(document.draft(None).await.unwrap());
+        }
+        document.commit(|edit| edit.put_object(ObjId::Root, "own", Kind::Map)).await.unwrap();
+        let warnings = space.warnings().await.unwrap();
+        assert_eq!(warnings.iter().any(|warning| warning.contains("actor slots")), count > 0);
+        assert_eq!(space.status().await.unwrap().feeds, feeds);
+        node.shutdown().await;
+    }
 }

@@ -1,5 +1,7 @@
 //! Limits on the access operations of a space.
 
+use aether_core::PublicKey;
+
 use super::Access;
 use crate::log::proto::{
     entry::{AccessOp, Authority},
@@ -28,6 +30,20 @@ pub(super) const fn reference_count(change: &AccessOp) -> usize {
 }
 
 impl Access {
+    /// Returns the number of references in all operations, at most [`MAX_NAMED`].
+    pub(crate) const fn references(&self) -> usize {
+        self.references
+    }
+
+    /// Returns the members that were granted a role again, each with the number of its removals.
+    pub(crate) fn readmitted(&self) -> impl Iterator<Item = (PublicKey, usize)> {
+        let changed = self.by_member.iter().filter(|(_, ops)| ops.len() > 1);
+        let counted = changed.filter_map(|(member, _)| {
+            Some((*member, self.removals(*member, self.granted_role(member)?).count()))
+        });
+        counted.filter(|(_, removals)| *removals > 0)
+    }
+
     /// Checks that the space has capacity for an operation.
     pub(super) fn check_capacity(
         &self,
@@ -71,5 +87,5 @@ impl Access {
 /// referenced by them. A sixteenth of each limit is reserved for owners. To free capacity, an owner
 /// removes the admin who used it up, and preserves only a short prefix of that admin's feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the space has reached its limit of access changes")]
+#[error("the space has reached its limit of access changes; copy its data to a new space")]
 pub struct Full;

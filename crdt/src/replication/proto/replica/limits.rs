@@ -1,0 +1,131 @@
+//! The limits that a space uses up over its life. Each warns from three quarters on, and refuses
+//! local writes once it is reached.
+
+use std::{fmt, time::Duration};
+
+use aether_core::{PublicKey, Time};
+
+use super::{Replica, Warning};
+use crate::log::proto::{
+    access::{MAX_NAMED, MAX_OPERATIONS},
+    entry::{Collection, MAX_OVER},
+    rows::Base,
+};
+
+/// How long a document's warning lasts after its last edit.
+const DOCUMENT_WARNING_TTL: Duration = Duration::from_secs(24 * 3600);
+/// Maximum number of members that are warned of at a time.
+const MAX_MEMBERS_WARNED: usize = 4;
+
+/// Something of which a space has a limited amount.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Limit {
+    /// The feeds of all authors.
+    Feeds,
+    /// The feeds of one of this node's keys.
+    OwnFeeds,
+    /// Grants, removals and discards.
+    AccessOperations,
+    /// The entries, removals and ranges that those refer to.
+    AccessReferences,
+    /// The removals after which a member can still be granted a role.
+    Removals(PublicKey),
+    /// A document's weight.
+    Weight(Collection),
+    /// The actors in a document's history.
+    Actors(Collection),
+    /// The actor slots of the local feed in a document, without those that lanes may take.
+    Slots(Collection),
+}
+
+/// How much of a limit is used. It displays as a warning that says what to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Usage {
+    /// The limit.
+    pub limit: Limit,
+    /// The amount in use.
+    pub used: u64,
+    /// The amount above which the first kind of write is refused.
+    pub max: u64,
+}
+
+impl Usage {
+    /// Returns the usage if it calls for a warning.
+    pub fn near(limit: Limit, used: u64, max: u64) -> Option<Self> {
+        (used >= max - max / 4).then_some(Self { limit, used, max })
+    }
+}
+
+impl fmt::Display for Usage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const MOVE: &str = "copy the data into a new space";
+        const ACCESS: &str = "compaction is refused, and near twice as many, changes of members";
+        const COPY: &str = "edits are refused: continue with a copy of the document";
+        let Self { limit, used, max } = self;
+        if let Limit::Weight(document) | Limit::Actors(document) | Limit::Slots(document) = limit {
+            f.write_str("document ")?;
+            document.id().iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        }
+        match limit {
+            Limit::Feeds => write!(
+                f,
+                "the space has {used} feeds; at {max}, new and restored nodes can't write: {MOVE}"
+            ),
+            Limit::OwnFeeds => write!(
+                f,
+                "this node has begun {used} feeds; any after the first {max} are refused here and \
+                 by peers: keep its data folder between starts, or {MOVE}"
+            ),
+            Limit::AccessOperations => {
+                write!(f, "the space has {used} access operations; at {max}, {ACCESS}: {MOVE}")
+            }
+            Limit::AccessReferences => {
+                write!(f, "access operations hold {used} references; at {max}, {ACCESS}: {MOVE}")
+            }
+            Limit::Removals(member) => write!(
+                f,
+                "the member with the key {member} was removed {used} times; above {max}, it can't \
+                 be granted a role again: give that node a new key"
+            ),
+            Limit::Weight(_) => write!(f, " has a weight of {used}; at {max}, {COPY}"),
+            Limit::Actors(_) => write!(f, " has {used} actors; above {max}, {COPY}"),
+            Limit::Slots(_) => write!(
+                f,
+                " has used {used} of this node's actor slots; above {max}, drafts and lanes may be \
+                 refused: restart the node, which frees them"
+            ),
+        }
+    }
+}
+
+impl<B: Base> Replica<B> {
+    /// Warns of a document that is near a limit. The replica doesn't read documents itself.
+    pub fn report_usage(&mut self, now: Time, usage: Usage) {
+        self.warn_until(now + DOCUMENT_WARNING_TTL, now, Warning::NearLimit(usage));
+    }
+
+    /// Returns a warning for each limit of the space that is near. Linear in the members.
+    pub(super) fn limit_warnings(&self) -> Vec<Warning> {
+        let near =
+            |(limit, used, max): (Limit, usize, usize)| Usage::near(limit, used as u64, max as u64);
+        let signers = self.owner.iter().chain([&self.own]);
+        let own = signers.map(|signer| self.incarnations.most_of(signer.key.public())).max();
+        let of_space = [
+            (Limit::Feeds, self.store.catalog().feeds().len(), self.config.max_feeds),
+            (Limit::OwnFeeds, own.unwrap_or(0), self.incarnations.limit()),
+            (Limit::AccessOperations, self.access.len(), for_discards(MAX_OPERATIONS)),
+            (Limit::AccessReferences, self.access.references(), for_discards(MAX_NAMED)),
+        ];
+        let of_members = self.access.readmitted();
+        let of_members = of_members.map(|(member, used)| (Limit::Removals(member), used, MAX_OVER));
+        let of_members = of_members.filter_map(near).take(MAX_MEMBERS_WARNED);
+        of_space.into_iter().filter_map(near).chain(of_members).map(Warning::NearLimit).collect()
+    }
+}
+
+/// Discards must leave half of a limit to grants and removals.
+const fn for_discards(max: usize) -> usize {
+    max / 2
+}
