@@ -19,7 +19,7 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 1 | kind: 1 entry, 2 evidence, 3 credential, 4 end |
+//! | 1 | kind: 1 entry, 2 evidence, 3 credential, 4 end, 5 piece |
 //! | 4 | length of the body |
 //! | n | body |
 //! | 8 | checksum |
@@ -29,7 +29,8 @@
 //! | entry | length of its header (2), header, payload unless it was discarded |
 //! | evidence | length of the header with the smaller hash (2), that header, the other |
 //! | credential | the first header of a feed with no retained entries |
-//! | end | number of preceding records (8), BLAKE3 of all bytes before this hash (32) |
+//! | piece | an attachment's id (32) and size (8), and the next bytes of its content |
+//! | end | number of preceding records other than pieces (8), BLAKE3 of all bytes before this hash (32) |
 //!
 //! A checksum is the first 8 bytes of BLAKE3 of all preceding bytes of the file. The context of all
 //! these hashes is `aether 2026-11 space archive v1`. So corruption is detected at the affected
@@ -46,6 +47,9 @@
 //! goes at the end, after the first header (the credential) of any cited feed that has no entries
 //! left. Two replicas with the same entries may write them in different orders.
 //!
+//! Pieces come after all other records, file by file. A release that doesn't know them has imported
+//! all entries when it stops at the first piece.
+//!
 //! If a removal pins a third branch of a forked feed, that branch can't be imported this way, and
 //! is fetched from peers.
 //!
@@ -57,7 +61,7 @@
 mod decoder;
 mod export;
 
-use aether_core::{Domain, Hash, Hasher, wire::Writer};
+use aether_core::{BlobId, Domain, Hash, Hasher, wire::Writer};
 
 pub use self::{
     decoder::{ArchiveError, Decoder, Part},
@@ -77,6 +81,7 @@ const ENTRY: u8 = 1;
 const EVIDENCE: u8 = 2;
 const CREDENTIAL: u8 = 3;
 const END: u8 = 4;
+const PIECE: u8 = 5;
 
 const CHECKSUM_LEN: usize = 8;
 /// Bytes before the genesis: magic, version, length.
@@ -109,6 +114,23 @@ pub enum Record {
         /// The feed's first header.
         header: Vec<u8>,
     },
+}
+
+/// A part of an attachment's content. An empty file has one empty piece.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FilePiece {
+    /// The hash of the whole content.
+    pub id: BlobId,
+    /// The size of the whole content.
+    pub size: u64,
+    /// The bytes that follow those of the file's earlier pieces.
+    pub bytes: Vec<u8>,
+}
+
+impl FilePiece {
+    /// The number of bytes that an export puts in one piece.
+    pub const MAX: u64 = 256 << 10;
 }
 
 /// Summary statistics of an archive.
@@ -174,6 +196,13 @@ impl Encoder {
         assert!(first.len() <= MAX_HEADER, "header exceeds the maximum length");
         let mut writer = start_record(kind, 2 + first.len() + rest.len());
         writer.bytes16(first).slice(rest);
+        self.append_checksum(writer.finish())
+    }
+
+    /// Encodes a piece of a file.
+    pub fn piece(&mut self, piece: &FilePiece) -> Vec<u8> {
+        let mut writer = start_record(PIECE, BlobId::LEN + 8 + piece.bytes.len());
+        writer.array(piece.id.as_bytes()).u64(piece.size).slice(&piece.bytes);
         self.append_checksum(writer.finish())
     }
 

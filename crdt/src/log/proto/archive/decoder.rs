@@ -1,10 +1,10 @@
 //! Reading archives.
 
-use aether_core::{Hash, Hasher, wire::Reader};
+use aether_core::{BlobId, Hash, Hasher, wire::Reader};
 
 use super::{
-    ARCHIVE, CHECKSUM_LEN, CREDENTIAL, Contents, END, ENTRY, EVIDENCE, HEAD_LEN, MAGIC, MAX_BODY,
-    PREAMBLE_LEN, Record, VERSION, checksum,
+    ARCHIVE, CHECKSUM_LEN, CREDENTIAL, Contents, END, ENTRY, EVIDENCE, FilePiece, HEAD_LEN, MAGIC,
+    MAX_BODY, PIECE, PREAMBLE_LEN, Record, VERSION, checksum,
 };
 use crate::log::proto::{
     entry::{MAX_HEADER, MAX_PAYLOAD},
@@ -63,13 +63,32 @@ impl Decoder {
     }
 
     /// Returns the next part, or `None` if more bytes are needed or the archive has ended.
+    /// Pieces of files are checked and skipped.
     ///
     /// # Errors
     /// The file isn't an archive, or is corrupt. The error is permanent.
     pub fn poll(&mut self) -> Result<Option<Part>, ArchiveError> {
+        self.poll_with(&mut Vec::new())
+    }
+
+    /// Like [`poll`](Self::poll), but appends the pieces of files that it passes to `pieces`.
+    ///
+    /// # Errors
+    /// As [`poll`](Self::poll).
+    pub fn poll_with(&mut self, pieces: &mut Vec<FilePiece>) -> Result<Option<Part>, ArchiveError> {
+        loop {
+            let before = pieces.len();
+            let part = self.step(pieces)?;
+            if pieces.len() == before {
+                return Ok(part);
+            }
+        }
+    }
+
+    fn step(&mut self, pieces: &mut Vec<FilePiece>) -> Result<Option<Part>, ArchiveError> {
         let found = match &self.stage {
             Stage::Preamble => self.preamble().map(|genesis| genesis.map(Part::Genesis)),
-            Stage::Records => self.record().map(|record| record.map(Part::Record)),
+            Stage::Records => self.record(pieces).map(|record| record.map(Part::Record)),
             Stage::Ended if self.start < self.buffer.len() => {
                 Err(ArchiveError::Behind { at: self.contents.bytes })
             }
@@ -141,7 +160,7 @@ impl Decoder {
         Ok(Some(genesis))
     }
 
-    fn record(&mut self) -> Result<Option<Record>, ArchiveError> {
+    fn record(&mut self, pieces: &mut Vec<FilePiece>) -> Result<Option<Record>, ArchiveError> {
         let Some([kind, len @ ..]) = self.remaining().first_chunk::<HEAD_LEN>() else {
             return Ok(None);
         };
@@ -161,6 +180,10 @@ impl Decoder {
                 .map(|(first, second)| Record::Evidence { first, second }),
             CREDENTIAL => {
                 (body.len() <= MAX_HEADER).then(|| Record::Credential { header: body.to_vec() })
+            }
+            PIECE => {
+                pieces.push(read_piece(body).ok_or(ArchiveError::Malformed { record })?);
+                return Ok(None);
             }
             END => {
                 let (counted, all) = taken.split_at(taken.len().saturating_sub(Hash::LEN));
@@ -201,6 +224,12 @@ impl Decoder {
         let from = self.contents.bytes;
         ArchiveError::Changed { record: self.number(), from, to: from.saturating_add(len as u64) }
     }
+}
+
+fn read_piece(body: &[u8]) -> Option<FilePiece> {
+    let mut reader = Reader::new(body);
+    let id = BlobId::from_bytes(reader.array().ok()?);
+    Some(FilePiece { id, size: reader.u64().ok()?, bytes: reader.rest().to_vec() })
 }
 
 fn read_pair(body: &[u8], max: usize) -> Option<(Vec<u8>, Vec<u8>)> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::{Contents, Encoder, Record};
+use super::{Contents, Encoder, FilePiece, Record};
 use crate::log::proto::{
     entry::{Authority, Header},
     feed::Tip,
@@ -90,6 +90,22 @@ impl<B: Base> Export<B> {
 
     /// Returns the next bytes, at most one entry's, or `None` after the end.
     pub fn next_bytes(&mut self) -> Result<Option<Vec<u8>>, B::Error> {
+        if let Some(bytes) = self.next_before_end()? {
+            return Ok(Some(bytes));
+        }
+        let Some((end, contents)) = self.encoder.take().map(Encoder::end) else { return Ok(None) };
+        self.contents = contents;
+        Ok(Some(end))
+    }
+
+    /// Returns the bytes of a file's piece, or none after the end record. Pieces follow the last
+    /// result of [`next_before_end`](Self::next_before_end).
+    pub fn piece(&mut self, piece: &FilePiece) -> Vec<u8> {
+        self.encoder.as_mut().map(|encoder| encoder.piece(piece)).unwrap_or_default()
+    }
+
+    /// Like [`next_bytes`](Self::next_bytes), but stops before the end record.
+    pub fn next_before_end(&mut self) -> Result<Option<Vec<u8>>, B::Error> {
         loop {
             if let Some(bytes) = self.ready.pop_front() {
                 return Ok(Some(bytes));
@@ -136,13 +152,7 @@ impl<B: Base> Export<B> {
             }
             Stage::Rest => match self.waiting.pop_front() {
                 Some(named) => drop(self.visit(named, false)?),
-                None => {
-                    let Some(encoder) = self.encoder.take() else { return Ok(false) };
-                    let (end, contents) = encoder.end();
-                    self.contents = contents;
-                    self.ready.push_back(end);
-                    self.stage = Stage::Ended;
-                }
+                None => self.stage = Stage::Ended,
             },
             Stage::Ended => return Ok(false),
         }
