@@ -34,6 +34,7 @@
 //!   [`Document::update`] is for your own types. A [`Draft`] is a branch that is private until it
 //!   is merged, and [`Document::copy_to`] copies the content without its history.
 //!   [`Document::replace_text`] merges a text that was edited outside the document.
+//! - [`Attachments`]: files that follow to the replicas, and to nobody else.
 //! - [`Presence`]: the peers that are online, and their [cursors](Cursor).
 //! - [`PartitionedMap`], [`Partitioning`], [`Level`]: a map that is sharded across the members of a
 //!   space.
@@ -75,6 +76,7 @@
 //! | `log` | entries and their operations, feeds, access control, the entry store |
 //! | `replication` | replicas, anti-entropy, the driver and the handle to a space |
 //! | `maps` | typed maps, sets, counters and registers, and watching them |
+//! | `attachments` | files that belong to a space |
 //! | `documents` | Automerge documents: edits, text merges, undo, drafts and snapshots |
 //! | `presence` | ephemeral state of online peers, and cursors |
 //! | `partitioned` | maps that are sharded across members |
@@ -82,6 +84,7 @@
 //! | `document` | re-exports of the types that read and edit a document |
 //! | `proto` | re-exports of the pure protocols |
 
+mod attachments;
 pub mod document;
 mod documents;
 mod log;
@@ -96,6 +99,10 @@ mod spaces;
 
 #[cfg(feature = "net")]
 pub use self::{
+    attachments::{
+        Attachment, AttachmentConfig, AttachmentContent, AttachmentError, AttachmentStatus,
+        Attachments,
+    },
     documents::{
         ChangeBatch, ChangeBatches, ChangeError, CopyError, Document, DocumentError, Draft, Lane,
         LaneError, MergeError, Missed, PatchEvent, Patches, Revision,

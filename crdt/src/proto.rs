@@ -16,6 +16,7 @@
 //! - [`sync`]: anti-entropy, in which two replicas find and send missing entries.
 //! - [`replica`]: a replica of a space, which ingests, writes and syncs entries.
 //! - [`presence`]: ephemeral state that online peers publish about themselves.
+//! - [`attachments`]: the names of files, and the requests for them.
 //! - [`archive`]: a whole space in one file.
 //! - [`partitions`]: maps that are split among members: ownership and maintenance.
 //! - [`document`]: Automerge documents: change validation, reading, writing, undo and lifecycle.
@@ -23,6 +24,7 @@
 #[doc(hidden)]
 pub use crate::log::proto::store as book;
 pub use crate::{
+    attachments::proto as attachments,
     documents::proto as document,
     log::proto::{
         access, archive, compact, entry, feed, frontier, id, map, rows, space, store, time,

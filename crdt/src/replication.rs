@@ -40,7 +40,7 @@ pub(crate) use self::{
     handle::{DriverHandle, LOAD_BUDGET_MIB},
     link::tag,
     request::{Request, SpaceEvent, SpaceShared, Writer, Written},
-    storage::{FeedTable, SpaceStore},
+    storage::{FeedTable, SpaceSnapshot, SpaceStore},
     task::{PartitionRequest, owner_key, wall},
     task_set::{EventSource, TaskSet},
 };

@@ -15,6 +15,7 @@ pub use self::{
     compaction::{CompactError, CompactProgress, Compacted},
 };
 use crate::{
+    attachments::{AttachmentConfig, Service},
     log::proto::{
         id::SpaceId,
         space::{Genesis, Mode},
@@ -44,8 +45,25 @@ impl Spaces {
     /// # Errors
     /// The store can't be read, or the spaces are already open.
     pub async fn open(node: &Node) -> Result<Self, StartError> {
+        Self::open_with_attachments(node, AttachmentConfig::default()).await
+    }
+
+    /// Like [`open`](Self::open), with settings for which [attachments](Space::attachments) the
+    /// node stores.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub async fn open_with_attachments(
+        node: &Node,
+        config: AttachmentConfig,
+    ) -> Result<Self, StartError> {
         let spaces = Self { driver: DriverHandle::spawn(node).await?, maps: Arc::default() };
-        for space in spaces.list().await.map_err(|_| StartError::Closed)? {
+        let open = spaces.list().await.map_err(|_| StartError::Closed)?;
+        let closed = spaces.closed().await.map_err(|_| StartError::Closed)?;
+        let all = open.iter().map(Space::id).chain(closed.iter().map(ClosedSpace::id)).collect();
+        Service::start(&spaces.driver, config, all).await?;
+        for space in open {
+            Service::follow(&space);
             spaces.resume_map(&space).await;
         }
         Ok(spaces)
@@ -130,7 +148,7 @@ impl Spaces {
     /// The node doesn't have the space, or the disk fails, in which case the space isn't deleted.
     pub async fn delete(&self, space: SpaceId) -> Result<(), OpenError> {
         self.maps.stop(&space).await;
-        self.request(|reply| Request::Leave { space, deletes: true, reply }).await?
+        Service::delete(self.driver.clone(), space).await
     }
 
     /// Reopens a closed space.
@@ -194,6 +212,7 @@ impl Spaces {
 
     async fn make_handle(&self, opened: SpaceShared) -> Space {
         let space = Space::new(self.driver.clone(), opened);
+        Service::follow(&space);
         self.resume_map(&space).await;
         space
     }

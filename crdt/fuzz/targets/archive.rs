@@ -1,4 +1,5 @@
-//! An archive decodes the same in chunks as in one piece, and re-encodes to the same bytes.
+//! An archive decodes the same in chunks as in one piece, and re-encodes to the same bytes. So
+//! does a request for attachments.
 
 #![no_main]
 
@@ -17,6 +18,9 @@ fn read(bytes: &[u8], piece: usize) -> (Vec<Part>, Result<Contents, ArchiveError
 }
 
 fuzz_target!(|data: &[u8]| {
+    if let Some(request) = aether_crdt::proto::attachments::Request::decode(data) {
+        assert_eq!(&request.frame()[2..], data);
+    }
     let (parts, end) = read(data, data.len().max(1));
     assert_eq!(read(data, 5), (parts.clone(), end.clone()));
     let Some((Part::Genesis(genesis), records)) = parts.split_first() else { return };

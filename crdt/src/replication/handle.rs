@@ -1,6 +1,10 @@
 //! Starting the driver, and the handle that all spaces of a node share.
 
-use std::{sync::Arc, thread};
+use std::{
+    any::Any,
+    sync::{Arc, OnceLock},
+    thread,
+};
 
 use aether_mesh::Node;
 use futures::future::BoxFuture;
@@ -35,6 +39,8 @@ pub(crate) struct DriverHandle {
     pub(crate) loading: Arc<Semaphore>,
     /// Held while a lane is leased.
     pub(crate) leasing: tokio::sync::Mutex<()>,
+    /// The node's attachments, whose type belongs to a later layer.
+    pub(crate) attachments: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl DriverHandle {
@@ -84,7 +90,8 @@ impl DriverHandle {
             let (node, presences) = (node.clone(), TaskSet::default());
             let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
             let leasing = tokio::sync::Mutex::default();
-            Ok(Arc::new(Self { node, requests, runtime, presences, loading, leasing }))
+            let attachments = OnceLock::new();
+            Ok(Arc::new(Self { node, requests, runtime, presences, loading, leasing, attachments }))
         })
     }
 

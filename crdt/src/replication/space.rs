@@ -164,6 +164,14 @@ impl Space {
         self.opened.is_map
     }
 
+    pub(crate) const fn driver(&self) -> &Arc<DriverHandle> {
+        &self.driver
+    }
+
+    pub(crate) const fn shared(&self) -> &SpaceShared {
+        &self.opened
+    }
+
     pub(crate) const fn storage(&self) -> &SpaceStore {
         &self.opened.storage
     }

@@ -12,8 +12,9 @@ use tokio::sync::oneshot;
 
 use super::Spaces;
 use crate::{
+    attachments::{AttachmentError, FileImport, export_files},
     log::proto::{
-        archive::{ArchiveError, Contents, Decoder, Export, Part, Record},
+        archive::{ArchiveError, Contents, Decoder, Export, FilePiece, Part, Record},
         id::SpaceId,
     },
     replication::{
@@ -75,6 +76,9 @@ pub enum ExportError {
     /// The runtime is being shut down.
     #[error("the node has stopped")]
     Closed,
+    /// The content of an attachment can't be read.
+    #[error(transparent)]
+    Attachment(#[from] AttachmentError),
 }
 
 /// An error importing an archive. Records before the error are imported and stay, so a complete
@@ -125,12 +129,15 @@ pub enum ImportError {
     /// The space can't be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
+    /// The content of an attachment can't be stored.
+    #[error("imported all entries, but not all attachments")]
+    Attachment(#[source] AttachmentError),
 }
 
 impl Space {
     /// Writes an archive of everything synced so far, for [`Spaces::import`], and reports progress.
     /// [The format](crate::proto::archive) is stable. The space accepts writes during the export,
-    /// but they aren't included.
+    /// but they aren't included. The content of attachments is included if this node has it.
     ///
     /// Reads each entry once, on a blocking thread, with one entry in memory at a time. The writer
     /// is flushed; the caller must sync it. Once started, the export continues even if the future
@@ -155,12 +162,18 @@ fn write(
     progress: &mut dyn FnMut(ExportProgress),
 ) -> Result<Contents, ExportError> {
     let snapshot = space.storage().snapshot(space.store().snapshot())?;
-    let mut export = Export::begin(space.genesis(), snapshot)?;
-    while let Some(bytes) = export.next_bytes()? {
+    let mut export = Export::begin(space.genesis(), snapshot.clone())?;
+    while let Some(bytes) = export.next_before_end()? {
         to.write_all(&bytes).map_err(ExportError::Write)?;
         let (of, done) = export.progress();
         progress(ExportProgress { done: done.as_number(), of: of.as_number() });
     }
+    export_files(space, &snapshot, |piece| {
+        to.write_all(&export.piece(piece)).map_err(ExportError::Write)
+    })?;
+    to.write_all(&export.next_bytes()?.unwrap_or_default()).map_err(ExportError::Write)?;
+    let (of, done) = export.progress();
+    progress(ExportProgress { done: done.as_number(), of: of.as_number() });
     to.flush().map_err(ExportError::Write)?;
     Ok(export.contents())
 }
@@ -197,6 +210,7 @@ struct Import {
     spaces: Spaces,
     runtime: tokio::runtime::Handle,
     space: Option<Space>,
+    files: Option<FileImport>,
     decoder: Decoder,
     records: Vec<Record>,
     bytes: usize,
@@ -212,6 +226,7 @@ impl Import {
             spaces,
             runtime,
             space: None,
+            files: None,
             decoder: Decoder::default(),
             records: Vec::new(),
             bytes: 0,
@@ -244,9 +259,11 @@ impl Import {
                 Err(error) => return Err(StopReason::Read(error)),
             };
             self.decoder.push(piece.get(..len).unwrap_or_default());
-            while let Some(part) = self.decoder.poll()? {
+            let mut pieces = Vec::new();
+            while let Some(part) = self.decoder.poll_with(&mut pieces)? {
                 self.on_part(part)?;
             }
+            pieces.iter().try_for_each(|piece| self.on_piece(piece))?;
         }
         self.decoder.end()?;
         Ok(())
@@ -270,6 +287,14 @@ impl Import {
             }
         }
         Ok(())
+    }
+
+    fn on_piece(&mut self, piece: &FilePiece) -> Result<(), StopReason> {
+        // The names come first, or the content would be deleted for having none.
+        self.finish()?;
+        let Some(space) = &self.space else { return Ok(()) };
+        let files = self.files.get_or_insert_with(|| FileImport::new(space));
+        files.push(piece).map_err(StopReason::Attachment)
     }
 
     /// Sends the buffered records to the driver.
@@ -329,6 +354,7 @@ enum StopReason {
     Forged { record: u64, fault: Fault },
     Write(WriteFailed),
     Open(OpenError),
+    Attachment(AttachmentError),
 }
 
 impl StopReason {
@@ -339,6 +365,7 @@ impl StopReason {
             Self::Forged { record, fault } => ImportError::Forged { imported, record, fault },
             Self::Write(source) => ImportError::Write { imported, source },
             Self::Open(source) => ImportError::Open(source),
+            Self::Attachment(source) => ImportError::Attachment(source),
         }
     }
 }

@@ -4,6 +4,8 @@
 
 #[cfg(feature = "net")]
 mod archives;
+#[cfg(feature = "net")]
+mod attachments;
 mod chunks;
 #[cfg(feature = "net")]
 mod compaction;

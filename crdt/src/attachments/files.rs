@@ -1,0 +1,235 @@
+//! The operations on one space's files that handles and background tasks share.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use aether_core::{BlobId, Domain, Hash};
+use aether_mesh::{Blobs, GetError, Node, PeerId, blobs::PrivateBlobs};
+use tokio::sync::{Notify, broadcast};
+
+use super::{
+    disk::{Disk, Folder, Lease},
+    error::{AttachmentError, Result},
+    members::Members,
+    proto::Holding,
+    record::{self, Attachment},
+    service::{STREAM, Service},
+};
+use crate::{
+    log::proto::{id::SpaceId, store},
+    replication::{SpaceEvent, SpaceShared, SpaceSnapshot, WriteFailed},
+};
+
+const WANTED: Domain = Domain::new("aether 2026-12 wanted attachments v1");
+/// How long a download goes on without any provider.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How much of a space's files this node has. Concurrent files of one name all count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AttachmentStatus {
+    /// Number of files in the space.
+    pub files: u64,
+    /// The sum of their sizes.
+    pub bytes: u64,
+    /// Number of files whose content isn't wholly on this node.
+    pub missing: u64,
+    /// Bytes that the space counts against this node's quotas.
+    pub stored: u64,
+}
+
+/// An open space, with the signals to and from its follower.
+#[derive(Debug)]
+pub(super) struct Followed {
+    pub(super) space: SpaceShared,
+    pub(super) sweep: Notify,
+    pub(super) fetch: Notify,
+    pub(super) sweep_warning: Mutex<Option<String>>,
+    pub(super) fetch_warning: Mutex<Option<String>>,
+}
+
+impl Followed {
+    pub(super) fn new(space: SpaceShared) -> Self {
+        Self {
+            space,
+            sweep: Notify::new(),
+            fetch: Notify::new(),
+            sweep_warning: Mutex::default(),
+            fetch_warning: Mutex::default(),
+        }
+    }
+}
+
+/// The outcome of [`Files::sweep`].
+pub(super) struct Swept {
+    /// A hash of the files to fetch, if there are any.
+    pub(super) wanted: Option<Hash>,
+    /// Whether no file was spared because it was in use.
+    pub(super) is_done: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct Files {
+    pub(super) service: Arc<Service>,
+    pub(super) followed: Arc<Followed>,
+    /// Dropped last, since that may signal that the data folder is free.
+    pub(super) node: Node,
+}
+
+impl Files {
+    pub(super) fn space(&self) -> &SpaceShared {
+        &self.followed.space
+    }
+
+    pub(super) fn id(&self) -> SpaceId {
+        self.space().genesis.space_id()
+    }
+
+    pub(super) fn disk(&self) -> &Arc<Disk> {
+        &self.service.disk
+    }
+
+    pub(super) fn members(&self) -> Members {
+        Members { space: self.id(), driver: self.service.driver.clone() }
+    }
+
+    pub(super) fn holding(&self, file: &Attachment) -> Holding {
+        self.disk().ledger().holding(self.id(), file.id, file.size)
+    }
+
+    /// Whether the node should fetch and keep a file unasked. On demand, it only mends kept files.
+    pub(super) fn wants(&self, file: &Attachment) -> bool {
+        let stored = self.disk().ledger().file(self.id(), file.id);
+        let is_kept = stored.is_some_and(|stored| stored.kept_since.is_some());
+        (is_kept || !self.service.on_demand) && self.holding(file) != Holding::Kept
+    }
+
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let files = self.clone();
+        tokio::task::spawn_blocking(move || work(&files)).await.map_err(|_| WriteFailed::Closed)?
+    }
+
+    /// Waits for the space's next events. Fails once the space is closed or the node stops.
+    pub(super) async fn changed(&self, events: &mut broadcast::Receiver<SpaceEvent>) -> Result<()> {
+        let is_open = !self.space().storage.is_left()
+            && !matches!(events.recv().await, Err(broadcast::error::RecvError::Closed));
+        while events.try_recv().is_ok() {}
+        match self.space().storage.is_left() {
+            true => Err(WriteFailed::Left.into()),
+            false if is_open => Ok(()),
+            false => Err(WriteFailed::Closed.into()),
+        }
+    }
+
+    /// Runs `work`, unless the space is closed or the node stops first.
+    pub(super) async fn while_open<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut events = self.space().events.subscribe();
+        let mut work = std::pin::pin!(work);
+        loop {
+            tokio::select! {
+                biased;
+                changed = self.changed(&mut events) => changed?,
+                done = &mut work => return done,
+            }
+        }
+    }
+
+    /// Visits all files as of one moment, and returns the rows of that moment. Blocks.
+    pub(super) fn visit(&self, mut visit: impl FnMut(Attachment)) -> Result<SpaceSnapshot> {
+        let rows = self.space().storage.snapshot(self.node.store().snapshot())?;
+        for files in record::scan(&rows, &self.space().feeds, "") {
+            files?.into_iter().for_each(&mut visit);
+        }
+        Ok(rows)
+    }
+
+    /// Counts the files. Blocks.
+    pub(super) fn status(&self) -> Result<AttachmentStatus> {
+        let mut status = AttachmentStatus::default();
+        self.visit(|file| {
+            status.files += 1;
+            status.bytes = status.bytes.saturating_add(file.size);
+            status.missing += u64::from(self.holding(&file) == Holding::Missing);
+        })?;
+        status.stored = self.disk().ledger().usage(self.id()).used;
+        Ok(status)
+    }
+
+    /// Deletes the files that have no name. Blocks.
+    pub(super) fn sweep(&self) -> Result<Swept> {
+        let disk = self.disk();
+        disk.load(self.space())?;
+        let read_at = disk.ledger().clock();
+        let mut unnamed: BTreeSet<BlobId> = disk.ledger().ids(self.id()).collect();
+        let mut wanted = None;
+        let rows = self.visit(|file| {
+            if unnamed.remove(&file.id) {
+                disk.ledger().update(self.id(), file.id, |stored| stored.was_named = true);
+            }
+            if self.wants(&file) {
+                let hasher = wanted.get_or_insert_with(|| WANTED.hasher());
+                hasher.update(file.id.as_bytes()).update(&file.size.to_be_bytes());
+            }
+        })?;
+        if !unnamed.is_empty() && !record::is_whole(&rows, &self.space().feeds)? {
+            unnamed.clear();
+        }
+        let position = store::last(&rows)?.as_number();
+        drop(rows);
+        let mut is_done = true;
+        for id in unnamed {
+            is_done &= disk.remove_if(self.space(), id, |ledger| {
+                ledger.judge(self.id(), id, read_at, position)
+            })?;
+        }
+        Ok(Swept { wanted: wanted.map(|hasher| hasher.finish()), is_done })
+    }
+
+    pub(super) fn transfers<'a>(&self, folder: &'a Folder) -> &'a PrivateBlobs {
+        folder.transfers.get_or_init(|| {
+            let members = Arc::new(self.members());
+            let started = self.node.private_blobs(folder.store.clone(), STREAM, members);
+            started.expect("the stream name is valid")
+        })
+    }
+
+    /// Makes room for a file, and returns a handle that fetches no more than that.
+    pub(super) async fn lease(&self, file: &Attachment) -> Result<(Arc<Lease>, Blobs)> {
+        let Attachment { id, size, .. } = *file;
+        let lease = self.blocking(move |files| files.disk().lease(files.space(), id, size)).await?;
+        let blobs = self.transfers(&lease.folder).blobs().at_most(size).look_for(PATIENCE);
+        Ok((Arc::new(lease), blobs))
+    }
+
+    pub(super) async fn set_kept(&self, lease: Arc<Lease>, is_kept: bool) -> Result<()> {
+        self.blocking(move |files| {
+            let position = store::last(&files.space().storage)?.as_number();
+            lease.set_kept(is_kept.then_some(position))
+        })
+        .await
+    }
+
+    /// Fetches a file unless it is here, and keeps it.
+    pub(super) async fn keep(&self, file: &Attachment, holder: Option<PeerId>) -> Result<()> {
+        let (lease, blobs) = self.lease(file).await?;
+        let download = holder.into_iter().fold(blobs.get(file.id), |get, peer| get.from(peer));
+        if download.await.map_err(|error| fetch_error(file, error))? != file.size {
+            return Err(file.unavailable());
+        }
+        self.set_kept(lease, true).await
+    }
+}
+
+pub(super) fn fetch_error(file: &Attachment, error: GetError) -> AttachmentError {
+    match error {
+        GetError::NoProviders { .. } | GetError::Cancelled => file.unavailable(),
+        GetError::Closed(_) => WriteFailed::Closed.into(),
+        error => AttachmentError::storage(error),
+    }
+}

@@ -1,0 +1,261 @@
+//! The handle to the files of a space.
+
+use std::{
+    fmt,
+    io::{Cursor, Read},
+    time::Duration,
+};
+
+use aether_mesh::blobs::MAX_READ;
+use futures::future::BoxFuture;
+use tokio_util::bytes::Bytes;
+
+use super::{
+    content::AttachmentContent,
+    disk::{Lease, Upload, lock},
+    error::{AttachmentError, Result},
+    files::{AttachmentStatus, Files},
+    proto::{
+        Holding, is_media_type,
+        ledger::{Full, Ledger, Verdict},
+    },
+    record::{self, Attachment},
+    service::Service,
+};
+use crate::{
+    log::proto::{id::Position, map::Action},
+    maps::Watch,
+    replication::{Space, WriteFailed},
+};
+
+/// Bytes of new content that are read at a time.
+const CHUNK: u64 = 256 << 10;
+
+impl Space {
+    /// Returns the files of this space.
+    pub fn attachments(&self) -> Attachments {
+        let look_for = Duration::from_secs(30);
+        Attachments { files: Service::files_of(self), space: self.clone(), look_for }
+    }
+}
+
+/// The files of a space, each with a name and a media type.
+///
+/// **Guarantees.** Names replicate like the keys of a [`Map`](crate::Map). Content follows to the
+/// replicas as their [settings](crate::AttachmentConfig) allow. Neither content nor its id is sent
+/// to a node that may not read the space. Each node deletes content soon after its last name in the
+/// space is removed or overwritten, and that can't be undone.
+///
+/// Cloning is cheap. See [`AttachmentError`] for the errors of all methods.
+#[derive(Clone)]
+pub struct Attachments {
+    files: Files,
+    space: Space,
+    look_for: Duration,
+}
+
+impl Attachments {
+    /// Returns a handle that waits this long for a node that has a file, instead of 30 seconds.
+    #[must_use]
+    pub fn look_for(&self, timeout: Duration) -> Self {
+        Self { look_for: timeout, ..self.clone() }
+    }
+
+    /// Adds or replaces a file. Returns once its content and name are durable on this node.
+    pub async fn put(
+        &self,
+        name: &str,
+        media_type: &str,
+        content: impl Into<Bytes>,
+    ) -> Result<Attachment> {
+        self.put_reader(name, media_type, Cursor::new(content.into())).await
+    }
+
+    /// Like [`put`](Self::put), in bounded memory. Once started, it continues even if the future
+    /// is dropped, until the reader fails or ends.
+    pub async fn put_reader(
+        &self,
+        name: &str,
+        media_type: &str,
+        content: impl Read + Send + 'static,
+    ) -> Result<Attachment> {
+        record::check_name(name)?;
+        if !is_media_type(media_type) {
+            return Err(AttachmentError::MediaType(media_type.to_owned()));
+        }
+        let adding = self.clone().store(name.to_owned(), media_type.to_owned(), Box::new(content));
+        // In a task, so that the content stays leased until its name is written or refused.
+        self.space.runtime().spawn(adding).await.map_err(|_| WriteFailed::Closed)?
+    }
+
+    fn store(
+        self,
+        name: String,
+        media_type: String,
+        mut content: Box<dyn Read + Send>,
+    ) -> BoxFuture<'static, Result<Attachment>> {
+        Box::pin(async move {
+            let (lease, size) =
+                self.files.blocking(move |files| upload(files, &mut content)).await?;
+            let file = Attachment { name, media_type, id: lease.id, size };
+            let written = self.space.edit(vec![file.put()?]).await;
+            drop(lease);
+            self.files.followed.sweep.notify_one();
+            written?;
+            Ok(file)
+        })
+    }
+
+    /// Removes a name, with all of its files that this node has seen. An absent name is no error.
+    pub async fn remove(&self, name: &str) -> Result<()> {
+        self.space.edit(vec![record::edit(name, Action::Remove)?]).await?;
+        Ok(())
+    }
+
+    /// Returns the file with this name; among concurrent ones, the latest.
+    pub fn get(&self, name: &str) -> Result<Option<Attachment>> {
+        Ok(self.all(name)?.pop())
+    }
+
+    fn existing(&self, name: &str) -> Result<Attachment> {
+        self.get(name)?.ok_or_else(|| AttachmentError::NotFound(name.to_owned()))
+    }
+
+    /// Returns all files that were put under this name concurrently, the latest last.
+    pub fn all(&self, name: &str) -> Result<Vec<Attachment>> {
+        record::get(self.files.space(), name)
+    }
+
+    /// Returns up to `limit` files whose names start with `prefix` and come after `after`, ordered
+    /// by name. Blocks on the disk on a cache miss.
+    pub fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Attachment>> {
+        let next = after.map(|after| format!("{after}\0")).unwrap_or_default();
+        let space = self.files.space();
+        record::scan(&space.storage, &space.feeds, prefix.max(next.as_str()))
+            .filter_map(|named| named.map(|mut files| files.pop()).transpose())
+            .take_while(|file| !matches!(file, Ok(file) if !file.name.starts_with(prefix)))
+            .take(limit)
+            .collect()
+    }
+
+    /// Watches for changed names from now on, or after a position reached by an earlier watch.
+    pub fn watch(&self, after: Option<Position>) -> Watch<String> {
+        self.space.map::<String, ()>(record::MAP).watch(after)
+    }
+
+    /// Whether a file's whole content is on this node.
+    pub fn is_local(&self, file: &Attachment) -> bool {
+        self.files.holding(file) != Holding::Missing
+    }
+
+    /// Returns the content of a file of at most 64 MiB, and fetches it if necessary.
+    pub async fn read(&self, name: &str) -> Result<Bytes> {
+        let file = self.existing(name)?;
+        if file.size > MAX_READ {
+            return Err(AttachmentError::TooLarge(file.size));
+        }
+        let content = self.open(&file).await?;
+        content.fetch().await?;
+        content.read(0..file.size).await
+    }
+
+    /// Opens a file of any size, to read ranges or to save it.
+    pub async fn open(&self, file: &Attachment) -> Result<AttachmentContent> {
+        let opening = AttachmentContent::open(&self.space, &self.files, file, self.look_for);
+        self.files.while_open(Box::pin(opening)).await
+    }
+
+    /// Fetches a file, and protects it from eviction on a node that fetches on demand. That holds
+    /// for the name's present content. The node's own files are protected from the start.
+    pub async fn keep(&self, name: &str) -> Result<()> {
+        let file = self.existing(name)?;
+        let keeping = async {
+            let holder = self.files.find(&file, self.look_for).await?;
+            self.files.keep(&file, holder).await
+        };
+        self.files.while_open(Box::pin(keeping)).await
+    }
+
+    /// Frees a file's content on a node that fetches on demand, provided that a connected node
+    /// keeps it. The file stays in the space. Content that is being read only becomes evictable.
+    pub async fn release(&self, name: &str) -> Result<()> {
+        if !self.files.service.on_demand {
+            return Err(AttachmentError::KeepsAll);
+        }
+        // In a task, so that a dropped future doesn't leave the last copy evictable.
+        let releasing = release(self.files.clone(), self.existing(name)?);
+        self.space.runtime().spawn(releasing).await.map_err(|_| WriteFailed::Closed)?
+    }
+
+    /// Waits until each file that this node keeps, such as its own, is kept by `nodes` other nodes.
+    /// Copies that may be evicted don't count. There is no timeout. Cancel safe.
+    pub async fn synced(&self, nodes: usize) -> Result<()> {
+        self.files.while_open(Box::pin(self.files.synced(nodes))).await
+    }
+
+    /// Deletes content that has no name and isn't in use now, instead of within a few seconds.
+    pub async fn sweep(&self) -> Result<()> {
+        self.files.blocking(Files::sweep).await.map(drop)
+    }
+
+    /// Counts the files, and those that this node lacks. Reads all names.
+    pub async fn status(&self) -> Result<AttachmentStatus> {
+        self.files.blocking(Files::status).await
+    }
+
+    /// Describes what needs attention: files that this node fails to fetch or free, and a quota
+    /// that is more than three quarters full. Reads nothing.
+    pub fn warnings(&self) -> Vec<String> {
+        let full = self.files.disk().ledger().nearly_full(self.files.id());
+        let full = full.map(|Full { setting, quota, fixed }| {
+            format!(
+                "{fixed} of the {quota} bytes of attachments.{setting} are taken: raise it, or \
+                 remove or release some attachments"
+            )
+        });
+        let fetching = lock(&self.files.followed.fetch_warning).clone();
+        let sweeping = lock(&self.files.followed.sweep_warning).clone();
+        [sweeping, fetching, full].into_iter().flatten().collect()
+    }
+}
+
+impl fmt::Debug for Attachments {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attachments").field("space", &self.space).finish_non_exhaustive()
+    }
+}
+
+/// Stores content, and returns its lease and size. Blocks.
+fn upload(files: &Files, content: &mut impl Read) -> Result<(Lease, u64)> {
+    let mut upload = Upload::begin(files.disk(), files.space())?;
+    let mut chunk = Vec::new();
+    while content.take(CHUNK).read_to_end(&mut chunk).map_err(AttachmentError::Source)? > 0 {
+        upload.write(&chunk)?;
+        chunk.clear();
+    }
+    let size = upload.size();
+    Ok((upload.finish()?, size))
+}
+
+async fn release(files: Files, file: Attachment) -> Result<()> {
+    if files.holding(&file) != Holding::Missing {
+        if files.holder(&file, Holding::Kept).await.is_none() {
+            return Err(AttachmentError::LastCopy(file.name));
+        }
+        // Of two nodes that release at once, at least one now hears that the other doesn't keep it.
+        let (lease, _) = files.lease(&file).await?;
+        files.set_kept(lease.clone(), false).await?;
+        if files.holder(&file, Holding::Kept).await.is_none() {
+            files.set_kept(lease, true).await?;
+            return Err(AttachmentError::LastCopy(file.name));
+        }
+    }
+    let evict = move |files: &Files| {
+        let judge = |ledger: &Ledger| match ledger.file(files.id(), file.id) {
+            Some(stored) if stored.kept_since.is_none() && !stored.is_in_use() => Verdict::Delete,
+            _ => Verdict::Leave,
+        };
+        files.disk().remove_if(files.space(), file.id, judge).map(drop)
+    };
+    files.blocking(evict).await
+}

@@ -1,0 +1,126 @@
+//! Asking a space's peers which files they hold.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use aether_core::BlobId;
+use aether_mesh::{PeerId, blobs::Circle as _};
+use futures::{StreamExt as _, stream};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    time::{sleep, timeout},
+};
+
+use super::{
+    error::Result,
+    files::{Files, PATIENCE},
+    proto::{Holding, MAX_ASKED, Request},
+    record::Attachment,
+    service::STREAM,
+};
+
+/// Number of peers that are asked at a time.
+const MAX_ASKING: usize = 16;
+/// The first and the longest delay before a caller that waits asks again.
+const FIRST_DELAY: Duration = Duration::from_millis(100);
+const MAX_DELAY: Duration = Duration::from_secs(2);
+
+impl Files {
+    async fn ask(&self, peer: PeerId, request: &Request) -> Option<(PeerId, Vec<u8>)> {
+        let mut stream = self.node.open_stream(peer, STREAM).await.ok()?;
+        if !self.members().may_read(peer).await {
+            return None;
+        }
+        stream.write_all(&request.frame()).await.ok()?;
+        stream.flush().await.ok()?;
+        let mut answer = vec![0; request.files().len()];
+        stream.read_exact(&mut answer).await.ok()?;
+        Some((peer, answer))
+    }
+
+    /// Returns, for each file of a request, up to `enough` peers that hold it at least so firmly.
+    pub(super) async fn holders(
+        &self,
+        request: &Request,
+        least: Holding,
+        enough: usize,
+    ) -> Vec<Vec<PeerId>> {
+        let mut holders = vec![Vec::new(); request.files().len()];
+        let peers = stream::iter(self.members().peers().await);
+        let asking = peers.map(|peer| timeout(PATIENCE, self.ask(peer, request)));
+        let mut answers = asking.buffer_unordered(MAX_ASKING);
+        while holders.iter().any(|found| found.len() < enough) {
+            let Some(answer) = answers.next().await else { break };
+            let Ok(Some((peer, answer))) = answer else { continue };
+            for (found, byte) in holders.iter_mut().zip(answer) {
+                if Holding::from_byte(byte) >= least && found.len() < enough {
+                    found.push(peer);
+                }
+            }
+        }
+        holders
+    }
+
+    pub(super) async fn holder(&self, file: &Attachment, least: Holding) -> Option<PeerId> {
+        let request = Request::Ask(self.id(), vec![(file.id, file.size)]);
+        self.holders(&request, least, 1).await.pop()?.pop()
+    }
+
+    /// Waits for a peer that has a file. Returns `None` if this node has it.
+    pub(super) async fn find(&self, file: &Attachment, limit: Duration) -> Result<Option<PeerId>> {
+        let search = async {
+            let mut delay = FIRST_DELAY;
+            while self.holding(file) == Holding::Missing {
+                if let Some(peer) = self.holder(file, Holding::Cached).await {
+                    return Some(peer);
+                }
+                sleep(delay).await;
+                delay = MAX_DELAY.min(delay * 2);
+            }
+            None
+        };
+        timeout(limit, search).await.map_err(|_| file.unavailable())
+    }
+
+    /// Returns the files that this node keeps. Blocks.
+    fn own(&self) -> Result<BTreeSet<(BlobId, u64)>> {
+        let mut own = BTreeSet::new();
+        self.visit(|file| {
+            if self.holding(&file) == Holding::Kept {
+                own.insert((file.id, file.size));
+            }
+        })?;
+        Ok(own)
+    }
+
+    /// Waits until each of this node's files is kept by `nodes` peers, or has lost its name.
+    pub(super) async fn synced(&self, nodes: usize) -> Result<()> {
+        let own = self.blocking(Self::own).await?.into_iter();
+        let mut waiting: BTreeMap<_, _> = own.map(|file| (file, BTreeSet::new())).collect();
+        let mut delay = FIRST_DELAY;
+        loop {
+            let files: Vec<(BlobId, u64)> = waiting.keys().copied().collect();
+            for some in files.chunks(MAX_ASKED) {
+                let offer = Request::Offer(self.id(), some.to_vec());
+                let holders = self.holders(&offer, Holding::Kept, nodes).await;
+                for (file, found) in some.iter().zip(holders) {
+                    waiting.entry(*file).or_default().extend(found);
+                }
+            }
+            waiting.retain(|_, keepers: &mut BTreeSet<PeerId>| keepers.len() < nodes);
+            if waiting.is_empty() {
+                return Ok(());
+            }
+            sleep(delay).await;
+            delay = MAX_DELAY.min(delay * 2);
+            let still_named = move |files: &Self| {
+                let mut named = BTreeMap::new();
+                files.visit(|file| named.extend(waiting.remove_entry(&(file.id, file.size))))?;
+                Ok(named)
+            };
+            waiting = self.blocking(still_named).await?;
+        }
+    }
+}

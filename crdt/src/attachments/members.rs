@@ -1,0 +1,47 @@
+//! Who may know of a space's files. The replica is asked each time, so no copy is ever stale.
+
+use aether_mesh::{PeerId, blobs::Circle, identity};
+use futures::future::BoxFuture;
+use tokio::sync::{mpsc, oneshot};
+
+use super::proto;
+use crate::{log::proto::id::SpaceId, replication::Request};
+
+#[derive(Debug)]
+pub(super) struct Members {
+    pub(super) space: SpaceId,
+    pub(super) driver: mpsc::WeakSender<Request>,
+}
+
+impl Members {
+    async fn request<T>(
+        &self,
+        request: impl FnOnce(SpaceId, oneshot::Sender<Option<T>>) -> Request,
+    ) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        self.driver.upgrade()?.send(request(self.space, reply)).await.ok()?;
+        answer.await.ok()?
+    }
+
+    /// Whether a peer that knows the space's id may read it.
+    pub(super) async fn may_read(&self, peer: PeerId) -> bool {
+        let Some(member) = identity::public_key(&peer) else { return false };
+        self.request(|space, reply| Request::Role { space, member, reply }).await.is_some()
+    }
+}
+
+impl Circle for Members {
+    fn peers(&self) -> BoxFuture<'_, Vec<PeerId>> {
+        Box::pin(async move {
+            let state = self.request(|space, reply| Request::SyncState { space, reply }).await;
+            let peers = state.into_iter().flat_map(|state| state.peers);
+            peers.filter(|peer| peer.may_read).map(|peer| identity::peer_id(&peer.key)).collect()
+        })
+    }
+
+    fn greeting(&self, peer: PeerId) -> BoxFuture<'_, Option<Vec<u8>>> {
+        Box::pin(async move {
+            self.may_read(peer).await.then(|| proto::Request::Fetch(self.space).frame())
+        })
+    }
+}

@@ -1,0 +1,101 @@
+//! Answering the streams of peers. One that may not read a space learns nothing, not even whether
+//! this node has it.
+
+use std::{sync::Arc, time::Duration};
+
+use aether_mesh::{Incoming, Node, Stream};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+use super::{
+    error::Result,
+    files::{Files, PATIENCE},
+    proto::{Holding, Request},
+    service::Service,
+};
+
+/// Maximum number of inbound streams. The mesh limits those of each peer.
+const MAX_STREAMS: usize = 1024;
+/// Minimum interval between two checks of a peer's role during a transfer.
+const RECHECK: Duration = Duration::from_millis(100);
+
+pub(super) async fn accept(service: Arc<Service>, node: Node, mut incoming: Incoming) {
+    let mut tasks = JoinSet::new();
+    while let Some(stream) = incoming.next().await {
+        while tasks.try_join_next().is_some() {}
+        if tasks.len() < MAX_STREAMS {
+            tasks.spawn(serve(node.clone(), service.clone(), stream));
+        }
+    }
+}
+
+async fn read_request(stream: &mut Stream) -> Option<Request> {
+    let len = stream.read_u16().await.ok()?;
+    let mut bytes = Vec::new();
+    stream.take(len.into()).read_to_end(&mut bytes).await.ok()?;
+    Request::decode(&bytes)
+}
+
+async fn serve(node: Node, service: Arc<Service>, mut stream: Stream) -> Option<()> {
+    let request = timeout(PATIENCE, read_request(&mut stream)).await.ok()??;
+    let files = Files { followed: service.followed(request.space())?, service, node };
+    let mut events = files.space().events.subscribe();
+    let peer = stream.peer();
+    let members = files.members();
+    if !members.may_read(peer).await {
+        return None;
+    }
+    let expelled = async {
+        while files.changed(&mut events).await.is_ok() && members.may_read(peer).await {
+            sleep(RECHECK).await;
+        }
+    };
+    let answering = async {
+        match request {
+            Request::Fetch(_) => send_file(&files, stream).await,
+            request => timeout(PATIENCE, send_holdings(&files, request, stream)).await.ok()?,
+        }
+    };
+    tokio::select! {
+        () = expelled => None,
+        answered = answering => answered,
+    }
+}
+
+async fn send_file(files: &Files, stream: Stream) -> Option<()> {
+    // A space without files gets no folder.
+    files.disk().ledger().ids(files.id()).next()?;
+    let _permit = timeout(PATIENCE, files.service.served.acquire()).await.ok()?;
+    let folder = files.blocking(|files| files.disk().folder(files.space())).await.ok()?;
+    files.transfers(&folder).serve(stream).await;
+    Some(())
+}
+
+async fn send_holdings(files: &Files, request: Request, mut stream: Stream) -> Option<()> {
+    let permit = files.service.served.acquire().await;
+    let answer = files.blocking(move |files| holdings(files, &request)).await.ok()?;
+    drop(permit);
+    stream.write_all(&answer).await.ok()?;
+    stream.shutdown().await.ok()
+}
+
+fn holdings(files: &Files, request: &Request) -> Result<Vec<u8>> {
+    let disk = files.disk();
+    let is_offer = matches!(request, Request::Offer(..)) && !files.service.on_demand;
+    let mut answer = Vec::new();
+    for &(id, size) in request.files() {
+        let believed = disk.ledger().holding(files.id(), id, size);
+        if believed != Holding::Missing {
+            disk.refresh(&*disk.folder(files.space())?, id);
+        }
+        let holding = disk.ledger().holding(files.id(), id, size);
+        if holding != believed || (is_offer && holding != Holding::Kept) {
+            files.followed.fetch.notify_one();
+        }
+        answer.push(holding as u8);
+    }
+    Ok(answer)
+}
