@@ -22,13 +22,14 @@
 //!    entry crosses a link about once, and nodes not connected to its author wait a second or two
 //!    per hop.
 //! 5. **Comparing.** A [hello](super::sync) requests the peer's digest. If the digests differ, both
-//!    sides exchange rows and send the missing entries in ingestion order. An idle session does
-//!    this every 30 to 45 seconds, so anything lost in transit is only delayed. A comparison can
-//!    also be [requested](Input::Compare) immediately.
+//!    sides exchange rows and send the missing entries in ingestion order. A session does this
+//!    every 30 to 45 seconds until the digests are equal. It then rests until a replica changes,
+//!    unless the peer runs an older release. A comparison can also be [requested](Input::Compare).
 //! 6. **Rejections.** When an entry is rejected, the sender stops sending that feed, since its
 //!    later entries would have no parent. It compares again a second or two later. Other feeds
 //!    continue, so a Byzantine author's entries can be rejected indefinitely without blocking
-//!    anything else.
+//!    anything else. The receiver says why. A difference that lasts is retried only as in rule 5,
+//!    and is one of the replica's [problems](Replica::problems).
 //! 7. **Branch rate limit.** A peer may replace a branch of one feed 16 times a minute, across all
 //!    its sessions. An honest peer retains two branches of any feed, and needs two replacements.
 //! 8. **Rebuilding.** Collections changed by an evicted entry are rebuilt from the retained
@@ -43,7 +44,8 @@
 //!     A revoked feed is no longer written, and a member with a new grant starts a new feed.
 //! 11. **Read access.** In a space with restricted reading, a peer without a role is sent no
 //!     entries or evidence. It is sent rows only for feeds that it has mentioned itself. Entries
-//!     that it sends are accepted like any others, since they are self-authenticating.
+//!     that it sends are accepted like any others, since they are self-authenticating. A peer
+//!     that has lost its role is sent the signed headers that prove it, and stops writing.
 //! 12. **Two authorities.** A Byzantine author may sign several first headers for one feed that
 //!     state different authorities. The feed then uses the authority that ranks [before] the other.
 //! 13. **Pinned chains** may be missing, because branches with smaller hashes evicted them or
@@ -82,7 +84,9 @@
 //! treated like a failed write. One stream per peer carries messages in order.
 
 mod coverage;
+mod delivery;
 mod discarding;
+mod expulsion;
 mod import;
 mod ingest;
 mod late_feeds;
@@ -106,20 +110,22 @@ use rand_chacha::{
     rand_core::{Rng as _, SeedableRng as _},
 };
 
+pub use self::{
+    delivery::{Delivery, SyncError},
+    limits::{Limit, Usage},
+    session::SyncPeer,
+    types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
+};
 use self::{
     discarding::DropSchedule,
+    expulsion::Expulsion,
     ingest::IngestError,
     members::Signer,
     session::{BranchLimiter, Session, SessionId},
     staging::ChainFetch,
     warnings::Warnings,
 };
-pub use self::{
-    limits::{Limit, Usage},
-    session::SyncPeer,
-    types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
-};
-use super::sync::{Row, digest};
+use super::sync::{Notice, Row, digest};
 use crate::log::proto::{
     access::{Access, Incarnations, Pinned},
     entry::Header,
@@ -222,6 +228,9 @@ pub struct Replica<B: Base> {
     started_at: Option<Wall>,
     latest: Option<Hybrid>,
     warnings: Warnings,
+    /// The proof that this node was expelled, if it hasn't received the removal itself.
+    expulsion: Option<Expulsion>,
+    notices: VecDeque<(PublicKey, Notice)>,
     /// The state synced to disk: the summary row of each feed, and the last position.
     rows: BTreeMap<FeedId, Row>,
     synced: Position,
@@ -297,6 +306,8 @@ impl<B: Base> Replica<B> {
             started_at: None,
             latest: None,
             warnings: Warnings::new(),
+            expulsion: None,
+            notices: VecDeque::new(),
             digest: None,
             batch: Batch::default(),
             unsynced: VecDeque::new(),
@@ -315,6 +326,7 @@ impl<B: Base> Replica<B> {
             replica.dropping = Some(DropSchedule::new(Time::ZERO));
         }
         replica.load_access().map_err(OpenError::Rows)?;
+        replica.load_expulsion().map_err(OpenError::Rows)?;
         replica.load_last_times().map_err(OpenError::Rows)?;
         Ok(replica)
     }
@@ -497,6 +509,8 @@ impl<B: Base> Replica<B> {
         for feed in forked {
             self.announce_fork(feed)?;
         }
+        self.review_expulsion()?;
+        self.wake_sessions(now);
         if foreign {
             self.schedule_announce(now);
         }
@@ -530,6 +544,13 @@ impl<B: Base> Replica<B> {
                     self.outputs.push_back(Output::Close { peer: from, fault });
                 }
             },
+            Input::Write { token, .. }
+            | Input::Edit { token, .. }
+            | Input::Change { token, .. }
+                if self.expulsion.is_some() =>
+            {
+                self.refuse(token, WriteError::NotGranted);
+            }
             Input::Write { token, draft, cites } => self.write(now, token, draft, &cites)?,
             Input::Edit { token, edits } => self.edit(now, token, &edits)?,
             Input::Change { token, member, change } => self.change(now, token, member, change)?,
@@ -589,7 +610,7 @@ impl<B: Base> Protocol for Replica<B> {
             return None;
         }
         let dropping = self.dropping.map(|dropping| dropping.due);
-        let sessions = self.sessions.values().map(Session::deadline);
+        let sessions = self.sessions.values().map(Session::deadline).filter(|at| *at < Time::MAX);
         sessions.chain(self.rebuild_due()).chain(dropping).min()
     }
 }

@@ -23,16 +23,21 @@
 //!    rejected without a protocol violation. So the receiver's disk sets the pace.
 //! 4. **Trust.** A peer's rows and acknowledgements affect only what that peer is sent. At worst,
 //!    false ones make it miss entries.
+//! 5. **Versions.** Each hello states a version. Replicas of version 2 send each other [`Notice`]s,
+//!    and stop comparing while they are equal.
 //!
 //! This module has the building blocks of a session. The caller decides which entries to accept and
 //! when to send a hello.
 
 mod message;
+mod notice;
 mod rows;
 mod session;
 
+pub(crate) use self::notice::MAX_PROOF;
 pub use self::{
     message::{MAX_MESSAGE, MAX_NOT, MAX_ROWS, Message, WireEntryId},
+    notice::{Notice, Reason},
     rows::{Row, digest, read_rows, write_rows},
     session::{ReceiveWindow, RowBuffer},
 };

@@ -1,5 +1,7 @@
 //! Sync sessions, one per peer. See rules 3 to 6 of the [module](super).
 
+mod gaps;
+mod progress;
 mod receiving;
 mod sending;
 
@@ -12,7 +14,10 @@ use aether_core::{Hash, PublicKey, Time};
 use minicbor::bytes::{ByteArray, ByteVec};
 
 pub(super) use self::receiving::BranchLimiter;
-use self::sending::{PushCursor, SendState};
+use self::{
+    progress::Progress,
+    sending::{PushCursor, SendState},
+};
 use super::{
     Replica,
     ingest::IngestError,
@@ -25,10 +30,13 @@ use crate::{
     },
 };
 
+/// The protocol version that hellos state.
+const VERSION: u8 = 2;
+
 /// Delay before announcing other authors' entries. A random jitter of up to the same length is
 /// added. By then, most peers have received the entries from the author.
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(1);
-/// Interval between comparisons in an idle session, plus up to half as much jitter.
+/// Interval between comparisons in a session that isn't resting, plus up to half as much jitter.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a peer may take to answer a hello.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,11 +73,12 @@ pub(super) struct Session {
     differing: RowBuffer,
     /// The time at which the session closes if the peer hasn't replied.
     reply_deadline: Time,
-    /// The time of the next hello.
+    /// The time of the next hello, or [`Time::MAX`] while the session rests.
     pub(super) due: Time,
     /// Number of times that hello was deferred.
     deferrals: u8,
     sending: SendState,
+    progress: Progress,
     /// Whether the peer may read the space.
     may_read: bool,
     /// The peer's wall clock and when it was reported, if the peer rejected an entry as too early.
@@ -112,6 +121,7 @@ impl Session {
             due: now + IDLE_INTERVAL,
             deferrals: 0,
             sending: SendState::default(),
+            progress: Progress::default(),
             clock: None,
             next_clock_report: now,
         }
@@ -126,6 +136,7 @@ impl Session {
         if !may_read {
             self.sending.stop_all();
         }
+        self.progress.is_untold |= self.may_read && !may_read;
         self.may_read = may_read;
     }
 
@@ -202,7 +213,7 @@ impl<B: Base> Replica<B> {
     fn hello_message(&mut self, asks: bool) -> Message {
         let digest = ByteArray::from(*self.digest().as_bytes());
         let feeds = u32::try_from(self.rows.len()).unwrap_or(u32::MAX);
-        Message::Hello { version: 1, asks, digest, feeds }
+        Message::Hello { version: VERSION, asks, digest, feeds }
     }
 
     /// Schedules a hello to announce other authors' entries, which peers may not have yet.
@@ -237,16 +248,17 @@ impl<B: Base> Replica<B> {
         from: PublicKey,
         bytes: &[u8],
     ) -> Result<(), IngestError<B::Error>> {
-        if !self.sessions.contains_key(&from) {
-            return Ok(());
-        }
-        // Ignore unknown messages from later releases.
+        let Some(session) = self.sessions.get_mut(&from) else { return Ok(()) };
         let Some(message) = Message::decode(bytes).map_err(|_| Fault::Malformed)? else {
-            return Ok(());
+            return self.on_notice(from, bytes);
         };
         match message {
-            Message::Hello { asks, digest, .. } => {
-                self.on_hello(now, from, asks, Hash::from_bytes(digest.into()))
+            Message::Hello { version, asks, digest, .. } => {
+                session.progress.version = Some(version);
+                let theirs = Hash::from_bytes(digest.into());
+                self.on_hello(now, from, asks, theirs)?;
+                self.note_hello(from, asks, theirs);
+                Ok(())
             }
             Message::Rows { differing, last, rows } => {
                 self.on_rows(now, from, differing, last, &rows)
@@ -358,7 +370,8 @@ impl<B: Base> Replica<B> {
             let ours = self.differing(&theirs, self.may_read(&from));
             self.send_rows(from, true, &ours);
         }
-        self.compare(now, from, &theirs, differing).map_err(IngestError::Rows)
+        self.compare(now, from, &theirs, differing).map_err(IngestError::Rows)?;
+        self.note_rows(now, from, &theirs, differing).map_err(IngestError::Rows)
     }
 
     /// Returns the rows that differ from a peer's full set, with empty rows for feeds that only the

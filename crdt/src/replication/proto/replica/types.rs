@@ -16,7 +16,7 @@ use crate::{
         space::Role,
         time::Wall,
     },
-    replication::proto::sync::Message,
+    replication::proto::sync::{Message, Reason},
 };
 
 /// The limits of a replica. Their sum bounds the memory that peers can make it use.
@@ -212,8 +212,8 @@ pub enum Output {
     },
 }
 
-/// A problem that a replica can't fix itself. It expires if it isn't observed for [some
-/// minutes](super::Replica::warnings).
+/// A problem that a replica can't fix itself. [`Replica::problems`](super::Replica::problems)
+/// lists the current ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Warning {
@@ -239,6 +239,46 @@ pub enum Warning {
     },
     /// Another node has written with this node's key since this node started.
     Twin,
+    /// This node was removed, or its grant became void.
+    Expelled,
+    /// This node has a lower role than it once had.
+    Demoted {
+        /// The highest role that it had.
+        from: Role,
+        /// Its role now.
+        to: Role,
+    },
+    /// Reading requires a role, and no grant has reached this node.
+    NoRole,
+    /// A peer keeps saying that this node has no role, without proof.
+    Denied {
+        /// The peer.
+        peer: PublicKey,
+    },
+    /// A peer keeps rejecting this node's entries.
+    Refused {
+        /// The peer.
+        peer: PublicKey,
+        /// The reason that it gives.
+        reason: Reason,
+    },
+    /// This replica and a peer's stay different.
+    Different {
+        /// The peer.
+        peer: PublicKey,
+        /// The author of a feed in which they differ.
+        author: PublicKey,
+    },
+    /// A peer of an older release rejects the feeds after an author's 1,024th.
+    LacksLateFeeds {
+        /// The peer.
+        peer: PublicKey,
+    },
+    /// A peer runs an older release.
+    Older {
+        /// The peer.
+        peer: PublicKey,
+    },
     /// Three quarters or more of a limit are used up.
     NearLimit(super::Usage),
 }
@@ -295,7 +335,10 @@ pub enum WriteError {
     #[error("limit reached")]
     Full(#[from] Full),
     /// This node may not write in the space.
-    #[error("this node has no write access to the space; ask an admin to grant it the writer role")]
+    #[error(
+        "this node has no write access to the space (it was expelled, or is not a writer); ask an \
+         admin to grant it the writer role"
+    )]
     NotGranted,
     /// The access change would have no effect.
     #[error("access change rejected")]

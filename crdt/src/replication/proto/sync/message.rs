@@ -51,7 +51,7 @@ pub enum Message {
     /// A digest of the sender's state. At most 60 bytes.
     #[n(0)]
     Hello {
-        /// The protocol version, 1. Later versions may send any value.
+        /// The protocol version, 1 or 2. Later versions may send any value.
         #[n(0)]
         version: u8,
         /// Whether the receiver should reply with its own hello.
@@ -181,6 +181,6 @@ impl Message {
     }
 }
 
-fn within(len: usize, max: usize) -> Result<(), WireError> {
+pub(super) fn within(len: usize, max: usize) -> Result<(), WireError> {
     if len > max { Err(WireError::TooLong { len, max }) } else { Ok(()) }
 }

@@ -72,6 +72,9 @@ impl<B: Base> Replica<B> {
             Intake::Accepted(id, placed) if placed.is_kept() => {
                 self.batch.acks.push((sender, n));
                 self.batch.foreign = true;
+                if let Some(session) = self.sessions.get_mut(&from) {
+                    session.progress.gaps.advance(&id.feed, id.number);
+                }
                 // If this entry belongs to a local feed, the disk is an old copy, so stop writing
                 // to that feed.
                 self.retire_stale(id.feed);
@@ -85,7 +88,10 @@ impl<B: Base> Replica<B> {
                 self.batch.acks.push((sender, n));
             }
             Intake::Known(_) => self.resolve_and_ack(sender, n, true),
-            Intake::Accepted(..) | Intake::Rejected => self.resolve_and_ack(sender, n, false),
+            Intake::Accepted(..) | Intake::Rejected => {
+                self.explain_rejection(from, header);
+                self.resolve_and_ack(sender, n, false);
+            }
             Intake::Early => {
                 self.report_clock(now, from);
                 self.resolve_and_ack(sender, n, false);

@@ -1,6 +1,9 @@
 //! The sending side of a session. See rules 4 to 6 of the [replica](super::super).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    mem,
+};
 
 use aether_core::{PublicKey, Time};
 use minicbor::bytes::ByteVec;
@@ -21,6 +24,7 @@ use crate::{
         replica::{
             Replica,
             ingest::IngestError,
+            late_feeds,
             types::{Fault, Output},
         },
         sync::{MAX_UNACKED, MAX_UNACKED_BYTES, Message},
@@ -53,21 +57,26 @@ pub(super) struct SendState {
     pub(super) confirmed: u64,
     /// Chains that the peer requested: the next entry, and the number at which to stop.
     pub(super) chains: VecDeque<(Walker, u64)>,
+    /// Whether entries wait, because the stream is congested.
+    is_paused: bool,
 }
 
 /// A sent entry that isn't acknowledged yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
-    n: u64,
+    pub(super) n: u64,
     bytes: usize,
-    local: u32,
-    number: u64,
+    pub(super) local: u32,
+    pub(super) number: u64,
     /// Whether the peer requested the entry.
-    is_requested: bool,
+    pub(super) is_requested: bool,
 }
 
 impl SendState {
     pub(super) fn has_capacity(&self, bytes: usize) -> bool {
+        if self.is_paused {
+            return false;
+        }
         let all = self.bytes.saturating_add(bytes);
         self.unacked.is_empty() || (self.unacked.len() < MAX_UNACKED && all <= MAX_UNACKED_BYTES)
     }
@@ -138,6 +147,23 @@ impl SendState {
 }
 
 impl<B: Base> Replica<B> {
+    /// Stops sending entries to a peer whose stream is congested. Returns `false` if there is no
+    /// session, or it is already paused.
+    pub fn pause(&mut self, peer: &PublicKey) -> bool {
+        let session = self.sessions.get_mut(peer);
+        session.is_some_and(|session| !mem::replace(&mut session.sending.is_paused, true))
+    }
+
+    /// Ends a [pause](Self::pause). Poll the outputs afterwards.
+    pub fn resume(&mut self, now: Time, peer: PublicKey) {
+        let Some(session) = self.sessions.get_mut(&peer) else { return };
+        session.sending.is_paused = false;
+        if let Err(error) = self.pump(now, peer) {
+            self.outputs.push_back(Output::Unreadable { error: error.to_string() });
+            self.fail();
+        }
+    }
+
     pub(in crate::replication::proto::replica) fn send_evidence(
         &mut self,
         to: PublicKey,
@@ -200,7 +226,8 @@ impl<B: Base> Replica<B> {
             }
             sending.walkers.remove(&position);
             sending.advance(&self.store, walker, own)?;
-            for header in credentials(&self.store, &stored.header)? {
+            let late = late_feeds::credentials(&self.store, &self.incarnations, &stored.header)?;
+            for header in credentials(&self.store, &stored.header)?.into_iter().chain(late) {
                 let header = header.into();
                 let message = Message::Credential { header };
                 self.outputs.push_back(Output::Send { to: peer, message });
@@ -261,13 +288,14 @@ impl<B: Base> Replica<B> {
         upto: u64,
         not: &[u64],
     ) -> Result<(), IngestError<B::Error>> {
+        let may_retry = self.note_ack(from, upto, not);
         let soon = now + ANNOUNCE_DELAY + self.jitter(ANNOUNCE_DELAY);
         let own = self.own.feed.and_then(|own| self.store.catalog().local(&own));
         let Some(session) = self.sessions.get_mut(&from) else { return Ok(()) };
         if !session.sending.on_ack(upto, not, own) {
             return Err(Fault::Unasked.into());
         }
-        if !not.is_empty() {
+        if may_retry {
             // The next comparison shows which entries the peer is still missing.
             session.due = session.due.min(soon);
         }

@@ -1,0 +1,32 @@
+//! What has happened to a member's access, for explaining its role.
+
+use aether_core::PublicKey;
+
+use super::Access;
+use crate::log::proto::{entry::AccessOp, id::EntryId, space::Role};
+
+impl Access {
+    /// Returns the last entry of each effective removal of a member, overridden or not.
+    pub(crate) fn removals_of(&self, member: PublicKey) -> impl Iterator<Item = EntryId> {
+        self.removals(member, Role::Reader)
+    }
+
+    /// Returns the number of effective grants and removals of a member.
+    pub(crate) fn change_count(&self, member: PublicKey) -> usize {
+        self.ops_about(member).count()
+    }
+
+    /// Returns the highest role that a member was granted, even if it was removed since.
+    pub(crate) fn highest_grant(&self, member: PublicKey) -> Option<Role> {
+        let roles = self.ops_about(member).filter_map(|(_, change)| match change {
+            AccessOp::Grant { role, .. } => Some(*role),
+            _ => None,
+        });
+        roles.max()
+    }
+
+    /// Whether a member has a grant that no removal revokes.
+    pub(crate) fn has_grant(&self, member: &PublicKey) -> bool {
+        self.granted_role(member).is_some()
+    }
+}

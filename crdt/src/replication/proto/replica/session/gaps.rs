@@ -1,0 +1,92 @@
+//! Telling a lasting difference from entries that are on their way.
+//!
+//! Digests can't: in a busy space they always differ. A difference lasts if, in some feed, the side
+//! that is behind doesn't advance from one comparison to the next, and neither side is catching up
+//! in other feeds.
+
+use std::{collections::BTreeMap, mem, time::Duration};
+
+use aether_core::Time;
+
+use crate::{log::proto::id::FeedId, replication::proto::sync::Reason};
+
+/// Maximum number of feeds tracked per session, about 80 bytes each.
+const MAX_GAPS: usize = 1024;
+/// The number of comparisons that must find a gap unchanged before it is reported.
+pub(super) const MIN_SIGHTINGS: u8 = 3;
+/// How long a gap must last to be reported, unless the peer rejects the entries.
+const MIN_AGE: Duration = Duration::from_secs(20);
+
+/// A feed's highest entry numbers on two replicas whose rows for it differ.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tops {
+    pub(super) ours: u64,
+    pub(super) theirs: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Gap {
+    /// The highest entry number of the side that is behind.
+    behind: u64,
+    since: Time,
+    sightings: u8,
+    is_lasting: bool,
+    rejection: Option<Reason>,
+}
+
+/// The feeds that differed at the last comparison.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Gaps {
+    feeds: BTreeMap<FeedId, Gap>,
+    /// The fewest entries by which the replicas differed since the oldest gap opened.
+    least_distance: u64,
+}
+
+impl Gaps {
+    /// Records the result of a comparison.
+    pub(super) fn observe(&mut self, now: Time, differing: &BTreeMap<FeedId, Tops>) {
+        let distances = differing.values().map(|tops| tops.ours.abs_diff(tops.theirs));
+        let distance = distances.fold(0, u64::saturating_add);
+        let is_catching_up = distance < self.least_distance;
+        let before = mem::take(&mut self.feeds);
+        for (feed, tops) in differing.iter().take(MAX_GAPS) {
+            let behind = tops.ours.min(tops.theirs);
+            let new = Gap { behind, since: now, sightings: 0, is_lasting: false, rejection: None };
+            let old = before.get(feed).filter(|gap| behind <= gap.behind && !is_catching_up);
+            let mut gap = old.copied().unwrap_or(new);
+            gap.sightings = gap.sightings.saturating_add(1);
+            gap.is_lasting = gap.sightings >= MIN_SIGHTINGS && now.since(gap.since) >= MIN_AGE;
+            self.feeds.insert(*feed, gap);
+        }
+        if self.feeds.values().all(|gap| gap.sightings == 1) {
+            self.least_distance = distance;
+        }
+    }
+
+    /// Records that an entry has crossed the link and was new to the side that is behind.
+    pub(super) fn advance(&mut self, feed: &FeedId, number: u64) {
+        if self.feeds.get(feed).is_some_and(|gap| number > gap.behind) {
+            self.feeds.remove(feed);
+        }
+    }
+
+    /// Records that the peer rejected an entry of a feed. Returns whether a quick retry may help.
+    pub(super) fn reject(&mut self, feed: &FeedId, reason: Reason) -> bool {
+        let Some(gap) = self.feeds.get_mut(feed) else { return true };
+        if gap.rejection.is_none() || reason != Reason::Unknown {
+            gap.rejection = Some(reason);
+        }
+        !gap.is_lasting
+    }
+
+    /// Returns the feeds whose entries the peer keeps rejecting.
+    pub(super) fn rejected(&self) -> impl Iterator<Item = (&FeedId, Reason)> {
+        let repeated = self.feeds.iter().filter(|(_, gap)| gap.sightings > MIN_SIGHTINGS);
+        repeated.filter_map(|(feed, gap)| Some((feed, gap.rejection?)))
+    }
+
+    /// Returns a feed in which the replicas stay different.
+    pub(super) fn lasting(&self) -> Option<&FeedId> {
+        self.feeds.iter().find_map(|(feed, gap)| gap.is_lasting.then_some(feed))
+    }
+}

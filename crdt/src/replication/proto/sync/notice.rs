@@ -1,0 +1,87 @@
+//! Notices: the messages of version 2, in which a replica explains why it says no.
+
+use aether_core::wire::{WireError, from_cbor, to_cbor};
+use minicbor::{Decode, Encode, bytes::ByteVec};
+
+use super::{MAX_MESSAGE, WireEntryId, message::within};
+
+/// Maximum number of headers in a proof. That many of the largest fit in a message.
+pub(crate) const MAX_PROOF: usize = 80;
+
+/// A notice, encoded like a [message](super::Message) with a type that version 1 skips.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(flat)]
+#[non_exhaustive]
+pub enum Notice {
+    /// The sender knows of no role of the receiver, and sends it no entries.
+    #[n(11)]
+    Denied {
+        /// Signed headers that show how the receiver lost its role, if it had one.
+        #[n(0)]
+        proof: Vec<ByteVec>,
+    },
+    /// The sender no longer denies the receiver.
+    #[n(12)]
+    Admitted,
+    /// The sender rejected an entry.
+    #[n(13)]
+    Rejected {
+        /// The entry.
+        #[n(0)]
+        entry: WireEntryId,
+        /// The number of a [`Reason`].
+        #[n(1)]
+        reason: u8,
+    },
+}
+
+impl Notice {
+    /// Encodes the notice for the wire.
+    pub fn encode(&self) -> Vec<u8> {
+        to_cbor(self)
+    }
+
+    /// Decodes a notice, or returns `None` for any other type of message.
+    pub fn decode(bytes: &[u8]) -> Result<Option<Self>, WireError> {
+        within(bytes.len(), MAX_MESSAGE)?;
+        let mut ahead = minicbor::Decoder::new(bytes);
+        ahead.array().map_err(|_| WireError::Cbor)?;
+        if !matches!(ahead.u32(), Ok(11..=13)) {
+            return Ok(None);
+        }
+        let notice = from_cbor(bytes)?;
+        if let Self::Denied { proof } = &notice {
+            within(proof.len(), MAX_PROOF)?;
+        }
+        Ok(Some(notice))
+    }
+}
+
+/// Why a peer says that it rejects an entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reason {
+    /// The peer gave no reason that this release knows.
+    #[default]
+    Unknown = 0,
+    /// The author may not write the feed.
+    Access = 1,
+    /// The space has reached a limit on feeds or access operations.
+    Limit = 2,
+    /// The feed is forked, and other branches are retained.
+    Fork = 3,
+    /// The entry depends on one that the peer lacks.
+    Dependency = 4,
+}
+
+impl Reason {
+    pub(crate) const fn from_number(number: u8) -> Self {
+        match number {
+            1 => Self::Access,
+            2 => Self::Limit,
+            3 => Self::Fork,
+            4 => Self::Dependency,
+            _ => Self::Unknown,
+        }
+    }
+}
