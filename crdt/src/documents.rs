@@ -22,6 +22,8 @@ pub mod proto;
 #[cfg(feature = "net")]
 mod replace_text;
 #[cfg(feature = "net")]
+mod synced;
+#[cfg(feature = "net")]
 mod task;
 
 #[cfg(feature = "net")]

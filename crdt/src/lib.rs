@@ -120,9 +120,9 @@ pub use self::{
         Cursor, CursorPosition, Presence, PresenceChanges, PresenceError, PresenceEvent, Present,
     },
     replication::{
-        ChangeAccessError, FeedTip, Member, OpenError, REPAIRED, RepairError, RepairProgress,
-        Repaired, Space, StartError, Status, SyncPeer, SyncState, Ticket, TicketError, TicketMesh,
-        WriteFailed, repair_spaces,
+        ChangeAccessError, FeedTip, Member, OpenError, Problem, ProblemKind, REPAIRED, RepairError,
+        RepairProgress, Repaired, Space, Standing, StandingWatch, StartError, Status, SyncError,
+        SyncPeer, SyncState, Ticket, TicketError, TicketMesh, WriteFailed, repair_spaces,
     },
     spaces::{
         ClosedSpace, CompactError, CompactProgress, Compacted, ExportError, ExportProgress,

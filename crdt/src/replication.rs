@@ -2,6 +2,8 @@
 //! `Space` handle through which collections access a replica.
 
 #[cfg(feature = "net")]
+mod deflate;
+#[cfg(feature = "net")]
 mod error;
 #[cfg(feature = "net")]
 mod handle;
@@ -9,11 +11,15 @@ mod handle;
 mod link;
 #[cfg(feature = "net")]
 mod links;
+#[cfg(feature = "net")]
+mod outbox;
 pub(crate) mod proto;
 #[cfg(feature = "net")]
 mod request;
 #[cfg(feature = "net")]
 mod space;
+#[cfg(feature = "net")]
+mod standing;
 #[cfg(feature = "net")]
 mod status;
 #[cfg(feature = "net")]
@@ -28,9 +34,10 @@ mod ticket;
 #[cfg(feature = "net")]
 pub use self::{
     error::OpenError,
-    proto::replica::SyncPeer,
+    proto::replica::{SyncError, SyncPeer},
     request::WriteFailed,
     space::{ChangeAccessError, Space},
+    standing::{Problem, ProblemKind, Standing, StandingWatch},
     status::{FeedTip, Member, Status, SyncState},
     task::{REPAIRED, RepairError, RepairProgress, Repaired, StartError, repair_spaces},
     ticket::{Ticket, TicketError, TicketMesh},

@@ -122,6 +122,9 @@ impl Spaces {
     async fn join_with(&self, ticket: &Ticket, is_map: bool) -> Result<Space, OpenError> {
         ticket.check_mesh(&self.driver.node.config().genesis)?;
         self.driver.node.dial_all(ticket.seeds().to_vec()).await.map_err(|_| OpenError::Closed)?;
+        if let Some(peer) = ticket.issuer() {
+            self.requests().send(Request::Issuer { peer }).await.map_err(|_| OpenError::Closed)?;
+        }
         self.open_with(ticket.genesis().clone(), is_map).await
     }
 

@@ -8,17 +8,34 @@
 //! | 1 | the tag's first 8 bytes | the sender has closed that session |
 //! | 2 | the tag's first 8 bytes, message | a session [message](crate::proto::sync::Message) |
 //!
+//! Version 1 closes the link on any other first byte, but ignores messages of unknown sessions. So
+//! later frames are messages of the session of eight zeros, and unknown ones are ignored:
+//!
+//! | first byte of the message | rest | meaning |
+//! |---|---|---|
+//! | 0 | version (1) | the first frame of a link |
+//! | 1 | tag (32) | the sender is about to offer this space, and may have forgotten an offer of it |
+//! | 2 | tag (32) | the answer: an offer that is ignored if the session has started |
+//! | 3 | the tag's first 8 bytes, message | presence |
+//! | 4 | another frame, [deflated](super::deflate) | sent only to version 2 or later |
+//!
 //! A tag is BLAKE3, context `aether 2026-11 space tag v1`, of the space's id, the sender's key and
 //! the receiver's key. Without the id, a node can neither compute a tag nor learn anything from
 //! one, and a tag made for one node is useless to another. This matters because anyone who learns
 //! the id of an open space can join it.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use aether_core::{Domain, PublicKey};
-use aether_mesh::{PeerId, Stream};
-use tokio::sync::mpsc;
+use aether_mesh::{Clock, PeerId, Stream};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::bytes::Bytes;
 
-use super::proto::sync::MAX_MESSAGE;
+use super::{
+    deflate::{Deflater, inflate},
+    outbox::MAX_UNSENT,
+    proto::{neighbours::Survey, sync::MAX_MESSAGE},
+};
 use crate::log::proto::id::SpaceId;
 
 const TAG: Domain = Domain::new("aether 2026-11 space tag v1");
@@ -26,8 +43,13 @@ const TAG: Domain = Domain::new("aether 2026-11 space tag v1");
 /// Maximum frame length.
 const MAX_FRAME: usize = 1 + 8 + MAX_MESSAGE;
 
-/// Maximum number of frames queued for writing.
-const MAX_UNSENT: usize = 4096;
+/// The version of the link protocol.
+pub(super) const VERSION: u8 = 2;
+
+/// The start of every frame that version 1 doesn't know.
+const EXTENSION: &[u8] = &[2, 0, 0, 0, 0, 0, 0, 0, 0];
+/// The byte after that in a compressed frame.
+const DEFLATED: u8 = 4;
 
 /// A hash that identifies a space in one direction of a link.
 pub(crate) type Tag = [u8; 32];
@@ -51,18 +73,51 @@ pub(crate) enum Frame {
     Offer(Tag),
     End(TagPrefix),
     Message(TagPrefix, Bytes),
+    Version(u8),
+    Recall(Tag),
+    Reminder(Tag),
+    Presence(TagPrefix, Bytes),
 }
 
 impl Frame {
+    /// Returns the size of the frame's variable part.
+    pub(super) fn content_len(&self) -> usize {
+        match self {
+            Self::Message(_, bytes) | Self::Presence(_, bytes) => bytes.len(),
+            _ => 0,
+        }
+    }
+
     fn encode(&self) -> Bytes {
         match self {
             Self::Offer(tag) => [&[0][..], tag].concat().into(),
             Self::End(front) => [&[1][..], front].concat().into(),
             Self::Message(front, bytes) => [&[2][..], front, bytes].concat().into(),
+            Self::Version(version) => [EXTENSION, &[0, *version]].concat().into(),
+            Self::Recall(tag) => [EXTENSION, &[1], tag].concat().into(),
+            Self::Reminder(tag) => [EXTENSION, &[2], tag].concat().into(),
+            Self::Presence(front, bytes) => [EXTENSION, &[3], front, bytes].concat().into(),
         }
     }
 
     fn decode(bytes: Bytes) -> Option<Self> {
+        match bytes.strip_prefix(EXTENSION) {
+            Some([DEFLATED, rest @ ..]) => Self::decode_plain(inflate(rest, MAX_FRAME)?.into()),
+            _ => Self::decode_plain(bytes),
+        }
+    }
+
+    fn decode_plain(bytes: Bytes) -> Option<Self> {
+        match bytes.strip_prefix(EXTENSION) {
+            Some([0, version, ..]) => return Some(Self::Version(*version)),
+            Some([1, tag @ ..]) => return Some(Self::Recall(*tag.first_chunk()?)),
+            Some([2, tag @ ..]) => return Some(Self::Reminder(*tag.first_chunk()?)),
+            Some([3, rest @ ..]) => {
+                let (front, message) = rest.split_first_chunk()?;
+                return Some(Self::Presence(*front, bytes.slice_ref(message)));
+            }
+            _ => {}
+        }
         let (kind, rest) = bytes.split_first()?;
         match kind {
             0 => Some(Self::Offer(rest.try_into().ok()?)),
@@ -79,6 +134,7 @@ pub(crate) enum Event {
     Up { peer: PeerId, number: u64, frames: mpsc::Sender<Frame> },
     Frame { peer: PeerId, number: u64, frame: Frame },
     Down { peer: PeerId, number: u64 },
+    Survey(oneshot::Sender<Survey<PeerId>>),
 }
 
 /// Forwards frames both ways until the driver drops its sender or the peer disconnects.
@@ -89,10 +145,24 @@ pub(super) async fn run(stream: Stream, number: u64, events: mpsc::Sender<Event>
     if events.send(Event::Up { peer, number, frames }).await.is_err() {
         return;
     }
-    let writing = writer.forward(unsent, |frame| frame.encode());
+    let peer_inflates = AtomicBool::new(false);
+    let clock = Clock::start();
+    let mut deflater = Deflater::new();
+    let writing = writer.forward(unsent, |frame| {
+        let plain = frame.encode();
+        if peer_inflates.load(Ordering::Relaxed)
+            && let Some(deflated) = deflater.deflate(clock.now(), &plain)
+        {
+            return [EXTENSION, &[DEFLATED], &deflated].concat().into();
+        }
+        plain
+    });
     let reading = async {
         while let Ok(Some(bytes)) = reader.next().await {
             let Some(frame) = Frame::decode(bytes) else { return };
+            if let Frame::Version(version) = frame {
+                peer_inflates.store(version >= VERSION, Ordering::Relaxed);
+            }
             // Backpressure: nothing is read while the driver is busy.
             if events.send(Event::Frame { peer, number, frame }).await.is_err() {
                 return;
@@ -124,6 +194,27 @@ mod tests {
         }
         for torn in [&[][..], &[0, 1], &[1], &[2, 1, 2], &[3]] {
             assert_eq!(Frame::decode(torn.into()), None);
+        }
+    }
+
+    #[test]
+    fn later_frames_look_like_messages_of_no_session_to_version_1() {
+        let presence = |bytes: &'static [u8]| Frame::Presence([9; 8], bytes.into());
+        let later = [
+            Frame::Version(VERSION),
+            Frame::Recall([7; 32]),
+            Frame::Reminder([7; 32]),
+            presence(b""),
+            presence(b"here"),
+            Frame::Message([0; 8], Bytes::from_static(b"a kind of the future")),
+        ];
+        for frame in later {
+            let bytes = frame.encode();
+            assert!(bytes.starts_with(&Frame::Message([0; 8], Bytes::new()).encode()));
+            for len in 0..bytes.len() {
+                assert_ne!(Frame::decode(bytes.slice(..len)).as_ref(), Some(&frame));
+            }
+            assert_eq!(Frame::decode(bytes), Some(frame));
         }
     }
 

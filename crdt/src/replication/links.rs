@@ -1,4 +1,5 @@
-//! Link management: a stream to every other member that has spaces.
+//! Link management: a stream to every other member that has spaces or, in a large mesh, to the
+//! [chosen](super::proto::neighbours) ones.
 //!
 //! The member with the smaller key opens the stream. The member with the larger key does so only
 //! after a timeout. This covers two nodes that share the larger key: peers see only one of them,
@@ -6,15 +7,23 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use aether_mesh::{Incoming, MemberEvent, Node, PeerId};
-use tokio::{sync::mpsc, task::JoinSet, time::Instant};
+use aether_mesh::{Clock, Incoming, MemberEvent, Node, PeerId};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinSet,
+    time::Instant,
+};
 
-use super::link::{self, Event};
+use super::{
+    link::{self, Event},
+    proto::neighbours::Neighbours,
+};
 
 /// The name of the streams.
 pub(crate) const STREAM: &str = "spaces/1";
 
-/// Maximum number of links.
+/// The range of the limit on links, which follows the node's limit on connections.
+const MIN_LINKS: usize = 8;
 const MAX_LINKS: usize = 256;
 /// Delay before retrying a link that closed or failed to open.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
@@ -24,6 +33,8 @@ const INBOUND_TIMEOUT: Duration = Duration::from_secs(5);
 const BAN_DURATION: Duration = Duration::from_secs(60);
 /// How often the member list is polled, in case an event was missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// How often links are chosen in a large mesh.
+const PLAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The task that opens streams to members with larger keys and accepts the others' streams.
 pub(crate) struct Links {
@@ -39,10 +50,16 @@ pub(crate) struct Links {
     /// Peers that violated the protocol, with the end of their bans.
     banned: BTreeMap<PeerId, Instant>,
     last_number: u64,
+    max_links: usize,
+    neighbours: Neighbours<PeerId>,
+    /// Whether the mesh has too many members to link to all.
+    is_crowded: bool,
+    clock: Clock,
 }
 
 impl Links {
     pub(crate) fn new(node: Node, events: mpsc::Sender<Event>) -> Self {
+        let max_links = (node.config().limits.max_connections as usize).clamp(MIN_LINKS, MAX_LINKS);
         Self {
             node,
             events,
@@ -52,6 +69,10 @@ impl Links {
             awaited: BTreeMap::new(),
             banned: BTreeMap::new(),
             last_number: 0,
+            max_links,
+            neighbours: Neighbours::new(max_links),
+            is_crowded: false,
+            clock: Clock::start(),
         }
     }
 
@@ -81,6 +102,10 @@ impl Links {
                 },
                 event = members.next() => match event {
                     None => return,
+                    Some(_) if self.is_crowded => {}
+                    Some(_) if self.neighbours.is_crowded(self.linked.len()) => {
+                        next = Instant::now();
+                    }
                     Some(MemberEvent::Joined(peer) | MemberEvent::Updated(peer)) => {
                         self.open(peer, Instant::now());
                         next = self.awaited.get(&peer).map_or(next, |until| next.min(*until));
@@ -92,7 +117,7 @@ impl Links {
                         && self.linked.get(&peer) == Some(&number)
                     {
                         self.linked.remove(&peer);
-                        let again = Instant::now() + RETRY_DELAY;
+                        let again = Instant::now() + self.retry_delay(peer);
                         let at = self.retry_at.entry(peer).or_insert(again);
                         *at = again.max(*at);
                         next = next.min(*at);
@@ -102,27 +127,71 @@ impl Links {
                     None => return,
                     Some(peer) => drop(self.banned.insert(peer, Instant::now() + BAN_DURATION)),
                 },
-                () = tokio::time::sleep_until(next) => {
-                    next = Instant::now() + POLL_INTERVAL;
-                    let Ok(members) = self.node.members().await else { return };
-                    let now = Instant::now();
-                    for member in members {
-                        self.open(member.peer, now);
-                    }
-                    self.retry_at.retain(|_, at| *at > now);
-                    self.banned.retain(|_, until| *until > now);
-                    // Peers past their deadline were dialed above, or have left.
-                    self.awaited.retain(|_, until| *until > now);
-                    let waits = self.retry_at.values().chain(self.awaited.values()).copied();
-                    next = waits.filter(|at| *at > now).fold(next, Instant::min);
-                }
+                () = tokio::time::sleep_until(next) => match self.poll(Instant::now()).await {
+                    None => return,
+                    Some(at) => next = at,
+                },
                 () = self.events.closed() => return,
             }
         }
     }
 
+    /// Opens the links that are missing. Returns when to do so again, or `None` at shutdown.
+    async fn poll(&mut self, now: Instant) -> Option<Instant> {
+        let members = self.node.members().await.ok()?;
+        let members: Vec<PeerId> = members.into_iter().map(|member| member.peer).collect();
+        self.retry_at.retain(|_, at| *at > now);
+        self.banned.retain(|_, until| *until > now);
+        self.is_crowded = self.neighbours.is_crowded(members.len().max(self.linked.len()));
+        if self.is_crowded {
+            self.choose(members).await?;
+            return Some(now + PLAN_INTERVAL);
+        }
+        for peer in members {
+            self.open(peer, now);
+        }
+        // Peers past their deadline were dialed above, or have left.
+        self.awaited.retain(|_, until| *until > now);
+        let waits = self.retry_at.values().chain(self.awaited.values()).copied();
+        Some(waits.fold(now + POLL_INTERVAL, Instant::min))
+    }
+
+    /// Opens and closes links in a large mesh. Returns `None` at shutdown.
+    async fn choose(&mut self, mut members: Vec<PeerId>) -> Option<()> {
+        let (reply, survey) = oneshot::channel();
+        self.events.send(Event::Survey(reply)).await.ok()?;
+        let survey = survey.await.ok()?;
+        // Each node starts with its successor, so that they don't all visit the same member.
+        let me = self.node.id();
+        members.sort_unstable_by_key(|peer| (*peer < me, *peer));
+        let is_busy = |peer: &PeerId| {
+            self.linked.contains_key(peer)
+                || self.retry_at.contains_key(peer)
+                || self.banned.contains_key(peer)
+        };
+        let plan = self.neighbours.plan(self.clock.now(), &members, survey, is_busy);
+        for peer in plan.close {
+            if let Some(number) = self.linked.get(&peer).copied() {
+                // The driver drops its end, and the link then closes the stream.
+                self.events.send(Event::Down { peer, number }).await.ok()?;
+            }
+        }
+        for peer in plan.open {
+            self.dial(peer);
+        }
+        Some(())
+    }
+
+    /// In a large mesh either side dials. If both did so at once, they must not retry together.
+    fn retry_delay(&self, peer: PeerId) -> Duration {
+        match self.is_crowded && self.node.id() > peer {
+            true => RETRY_DELAY + INBOUND_TIMEOUT,
+            false => RETRY_DELAY,
+        }
+    }
+
     fn has_capacity(&self) -> bool {
-        self.linked.len() < MAX_LINKS
+        self.linked.len() < self.max_links
     }
 
     /// Registers a new link and returns its number.
@@ -146,6 +215,10 @@ impl Links {
         {
             return;
         }
+        self.dial(peer);
+    }
+
+    fn dial(&mut self, peer: PeerId) {
         self.awaited.remove(&peer);
         let number = self.register(peer);
         let (node, events) = (self.node.clone(), self.events.clone());

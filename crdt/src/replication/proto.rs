@@ -2,6 +2,8 @@
 
 #[cfg(any(feature = "net", test))]
 pub(crate) mod lineage;
+#[cfg(feature = "net")]
+pub(crate) mod neighbours;
 pub(crate) mod partition;
 pub mod replica;
 pub mod sync;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use aether_core::PublicKey;
-use tokio::sync::oneshot;
+use aether_mesh::PeerId;
+use tokio::sync::{oneshot, watch};
 
 use super::{
-    EventSource, FeedTable, Member, OpenError, PartitionRequest, SpaceStore, Status, SyncState,
-    TaskSet,
+    EventSource, FeedTable, Member, OpenError, PartitionRequest, SpaceStore, Standing, Status,
+    SyncError, SyncState, TaskSet,
     proto::replica::{Change, Offered, WriteError},
 };
 use crate::log::proto::{
@@ -97,10 +98,20 @@ pub(crate) enum Request {
         space: SpaceId,
         reply: oneshot::Sender<Option<SyncState>>,
     },
-    /// Returns the active warnings.
-    Warnings {
+    /// Returns a watch of the space's standing, which is up to date.
+    Standing {
         space: SpaceId,
-        reply: oneshot::Sender<Option<Vec<String>>>,
+        reply: oneshot::Sender<Option<watch::Receiver<Standing>>>,
+    },
+    /// Waits until this many peers hold the local writes.
+    Synced {
+        space: SpaceId,
+        nodes: usize,
+        reply: oneshot::Sender<Result<(), SyncError>>,
+    },
+    /// Names the node that made a ticket, so that it is linked first.
+    Issuer {
+        peer: PeerId,
     },
     /// Imports archive records, in order.
     Offer {

@@ -133,15 +133,15 @@ impl Space {
         state.ok_or_else(|| OpenError::Left { name: self.name().to_owned() })
     }
 
-    /// Returns descriptions of problems that need attention: wrong clocks that delay entries, and
-    /// another node using this node's key. Each problem is also logged. The list is usually empty.
+    /// Returns the messages of those [problems](Self::standing) that need attention, such as an
+    /// expulsion, refused writes or a wrong clock. The list is usually empty.
     ///
     /// # Errors
     /// The node has stopped, or the space was closed or deleted.
     pub async fn warnings(&self) -> Result<Vec<String>, OpenError> {
-        let warnings = self.request(|space, reply| Request::Warnings { space, reply }).await;
-        let warnings = warnings.ok_or(OpenError::Closed)?.filter(|_| !self.is_left());
-        warnings.ok_or_else(|| OpenError::Left { name: self.name().to_owned() })
+        let problems = self.standing().await?.problems.into_iter();
+        let warnings = problems.filter(|problem| problem.kind.is_warning());
+        Ok(warnings.map(|problem| problem.message).collect())
     }
 
     /// Returns a hash of the state of all collections, equal on nodes with the same entries. Reads

@@ -27,7 +27,7 @@ pub struct Member {
 
 impl Member {
     pub(crate) fn all(replica: &Replica<SpaceStore>) -> Vec<Self> {
-        replica.access().members().map(|(key, role)| Self { key, role }).collect()
+        replica.members().map(|(key, role)| Self { key, role }).collect()
     }
 
     /// Returns the member's peer id in the mesh.
@@ -69,7 +69,7 @@ impl Status {
             forked: rows.values().filter(|row| row.evidence().is_some()).count(),
             peers: replica.peers().count(),
             digest: sync::digest(rows.values()).to_string(),
-            role: replica.own_role().map(|role| role.to_string()),
+            role: replica.role().map(|role| role.to_string()),
             is_compacting: replica.book().is_dropping(),
             has_failed: replica.has_failed(),
         }

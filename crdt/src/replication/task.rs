@@ -4,6 +4,7 @@
 //! synced, new changes are batched for the next (group commit). Any number of writers thus share
 //! one sync, and a slow disk applies backpressure to users and peers alike.
 
+mod congestion;
 mod dispatch;
 mod documents;
 mod import;
@@ -16,6 +17,8 @@ mod peers;
 mod removal;
 mod repair;
 mod saved_tips;
+mod standing;
+mod survey;
 mod warnings;
 
 use std::{
@@ -30,10 +33,13 @@ use aether_store::{Batch, CommitError, Durability, Store, Ticket};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
 use self::{
+    congestion::Congested,
     dispatch::{DISK_CHECK_INTERVAL, DiskCheck},
     list::SpaceList,
     peers::Link,
     removal::{PendingRemoval, SpaceRemovals},
+    standing::Observers,
+    survey::Leads,
 };
 pub use self::{
     opening::StartError,
@@ -121,6 +127,9 @@ pub(crate) struct Driver {
     spaces: BTreeMap<SpaceId, OpenSpace>,
     removals: SpaceRemovals,
     links: BTreeMap<PeerId, Link>,
+    congested: Congested,
+    leads: Leads,
+    observers: Observers,
     pending: Commit,
     /// Number of edits waiting to be drafted, in all spaces.
     queued_edits: usize,
@@ -155,11 +164,9 @@ impl Driver {
         // Resume deletions left over from the previous run.
         let mut retry_at = self.commit();
         while is_open || self.is_busy() {
-            let wake = self.spaces.values().filter_map(|open| open.wake).min();
-            let mut until = wake
-                .into_iter()
-                .chain(retry_at)
-                .fold(self.clock_read_at + CLOCK_INTERVAL, Time::min);
+            let resume_at = self.resume_paused();
+            let mut until =
+                resume_at.into_iter().chain(retry_at).fold(self.next_timeout(), Time::min);
             if let Some(stopped) = self.stopped.filter(|_| is_open) {
                 if self.has_documents() && self.now() < stopped + FLUSH_TIMEOUT {
                     until = until.min(self.now() + FLUSH_POLL_INTERVAL);
@@ -211,10 +218,16 @@ impl Driver {
         self.save_tips().await;
     }
 
+    fn next_timeout(&self) -> Time {
+        let wakes = self.spaces.values().filter_map(|open| open.wake);
+        wakes.chain(self.observers.review_at).fold(self.clock_read_at + CLOCK_INTERVAL, Time::min)
+    }
+
     /// Starts shutdown: notifies subscribers and starts no new work. Documents flush their pending
     /// edits.
     fn stop(&mut self) {
         self.stopped = Some(self.now());
+        self.observers = Observers::default();
         for open in self.spaces.values_mut() {
             open.events = broadcast::channel(1).0;
         }
@@ -252,6 +265,7 @@ impl Driver {
 
     fn on_timeout(&mut self) {
         self.refresh_clock(CLOCK_INTERVAL);
+        self.review_all();
         let now = self.now();
         let due = self.spaces.iter().filter(|(_, open)| open.wake.is_some_and(|wake| wake <= now));
         for space in due.map(|(space, _)| *space).collect::<Vec<_>>() {
@@ -260,6 +274,7 @@ impl Driver {
     }
 
     fn handle(&mut self, space: SpaceId, input: Input) {
+        self.pause_on_congested(space);
         let now = self.now();
         if let Some(open) = self.spaces.get_mut(&space) {
             open.replica.handle(now, input);
@@ -306,6 +321,8 @@ impl Driver {
                 Output::Close { peer, fault } => self.close(space, &peer, fault),
             }
         }
+        self.send_notices(space);
+        self.notify_observers(space);
         if let Some(position) = held {
             self.emit(space, SpaceEvent::Synced(position));
         }

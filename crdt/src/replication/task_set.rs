@@ -8,7 +8,7 @@ use std::{
 
 use tokio::{
     runtime::Handle,
-    sync::{broadcast, mpsc},
+    sync::{broadcast, mpsc, watch},
     task::JoinHandle,
 };
 
@@ -43,6 +43,8 @@ struct Task {
     /// task.
     channels: Box<dyn Any + Send>,
     join: JoinHandle<()>,
+    /// Closes when the task exits.
+    exited: watch::Receiver<()>,
 }
 
 /// Tasks of one kind, of which at most one runs per key.
@@ -87,15 +89,35 @@ impl<K: Ord> TaskSet<K> {
         let (sender, _) = broadcast::channel(MAX_EVENTS);
         let events = EventSource::of(&sender);
         let task = run(inbox, sender);
+        let (alive, exited) = watch::channel(());
         let join = runtime.spawn(async move {
             if let Some(before) = before {
                 let _ = before.await;
             }
             task.await;
+            drop(alive);
         });
         let channels: WeakChannels<C, E> = (commands.downgrade(), events.clone());
-        tasks.insert(key, Task { channels: Box::new(channels), join });
+        tasks.insert(key, Task { channels: Box::new(channels), join, exited });
         (commands, events)
+    }
+
+    /// Returns the command queues of the tasks that have handles, once the others have exited.
+    pub(crate) async fn running<C: 'static, E: 'static>(&self) -> Vec<mpsc::Sender<C>> {
+        let mut running = Vec::new();
+        let mut exiting = Vec::new();
+        for task in self.0.lock().unwrap_or_else(PoisonError::into_inner).values() {
+            let channels = task.channels.downcast_ref::<WeakChannels<C, E>>();
+            match channels.and_then(|(commands, _)| commands.upgrade()) {
+                Some(commands) => running.push(commands),
+                None => exiting.push(task.exited.clone()),
+            }
+        }
+        for mut exited in exiting {
+            // Nothing is ever sent, so this returns when the channel closes.
+            let _ = exited.changed().await;
+        }
+        running
     }
 
     /// Whether all tasks have exited.

@@ -6,7 +6,7 @@ use aether_core::{
     Domain,
     wire::{Reader, Writer},
 };
-use aether_mesh::{Multiaddr, access};
+use aether_mesh::{Multiaddr, PeerId, access};
 use data_encoding::{BASE32_NOPAD, HEXLOWER};
 
 use crate::log::proto::space::Genesis;
@@ -75,6 +75,11 @@ impl Ticket {
     /// Addresses of a node that had the space when the ticket was made.
     pub fn seeds(&self) -> &[Multiaddr] {
         &self.seeds
+    }
+
+    /// Returns the node that made the ticket, if its addresses end in its id.
+    pub(crate) fn issuer(&self) -> Option<PeerId> {
+        self.seeds.iter().find_map(|seed| seed.to_string().rsplit_once("/p2p/")?.1.parse().ok())
     }
 
     /// Parses a ticket from its displayed form, ignoring case.

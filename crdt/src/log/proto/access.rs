@@ -138,6 +138,7 @@ mod authoring;
 mod capacity;
 mod evaluate;
 mod held;
+mod history;
 mod incarnations;
 mod pinned;
 

@@ -101,11 +101,13 @@ impl Driver {
             }
             Request::OwnRole { space, reply } => {
                 let open = active_space(&mut self.spaces, &space);
-                let _ = reply.send(open.and_then(|open| open.replica.own_role()));
+                let _ = reply.send(open.and_then(|open| open.replica.role()));
             }
             Request::Status { space, reply } => self.inspect(&space, reply, Status::of),
             Request::SyncState { space, reply } => self.inspect(&space, reply, SyncState::of),
-            Request::Warnings { space, reply } => drop(reply.send(self.warnings(&space))),
+            Request::Standing { space, reply } => drop(reply.send(self.review(space))),
+            Request::Synced { space, nodes, reply } => self.await_delivery(space, nodes, reply),
+            Request::Issuer { peer } => self.leads.add_issuer(peer),
             Request::Offer { space, records, reply } => self.import(space, records, reply),
             Request::Leave { space, deletes, reply } => self.leave(space, deletes, Some(reply)),
             Request::Reopen { space, reply } => drop(reply.send(self.reopen(&space))),

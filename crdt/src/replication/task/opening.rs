@@ -8,8 +8,8 @@ use aether_store::{Batch, Durability, Store};
 use tokio::sync::{broadcast, mpsc};
 
 use super::{
-    Commit, DiskCheck, Driver, FeedTable, Keyspaces, MAX_EVENTS, OpenSpace, SpaceShared,
-    SpaceStore,
+    Commit, DiskCheck, Driver, FeedTable, Keyspaces, Leads, MAX_EVENTS, Observers, OpenSpace,
+    SpaceShared, SpaceStore,
     list::{SpaceList, SpaceRecord, SpaceState},
     partitions,
     removal::SpaceRemovals,
@@ -95,6 +95,9 @@ impl Driver {
             spaces: BTreeMap::new(),
             removals: SpaceRemovals::new(listed.unswept),
             links: BTreeMap::new(),
+            congested: BTreeMap::new(),
+            leads: Leads::default(),
+            observers: Observers::default(),
             pending: Commit::default(),
             queued_edits: 0,
             committing: None,

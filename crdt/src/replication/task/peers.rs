@@ -10,26 +10,32 @@ use super::{Driver, OpenSpace};
 use crate::{
     log::proto::id::SpaceId,
     replication::{
-        link::{Event, Frame, Tag, TagPrefix, tag, tag_prefix},
+        link::{Event, Frame, Tag, TagPrefix, VERSION, tag, tag_prefix},
+        outbox::Outbox,
         proto::replica::{Fault, Input},
     },
 };
 
-/// Maximum offers remembered per peer, for spaces that this node may open later.
-const MAX_OFFERS: usize = 4096;
+/// Maximum offers remembered per peer, for spaces that this node may open later. The peer is
+/// asked to repeat any others when they are needed.
+pub(super) const MAX_OFFERS: usize = 4096;
 
 /// A link to a peer.
 #[derive(Debug)]
 pub(super) struct Link {
     number: u64,
-    key: PublicKey,
-    frames: mpsc::Sender<Frame>,
+    pub(super) key: PublicKey,
+    outbox: Outbox,
+    /// The peer's version of the link protocol.
+    version: u8,
     /// The tag that the peer would send to offer each local space, and the tag prefixes of active
     /// sessions.
     expected: BTreeMap<Tag, SpaceId>,
     spaces: BTreeMap<TagPrefix, SpaceId>,
     /// The peer's offers for spaces that aren't open here.
     offers: BTreeSet<Tag>,
+    /// Whether there were too many of those to remember.
+    has_forgotten: bool,
 }
 
 impl Driver {
@@ -41,6 +47,7 @@ impl Driver {
                     self.on_frame(peer, frame);
                 }
             }
+            Event::Survey(reply) => drop(reply.send(self.survey())),
             Event::Down { peer, number } => {
                 if self.links.get(&peer).is_some_and(|link| link.number == number) {
                     self.drop_link(&peer);
@@ -55,12 +62,15 @@ impl Driver {
         let link = Link {
             number,
             key,
-            frames,
+            outbox: Outbox::new(frames),
+            version: 1,
             expected: BTreeMap::new(),
             spaces: BTreeMap::new(),
             offers: BTreeSet::new(),
+            has_forgotten: false,
         };
         self.links.insert(peer, link);
+        self.queue(&peer, Frame::Version(VERSION));
         for space in self.spaces.keys().copied().collect::<Vec<_>>() {
             self.offer(&peer, space);
         }
@@ -68,6 +78,7 @@ impl Driver {
 
     /// Offers a space to all peers.
     pub(super) fn offer_to_all(&mut self, space: SpaceId) {
+        self.leads.are_reported = false;
         for peer in self.links.keys().copied().collect::<Vec<_>>() {
             self.offer(&peer, space);
         }
@@ -80,12 +91,14 @@ impl Driver {
         let is_staying = self.spaces.get(&space).is_some_and(OpenSpace::is_open);
         let Some(link) = self.links.get_mut(peer).filter(|_| is_staying) else { return };
         let theirs = tag(&space, &link.key, &me);
-        link.expected.insert(theirs, space);
+        let is_new = link.expected.insert(theirs, space).is_none();
         let ours = tag(&space, &me, &link.key);
-        if link.frames.try_send(Frame::Offer(ours)).is_err() {
-            return self.drop_link(peer);
+        let is_offered = link.offers.remove(&theirs);
+        if is_new && !is_offered && link.has_forgotten {
+            self.queue(peer, Frame::Recall(ours));
         }
-        if link.offers.remove(&theirs) {
+        self.queue(peer, Frame::Offer(ours));
+        if is_offered {
             self.start_session(peer, theirs);
         }
     }
@@ -95,11 +108,18 @@ impl Driver {
         let key = link.key;
         match frame {
             Frame::Offer(tag) if link.expected.contains_key(&tag) => self.start_session(&peer, tag),
-            Frame::Offer(tag) => {
-                if link.offers.len() < MAX_OFFERS {
-                    link.offers.insert(tag);
+            Frame::Offer(tag) if link.offers.len() < MAX_OFFERS => drop(link.offers.insert(tag)),
+            Frame::Offer(_) => link.has_forgotten = true,
+            Frame::Version(version) => link.version = version,
+            Frame::Recall(theirs) => {
+                if let Some(space) = link.expected.get(&theirs) {
+                    let ours = tag(space, &self.key.public(), &key);
+                    self.queue(&peer, Frame::Reminder(ours));
                 }
             }
+            Frame::Reminder(tag) if link.spaces.contains_key(&tag_prefix(&tag)) => {}
+            Frame::Reminder(tag) => self.start_session(&peer, tag),
+            Frame::Presence(..) => {}
             Frame::End(named) => {
                 // The peer's offer may have arrived before this node had the space.
                 link.offers.retain(|tag| tag_prefix(tag) != named);
@@ -138,18 +158,16 @@ impl Driver {
             let theirs = tag(&space, &key, &me);
             link.expected.remove(&theirs);
             let session = link.spaces.remove(&tag_prefix(&theirs));
-            let sent = link.frames.try_send(Frame::End(tag_prefix(&tag(&space, &me, &key))));
+            self.queue(&peer, Frame::End(tag_prefix(&tag(&space, &me, &key))));
             if session.is_some() {
                 self.handle(space, Input::Disconnected { peer: key });
-            }
-            if sent.is_err() {
-                self.drop_link(&peer);
             }
         }
     }
 
     fn drop_link(&mut self, peer: &PeerId) {
         let Some(link) = self.links.remove(peer) else { return };
+        self.congested.remove(&link.key);
         for space in link.spaces.into_values() {
             self.handle(space, Input::Disconnected { peer: link.key });
         }
@@ -163,11 +181,36 @@ impl Driver {
     pub(super) fn send(&mut self, space: SpaceId, to: &PublicKey, message: Vec<u8>) {
         let Some(peer) = self.link_of(to) else { return };
         let ours = tag_prefix(&tag(&space, &self.key.public(), to));
-        let Some(link) = self.links.get(&peer) else { return };
-        if link.frames.try_send(Frame::Message(ours, message.into())).is_err() {
-            tracing::debug!(%peer, "replication stream's send queue is full: closing the stream");
-            self.drop_link(&peer);
+        self.queue(&peer, Frame::Message(ours, message.into()));
+    }
+
+    pub(super) fn send_notices(&mut self, space: SpaceId) {
+        while let Some(open) = self.spaces.get_mut(&space)
+            && let Some((to, notice)) = open.replica.poll_notice()
+        {
+            self.send(space, &to, notice);
         }
+    }
+
+    /// Queues a frame, or drops the link if that fails.
+    fn queue(&mut self, peer: &PeerId, frame: Frame) {
+        let Some(link) = self.links.get_mut(peer) else { return };
+        if !link.outbox.push(frame) {
+            tracing::debug!(%peer, "replication stream's send queue is full: closing the stream");
+            self.drop_link(peer);
+        } else if link.outbox.is_congested() {
+            self.congested.entry(link.key).or_default();
+        }
+    }
+
+    pub(super) fn is_congested(&mut self, key: &PublicKey) -> bool {
+        let link = self.link_of(key).and_then(|peer| self.links.get_mut(&peer));
+        link.is_some_and(|link| link.outbox.is_congested())
+    }
+
+    /// Whether a linked peer runs an older release. That is known before any session starts.
+    pub(super) fn is_old_peer(&self, key: &PublicKey) -> bool {
+        self.link_of(key).is_some_and(|peer| self.links[&peer].version < VERSION)
     }
 
     /// Handles a closed session: restarts it, or drops the link if the peer was at fault.
@@ -184,9 +227,10 @@ impl Driver {
         let theirs = tag_prefix(&tag(&space, key, &self.key.public()));
         let Some(link) = self.links.get_mut(&peer) else { return };
         link.spaces.remove(&theirs);
-        let sent = link.frames.try_send(Frame::End(tag_prefix(&ours)));
-        if sent.and_then(|()| link.frames.try_send(Frame::Offer(ours))).is_err() {
-            self.drop_link(&peer);
+        self.queue(&peer, Frame::End(tag_prefix(&ours)));
+        // A failed replica would close the next session too, without end.
+        if self.spaces.get(&space).is_some_and(|open| !open.replica.has_failed()) {
+            self.queue(&peer, Frame::Offer(ours));
         }
     }
 }

@@ -202,6 +202,7 @@ impl Driver {
     fn quiesce(&mut self, space: SpaceId) {
         let Some(open) = self.spaces.get_mut(&space) else { return };
         open.is_leaving = true;
+        self.observers.leave(&space);
         for (edits, reply) in mem::take(&mut open.edits) {
             self.queued_edits = self.queued_edits.saturating_sub(edits.len());
             let _ = reply.send(Err(WriteFailed::Left));

@@ -4,23 +4,48 @@ use std::time::Duration;
 
 use aether_mesh::identity::peer_id;
 
-use super::{Driver, active_space, wall};
+use super::{Driver, wall};
 use crate::{
     log::proto::{id::SpaceId, time::Wall},
-    replication::proto::replica::Warning,
+    replication::{
+        Problem, ProblemKind,
+        proto::{replica::Warning, sync::Reason},
+    },
 };
 
 impl Driver {
     pub(super) fn on_warning(&self, space: SpaceId, warning: &Warning) {
         tracing::warn!(%space, "{}", describe(warning, wall()));
     }
-
-    pub(super) fn warnings(&mut self, space: &SpaceId) -> Option<Vec<String>> {
-        let now = self.now();
-        let open = active_space(&mut self.spaces, space)?;
-        Some(open.replica.warnings(now).map(|warning| describe(&warning, wall())).collect())
-    }
 }
+
+/// Returns a warning as users see it.
+pub(super) fn problem(warning: &Warning) -> Problem {
+    let (kind, peer) = match warning {
+        Warning::Ahead { peer, .. } | Warning::Early { author: peer, .. } => {
+            (ProblemKind::Clock, Some(peer))
+        }
+        Warning::Waiting { .. } => (ProblemKind::Clock, None),
+        Warning::Twin => (ProblemKind::DuplicateKey, None),
+        Warning::NearLimit(_) => (ProblemKind::Limit, None),
+        Warning::Expelled => (ProblemKind::Expelled, None),
+        Warning::Demoted { .. } => (ProblemKind::Demoted, None),
+        Warning::NoRole => (ProblemKind::NoRole, None),
+        Warning::Denied { peer } => (ProblemKind::Denied, Some(peer)),
+        Warning::Refused { peer, .. } | Warning::LacksLateFeeds { peer } => {
+            (ProblemKind::Refused, Some(peer))
+        }
+        Warning::Different { peer, .. } => (ProblemKind::Different, Some(peer)),
+        Warning::Older { peer } => (ProblemKind::OlderRelease, Some(peer)),
+    };
+    Problem { kind, peer: peer.map(peer_id), message: describe(warning, wall()) }
+}
+
+const EXPELLED: &str = "this node was expelled from the space: it can't write, and its writes that \
+                        the admin had not received are void; ask an admin to grant it a role \
+                        again, or close or delete the space on this node";
+const NO_ROLE: &str = "this node has no role in the space, so it receives nothing: ask an admin to \
+                       grant it one";
 
 fn describe(warning: &Warning, now: Wall) -> String {
     match warning {
@@ -42,10 +67,60 @@ fn describe(warning: &Warning, now: Wall) -> String {
             humanize(until.since(now))
         ),
         Warning::NearLimit(usage) => usage.to_string(),
+        Warning::Expelled => EXPELLED.to_owned(),
+        Warning::NoRole => NO_ROLE.to_owned(),
+        Warning::Demoted { from, to } => {
+            format!("this node was demoted from {from} to {to}: a new grant can restore its role")
+        }
+        Warning::Denied { peer } => format!(
+            "peer {} knows of no role of this node, and sends it nothing: connect both to an \
+             admin's node, and check the members there",
+            peer_id(peer)
+        ),
+        Warning::Refused { peer, reason } => {
+            format!("peer {} refuses this node's writes: {}", peer_id(peer), explain(*reason))
+        }
+        Warning::Different { peer, author } => format!(
+            "this node and peer {} stay different in the entries of {}: check the warnings, \
+             clocks and free disk space of both, and upgrade both to the same release",
+            peer_id(peer),
+            peer_id(author)
+        ),
+        Warning::LacksLateFeeds { peer } => format!(
+            "peer {} runs an older release, which refuses the writes that a node made after its \
+             1,024th unclean start: upgrade it, and they arrive",
+            peer_id(peer)
+        ),
+        Warning::Older { peer } => format!(
+            "peer {} runs an older release, which doesn't report expulsions, and may show \
+             documents differently after a removal, migration or deletion: upgrade it",
+            peer_id(peer)
+        ),
         Warning::Twin => {
             "another node is writing with this node's key, which is unsupported and may lose \
              writes of either node: stop one of them and give it its own data folder"
                 .to_owned()
+        }
+    }
+}
+
+const fn explain(reason: Reason) -> &'static str {
+    match reason {
+        Reason::Unknown => {
+            "it gives no reason; check on that peer that this node is still a writer, and upgrade it"
+        }
+        Reason::Access => "it says that this node may not write; ask an admin to check its role",
+        Reason::Limit => {
+            "the space has reached a limit on feeds or access changes there; upgrade both nodes, \
+             or copy the data to a new space"
+        }
+        Reason::Fork => {
+            "this node's key has signed conflicting entries; stop any copy of its data folder, \
+             and repeat the writes"
+        }
+        Reason::Dependency => {
+            "they depend on entries that it lacks; check its warnings, and connect it to other \
+             members"
         }
     }
 }

@@ -155,6 +155,11 @@ impl Host {
         while let Some(output) = self.replica.poll_output() {
             self.act(now, output);
         }
+        while let Some((to, notice)) = self.replica.poll_notice() {
+            let Some(stream) = self.streams.get(&to) else { continue };
+            let packet = Packet { stream: stream.number, what: PacketBody::Message(notice) };
+            self.outputs.push_back(Output::Send { to, packet });
+        }
     }
 
     /// Opens a stream to a peer, if this side is the one that dials.

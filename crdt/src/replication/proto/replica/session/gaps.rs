@@ -28,10 +28,17 @@ pub(super) struct Tops {
 struct Gap {
     /// The highest entry number of the side that is behind.
     behind: u64,
-    since: Time,
+    /// The time of the first sighting.
+    since: Option<Time>,
     sightings: u8,
     is_lasting: bool,
     rejection: Option<Reason>,
+}
+
+impl Gap {
+    const fn new(behind: u64) -> Self {
+        Self { behind, since: None, sightings: 0, is_lasting: false, rejection: None }
+    }
 }
 
 /// The feeds that differed at the last comparison.
@@ -51,11 +58,11 @@ impl Gaps {
         let before = mem::take(&mut self.feeds);
         for (feed, tops) in differing.iter().take(MAX_GAPS) {
             let behind = tops.ours.min(tops.theirs);
-            let new = Gap { behind, since: now, sightings: 0, is_lasting: false, rejection: None };
             let old = before.get(feed).filter(|gap| behind <= gap.behind && !is_catching_up);
-            let mut gap = old.copied().unwrap_or(new);
+            let mut gap = old.copied().unwrap_or(Gap::new(behind));
+            let age = now.since(*gap.since.get_or_insert(now));
             gap.sightings = gap.sightings.saturating_add(1);
-            gap.is_lasting = gap.sightings >= MIN_SIGHTINGS && now.since(gap.since) >= MIN_AGE;
+            gap.is_lasting = gap.sightings >= MIN_SIGHTINGS && age >= MIN_AGE;
             self.feeds.insert(*feed, gap);
         }
         if self.feeds.values().all(|gap| gap.sightings == 1) {
@@ -65,8 +72,9 @@ impl Gaps {
 
     /// Records that an entry has crossed the link and was new to the side that is behind.
     pub(super) fn advance(&mut self, feed: &FeedId, number: u64) {
-        if self.feeds.get(feed).is_some_and(|gap| number > gap.behind) {
-            self.feeds.remove(feed);
+        // Keep the number: a peer that denies this node hides its rows, and is sent old entries.
+        if let Some(gap) = self.feeds.get_mut(feed).filter(|gap| number > gap.behind) {
+            *gap = Gap::new(number);
         }
     }
 

@@ -1,0 +1,52 @@
+//! Waiting until other nodes hold this node's writes, including the edits of open documents.
+
+use tokio::sync::oneshot;
+
+use super::{handle::DocumentEvent, task::Command};
+use crate::replication::{Request, Space, SyncError};
+
+impl Space {
+    /// Waits until another node holds all that this node has written to the space. This is
+    /// [`synced_to(1)`](Self::synced_to).
+    ///
+    /// # Errors
+    /// The writes can't arrive any more, or the space or the node was closed.
+    pub async fn synced(&self) -> Result<(), SyncError> {
+        self.synced_to(1).await
+    }
+
+    /// Waits until `nodes` other nodes have each confirmed that all earlier writes of this node are
+    /// on their disks. That includes access changes, edits of documents that weren't durable yet,
+    /// and writes from before a restart. Returns at once if this node has never written.
+    ///
+    /// Only nodes that may read the space and are connected during the call count. While there are
+    /// too few, or they refuse the writes, the call keeps waiting: give it a timeout, and then ask
+    /// [`standing`](Self::standing) why. Cancel safe.
+    ///
+    /// # Errors
+    /// The writes can't arrive any more, or the space or the node was closed.
+    pub async fn synced_to(&self, nodes: usize) -> Result<(), SyncError> {
+        let are_stored = self.store_edits().await;
+        if self.is_left() {
+            return Err(SyncError::Left);
+        }
+        // If edits were rolled back, only ask the driver whether it knows a better reason.
+        let nodes = if are_stored { nodes } else { 0 };
+        let held = self.request(|space, reply| Request::Synced { space, nodes, reply }).await;
+        held.unwrap_or(Err(SyncError::Closed))?;
+        if are_stored { Ok(()) } else { Err(SyncError::Unwritten) }
+    }
+
+    /// Waits until the edits of all documents are durable. Returns `false` after a rollback.
+    async fn store_edits(&self) -> bool {
+        let mut answers = Vec::new();
+        for commands in self.documents().running::<Command, DocumentEvent>().await {
+            let (waiter, answer) = oneshot::channel();
+            // A task that has ended has nothing left to write.
+            let _ = commands.send(Command::Durable(waiter)).await;
+            answers.push(answer);
+        }
+        let answers = futures::future::join_all(answers).await;
+        answers.into_iter().flatten().all(|durable| durable.is_ok())
+    }
+}

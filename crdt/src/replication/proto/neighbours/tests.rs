@@ -1,0 +1,1 @@
+//! A mesh of nodes that choose their links, in steps of a second.
