@@ -198,7 +198,7 @@ impl<B: Base> Replica<B> {
 
     /// Puts a local entry through the checks that peers apply, so that no write is acknowledged
     /// that a peer with the same entries would refuse.
-    fn admit_own(&self, entry: &Entry, authority: Authority) -> Result<(), WriteError> {
+    pub(super) fn admit_own(&self, entry: &Entry, authority: Authority) -> Result<(), WriteError> {
         self.access.admit(entry.header(), authority).map_err(|refusal| match refusal {
             Refusal::Full(full) => WriteError::Full(full),
             Refusal::Void(_) | Refusal::Beyond { .. } => WriteError::NotGranted,
@@ -252,7 +252,7 @@ impl<B: Base> Replica<B> {
     }
 
     /// Returns an unused feed id.
-    fn new_feed_id(&mut self, now: Time, author: PublicKey) -> FeedId {
+    pub(super) fn new_feed_id(&mut self, now: Time, author: PublicKey) -> FeedId {
         let random = u16::try_from(self.rng.next_u32() >> 16)
             .expect("a u32 shifted right by 16 fits in a u16");
         let mut feed = FeedId::begin(author, self.wall(now), random);
@@ -264,7 +264,11 @@ impl<B: Base> Replica<B> {
     }
 
     /// Returns the position of a feed's next entry, or `None` if the entry numbers are exhausted.
-    fn place(&self, feed: FeedId, authority: Authority) -> Result<Option<Place>, B::Error> {
+    pub(super) fn place(
+        &self,
+        feed: FeedId,
+        authority: Authority,
+    ) -> Result<Option<Place>, B::Error> {
         let tip = self.store.known(&feed).and_then(|known| known.feed().tips().first().copied());
         let Some(tip) = tip else {
             return Ok(Some(Place::first(self.space, feed, authority)));
