@@ -17,8 +17,8 @@
 //!
 //! Derive [`Hydrate`](trait@Hydrate) and [`Reconcile`](trait@Reconcile), and pass the initial value
 //! to [`Template::of`] to get the document's template. [`typed`](crate::proto::document::typed)
-//! describes how such values merge. The derived code refers to two crates, so depend on these
-//! releases:
+//! describes how such values merge, and [`Template::migrate`] adds fields in later versions. The
+//! derived code refers to two crates, so depend on these releases:
 //!
 //! ```toml
 //! [dependencies]

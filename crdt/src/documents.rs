@@ -3,7 +3,11 @@
 #[cfg(feature = "net")]
 mod actor_slots;
 #[cfg(feature = "net")]
+mod contents;
+#[cfg(feature = "net")]
 mod copy;
+#[cfg(feature = "net")]
+mod deletion;
 #[cfg(feature = "net")]
 mod draft;
 #[cfg(feature = "net")]
@@ -17,6 +21,10 @@ mod lanes;
 #[cfg(feature = "net")]
 mod limits;
 #[cfg(feature = "net")]
+mod listing;
+#[cfg(feature = "net")]
+mod names;
+#[cfg(feature = "net")]
 mod open_document;
 pub mod proto;
 #[cfg(feature = "net")]
@@ -28,6 +36,7 @@ mod task;
 
 #[cfg(feature = "net")]
 pub use self::{
+    contents::{Contents, ContentsEvent, ContentsWatch},
     copy::CopyError,
     draft::{Draft, MergeError},
     exchange::{ChangeBatch, ChangeBatches},

@@ -34,6 +34,7 @@
 //!   [`Document::update`] is for your own types. A [`Draft`] is a branch that is private until it
 //!   is merged, and [`Document::copy_to`] copies the content without its history.
 //!   [`Document::replace_text`] merges a text that was edited outside the document.
+//! - [`Space::contents`] and [`Space::watch_contents`]: list and watch all maps and documents.
 //! - [`Attachments`]: files that follow to the replicas, and to nobody else.
 //! - [`Presence`]: the peers that are online, and their [cursors](Cursor).
 //! - [`PartitionedMap`], [`Partitioning`], [`Level`]: a map that is sharded across the members of a
@@ -104,8 +105,9 @@ pub use self::{
         Attachments,
     },
     documents::{
-        ChangeBatch, ChangeBatches, ChangeError, CopyError, Document, DocumentError, Draft, Lane,
-        LaneError, MergeError, Missed, PatchEvent, Patches, Revision,
+        ChangeBatch, ChangeBatches, ChangeError, Contents, ContentsEvent, ContentsWatch, CopyError,
+        Document, DocumentError, Draft, Lane, LaneError, MergeError, Missed, PatchEvent, Patches,
+        Revision,
     },
     log::proto::space::{Mode, Role},
     maps::{

@@ -5,6 +5,7 @@
 mod counter;
 mod key;
 mod map;
+mod name;
 mod register;
 mod set;
 mod watch;
@@ -30,9 +31,10 @@ use crate::{
 
 impl Space {
     /// Returns the map with this name. As with all collections, the key and value types are a
-    /// convention of the application.
+    /// convention of the application. The first put [lists](Self::contents) the map, unless its
+    /// name starts with `aether` and a space.
     pub fn map<K, V>(&self, name: &str) -> Map<K, V> {
-        Map::new(self.clone(), Collection::new(Kind::Map, name))
+        Map::new(self.clone(), name)
     }
 
     /// Returns the set with this name.

@@ -12,6 +12,7 @@
 //! - [`map`]: maps, sets, counters and registers, computed from the entries that take effect.
 //! - [`frontier`]: an entry's dependencies on other feeds, and when they are satisfied.
 //! - [`store`]: the entry store, which holds all of a replica's data.
+//! - [`directory`]: the names of maps and documents, and deleted documents.
 //! - [`compact`]: finding payloads that have no effect and can be discarded.
 //! - [`sync`]: anti-entropy, in which two replicas find and send missing entries.
 //! - [`replica`]: a replica of a space, which ingests, writes and syncs entries.
@@ -27,7 +28,8 @@ pub use crate::{
     attachments::proto as attachments,
     documents::proto as document,
     log::proto::{
-        access, archive, compact, entry, feed, frontier, id, map, rows, space, store, time,
+        access, archive, compact, directory, entry, feed, frontier, id, map, rows, space, store,
+        time,
     },
     partitioned::proto as partitions,
     presence::proto as presence,

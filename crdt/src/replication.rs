@@ -12,6 +12,8 @@ mod link;
 #[cfg(feature = "net")]
 mod links;
 #[cfg(feature = "net")]
+mod names;
+#[cfg(feature = "net")]
 mod outbox;
 pub(crate) mod proto;
 #[cfg(feature = "net")]

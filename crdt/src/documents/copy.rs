@@ -42,7 +42,7 @@ impl Document {
     /// Fails if the target already exists, and with the errors of [`view`](Self::view) and
     /// [`commit`](Self::commit).
     pub async fn copy_to(&self, name: &str) -> Result<Self, CopyError> {
-        let template = self.template.clone();
+        let template = self.template().clone();
         let initial: Vec<ChangeHash> =
             template.change().map(|(hash, _)| *hash).into_iter().collect();
         let copy = Self::new(self.space.clone(), name, template);
@@ -50,7 +50,7 @@ impl Document {
             return Err(CopyError::Exists { name: name.to_owned() });
         }
         let version = self.version().await?;
-        let source = Source::new(self.space.id().to_string(), self.name.clone(), &version);
+        let source = Source::new(self.space.id().to_string(), self.name().to_owned(), &version);
         let read = self.view_at(version, move |view| copy::Copy::new(view, source));
         let mut work = read.await?.map_err(DocumentError::View)?;
         let part = move |edit: &mut Edit<'_>| {

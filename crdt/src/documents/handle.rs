@@ -6,6 +6,7 @@
 use std::{
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
 };
 
 use aether_store::ReadError;
@@ -14,6 +15,8 @@ use tokio::sync::{broadcast, mpsc, oneshot};
 
 use super::{
     Draft, Revision, history,
+    listing::Listing,
+    names::blocking,
     open_document::OpenDocument,
     proto::{
         ChangeHash,
@@ -29,7 +32,7 @@ use super::{
     task::{self, Command, Run},
 };
 use crate::{
-    log::proto::entry::Collection,
+    log::proto::{directory::Record, entry::Collection},
     replication::{EventSource, Space, WriteFailed},
 };
 
@@ -52,8 +55,8 @@ use crate::{
 #[derive(Clone)]
 pub struct Document {
     pub(super) space: Space,
-    pub(super) name: String,
-    pub(super) template: Template,
+    pub(super) listing: Arc<Listing>,
+    template: Arc<Template>,
     pub(super) collection: Collection,
     commands: mpsc::Sender<Command>,
     patches: EventSource<DocumentEvent>,
@@ -103,6 +106,39 @@ pub enum DocumentError {
          continue with the copy"
     )]
     TooManyDrafts,
+    /// The document was deleted, here or by a peer.
+    #[error("document {name:?} was deleted; open the name again to begin a new document")]
+    Deleted {
+        /// The document's name.
+        name: String,
+    },
+    /// The name belongs to a document with another template.
+    #[error(
+        "document {name:?} exists with another template; open it with the template that it was \
+         created with, and add fields with `Template::migrate`"
+    )]
+    OtherTemplate {
+        /// The document's name.
+        name: String,
+    },
+    /// The name has documents of several templates.
+    #[error("{count} documents are named {name:?}; open the one that you mean with its template")]
+    Ambiguous {
+        /// The name.
+        name: String,
+        /// The number of templates.
+        count: usize,
+    },
+    /// The document's template isn't recorded, because an older release wrote the document or the
+    /// template is over 256 KiB.
+    #[error(
+        "the template of document {name:?} is not recorded; upgrade the application that wrote \
+         it, and edit the document there"
+    )]
+    UnknownTemplate {
+        /// The document's name.
+        name: String,
+    },
 }
 
 impl From<TypedError> for DocumentError {
@@ -148,7 +184,10 @@ impl Space {
     }
 
     /// Returns the document with this name, initialized from a template such as [`Template::text`].
-    /// All users must pass the same template.
+    /// All users must pass the same template, apart from its [migrations](Template::migrate).
+    ///
+    /// Another template yields a separate document, and a [warning](Self::warnings). While that
+    /// document doesn't exist, [`Document::read`] and [`Document::update`] fail.
     pub fn document_from(&self, name: &str, template: &Template) -> Document {
         Document::new(self.clone(), name, template.clone())
     }
@@ -156,9 +195,37 @@ impl Space {
 
 impl Document {
     pub(crate) fn new(space: Space, name: &str, template: Template) -> Self {
-        let collection = template.document(name);
-        let (commands, patches) = task::get_or_spawn(&space, collection, template.clone());
-        Self { space, name: name.to_owned(), template, collection, commands, patches }
+        let mut record = Record::new(name, template.change());
+        // If the store can't be read, the document's first use reports it.
+        let _ = record.advance(space.storage(), space.feeds());
+        Self::of_record(space, record, template)
+    }
+
+    pub(super) fn of_record(space: Space, record: Record, template: Template) -> Self {
+        let collection = record.collection();
+        let listing = Arc::new(Listing { space: space.clone(), record, collection });
+        let (commands, patches) = task::get_or_spawn(&listing, &template);
+        Self { space, listing, template: Arc::new(template), collection, commands, patches }
+    }
+
+    /// Returns the document's name.
+    pub fn name(&self) -> &str {
+        &self.listing.record.name
+    }
+
+    /// Returns the template that this handle was opened with.
+    pub fn template(&self) -> &Template {
+        &self.template
+    }
+
+    /// Returns the number of deleted documents that had this name and template before.
+    pub fn generation(&self) -> u32 {
+        self.listing.record.generation
+    }
+
+    /// Returns the document's id in its space, a hash of its name, template and generation.
+    pub const fn id(&self) -> Collection {
+        self.collection
     }
 
     /// Edits the document atomically: if the closure fails, nothing changes. Returns once the edit
@@ -178,11 +245,15 @@ impl Document {
     /// Waits until all edits so far are locally durable. Takes one disk sync.
     ///
     /// # Errors
-    /// The edits can't be persisted and were rolled back.
+    /// The edits can't be persisted and were rolled back, or the document is deleted.
     pub async fn durable(&self) -> Result<(), ChangeError> {
         let (reply, answer) = oneshot::channel();
         self.send(Command::Durable(reply)).await?;
-        answer.await.map_err(|_| DocumentError::Closed)?
+        answer.await.map_err(|_| DocumentError::Closed)??;
+        match self.listing.check_present() {
+            Err(deleted @ DocumentError::Deleted { .. }) => Err(deleted.into()),
+            _ => Ok(()),
+        }
     }
 
     /// Edits the document and waits until the edit is durable.
@@ -242,14 +313,23 @@ impl Document {
         Ok(self.view(|view| view.content(ObjId::Root)).await??)
     }
 
-    /// Reads the entire document as an application type. See [`typed`].
+    /// Reads the entire document as an application type. See [`typed`]. Absent fields that the
+    /// template's [migrations](Template::migrate) add read as their defaults.
     ///
     /// # Errors
-    /// The document can't be opened, or doesn't match the type.
+    /// The document can't be opened, doesn't match the type, or has
+    /// [another template](Self::check_template).
     ///
     /// [`typed`]: crate::proto::document::typed
     pub async fn read<T: Hydrate + Send + 'static>(&self) -> Result<T, DocumentError> {
-        Ok(self.view(|view| view.hydrate()).await??)
+        let template = self.template.clone();
+        let listing = self.listing.clone();
+        self.view(move |view| {
+            let value = view.hydrate_with(&template)?;
+            listing.check_template()?;
+            Ok(value)
+        })
+        .await?
     }
 
     /// Edits the document as an application type. Only the closure's modifications are written, and
@@ -257,7 +337,7 @@ impl Document {
     /// [`change`](Self::change).
     ///
     /// # Errors
-    /// Fails if the closure fails or the document doesn't match the type, and with the errors of
+    /// Fails if the closure fails, and with the errors of [`read`](Self::read) and
     /// [`change`](Self::change).
     ///
     /// [`typed`]: crate::proto::document::typed
@@ -269,13 +349,32 @@ impl Document {
         T: Hydrate + Reconcile,
         R: Send + 'static,
     {
-        self.change(move |edit| {
-            let mut value: T = edit.hydrate()?;
-            let result = update(&mut value)?;
-            edit.reconcile(&value)?;
-            Ok(result)
+        let template = self.template.clone();
+        let listing = self.listing.clone();
+        self.run(move |open_doc| {
+            if let Err(error) = listing.check_template() {
+                // As in `read`, a template that doesn't fit the type is reported first.
+                open_doc
+                    .view(|view| view.hydrate_with::<T>(&template))?
+                    .map_err(EditError::from)?;
+                return Err(error.into());
+            }
+            Ok(open_doc.update(&template, update)?)
         })
-        .await
+        .await?
+    }
+
+    /// Creates the lists, texts, maps and counters that the template's
+    /// [migrations](Template::migrate) add, so that [`change`](Self::change) and drafts can edit
+    /// them. Replicas that do so concurrently create the same objects. [`read`](Self::read) and
+    /// [`update`](Self::update) don't need this.
+    ///
+    /// # Errors
+    /// The errors of [`change`](Self::change) and [`check_template`](Self::check_template).
+    pub async fn migrate(&self) -> Result<(), ChangeError> {
+        self.check_template().await?;
+        let template = self.template.clone();
+        Ok(self.run(move |open_doc| open_doc.migrate(&template)).await??)
     }
 
     /// Returns the document's version: its heads, which are the changes that no other change
@@ -339,9 +438,12 @@ impl Document {
     /// # Errors
     /// The changes can't be read.
     pub async fn history(&self) -> Result<Vec<Revision>, DocumentError> {
-        let (space, document) = (self.space.clone(), self.collection);
-        let read = move || history::read(&space, &document);
-        Ok(tokio::task::spawn_blocking(read).await.map_err(|_| DocumentError::Closed)??)
+        let listing = self.listing.clone();
+        blocking(&self.space, move |space| {
+            listing.check_present()?;
+            Ok(history::read(space, &listing.collection)?)
+        })
+        .await
     }
 
     /// Subscribes to future updates. The document stays open while it has subscribers.
@@ -385,7 +487,10 @@ impl Document {
         command: impl FnOnce(Run) -> Command,
     ) -> Result<T, DocumentError> {
         let (reply, answer) = oneshot::channel();
+        let listing = self.listing.clone();
         let run = move |open_doc: Result<&mut OpenDocument, DocumentError>| {
+            // The task may not have heard of a deletion yet.
+            let open_doc = open_doc.and_then(|open_doc| listing.check_present().map(|()| open_doc));
             let result = catch_unwind(AssertUnwindSafe(|| open_doc.map(action)));
             // The caller may have stopped waiting.
             let _ = reply.send(result.unwrap_or(Err(DocumentError::Panicked)));

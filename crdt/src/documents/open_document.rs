@@ -7,6 +7,7 @@ use aether_core::{
     wire::{Reader, Writer as Bytes},
 };
 use aether_store::ReadError;
+use autosurgeon::{Hydrate, Reconcile};
 
 use super::{
     ChangeBatch, DocumentError, LaneError, MergeError,
@@ -416,6 +417,18 @@ impl OpenDocument {
     ) -> Result<T, EditError> {
         let done = self.state.edit(self.now, self.wall, edit);
         done.unwrap_or(Err(EditError::Broken(Broken)))
+    }
+
+    pub(super) fn update<T: Hydrate + Reconcile, R>(
+        &mut self,
+        template: &Template,
+        modify: impl FnOnce(&mut T) -> Result<R, EditError>,
+    ) -> Result<R, EditError> {
+        self.state.update(self.now, self.wall, template, modify).ok_or(Broken)?
+    }
+
+    pub(super) fn migrate(&mut self, template: &Template) -> Result<(), EditError> {
+        self.state.migrate(self.now, self.wall, template).ok_or(Broken)?
     }
 
     pub(super) fn edit_in_parts(

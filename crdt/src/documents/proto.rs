@@ -3,8 +3,8 @@
 //! In reading order: the format of a [`change`]; validation against its causal past,
 //! [`rules`] and [`weight`]; the in-memory document, [`body`]; reading and writing, [`content`],
 //! [`view`], [`edit`], [`typed`], [`patch`] and [`anchor`]; undoing local edits, [`undo`];
-//! branches, [`draft`]; the lifecycle, [`state`]; initial content, [`template`]; and copying,
-//! [`copy`]. [`op`] describes how entries carry changes.
+//! branches, [`draft`]; the lifecycle, [`state`]; initial content, [`template`]; added fields,
+//! [`migration`]; and copying, [`copy`]. [`op`] describes how entries carry changes.
 
 pub mod anchor;
 pub mod body;
@@ -14,6 +14,7 @@ mod diff;
 pub mod draft;
 pub mod edit;
 mod index;
+pub mod migration;
 mod order;
 pub mod patch;
 pub mod rules;

@@ -8,12 +8,12 @@ use std::{
     collections::VecDeque,
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
     time::Duration,
 };
 
 use aether_core::Time;
 use aether_mesh::Clock;
-use aether_store::ReadError;
 use tokio::sync::{
     OwnedSemaphorePermit,
     broadcast::{
@@ -28,6 +28,7 @@ use super::{
     ChangeError, DocumentError, Missed, PatchEvent,
     actor_slots::ActorSlots,
     handle::DocumentEvent,
+    listing::Listing,
     open_document::{DocumentContext, OpenDocument},
     proto::{
         MAX_CHUNK,
@@ -87,13 +88,13 @@ impl fmt::Debug for Command {
 
 /// Returns the channels of a document's task, spawning the task if necessary.
 pub(super) fn get_or_spawn(
-    space: &Space,
-    collection: Collection,
-    template: Template,
+    listing: &Arc<Listing>,
+    template: &Template,
 ) -> (mpsc::Sender<Command>, EventSource<DocumentEvent>) {
-    space.documents().get_or_spawn(space.runtime(), collection, |inbox, patches| {
+    let space = &listing.space;
+    space.documents().get_or_spawn(space.runtime(), listing.collection, |inbox, patches| {
         let span = tracing::info_span!(parent: None, "document", space = %space.id());
-        DocumentTask::new(space.clone(), collection, template, patches).run(inbox).instrument(span)
+        DocumentTask::new(listing.clone(), template.clone(), patches).run(inbox).instrument(span)
     })
 }
 
@@ -119,6 +120,9 @@ impl From<RollbackReason> for ChangeError {
 type PendingWrite = (u64, oneshot::Receiver<Result<Written, WriteFailed>>);
 
 struct DocumentTask {
+    listing: Arc<Listing>,
+    /// Whether this node is known to have listed the document.
+    is_listed: bool,
     space: Space,
     collection: Collection,
     template: Template,
@@ -157,15 +161,16 @@ fn load_cost(len: usize) -> u32 {
 
 impl DocumentTask {
     fn new(
-        space: Space,
-        collection: Collection,
+        listing: Arc<Listing>,
         template: Template,
         patches: broadcast::Sender<DocumentEvent>,
     ) -> Self {
         Self {
-            events: Some(space.subscribe()),
-            space,
-            collection,
+            events: Some(listing.space.subscribe()),
+            space: listing.space.clone(),
+            collection: listing.collection,
+            listing,
+            is_listed: false,
             template,
             patches,
             open_doc: None,
@@ -288,8 +293,11 @@ impl DocumentTask {
         let (template, slots) = (self.template.clone(), self.slots.clone());
         let context = DocumentContext { space, collection, template, writer, slots };
         let (now, wall) = (self.clock.now(), wall());
+        self.is_listed = false;
+        let listing = self.listing.clone();
         let read = move || {
-            Ok::<_, ReadError>((
+            listing.on_open()?;
+            Ok::<_, DocumentError>((
                 store::file(context.space.storage(), &context.collection)?,
                 context,
             ))
@@ -415,9 +423,18 @@ impl DocumentTask {
         action: impl FnOnce(&mut OpenDocument) -> Result<(), DocumentError> + Send + 'static,
     ) {
         let (reply, mut answer) = oneshot::channel();
-        self.with_document(move |open_doc| drop(reply.send(action(open_doc)))).await;
+        let listing = self.listing.clone();
+        let read = move |open_doc: &mut OpenDocument| {
+            drop(reply.send(listing.check_present().and_then(|()| action(open_doc))));
+        };
+        self.with_document(read).await;
         if let Ok(Err(error)) = answer.try_recv() {
-            tracing::error!(space = %self.space.id(), %error, "failed to read document");
+            if matches!(error, DocumentError::Deleted { .. }) {
+                // End the subscriptions.
+                self.patches = broadcast::channel(1).0;
+            } else {
+                tracing::error!(space = %self.space.id(), %error, "failed to read document");
+            }
             self.discard();
         }
     }
@@ -512,10 +529,12 @@ impl DocumentTask {
             }
             ops.extend(self.unwritten.pop_front());
         }
+        self.is_listed = self.is_listed || self.listing.is_listed_by(&feed).unwrap_or(false);
+        let listing = if self.is_listed { Vec::new() } else { self.listing.ops() };
         let count = ops.len() as u64;
         let (reply, answer) = oneshot::channel();
         let (space, document) = (self.space.id(), self.collection);
-        self.space.notify(Request::Append { space, document, feed, ops, reply }).await;
+        self.space.notify(Request::Append { space, document, feed, ops, listing, reply }).await;
         self.writing = Some((count, answer));
     }
 
@@ -587,6 +606,7 @@ impl DocumentTask {
         }
         self.advance().await;
         self.close().await;
+        self.listing.on_end();
     }
 }
 

@@ -4,6 +4,7 @@ pub mod access;
 pub mod archive;
 pub mod change;
 pub mod compact;
+pub mod directory;
 pub mod entry;
 pub mod feed;
 pub mod frontier;

@@ -1,13 +1,13 @@
 //! Maps.
 
-use std::{fmt, marker::PhantomData, ops::Bound, ops::RangeBounds};
+use std::{fmt, marker::PhantomData, ops::Bound, ops::RangeBounds, sync::Arc};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{AsKey, Key, LookupError, Watch, WriteError, decode, encode};
+use super::{AsKey, Key, LookupError, Watch, WriteError, decode, encode, name::MapName};
 use crate::{
     log::proto::{
-        entry::Collection,
+        entry::{Collection, Kind},
         id::Position,
         map::{self, Action, Edit, Element, Keys},
     },
@@ -27,13 +27,15 @@ type Types<K, V, Q> = PhantomData<fn(&Q) -> (K, V)>;
 /// whatever its size. Reads use the local replica and block on disk I/O on a cache miss.
 pub struct Map<K, V, Q: ?Sized = K> {
     space: Space,
+    name: Arc<MapName>,
     collection: Collection,
     types: Types<K, V, Q>,
 }
 
 impl<K, V> Map<K, V> {
-    pub(crate) const fn new(space: Space, collection: Collection) -> Self {
-        Self { space, collection, types: PhantomData }
+    pub(crate) fn new(space: Space, name: &str) -> Self {
+        let collection = Collection::new(Kind::Map, name);
+        Self { space, name: Arc::new(MapName::new(name)), collection, types: PhantomData }
     }
 
     /// Returns the same map, taking its keys in a borrowed form: `get("ada")` if they are strings.
@@ -41,13 +43,18 @@ impl<K, V> Map<K, V> {
     /// The key form is a parameter of the handle, not of each call, so that `get(&name.into())` can
     /// still infer its type.
     pub fn borrowed<Q: AsKey<K> + ?Sized>(self) -> Map<K, V, Q> {
-        Map { space: self.space, collection: self.collection, types: PhantomData }
+        Map { space: self.space, name: self.name, collection: self.collection, types: PhantomData }
     }
 }
 
 impl<K, V, Q: ?Sized> Clone for Map<K, V, Q> {
     fn clone(&self) -> Self {
-        Self { space: self.space.clone(), collection: self.collection, types: PhantomData }
+        Self {
+            space: self.space.clone(),
+            name: self.name.clone(),
+            collection: self.collection,
+            types: PhantomData,
+        }
     }
 }
 
@@ -81,6 +88,9 @@ impl<K: Key, V: Serialize + DeserializeOwned, Q: AsKey<K> + ?Sized> Map<K, V, Q>
     /// # Errors
     /// See [`WriteError`].
     pub async fn write(&self, batch: MapBatch<K, V, Q>) -> Result<(), WriteError> {
+        if batch.edits.iter().any(|edit| *edit.action() != Action::Remove) {
+            self.name.list(&self.space).await?;
+        }
         if !batch.edits.is_empty() {
             self.space.edit(batch.edits).await?;
         }

@@ -1,6 +1,9 @@
 //! Requests from handles to the driver, and its replies and events.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
 
 use aether_core::PublicKey;
 use aether_mesh::PeerId;
@@ -9,6 +12,7 @@ use tokio::sync::{oneshot, watch};
 use super::{
     EventSource, FeedTable, Member, OpenError, PartitionRequest, SpaceStore, Standing, Status,
     SyncError, SyncState, TaskSet,
+    names::DocumentNames,
     proto::replica::{Change, Offered, WriteError},
 };
 use crate::log::proto::{
@@ -47,6 +51,8 @@ pub(crate) enum Request {
         document: Collection,
         feed: FeedId,
         ops: Vec<Vec<u8>>,
+        /// Operations on the directory, which join the entry if they fit.
+        listing: Vec<(Collection, Vec<u8>)>,
         reply: Reply,
     },
     /// Saves a document's snapshot file, unless `writer` is out of date because the local feed
@@ -165,6 +171,7 @@ pub(crate) struct SpaceShared {
     pub(crate) feeds: FeedTable,
     pub(crate) events: EventSource<SpaceEvent>,
     pub(crate) documents: TaskSet<Collection>,
+    pub(crate) names: Arc<Mutex<DocumentNames>>,
 }
 
 /// The result of a write: its last entry, or `None` if nothing had to be written.

@@ -1,6 +1,9 @@
 //! The handle to a space.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, MutexGuard, PoisonError},
+};
 
 use aether_mesh::{PeerId, identity};
 use aether_store::{ReadError, Store};
@@ -8,7 +11,8 @@ use tokio::sync::{Semaphore, broadcast, oneshot};
 
 use super::{
     DriverHandle, FeedTable, Member, OpenError, Request, SpaceEvent, SpaceShared, SpaceStore,
-    Status, SyncState, TaskSet, Ticket, WriteFailed, Written, proto::replica::Change,
+    Status, SyncState, TaskSet, Ticket, WriteFailed, Written, names::DocumentNames,
+    proto::replica::Change,
 };
 use crate::log::proto::{
     entry::Collection,
@@ -182,6 +186,10 @@ impl Space {
 
     pub(crate) const fn documents(&self) -> &TaskSet<Collection> {
         &self.opened.documents
+    }
+
+    pub(crate) fn document_names(&self) -> MutexGuard<'_, DocumentNames> {
+        self.opened.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn presences(&self) -> &TaskSet<SpaceId> {

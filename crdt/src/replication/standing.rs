@@ -60,6 +60,8 @@ pub enum ProblemKind {
     DuplicateKey,
     /// A limit is near, or reached.
     Limit,
+    /// A document was opened with one template, and its name also exists with another.
+    OtherTemplate,
 }
 
 impl ProblemKind {
@@ -76,6 +78,7 @@ impl ProblemKind {
             Self::Clock => "clock",
             Self::DuplicateKey => "duplicate_key",
             Self::Limit => "limit",
+            Self::OtherTemplate => "other_template",
         }
     }
 

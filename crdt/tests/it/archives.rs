@@ -116,13 +116,13 @@ async fn a_backup_that_is_brought_back_does_not_fork_its_author() {
     let restored = restored.spawn().await.unwrap();
     let spaces = Spaces::open(&restored).await.unwrap();
     let (copy, imported) = spaces.import(File::open(&path).unwrap()).await.unwrap();
-    assert_eq!(imported.taken, 1);
+    assert_eq!(imported.taken, 2, "the map's name, and a value");
     copy.map::<String, u32>("ages").put(&"eve".to_owned(), &50).await.unwrap();
     for seed in seeds {
         restored.dial(seed).await.unwrap();
     }
     until("both hold all", async || {
-        same(&copy, &at_witness).await && copy.status().await.unwrap().entries == 4
+        same(&copy, &at_witness).await && copy.status().await.unwrap().entries == 5
     })
     .await;
     for space in [&copy, &at_witness] {
@@ -144,7 +144,7 @@ async fn a_backup_that_is_brought_back_does_not_fork_its_author() {
         author.dial(seed).await.unwrap();
     }
     until("the old folder has all", async || {
-        same(&space, &at_witness).await && space.status().await.unwrap().entries == 5
+        same(&space, &at_witness).await && space.status().await.unwrap().entries == 6
     })
     .await;
     assert_eq!(space.status().await.unwrap().forked, 0);

@@ -23,7 +23,7 @@ async fn what_was_overwritten_goes_from_all_nodes_and_nobody_sees_a_difference()
     joined.set::<u32>("gone").remove(&1).await.unwrap();
     let same = async || {
         let both = (space.status().await.unwrap(), joined.status().await.unwrap());
-        both.0.digest == both.1.digest && both.0.entries == 22
+        both.0.digest == both.1.digest && both.0.entries == 24
     };
     until("both hold all", same).await;
     let before = space.state_hash().unwrap();
@@ -39,26 +39,26 @@ async fn what_was_overwritten_goes_from_all_nodes_and_nobody_sees_a_difference()
     assert_eq!(space.compact(|_| {}).await.unwrap(), Compacted::default());
     until("both know it", async || {
         let both = (space.status().await.unwrap(), joined.status().await.unwrap());
-        both.0.digest == both.1.digest && both.1.entries == 24
+        both.0.digest == both.1.digest && both.1.entries == 26
     })
     .await;
 
     until("it is dropped", async || !space.status().await.unwrap().is_compacting).await;
     assert_notified(&space, &mut behind, &mut now).await;
     space.map::<u32, u32>("here").remove(&2).await.unwrap();
-    until("both hold that", async || joined.status().await.unwrap().entries == 26).await;
+    until("both hold that", async || joined.status().await.unwrap().entries == 28).await;
 
     // A late joiner, a returning node and an archive all have the same state.
     let third = node("compacting", Some(&second)).await;
     let late = Spaces::open(&third).await.unwrap().join(&ticket).await.unwrap();
-    until("the late one holds all", async || late.status().await.unwrap().entries == 26).await;
+    until("the late one holds all", async || late.status().await.unwrap().entries == 28).await;
     let archive = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
     late.export(Shared(archive.clone()), |_| {}).await.unwrap();
     let bytes = archive.lock().unwrap().clone();
     let fourth = node("elsewhere", None).await;
     let spaces = Spaces::open(&fourth).await.unwrap();
     let (restored, imported) = spaces.import(std::io::Cursor::new(bytes)).await.unwrap();
-    assert_eq!((imported.taken, imported.left), (26, 0));
+    assert_eq!((imported.taken, imported.left), (28, 0));
     for space in [&space, &joined, &late, &restored] {
         assert_eq!(space.state_hash().unwrap(), before);
         assert_eq!(space.map::<u32, u32>("there").get(&1).unwrap(), Some(9));

@@ -11,7 +11,8 @@ use aether_mesh::{Node, Preset};
 use crate::spaces::{node, node_on_disk, until};
 
 fn ages(space: &Space) -> aether_crdt::Map<String, u32> {
-    space.map("ages")
+    // A reserved name is not listed, so each put is exactly one entry.
+    space.map("aether ages")
 }
 
 fn text(text: &str) -> String {

@@ -32,6 +32,7 @@
 mod merge;
 mod rebuild;
 mod types;
+mod update;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -3,16 +3,18 @@
 //! Two users who both initialize an empty document would each create its lists and texts, and one
 //! user's object would hide the other's under the same key. The initial content is therefore part
 //! of a document's identity: every replica derives the same first change from a template, so that
-//! change is never sent.
+//! change is never sent as one. Later versions of an application keep the template, and add fields
+//! with [migrations](super::migration).
 
 use super::{
     ActorId, ChangeHash, Kind as Object,
     body::{Body, CommitError, Refused, Settings},
     content::{ObjId, TextUnit},
     edit::{Edit, EditError},
+    migration::Fields,
     weight::DEFAULT_LIMIT,
 };
-use crate::log::proto::entry::{Collection, Kind};
+use crate::log::proto::{directory::Record, entry::Collection};
 
 /// The actor id of every template. It can't collide with an author's actor id, which is a hash.
 pub const ACTOR: ActorId = ActorId([0; 16]);
@@ -24,12 +26,13 @@ pub const TEXT: &str = "text";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Template {
     change: Option<(ChangeHash, Vec<u8>)>,
+    pub(super) fields: Fields,
 }
 
 impl Template {
     /// Returns the template of an empty document.
     pub const fn empty() -> Self {
-        Self { change: None }
+        Self { change: None, fields: Fields::none() }
     }
 
     /// Returns a template with one text, under the key [`TEXT`].
@@ -39,7 +42,8 @@ impl Template {
     }
 
     /// Creates a template by editing an empty document. The edit must be the same on every node: a
-    /// different template yields a different document, even under the same name.
+    /// different template yields a different document, even under the same name. To add fields,
+    /// [migrate](Self::migrate) the first template.
     ///
     /// # Errors
     /// The edit fails, or doesn't fit in one change ([`EditError::TooLarge`]).
@@ -50,7 +54,10 @@ impl Template {
         let mut body = Body::new(settings);
         body.edit(edit)?;
         match body.commit(0) {
-            Ok(change) => Ok(Self { change: change.map(|change| (change.hash, change.bytes)) }),
+            Ok(change) => Ok(Self {
+                change: change.map(|change| (change.hash, change.bytes)),
+                fields: Fields::none(),
+            }),
             Err(CommitError::Refused(_)) => Err(EditError::TooLarge),
             Err(CommitError::Broken(broken)) => Err(broken.into()),
         }
@@ -63,15 +70,12 @@ impl Template {
     pub fn from_change(change: &[u8]) -> Result<Self, Refused> {
         let settings = Settings { actor: ACTOR, unit: TextUnit::default(), limit: DEFAULT_LIMIT };
         let hash = Body::new(settings).take(change, &ACTOR, |_| true)?;
-        Ok(Self { change: Some((hash, change.to_vec())) })
+        Ok(Self { change: Some((hash, change.to_vec())), fields: Fields::none() })
     }
 
-    /// Returns the collection id of the document with this name and template.
+    /// Returns the collection id of the first document with this name and template.
     pub fn document(&self, name: &str) -> Collection {
-        match &self.change {
-            None => Collection::new(Kind::Document, name),
-            Some((hash, _)) => Collection::new(Kind::Document, &format!("{name}\0{hash:?}")),
-        }
+        Record::new(name, self.change()).collection()
     }
 
     /// Returns the document's first change, or `None` for the empty template.

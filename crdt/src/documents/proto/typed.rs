@@ -61,22 +61,31 @@
 //! lost; use a sort field instead. All list items between the first and last difference are
 //! compared pairwise.
 //!
+//! A document's [`update`](super::state::Document::update) does more than reading and reconciling.
+//! It applies [migrations](super::migration), writes no default that wasn't modified, and moves the
+//! fields that the type doesn't know along with their struct.
+//!
 //! The derived code refers to the crates `autosurgeon` and `automerge`, so the application must
 //! depend on both: `automerge = "0.12"` and `autosurgeon = "0.14"`.
 //!
 //! `autosurgeon::Text` works too, but a hydrated one can't be moved elsewhere in the document
 //! (autosurgeon panics). A moved `autosurgeon::Counter` loses its previous value.
 
+mod defaults;
 mod doc;
 mod types;
+mod unknown;
+mod update;
 
-use std::cell::RefCell;
+use std::collections::BTreeSet;
 
 use autosurgeon::{Hydrate, HydrateError, Reconcile, ReconcileError};
 
-use self::doc::Doc;
 pub use self::types::{Counter, Text};
+pub(super) use self::update::{Unwritten, Update};
+use self::{defaults::Defaults, doc::Doc};
 use super::{
+    body::Body,
     content::{ObjId, Prop},
     edit::{Edit, EditError},
     template::Template,
@@ -131,6 +140,18 @@ impl View<'_> {
         Doc::new(self).read(|doc| autosurgeon::hydrate(doc))
     }
 
+    /// Reads the document as a typed value, with the defaults of a template's
+    /// [migrations](super::migration) for the fields that it lacks.
+    ///
+    /// # Errors
+    /// The document doesn't match the type, or can't be read.
+    pub fn hydrate_with<T: Hydrate>(&self, template: &Template) -> Result<T, TypedError> {
+        let mut doc = Doc::new(self);
+        doc.defaults = Defaults::of(&template.fields.gaps(self)?)
+            .map_err(|error| doc.shape_error(self, &error))?;
+        doc.read(|doc| autosurgeon::hydrate(doc))
+    }
+
     /// Reads the content at a key or index as a typed value. The type decides how to treat a
     /// missing value; `autosurgeon::MaybeMissing` accepts it.
     ///
@@ -181,7 +202,8 @@ impl Edit<'_> {
 }
 
 impl Template {
-    /// Creates a template from an initial value, which must be the same on every node.
+    /// Creates a template from an initial value, which must be the same on every node and in every
+    /// version of the application. Later versions [migrate](Self::migrate) it.
     ///
     /// # Errors
     /// The errors of [`Edit::reconcile`], or [`EditError::TooLarge`] if the value doesn't fit in
@@ -191,20 +213,30 @@ impl Template {
     }
 }
 
-impl<D> Doc<D> {
-    const fn new(inner: D) -> Self {
-        Self { inner, last_read: RefCell::new(None), error: RefCell::new(None) }
-    }
+/// Writes a value to a scratch document. Also returns the maps that aren't structs.
+pub(super) fn sample(value: &impl Reconcile) -> Result<(Body, BTreeSet<ObjId>), EditError> {
+    let mut body = defaults::scratch();
+    let (trace, _) = body.edit(|edit| {
+        edit.reconcile(value)?;
+        // Only writing over existing content shows which maps have their keys listed.
+        let mut doc = Doc::new(edit).traced();
+        doc.write(|doc| autosurgeon::reconcile(doc, value))?;
+        Ok::<_, EditError>(doc.into_trace())
+    })?;
+    Ok((body, trace.open_maps))
 }
 
 impl<'a> Doc<&'a View<'a>> {
-    fn read<T>(self, read: impl FnOnce(&Self) -> Result<T, HydrateError>) -> Result<T, TypedError> {
-        let result = read(&self);
+    fn read<T>(
+        &self,
+        read: impl FnOnce(&Self) -> Result<T, HydrateError>,
+    ) -> Result<T, TypedError> {
+        let result = read(self);
         // The application type's trait implementation may have ignored the error.
         match (self.error.take(), result) {
             (Some(EditError::Broken(broken)), _) => Err(ViewError::Broken(broken).into()),
             (_, Ok(value)) => Ok(value),
-            (_, Err(_)) if self.inner.keys(ObjId::Root)?.is_empty() => {
+            (_, Err(_)) if self.defaults.is_none() && self.inner.keys(ObjId::Root)?.is_empty() => {
                 Err(ShapeError::empty().into())
             }
             (_, Err(error)) => Err(self.shape_error(self.inner, &error).into()),
@@ -214,10 +246,10 @@ impl<'a> Doc<&'a View<'a>> {
 
 impl<'a, 'b> Doc<&'a mut Edit<'b>> {
     fn write(
-        mut self,
+        &mut self,
         write: impl FnOnce(&mut Self) -> Result<(), ReconcileError>,
     ) -> Result<(), EditError> {
-        let result = write(&mut self);
+        let result = write(self);
         match (self.error.take(), result) {
             (Some(failure), _) => Err(failure),
             (None, Ok(())) => Ok(()),

@@ -169,6 +169,15 @@ impl<'a> View<'a> {
         Ok(keys)
     }
 
+    /// Returns the keys of a map in ascending order, with their values.
+    pub(super) fn entries(&self, map: ObjId) -> Result<Vec<(String, Node)>, ViewError> {
+        let mut entries = Vec::new();
+        for key in self.keys(map)? {
+            entries.extend(self.get(map, key.as_str())?.map(|node| (key, node)));
+        }
+        Ok(entries)
+    }
+
     /// Returns the elements of a list in order.
     pub fn items(&self, list: ObjId) -> Result<Vec<Node>, ViewError> {
         Ok(self.tagged_items(list)?.into_iter().map(|(node, _)| node).collect())
@@ -258,6 +267,14 @@ impl<'a> View<'a> {
         found.map(|value| Content::of(&value)).map_err(|_| ViewError::NotFound)
     }
 
+    /// Returns a scalar, or an object's entire content.
+    pub(super) fn content_of(&self, node: Node) -> Result<Content, ViewError> {
+        match node {
+            Node::Scalar(value) => Ok(Content::Scalar(value)),
+            Node::Object(_, object) => self.content(object),
+        }
+    }
+
     /// Returns the change that set the value at a key or index; `None` if absent or pending.
     pub fn blame(
         &self,
@@ -265,6 +282,11 @@ impl<'a> View<'a> {
         prop: impl Into<Prop>,
     ) -> Result<Option<ChangeHash>, ViewError> {
         let Some((_, op)) = self.winner(object, &prop.into())? else { return Ok(None) };
+        self.change_of(op)
+    }
+
+    /// Returns the change that contains an operation; `None` if it is pending.
+    pub(super) fn change_of(&self, op: OpRef) -> Result<Option<ChangeHash>, ViewError> {
         if op.actor == self.body.settings().actor && self.body.pending_ref().contains(op.counter) {
             return Ok(None);
         }

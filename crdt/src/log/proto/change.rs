@@ -53,6 +53,7 @@
 
 mod chunk;
 mod column;
+pub mod derived;
 pub mod op;
 mod rows;
 

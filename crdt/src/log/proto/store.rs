@@ -34,7 +34,7 @@ use self::discarded::{Discarded, DropScan};
 pub use self::{
     catalog::{Catalog, FeedRecord},
     discarded::Dropped,
-    documents::{BranchFilter, changes, file, file_row},
+    documents::{BranchFilter, changes, file, file_row, next_document},
     revocation::Staged,
     walk::{Stored, Walker},
 };

@@ -81,8 +81,8 @@ impl Driver {
                 let _ =
                     reply.send(active_space(&mut self.spaces, &space).map(|open| open.writer(now)));
             }
-            Request::Append { space, document, feed, ops, reply } => {
-                self.append(space, document, feed, ops, reply);
+            Request::Append { space, document, feed, ops, listing, reply } => {
+                self.append(space, document, feed, ops, listing, reply);
             }
             Request::SaveFile { space, document, file, writer } => {
                 self.save_file(space, &document, &file, writer);

@@ -5,6 +5,7 @@ use aether_core::Time;
 use super::{Driver, OpenSpace, Reply, WriteFailed, Writer, active_space};
 use crate::{
     log::proto::{
+        directory,
         entry::{Collection, Draft},
         id::{FeedId, SpaceId},
         store,
@@ -25,6 +26,7 @@ impl Driver {
         document: Collection,
         feed: FeedId,
         ops: Vec<Vec<u8>>,
+        listing: Vec<(Collection, Vec<u8>)>,
         reply: Reply,
     ) {
         let now = self.now();
@@ -39,6 +41,10 @@ impl Driver {
             if let Err(error) = draft.op(document, op) {
                 return drop(reply.send(Err(WriteError::Draft(error).into())));
             }
+        }
+        for (of, op) in listing {
+            // If the entry is full, the document's next one lists it.
+            let _ = draft.op(of, op);
         }
         open.last_token += 1;
         let token = open.last_token;
@@ -60,6 +66,9 @@ impl Driver {
         let Some(open) = active_space(&mut self.spaces, &space) else { return };
         let is_stale = open.replica.book().stale().contains(document);
         if is_stale || open.replica.has_failed() || open.writer(now) != writer {
+            return;
+        }
+        if directory::is_deleted(open.replica.book().rows(), document).unwrap_or(true) {
             return;
         }
         let changes = [(store::file_row(document), Some(file.to_vec()))].into();

@@ -187,8 +187,15 @@ impl Driver {
         let (events, _) = broadcast::channel(if part.is_some() { 1 } else { MAX_EVENTS });
         let is_map = listing == SpaceState::Map;
         let (weak_events, documents) = (EventSource::of(&events), TaskSet::default());
-        let opened =
-            SpaceShared { genesis, is_map, storage, feeds, events: weak_events, documents };
+        let opened = SpaceShared {
+            genesis,
+            is_map,
+            storage,
+            feeds,
+            events: weak_events,
+            documents,
+            names: Default::default(),
+        };
         let open = OpenSpace {
             replica,
             opened: opened.clone(),

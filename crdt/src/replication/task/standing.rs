@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
+    sync::PoisonError,
     time::Duration,
 };
 
@@ -98,7 +99,8 @@ impl Driver {
     pub(super) fn review(&mut self, space: SpaceId) -> Option<watch::Receiver<Standing>> {
         let now = self.now();
         let open = active_space(&mut self.spaces, &space)?;
-        let problems = open.replica.problems(now).iter().map(problem).collect();
+        let clashes = open.opened.names.lock().unwrap_or_else(PoisonError::into_inner).problems();
+        let problems = open.replica.problems(now).iter().map(problem).chain(clashes).collect();
         let standing = Standing { role: open.replica.role(), problems };
         let sender = self.observers.standings.entry(space).or_default();
         if *sender.borrow() != standing {

@@ -1,19 +1,29 @@
 //! An adapter that lets autosurgeon read from Automerge and write through an [`Edit`].
 //!
 //! The adapter records errors itself, since autosurgeon's error types can only wrap Automerge's.
+//!
+//! It shows [`Defaults`] in place of absent fields. A write that would modify one isn't performed
+//! but [traced](Trace::modified), so that the caller can create the field and write again.
 
-use std::{cell::RefCell, fmt, ops::RangeBounds};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    ops::RangeBounds,
+};
 
 use automerge::{
     self as am, AutomergeError, ROOT, ReadDoc as _,
     iter::{ListRange, MapRange},
 };
 
+use super::defaults::Defaults;
 use crate::documents::proto::{
     Kind,
     body::{Broken, guarded},
     content::{Content, Node, ObjId, Prop, Scalar},
     edit::{Edit, EditError},
+    migration::Slot,
     typed::ShapeError,
     view::{Source, View},
 };
@@ -25,6 +35,103 @@ pub(super) struct Doc<D> {
     pub(super) last_read: RefCell<Option<(am::ObjId, am::Prop)>>,
     /// An error that autosurgeon's error types can't represent.
     pub(super) error: RefCell<Option<EditError>>,
+    pub(super) defaults: Option<Defaults>,
+    /// The version to report instead of the current one.
+    pub(super) version: Option<Vec<am::ChangeHash>>,
+    /// The absent field whose default was read last. autosurgeon works depth first, so any object
+    /// of a default that it writes to belongs to this field.
+    last_default: RefCell<Option<Slot>>,
+    trace: Option<RefCell<Trace>>,
+}
+
+/// What autosurgeon did with a document.
+#[derive(Default)]
+pub(super) struct Trace {
+    /// The keys that it looked up in each map.
+    pub(super) keys: BTreeMap<ObjId, BTreeSet<String>>,
+    /// The maps whose keys it listed, which it never does for a struct.
+    pub(super) open_maps: BTreeSet<ObjId>,
+    /// The keys that had neither a value nor a default.
+    pub(super) absent: BTreeSet<Slot>,
+    /// The absent fields whose defaults it tried to modify.
+    pub(super) modified: BTreeSet<Slot>,
+}
+
+impl<D> Doc<D> {
+    pub(super) const fn new(inner: D) -> Self {
+        Self {
+            inner,
+            last_read: RefCell::new(None),
+            error: RefCell::new(None),
+            defaults: None,
+            version: None,
+            last_default: RefCell::new(None),
+            trace: None,
+        }
+    }
+
+    pub(super) fn traced(self) -> Self {
+        Self { trace: Some(RefCell::default()), ..self }
+    }
+
+    pub(super) fn into_trace(self) -> Trace {
+        self.trace.unwrap_or_default().into_inner()
+    }
+
+    fn note<T>(&self, note: impl FnOnce(&mut Trace) -> T) {
+        if let Some(trace) = &self.trace {
+            note(&mut trace.borrow_mut());
+        }
+    }
+
+    /// Returns the defaults, if an object is part of them.
+    fn defaults_with(&self, object: &am::ObjId) -> Option<&Defaults> {
+        self.defaults.as_ref().filter(|_| Defaults::holds(object))
+    }
+
+    /// Returns the defaults and a location in them, if they stand in for this location.
+    fn default_at(&self, id: &am::ObjId, prop: &Prop) -> Option<(&Defaults, ObjId, Prop)> {
+        let defaults = self.defaults.as_ref()?;
+        let object = ObjId::of(id)?;
+        if Defaults::holds(id) {
+            return Some((defaults, object, prop.clone()));
+        }
+        let Prop::Key(key) = prop else { return None };
+        let slot = (object, key.clone());
+        let key = defaults.key(&slot)?;
+        self.last_default.replace(Some(slot));
+        Some((defaults, ObjId::Root, key.into()))
+    }
+
+    fn modify_default(&self) {
+        self.note(|trace| trace.modified.extend(self.last_default.borrow().clone()));
+    }
+
+    /// Whether a write to an object must be skipped, because it modifies a default.
+    fn skips(&self, object: &am::ObjId) -> bool {
+        let is_default = self.defaults_with(object).is_some();
+        if is_default {
+            self.modify_default();
+        }
+        is_default
+    }
+
+    /// Whether setting a value must be skipped, because it equals or modifies a default.
+    fn skips_put(&self, id: &am::ObjId, prop: &Prop, value: impl FnOnce() -> Content) -> bool {
+        let Some((defaults, object, prop)) = self.default_at(id, prop) else { return false };
+        let view = defaults.body.view().ok();
+        let default = view.and_then(|view| view.content_of(view.get(object, prop).ok()??).ok());
+        let value = value();
+        if default.as_ref() == Some(&value) {
+            return true;
+        }
+        if matches!(value, Content::Scalar(Scalar::Counter(_))) {
+            self.modify_default();
+            return true;
+        }
+        // Any other value replaces a whole field, which needn't be created for that.
+        self.skips(id)
+    }
 }
 
 /// A source of document state.
@@ -57,8 +164,12 @@ impl Readable for &mut Edit<'_> {
 
 /// Calls a method of `ReadDoc`, or its `_at` variant for a past version.
 macro_rules! read {
-    ($doc:expr, $source:ident => $now:expr, $heads:ident => $then:expr) => {{
-        let (source, heads) = $doc.inner.source().map_err(|broken| $doc.broken(broken))?;
+    ($doc:expr, $object:expr, $source:ident => $now:expr, $heads:ident => $then:expr) => {{
+        let source = match $doc.defaults_with($object) {
+            Some(defaults) => defaults.body.source().map(|source| (source, None)),
+            None => $doc.inner.source(),
+        };
+        let (source, heads) = source.map_err(|broken| $doc.broken(broken))?;
         let read = match (source, heads) {
             (Source::Document($source), None) => guarded(|| $now),
             (Source::Open($source), None) => guarded(|| $now),
@@ -91,17 +202,43 @@ impl<D: Readable> Doc<D> {
         ShapeError { place, reason: error.to_string() }
     }
 
+    fn value(
+        &self,
+        object: &am::ObjId,
+        prop: am::Prop,
+    ) -> Result<Option<(am::Value<'_>, am::ObjId)>, AutomergeError> {
+        read!(self, object, doc => doc.get(object, prop), heads => doc.get_at(object, prop, heads))?
+    }
+
+    /// Returns the value at a location, or else its default.
     fn lookup(
         &self,
         object: &am::ObjId,
         prop: am::Prop,
     ) -> Result<Option<(am::Value<'_>, am::ObjId)>, AutomergeError> {
+        if self.defaults_with(object).is_some() {
+            // The stand-in for a new object reads as empty.
+            return Ok(self.value(object, prop).unwrap_or_default());
+        }
         *self.last_read.borrow_mut() = Some((object.clone(), prop.clone()));
-        read!(self, doc => doc.get(object, prop), heads => doc.get_at(object, prop, heads))?
+        let found = self.value(object, prop.clone())?;
+        let (Some(map), am::Prop::Map(key)) = (ObjId::of(object), prop) else { return Ok(found) };
+        self.note(|trace| trace.keys.entry(map).or_default().insert(key.clone()));
+        if found.is_some() {
+            return Ok(found);
+        }
+        let Some((defaults, _, prop)) = self.default_at(object, &key.as_str().into()) else {
+            self.note(|trace| trace.absent.insert((map, key)));
+            return Ok(None);
+        };
+        match defaults.body.source().map_err(|broken| self.broken(broken))? {
+            Source::Document(doc) => doc.get(ROOT, prop.to_automerge()),
+            Source::Open(doc) => doc.get(ROOT, prop.to_automerge()),
+        }
     }
 
     fn kind(&self, object: &am::ObjId) -> Result<am::ObjType, AutomergeError> {
-        read!(self, doc => doc.object_type(object), _heads => doc.object_type(object))?
+        read!(self, object, doc => doc.object_type(object), _heads => doc.object_type(object))?
     }
 
     fn keys<'a, R: RangeBounds<String> + 'a>(
@@ -109,7 +246,7 @@ impl<D: Readable> Doc<D> {
         map: &am::ObjId,
         range: R,
     ) -> Result<MapRange<'a>, AutomergeError> {
-        read!(self, doc => doc.map_range(map, range), heads => doc.map_range_at(map, range, heads))
+        read!(self, map, doc => doc.map_range(map, range), at => doc.map_range_at(map, range, at))
     }
 
     fn items<R: RangeBounds<usize>>(
@@ -119,21 +256,22 @@ impl<D: Readable> Doc<D> {
     ) -> Result<ListRange<'_>, AutomergeError> {
         read!(
             self,
+            list,
             doc => doc.list_range(list, range),
             heads => doc.list_range_at(list, range, heads)
         )
     }
 
     fn count(&self, object: &am::ObjId) -> Result<usize, AutomergeError> {
-        read!(self, doc => doc.length(object), heads => doc.length_at(object, heads))
+        read!(self, object, doc => doc.length(object), heads => doc.length_at(object, heads))
     }
 
     fn string(&self, text: &am::ObjId) -> Result<String, AutomergeError> {
-        read!(self, doc => doc.text(text), heads => doc.text_at(text, heads))?
+        read!(self, text, doc => doc.text(text), heads => doc.text_at(text, heads))?
     }
 
     fn ancestors(&self, object: &am::ObjId) -> Result<am::Parents<'_>, AutomergeError> {
-        read!(self, doc => doc.parents(object), heads => doc.parents_at(object, heads))?
+        read!(self, object, doc => doc.parents(object), heads => doc.parents_at(object, heads))?
     }
 }
 
@@ -145,7 +283,7 @@ impl<D: Readable> autosurgeon::ReadDoc for Doc<D> {
         Self: 'a;
 
     fn get_heads(&self) -> Vec<am::ChangeHash> {
-        self.inner.version()
+        self.version.clone().unwrap_or_else(|| self.inner.version())
     }
 
     fn get<P: Into<am::Prop>>(
@@ -165,6 +303,7 @@ impl<D: Readable> autosurgeon::ReadDoc for Doc<D> {
         R: RangeBounds<String> + 'a,
         O: AsRef<am::ObjId>,
     {
+        self.note(|trace| trace.open_maps.extend(ObjId::of(map.as_ref())));
         self.keys(map.as_ref(), range).unwrap_or_default()
     }
 
@@ -189,7 +328,7 @@ impl<D: Readable> autosurgeon::ReadDoc for Doc<D> {
     }
 
     fn is_empty(&self) -> bool {
-        self.map_range(ROOT, ..).next().is_none()
+        self.defaults.is_none() && self.keys(&ROOT, ..).unwrap_or_default().next().is_none()
     }
 }
 
@@ -247,6 +386,9 @@ impl autosurgeon::Doc for Doc<&mut Edit<'_>> {
         value: V,
     ) -> Result<(), AutomergeError> {
         let (prop, value) = (Prop::of(prop.into()), Scalar::of(&value.into()));
+        if self.skips_put(id.as_ref(), &prop, || value.clone().into()) {
+            return Ok(());
+        }
         self.edit(|edit| put(edit, object(id.as_ref())?, prop, value))
     }
 
@@ -257,6 +399,9 @@ impl autosurgeon::Doc for Doc<&mut Edit<'_>> {
         of: am::ObjType,
     ) -> Result<am::ObjId, AutomergeError> {
         let prop = Prop::of(prop.into());
+        if self.skips(id.as_ref()) {
+            return Ok(Defaults::stand_in());
+        }
         let put = |edit: &mut Edit<'_>| edit.put_object(object(id.as_ref())?, prop, kind(of)?);
         Ok(self.edit(put)?.to_automerge())
     }
@@ -267,6 +412,9 @@ impl autosurgeon::Doc for Doc<&mut Edit<'_>> {
         index: usize,
         value: V,
     ) -> Result<(), AutomergeError> {
+        if self.skips(list.as_ref()) {
+            return Ok(());
+        }
         let value = Scalar::of(&value.into());
         self.edit(|edit| edit.insert(object(list.as_ref())?, index, value))
     }
@@ -277,6 +425,9 @@ impl autosurgeon::Doc for Doc<&mut Edit<'_>> {
         index: usize,
         of: am::ObjType,
     ) -> Result<am::ObjId, AutomergeError> {
+        if self.skips(list.as_ref()) {
+            return Ok(Defaults::stand_in());
+        }
         let insert =
             |edit: &mut Edit<'_>| edit.insert_object(object(list.as_ref())?, index, kind(of)?);
         Ok(self.edit(insert)?.to_automerge())
@@ -293,6 +444,10 @@ impl autosurgeon::Doc for Doc<&mut Edit<'_>> {
             return Ok(());
         }
         let prop = Prop::of(prop.into());
+        if self.default_at(id.as_ref(), &prop).is_some() {
+            self.modify_default();
+            return Ok(());
+        }
         self.edit(|edit| edit.increment(object(id.as_ref())?, prop, by))
     }
 
@@ -302,6 +457,9 @@ impl autosurgeon::Doc for Doc<&mut Edit<'_>> {
         prop: P,
     ) -> Result<(), AutomergeError> {
         let prop = Prop::of(prop.into());
+        if self.skips(id.as_ref()) {
+            return Ok(());
+        }
         self.edit(|edit| edit.delete(object(id.as_ref())?, prop))
     }
 
@@ -313,6 +471,9 @@ impl autosurgeon::Doc for Doc<&mut Edit<'_>> {
         delete: isize,
         insert: &str,
     ) -> Result<(), AutomergeError> {
+        if self.skips(text.as_ref()) {
+            return Ok(());
+        }
         self.edit(|edit| {
             let object = object(text.as_ref())?;
             let (view, count) = (edit.view()?, delete.unsigned_abs());
@@ -331,6 +492,12 @@ impl autosurgeon::Doc for Doc<&mut Edit<'_>> {
         text: O,
         new: &str,
     ) -> Result<(), AutomergeError> {
+        if self.defaults_with(text.as_ref()).is_some() {
+            if !self.string(text.as_ref()).is_ok_and(|default| default == new) {
+                self.modify_default();
+            }
+            return Ok(());
+        }
         self.edit(|edit| edit.update_text(object(text.as_ref())?, new))
     }
 
@@ -342,6 +509,13 @@ impl autosurgeon::Doc for Doc<&mut Edit<'_>> {
         insert: bool,
     ) -> Result<(), AutomergeError> {
         let (prop, content) = (Prop::of(prop.into()), Content::of(&value));
+        let is_skipped = match insert {
+            true => self.skips(id.as_ref()),
+            false => self.skips_put(id.as_ref(), &prop, || content.clone()),
+        };
+        if is_skipped {
+            return Ok(());
+        }
         self.edit(|edit| {
             let object = object(id.as_ref())?;
             match (prop, content) {

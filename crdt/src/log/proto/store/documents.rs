@@ -35,6 +35,21 @@ pub fn changes<B: Base>(
     rows.map(|row| row.map(|(row, value)| layout::read_change(&row, &value)))
 }
 
+/// Returns the first document with entries, by id, or the next after a given one.
+///
+/// # Errors
+/// The rows can't be read.
+pub fn next_document<B: Base>(
+    rows: &B,
+    after: Option<&Collection>,
+) -> Result<Option<Collection>, B::Error> {
+    let from =
+        after.map_or(vec![layout::CHANGES], |after| layout::changes(after, Position::ZERO).1);
+    let row = rows.scan(&from, Some(&[layout::CHANGES + 1])).next().transpose()?;
+    let id = row.and_then(|(row, _)| row.get(1..)?.first_chunk().copied());
+    Ok(id.map(|id| Collection::from_parts(id, Kind::Document)))
+}
+
 /// Returns the snapshot file of a document, if there is one.
 ///
 /// # Errors

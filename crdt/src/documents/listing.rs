@@ -1,0 +1,90 @@
+//! Keeping a document in the [directory] of its space.
+
+use aether_store::ReadError;
+
+use super::{DocumentError, names};
+use crate::{
+    log::proto::{
+        directory::{self, DOCUMENTS, RECORDS, Record},
+        entry::Collection,
+        id::FeedId,
+        map::{self, Change, Op},
+    },
+    replication::Space,
+};
+
+/// A document's place in its space. The document's task and handles share it. All methods may block
+/// on the disk.
+#[derive(Debug)]
+pub(super) struct Listing {
+    pub(super) space: Space,
+    pub(super) record: Record,
+    pub(super) collection: Collection,
+}
+
+impl Listing {
+    /// Fails if the document is deleted.
+    pub(super) fn check_present(&self) -> Result<(), DocumentError> {
+        if directory::is_deleted(self.space.storage(), &self.collection)? {
+            return Err(DocumentError::Deleted { name: self.record.name.clone() });
+        }
+        Ok(())
+    }
+
+    /// Fails if the document doesn't exist yet, but its name does with another template.
+    pub(super) fn check_template(&self) -> Result<(), DocumentError> {
+        if !self.record.is_stored(self.space.storage())?
+            && self.differs_from_any(&names::search(&self.space, &self.record.name)?)
+        {
+            return Err(DocumentError::OtherTemplate { name: self.record.name.clone() });
+        }
+        Ok(())
+    }
+
+    fn differs_from_any(&self, records: &[Record]) -> bool {
+        records.iter().any(|other| other.template != self.record.template)
+    }
+
+    /// Checks a document that is being loaded, and warns if its name has another template too.
+    pub(super) fn on_open(&self) -> Result<(), DocumentError> {
+        self.check_present()?;
+        let namesakes = match self.record.is_stored(self.space.storage())? {
+            true => names::lookup(&self.space, &self.record.name)?,
+            false => names::search(&self.space, &self.record.name)?,
+        };
+        let mut names = self.space.document_names();
+        names.set_clash(&self.record.name, self.differs_from_any(&namesakes));
+        names.in_use.insert(self.collection, self.record.clone());
+        Ok(())
+    }
+
+    /// Called when the document's task ends.
+    pub(super) fn on_end(&self) {
+        self.space.document_names().in_use.remove(&self.collection);
+    }
+
+    /// Whether an author has listed the document.
+    pub(super) fn is_listed_by(&self, feed: &FeedId) -> Result<bool, ReadError> {
+        let key = self.record.key();
+        let values = map::get(&RECORDS, &key, self.space.storage(), self.space.feeds())?;
+        Ok(values.iter().any(|value| value.entry.feed.author == feed.author))
+    }
+
+    /// Returns the collection, key and value of each row that lists the document.
+    pub(super) fn rows(&self) -> Vec<(Collection, Vec<u8>, Vec<u8>)> {
+        vec![
+            (*RECORDS, self.record.key(), self.record.encode()),
+            (*DOCUMENTS, self.record.name.clone().into_bytes(), Vec::new()),
+        ]
+    }
+
+    /// Returns the operations that list the document. They replace no other author's, so that the
+    /// listing outlasts the removal of either.
+    pub(super) fn ops(&self) -> Vec<(Collection, Vec<u8>)> {
+        // A name that is too long for a key isn't listed.
+        let ops = self.rows().into_iter().filter_map(|(of, key, value)| {
+            Some((of, Op::new(key, [], Change::Put(value)).ok()?.encode()))
+        });
+        ops.collect()
+    }
+}

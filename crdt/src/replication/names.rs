@@ -1,0 +1,54 @@
+//! What a node remembers about the names of a space's documents.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex},
+};
+
+use super::{Problem, ProblemKind};
+use crate::log::proto::{
+    directory::{Record, UnlistedTemplates},
+    entry::Collection,
+};
+
+/// Maximum number of names that a space warns about.
+const MAX_CLASHES: usize = 16;
+
+/// The state that all handles of a space share.
+#[derive(Debug, Default)]
+pub(crate) struct DocumentNames {
+    /// This has its own lock, which is held while the disk is read.
+    pub(crate) unlisted: Arc<Mutex<UnlistedTemplates>>,
+    /// The documents in use, which may have edits that aren't stored yet.
+    pub(crate) in_use: BTreeMap<Collection, Record>,
+    clashes: BTreeSet<String>,
+}
+
+impl DocumentNames {
+    /// Records whether a name was last opened beside a document of another template.
+    pub(crate) fn set_clash(&mut self, name: &str, clashes: bool) {
+        if !clashes {
+            self.clashes.remove(name);
+        } else if !self.clashes.contains(name) {
+            tracing::warn!("{}", warning(name));
+            if self.clashes.len() < MAX_CLASHES {
+                self.clashes.insert(name.to_owned());
+            }
+        }
+    }
+
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        let kind = ProblemKind::OtherTemplate;
+        self.clashes
+            .iter()
+            .map(|name| Problem { kind, peer: None, message: warning(name) })
+            .collect()
+    }
+}
+
+fn warning(name: &str) -> String {
+    format!(
+        "document {name:?} was opened with one template and also exists with another, so these \
+         are separate documents: keep the first template, and add fields with `Template::migrate`"
+    )
+}
