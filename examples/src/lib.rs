@@ -53,3 +53,7 @@ mod topics {}
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/tracing.md")]
 mod tracing {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/versions.md")]
+mod versions {}
