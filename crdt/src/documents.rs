@@ -33,6 +33,9 @@ mod replace_text;
 mod synced;
 #[cfg(feature = "net")]
 mod task;
+#[cfg(test)]
+#[cfg(feature = "net")]
+mod tests;
 
 #[cfg(feature = "net")]
 pub use self::{

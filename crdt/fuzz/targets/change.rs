@@ -6,6 +6,7 @@
 use aether_crdt::proto::document::{
     ActorId,
     body::{Body, Settings},
+    change::derived,
     content::TextUnit,
     weight::DEFAULT_LIMIT,
 };
@@ -38,6 +39,9 @@ fn chunk(data: &[u8]) -> Vec<u8> {
 }
 
 fuzz_target!(|data: &[u8]| {
+    if let Some((_, change)) = derived::read_op(data) {
+        assert_eq!(derived::write_op(change), data);
+    }
     let settings =
         Settings { actor: ActorId([9; 16]), unit: TextUnit::CodePoint, limit: DEFAULT_LIMIT };
     let mut body = Body::new(settings);

@@ -1,11 +1,14 @@
-//! A decoded map operation re-encodes to the same bytes.
+//! A decoded map operation or directory record re-encodes to the same bytes.
 
 #![no_main]
 
-use aether_crdt::proto::map::Op;
+use aether_crdt::proto::{directory::Record, map::Op};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
+    if let Some(record) = Record::decode(data) {
+        assert_eq!(record.encode(), data);
+    }
     let Ok(op) = Op::decode(data) else { return };
     assert_eq!(op.encode(), data);
 });

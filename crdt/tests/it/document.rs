@@ -5,6 +5,7 @@ mod copy;
 mod draft;
 mod edits;
 mod layers;
+mod migrations;
 mod refused;
 mod state;
 mod typed;

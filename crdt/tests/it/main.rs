@@ -37,3 +37,5 @@ mod spaces;
 mod trace;
 #[cfg(feature = "net")]
 mod twins;
+#[cfg(feature = "net")]
+mod versions;

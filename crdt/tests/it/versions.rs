@@ -1,0 +1,186 @@
+//! Migrating, finding, listing and deleting documents on real nodes.
+
+use std::{io::Seek as _, time::Duration};
+
+use aether_crdt::{
+    ChangeError, ContentsEvent, ContentsWatch, Document, DocumentError, Space, Spaces,
+    document::{Hydrate, Reconcile, Template, Text},
+};
+use aether_mesh::Node;
+use tokio::time::timeout;
+
+use crate::spaces::{node, until};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default, Hydrate, Reconcile)]
+struct NoteV1 {
+    body: Text,
+}
+
+#[derive(Debug, Default, Hydrate, Reconcile)]
+struct Note {
+    body: Text,
+    tags: Vec<String>,
+}
+
+fn first() -> Template {
+    Template::of(&NoteV1::default()).unwrap()
+}
+
+/// A node without peers, so that the test decides what it learns and when.
+struct Device {
+    _node: Node,
+    spaces: Spaces,
+    space: Space,
+}
+
+impl Device {
+    async fn new() -> Self {
+        let node = node("versions", None).await;
+        let spaces = Spaces::open(&node).await.unwrap();
+        let space = spaces.open_shared("notes", &[1; 32]).await.unwrap();
+        Self { _node: node, spaces, space }
+    }
+
+    async fn pull(&self, other: &Self) {
+        let mut file = tempfile::tempfile().unwrap();
+        other.space.export(file.try_clone().unwrap(), |_| {}).await.unwrap();
+        file.rewind().unwrap();
+        self.spaces.import(file).await.unwrap();
+    }
+
+    fn diary(&self) -> Document {
+        self.space.document_from("diary", &first().migrate(&Note::default()).unwrap())
+    }
+
+    async fn tag(&self, tag: &'static str) {
+        let diary = self.diary();
+        push(&diary, tag).await.unwrap();
+        diary.durable().await.unwrap();
+    }
+
+    async fn has_tags(&self, expected: &[&str]) {
+        until("the tags", async || {
+            let mut tags = self.diary().read::<Note>().await.unwrap().tags;
+            tags.sort();
+            tags == expected
+        })
+        .await;
+    }
+
+    fn documents(&self) -> Vec<String> {
+        self.space.contents().unwrap().documents
+    }
+}
+
+async fn push(document: &Document, tag: &'static str) -> Result<(), ChangeError> {
+    let push = move |note: &mut Note| {
+        note.tags.push(tag.into());
+        Ok(())
+    };
+    document.update(push).await
+}
+
+async fn expect(watch: &mut ContentsWatch, expected: &[ContentsEvent]) {
+    for event in expected {
+        assert_eq!(timeout(TIMEOUT, watch.next()).await.unwrap().unwrap().unwrap(), *event);
+    }
+}
+
+#[tokio::test]
+async fn a_node_without_the_application_lists_finds_and_relays_a_migrated_document() {
+    let laptop = Device::new().await;
+    let phone = Device::new().await;
+    let server = Device::new().await;
+    let mut watch = server.space.watch_contents();
+    laptop.tag("home").await;
+    phone.tag("tax").await;
+    for device in [&laptop, &phone] {
+        server.pull(device).await;
+        expect(&mut watch, &[ContentsEvent::Document("diary".into())]).await;
+    }
+    assert_eq!(server.documents(), ["diary"]);
+    assert!(server.space.find_document("other").await.unwrap().is_none());
+    let found = server.space.find_document("diary").await.unwrap().unwrap();
+    assert_eq!(found.template(), &first());
+    assert_eq!(found.read::<Note>().await.unwrap().tags.len(), 2);
+    phone.pull(&server).await;
+    phone.has_tags(&["home", "tax"]).await;
+}
+
+#[tokio::test]
+async fn maps_are_listed_by_their_first_put_and_watched() {
+    let Device { space, .. } = &Device::new().await;
+    space.map::<u32, u32>("older").put(&1, &1).await.unwrap();
+    let mut watch = space.watch_contents();
+    space.map::<u32, u32>("never put").remove(&1).await.unwrap();
+    for name in ["aether internal", &"long".repeat(300), "older", "newer"] {
+        space.map::<u32, u32>(name).put(&1, &2).await.unwrap();
+    }
+    expect(&mut watch, &["older", "newer"].map(|name| ContentsEvent::Map(name.into()))).await;
+    assert_eq!(space.contents().unwrap().maps, ["newer", "older"]);
+    assert_eq!(space.contents_up_to(1).unwrap().maps, ["newer"]);
+}
+
+#[tokio::test]
+async fn another_template_is_an_error_or_a_warning() {
+    let device = Device::new().await;
+    device.tag("home").await;
+    let other = device.space.document_from("diary", &Template::of(&Note::default()).unwrap());
+    assert!(matches!(other.read::<Note>().await, Err(DocumentError::OtherTemplate { .. })));
+    assert!(push(&other, "tax").await.unwrap_err().to_string().contains("Template::migrate"));
+    assert!(device.space.warnings().await.unwrap().concat().contains("\"diary\""));
+    other.create().await.unwrap();
+    push(&other, "tax").await.unwrap();
+    other.durable().await.unwrap();
+    let found = device.space.find_document("diary").await;
+    assert!(matches!(found, Err(DocumentError::Ambiguous { count: 2, .. })), "{found:?}");
+    other.delete().await.unwrap();
+    assert_eq!(device.documents(), ["diary"]);
+    device.has_tags(&["home"]).await;
+}
+
+#[tokio::test]
+async fn a_deletion_wins_ends_handles_and_frees_the_name() {
+    let laptop = Device::new().await;
+    let phone = Device::new().await;
+    laptop.tag("first").await;
+    phone.pull(&laptop).await;
+    phone.tag("concurrent").await;
+    let held = phone.diary();
+    let mut patches = held.patches().await.unwrap();
+    let mut watch = phone.space.watch_contents();
+    assert!(laptop.space.delete_document("diary").await.unwrap());
+    laptop.pull(&phone).await;
+    phone.pull(&laptop).await;
+    expect(&mut watch, &[ContentsEvent::DocumentDeleted("diary".into())]).await;
+    while timeout(TIMEOUT, patches.next()).await.unwrap().is_some() {}
+    for device in [&laptop, &phone] {
+        assert!(device.documents().is_empty());
+        assert!(device.space.find_document("diary").await.unwrap().is_none());
+        assert!(!device.space.delete_document("diary").await.unwrap());
+        device.tag("again").await;
+    }
+    phone.pull(&laptop).await;
+    phone.has_tags(&["again", "again"]).await;
+    assert_eq!(phone.documents(), ["diary"]);
+    assert!(matches!(held.content().await, Err(DocumentError::Deleted { .. })));
+    assert!(matches!(held.history().await, Err(DocumentError::Deleted { .. })));
+    assert!(push(&held, "late").await.is_err() && held.durable().await.is_err());
+    held.delete().await.unwrap();
+    assert_eq!(phone.documents(), ["diary"], "an old handle doesn't delete the new document");
+}
+
+#[tokio::test]
+async fn a_document_with_only_pending_edits_is_deleted() {
+    let device = Device::new().await;
+    for generation in 0..3 {
+        let diary = device.diary();
+        assert_eq!(diary.generation(), generation);
+        push(&diary, "pending").await.unwrap();
+        assert!(device.space.delete_document("diary").await.unwrap());
+    }
+    let text = device.space.document_from("diary", &Template::text());
+    text.check_template().await.unwrap();
+}
