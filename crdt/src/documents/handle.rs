@@ -439,9 +439,10 @@ impl Document {
     /// The changes can't be read.
     pub async fn history(&self) -> Result<Vec<Revision>, DocumentError> {
         let listing = self.listing.clone();
+        let template = self.template.clone();
         blocking(&self.space, move |space| {
             listing.check_present()?;
-            Ok(history::read(space, &listing.collection)?)
+            Ok(history::read(space, &listing.collection, &template)?)
         })
         .await
     }

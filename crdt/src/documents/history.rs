@@ -1,16 +1,17 @@
 //! Document history: the changes with their authors and times.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use aether_core::PublicKey;
 use aether_store::ReadError;
 
-use super::proto::{ActorId, Change, ChangeHash};
+use super::proto::{Change, ChangeHash, template::Template};
 use crate::{
     log::proto::{
-        change::op::read_op,
+        change::outline::changes_in,
         entry::Collection,
-        id::{EntryId, Position},
-        map::Feeds as _,
-        store::{self, BranchFilter},
+        id::EntryId,
+        store::{self, DocumentLog, Source},
         time::Hybrid,
     },
     replication::Space,
@@ -21,7 +22,7 @@ use crate::{
 pub struct Revision {
     /// The hash that identifies the change in versions.
     pub change: ChangeHash,
-    /// The entry that carries the change.
+    /// The entry in which the author signed the change.
     pub entry: EntryId,
     /// The author of the change.
     pub author: PublicKey,
@@ -32,32 +33,60 @@ pub struct Revision {
     /// The changes that this one depends on.
     pub deps: Vec<ChangeHash>,
     /// Whether the change is part of the document's state. It isn't if it is on a losing branch of
-    /// a forked feed.
+    /// a forked feed, or while a change that it depends on is missing.
     pub counts: bool,
 }
 
-pub(super) fn read(space: &Space, document: &Collection) -> Result<Vec<Revision>, ReadError> {
-    let (store, names) = (space.storage(), space.feeds());
-    let (mut all, mut counting) = (Vec::new(), BranchFilter::default());
-    for found in store::changes(store, document, Position::ZERO) {
-        let (_, local, tip) = found?;
-        let Some(entry) = store::entry(store, local, tip)? else { continue };
-        let (header, feed) = (entry.header(), names.feed(local));
-        let counts = counting.counts(store, local, header)?;
-        for (of, op) in entry.payload().ops() {
-            let Some((slot, chunk)) = read_op(op).filter(|_| of == document) else { continue };
-            let actor = ActorId::of(&space.id(), document, &feed, slot);
-            let Ok(change) = Change::decode(chunk, &actor) else { continue };
-            all.push(Revision {
-                change: change.hash,
-                entry: header.id(),
-                author: feed.author,
-                time: header.time(),
-                operations: change.rows.len(),
-                deps: change.deps,
-                counts,
-            });
+pub(super) fn read(
+    space: &Space,
+    document: &Collection,
+    template: &Template,
+) -> Result<Vec<Revision>, ReadError> {
+    let mut all: Vec<Revision> = Vec::new();
+    let mut listed = BTreeMap::new();
+    let mut has_copies = false;
+    store::visit_entries(space.storage(), *document, |_, entry, source| {
+        has_copies |= source == Source::Copy;
+        let header = entry.header();
+        for (outline, chunk) in changes_in(entry, *document) {
+            let Ok(change) = Change::decode(chunk, &outline.actor) else { continue };
+            let index = *listed.entry(change.hash).or_insert(all.len());
+            if index == all.len() {
+                all.push(Revision {
+                    change: change.hash,
+                    entry: header.id(),
+                    author: header.author(),
+                    time: header.time(),
+                    operations: change.rows.len(),
+                    deps: change.deps,
+                    counts: false,
+                });
+            }
+            all[index].counts |= source != Source::LosingBranch;
+        }
+    })?;
+    if has_copies {
+        let counted = DocumentLog::read(space.storage(), *document)?.counted;
+        all.iter_mut().for_each(|revision| revision.counts = counted.contains(&revision.change));
+    }
+    discount_orphans(&mut all, template);
+    Ok(all)
+}
+
+/// Clears `counts` for the revisions that depend, directly or not, on a change that doesn't count.
+fn discount_orphans(all: &mut [Revision], template: &Template) {
+    let counted = all.iter().filter(|revision| revision.counts).map(|revision| revision.change);
+    let counted: BTreeSet<_> = counted.chain(template.change().map(|(hash, _)| *hash)).collect();
+    let mut dependents: BTreeMap<ChangeHash, Vec<usize>> = BTreeMap::new();
+    for (index, revision) in all.iter().enumerate() {
+        revision.deps.iter().for_each(|dep| dependents.entry(*dep).or_default().push(index));
+    }
+    let mut absent: Vec<_> =
+        dependents.keys().filter(|dep| !counted.contains(dep)).copied().collect();
+    while let Some(change) = absent.pop() {
+        for index in dependents.remove(&change).unwrap_or_default() {
+            all[index].counts = false;
+            absent.push(all[index].change);
         }
     }
-    Ok(all)
 }

@@ -1,12 +1,9 @@
 //! An open document: held in memory and kept up to date with the store.
 
-use std::collections::{BTreeSet, VecDeque};
-
 use aether_core::{
     Time,
     wire::{Reader, Writer as Bytes},
 };
-use aether_store::ReadError;
 use autosurgeon::{Hydrate, Reconcile};
 
 use super::{
@@ -14,13 +11,14 @@ use super::{
     actor_slots::ActorSlots,
     draft::Branch,
     lanes::Leases,
+    limits,
     proto::{
-        ActorId, Change, ChangeHash,
+        ActorId, ChangeHash,
         body::{Broken, Settings},
         content::TextUnit,
         draft,
         edit::{Edit, EditError},
-        state::{Config, Document, Output, Received},
+        state::{Config, Document, LogReader, Output, Received},
         template::{self, Template},
         view::View,
         weight::DEFAULT_LIMIT,
@@ -28,24 +26,17 @@ use super::{
 };
 use crate::{
     log::proto::{
-        change::op::{read_op, write_op},
+        change::{derived, op::write_op, outline::Outline},
         entry::Collection,
-        feed::Tip,
         id::{FeedId, Position},
-        map::Feeds as _,
-        store::{self, BranchFilter},
         time::Wall,
     },
-    replication::{Space, Writer},
+    replication::{Space, Writer, proto::replica::Usage},
 };
 
-/// The number of entries read per batch.
-const CHUNK: usize = 256;
 /// Minimum bytes of new entries before a new snapshot is written. The new entries must also be at
 /// least as large as the previous snapshot.
 const MIN_NEW_BYTES: usize = 64 << 10;
-/// Maximum number of unapplied entries that a snapshot may list, to be read again after loading it.
-const MAX_MISSING: usize = 4096;
 
 /// The identity of a document and its local writer.
 #[derive(Clone, Debug)]
@@ -71,19 +62,10 @@ pub(super) struct OpenDocument {
     state: Document,
     /// The slot of the local actor.
     slot: u8,
-    counting: BranchFilter,
-    /// The position up to which all entries have been received.
-    at: Position,
-    /// Entries with a change that is waiting for dependencies, or didn't fit in the buffer.
-    missing: BTreeSet<Position>,
-    is_full: bool,
-    /// Whether this task itself wrote all of this node's entries after position `at`.
-    is_caught_up: bool,
-    /// This node's own changes found while catching up, each with its actor slot. `own_slot` is the
-    /// slot recorded in the snapshot.
-    own: Vec<(u8, ChangeHash)>,
+    log: LogReader,
+    /// The slot recorded in the snapshot.
     own_slot: u8,
-    /// The size of the last snapshot, and of the entries since, in bytes.
+    /// The size of the last snapshot, and of the local entries since, in bytes.
     snapshot_len: usize,
     new_bytes: usize,
     now: Time,
@@ -103,8 +85,8 @@ impl OpenDocument {
         loop {
             let mut open_doc = Self::open_in(context.clone(), stored, slot, now, wall)?;
             match open_doc.next_slot()? {
-                next if next == slot => {
-                    open_doc.is_caught_up = true;
+                next if next == open_doc.slot => {
+                    open_doc.state.set_quiet(false);
                     return Ok(open_doc);
                 }
                 next => slot = next,
@@ -125,21 +107,17 @@ impl OpenDocument {
                 unit: TextUnit::default(),
                 limit: DEFAULT_LIMIT,
             })),
+            log: LogReader::new(context.space.id(), context.collection, context.writer.feed),
             context,
             slot,
-            counting: BranchFilter::default(),
-            at: Position::ZERO,
-            missing: BTreeSet::new(),
-            is_full: false,
-            is_caught_up: false,
-            own: Vec::new(),
             own_slot: 0,
-            snapshot_len: stored.map_or(0, <[u8]>::len),
+            snapshot_len: 0,
             new_bytes: 0,
             now,
             wall,
         };
-        let snapshot = stored.and_then(Snapshot::decode);
+        open_doc.state.set_quiet(true);
+        let snapshot = stored.and_then(|bytes| Snapshot::decode(bytes, open_doc.log.clone()));
         if let Some(snapshot) = &snapshot
             && snapshot.feed == open_doc.context.writer.feed
         {
@@ -147,9 +125,10 @@ impl OpenDocument {
         }
         match snapshot.map(|snapshot| open_doc.state.wake(snapshot.document).map(|()| snapshot)) {
             Some(Ok(snapshot)) => {
-                open_doc.at = snapshot.at;
-                open_doc.missing.extend(snapshot.missing);
-                open_doc.receive_missing()?;
+                open_doc.snapshot_len = snapshot.document.len();
+                open_doc.log = snapshot.log;
+                let rows = open_doc.context.space.storage();
+                open_doc.log.receive_missing(now, rows, &mut open_doc.state)?;
             }
             other => {
                 if let Some(Err(error)) = other {
@@ -162,6 +141,9 @@ impl OpenDocument {
             }
         }
         open_doc.catch_up(now)?;
+        if open_doc.is_stale() {
+            open_doc.recount(open_doc.writer())?;
+        }
         open_doc.state.settle();
         if open_doc.state.is_awake() { Ok(open_doc) } else { Err(DocumentError::Broken) }
     }
@@ -189,8 +171,9 @@ impl OpenDocument {
         let slot = |(slot, change): (u8, ChangeHash)| {
             if body.index().contains(&change) { slot } else { slot.saturating_add(1) }
         };
-        let own = std::mem::take(&mut self.own);
-        let last = own.into_iter().map(slot).fold(self.slot.max(self.own_slot), u8::max);
+        let own = self.log.take_own().into_iter();
+        let own = own.filter(|(slot, _)| !self.context.slots.is_lane(*slot));
+        let last = own.map(slot).fold(self.slot.max(self.own_slot), u8::max);
         Ok(self.context.slots.resume(last))
     }
 
@@ -228,6 +211,9 @@ impl OpenDocument {
 
     /// Encodes a local change by actor `by` as an entry operation.
     pub(super) fn op(&self, by: &ActorId, chunk: &[u8]) -> Vec<u8> {
+        if *by != actor(&self.context, self.slot) && derived::actor(chunk).is_some() {
+            return derived::write_op(chunk);
+        }
         let mut slots = std::iter::once(self.slot).chain((0..=u8::MAX).rev());
         let slot = slots.find(|slot| actor(&self.context, *slot) == *by);
         write_op(slot.unwrap_or(self.slot), chunk)
@@ -260,6 +246,7 @@ impl OpenDocument {
             // This node has switched to another feed since the draft was created.
             return Err(draft::MergeError::Base.into());
         }
+        self.revive(branch.draft.base().to_vec())?;
         let merged = self.state.merge(self.now, &mut branch.draft);
         Ok(merged.ok_or(DocumentError::Broken)??)
     }
@@ -272,6 +259,9 @@ impl OpenDocument {
         }
         let actor = actor(&self.context, slot);
         for (index, change) in changes.into_iter().enumerate() {
+            if let Some(outline) = Outline::of(&change).filter(|outline| outline.actor == actor) {
+                self.revive(outline.deps)?;
+            }
             let adopted = self.state.adopt(self.now, change, actor);
             adopted.map_err(|source| LaneError::Refused { index, source })?;
         }
@@ -286,128 +276,43 @@ impl OpenDocument {
         self.catch_up(self.now)?;
         let version = self.version()?;
         let changes = self.state.body().and_then(|body| body.changes_since(since).ok());
-        Ok((ChangeBatch { changes: changes.ok_or(DocumentError::Broken)?, version }, self.at))
+        Ok((
+            ChangeBatch { changes: changes.ok_or(DocumentError::Broken)?, version },
+            self.log.position(),
+        ))
     }
 
     /// Receives all stored entries that haven't been received yet.
     pub(super) fn catch_up(&mut self, now: Time) -> Result<(), DocumentError> {
         self.now = now;
-        loop {
-            let store = self.context.space.storage();
-            let some = store::changes(store, &self.context.collection, self.at).take(CHUNK);
-            let some = some.collect::<Result<Vec<_>, _>>()?;
-            for (at, local, tip) in &some {
-                self.receive(*at, *local, *tip)?;
-                self.at = *at;
-            }
-            if some.len() < CHUNK {
-                break;
-            }
-        }
-        if self.state.waiting() == 0 && !self.is_full {
-            self.missing.clear();
-        } else if self.state.waiting() == 0 {
-            self.is_full = false;
-            self.receive_missing()?;
-        }
-        Ok(())
+        Ok(self.log.catch_up(now, self.context.space.storage(), &mut self.state)?)
     }
 
-    fn receive_missing(&mut self) -> Result<(), DocumentError> {
-        let missing = std::mem::take(&mut self.missing);
-        let store = self.context.space.storage();
-        let mut found = VecDeque::new();
-        for at in missing {
-            let mut from = store::changes(store, &self.context.collection, at.before());
-            if let Some((there, local, tip)) = from.next().transpose()?
-                && there == at
-            {
-                found.push_back((at, local, tip));
-            }
-        }
-        for (at, local, tip) in found {
-            self.receive(at, local, tip)?;
-        }
-        Ok(())
+    /// Brings back those of these changes that were revoked, since a local change builds on them.
+    fn revive(&mut self, changes: Vec<ChangeHash>) -> Result<(), DocumentError> {
+        Ok(self.log.revive(self.now, self.context.space.storage(), &mut self.state, changes)?)
     }
 
-    fn receive(&mut self, at: Position, local: u32, tip: Tip) -> Result<(), ReadError> {
-        let (store, names) = (self.context.space.storage(), self.context.space.feeds());
-        let feed = names.feed(local);
-        if self.is_caught_up && feed == self.context.writer.feed {
-            return Ok(());
-        }
-        let Some(entry) = store::entry(store, local, tip)? else { return Ok(()) };
-        if !self.counting.counts(store, local, entry.header())? {
-            return Ok(());
-        }
-        self.new_bytes += entry.payload().as_bytes().len();
-        for (of, op) in entry.payload().ops() {
-            let Some((slot, chunk)) = read_op(op).filter(|_| *of == self.context.collection) else {
-                continue;
-            };
-            let actor = ActorId::of(&self.context.space.id(), of, &feed, slot);
-            if feed == self.context.writer.feed
-                && !self.context.slots.is_lane(slot)
-                && let Ok(change) = Change::decode(chunk, &actor)
-            {
-                self.own.push((slot, change.hash));
-            }
-            match self.state.receive(self.now, chunk, &actor, |_| true) {
-                Ok(Received::Waiting) => drop(self.missing.insert(at)),
-                Ok(Received::Full) => {
-                    self.is_full = true;
-                    self.missing.insert(at);
-                }
-                // Malformed changes are never stored, and a document is reopened after an Automerge
-                // panic, so errors need no handling here.
-                Ok(Received::Taken | Received::Void(_) | Received::Asleep) | Err(_) => {}
-            }
-        }
-        Ok(())
+    /// Whether the document needs a [recount](Self::recount).
+    pub(super) const fn is_stale(&self) -> bool {
+        self.log.is_stale()
     }
 
-    /// Rebuilds the document after log entries have been invalidated or restored.
+    /// Rebuilds the document after log entries have been invalidated or restored. All local edits
+    /// must be stored.
     pub(super) fn recount(&mut self, writer: Writer) -> Result<(), DocumentError> {
         self.context.writer.rebuilt = writer.rebuilt;
-        let (store, names) = (self.context.space.storage(), self.context.space.feeds());
-        let (mut counting, mut counted) = (BranchFilter::default(), BTreeSet::new());
-        counted.extend(self.context.template.change().map(|(hash, _)| *hash));
-        for found in store::changes(store, &self.context.collection, Position::ZERO) {
-            let (_, local, tip) = found?;
-            let Some(entry) = store::entry(store, local, tip)? else { continue };
-            if !counting.counts(store, local, entry.header())? {
-                continue;
-            }
-            for (of, op) in entry.payload().ops() {
-                let Some((slot, chunk)) = read_op(op).filter(|_| *of == self.context.collection)
-                else {
-                    continue;
-                };
-                let actor = ActorId::of(&self.context.space.id(), of, &names.feed(local), slot);
-                counted.extend(Change::decode(chunk, &actor).ok().map(|change| change.hash));
-            }
-        }
-        self.counting = counting;
         self.snapshot_len = 0;
-        self.state.flush();
-        // Keep the local changes that aren't stored yet.
-        let leases = self.context.reserve_lanes()?;
-        let own = leases.slots().chain([self.slot]);
-        let own: Vec<_> = own.map(|slot| actor(&self.context, slot)).collect();
-        let fresh = self.context.slots.renew();
-        let is_own = |hash: &ChangeHash, of: &ActorId| own.contains(of) && !counted.contains(hash);
-        let moved = self.state.recount(
-            |hash, of| counted.contains(hash) || is_own(hash, of),
-            actor(&self.context, fresh),
-        );
-        if moved {
-            self.slot = fresh;
+        self.new_bytes += self.log.bytes_read();
+        self.context.reserve_lanes()?;
+        let mut slot = self.slot;
+        let fresh = || {
+            slot = self.context.slots.renew();
+            actor(&self.context, slot)
+        };
+        if self.log.recount(self.now, self.context.space.storage(), &mut self.state, fresh)? {
+            self.slot = slot;
         }
-        (self.at, self.is_full) = (Position::ZERO, false);
-        self.missing.clear();
-        self.catch_up(self.now)?;
-        self.state.settle();
         Ok(())
     }
 
@@ -479,14 +384,22 @@ impl OpenDocument {
         body.map(|body| body.index().weight()).ok_or(DocumentError::Broken)
     }
 
+    /// Returns the limits that the document is near.
+    pub(super) fn near_limits(&self) -> Vec<Usage> {
+        let Some(index) = self.state.body().map(|body| body.index()) else { return Vec::new() };
+        let slot = self.context.slots.last();
+        limits::near(self.context.collection, index.weight(), index.actor_count(), slot)
+    }
+
     /// Closes the document and returns its snapshot, if one is worth writing.
     pub(super) fn close(mut self) -> Option<Vec<u8>> {
-        let is_worth = self.new_bytes >= MIN_NEW_BYTES.max(self.snapshot_len)
-            && self.missing.len() <= MAX_MISSING;
-        let saved = self.state.sleep().filter(|_| is_worth)?;
-        let missing = self.missing.into_iter().collect();
-        let (feed, slot) = (self.context.writer.feed, self.context.slots.last());
-        Some(Snapshot { at: self.at, feed, slot, missing, document: &saved.file }.encode())
+        if self.new_bytes + self.log.bytes_read() < MIN_NEW_BYTES.max(self.snapshot_len) {
+            return None;
+        }
+        let saved = self.state.sleep()?;
+        let feed = self.context.writer.feed;
+        let slot = self.context.slots.last();
+        Snapshot { feed, slot, log: self.log, document: &saved.file }.encode()
     }
 
     /// Counts bytes of local entries towards the snapshot threshold.
@@ -503,48 +416,41 @@ fn actor(context: &DocumentContext, slot: u8) -> ActorId {
     ActorId::of(&context.space.id(), &context.collection, &context.writer.feed, slot)
 }
 
-/// A document snapshot, format version 1.
+/// A document snapshot, format version 2. One of version 1 may have skipped copies and derived
+/// changes, so its document is read from the entries once more.
 ///
 /// | bytes | field |
 /// |---|---|
 /// | 1 | version |
-/// | 8 | position of the last included entry |
 /// | 40, 1 | the local feed at the time, and its last actor slot |
-/// | 4, 8 each | positions of earlier entries with waiting changes, to be read again |
+/// | 24 or more | the output of [`LogReader::bookmark`] |
 /// | rest | the output of [`Document::sleep`] |
 struct Snapshot<'a> {
-    at: Position,
     feed: FeedId,
     slot: u8,
-    missing: Vec<Position>,
+    log: LogReader,
     document: &'a [u8],
 }
 
 impl<'a> Snapshot<'a> {
-    fn encode(&self) -> Vec<u8> {
-        let mut writer = Bytes::with_capacity(54 + 8 * self.missing.len() + self.document.len());
-        writer.u8(1).u64(self.at.as_number());
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Option<Vec<u8>> {
+        let mut writer = Bytes::default();
+        writer.u8(Self::VERSION);
         self.feed.write(&mut writer);
-        writer.u8(self.slot);
-        writer.u32(
-            u32::try_from(self.missing.len()).expect("the number of missing entries fits in a u32"),
-        );
-        for at in &self.missing {
-            writer.u64(at.as_number());
-        }
-        writer.slice(self.document);
-        writer.finish()
+        writer.u8(self.slot).slice(&self.log.bookmark()?).slice(self.document);
+        Some(writer.finish())
     }
 
-    /// Decodes a snapshot. Returns `None` if it has another version or is truncated.
-    fn decode(bytes: &'a [u8]) -> Option<Self> {
+    /// Decodes a snapshot, given a new reader. Returns `None` if it has another version or is
+    /// truncated.
+    fn decode(bytes: &'a [u8], log: LogReader) -> Option<Self> {
         let mut reader = Reader::new(bytes);
-        (reader.u8().ok()? == 1).then_some(())?;
-        let at = Position::from_number(reader.u64().ok()?);
-        let (feed, slot) = (FeedId::read(&mut reader).ok()?, reader.u8().ok()?);
-        let count = reader.u32().ok()?;
-        let missing = (0..count).map(|_| Some(Position::from_number(reader.u64().ok()?)));
-        let missing = missing.collect::<Option<_>>()?;
-        Some(Self { at, feed, slot, missing, document: reader.rest() })
+        (reader.u8().ok()? == Self::VERSION).then_some(())?;
+        let feed = FeedId::read(&mut reader).ok()?;
+        let slot = reader.u8().ok()?;
+        let (log, document) = log.resume(reader.rest()).ok()?;
+        Some(Self { feed, slot, log, document })
     }
 }

@@ -276,11 +276,7 @@ impl DocumentTask {
             return Ok(());
         }
         // Finish outstanding writes first, or the reopened document would have only some of them.
-        while self.writing.is_some() || !self.unwritten.is_empty() {
-            self.write().await;
-            let done = written(&mut self.writing).await;
-            self.on_written(done);
-        }
+        self.finish_writes().await;
         if self.panics > 1 {
             return Err(DocumentError::Broken);
         }
@@ -411,7 +407,23 @@ impl DocumentTask {
         self.roll_back(RollbackReason::Write(WriteFailed::Left));
     }
 
+    /// Commits the pending edits, and waits until all local changes are stored or rolled back.
+    async fn finish_writes(&mut self) {
+        self.with_document(OpenDocument::flush).await;
+        self.drain();
+        while self.writing.is_some() || !self.unwritten.is_empty() {
+            self.write().await;
+            if self.writing.is_none() {
+                break;
+            }
+            let done = written(&mut self.writing).await;
+            self.on_written(done);
+        }
+    }
+
     async fn recount(&mut self) {
+        // Local edits may build on revoked changes. Storing them makes the replica copy those.
+        self.finish_writes().await;
         let writer = self.space.request(|space, reply| Request::Writer { space, reply }).await;
         let Some(writer) = writer.flatten() else { return };
         self.read(move |open_doc| open_doc.recount(writer)).await;
@@ -459,6 +471,9 @@ impl DocumentTask {
 
     /// Handles outputs, starts the next write and notifies waiters.
     async fn advance(&mut self) {
+        if self.open_doc.as_ref().is_some_and(|open_doc| open_doc.is_stale()) {
+            self.recount().await;
+        }
         self.drain();
         if self.is_broken() {
             self.panics += 1;
@@ -534,6 +549,10 @@ impl DocumentTask {
         let count = ops.len() as u64;
         let (reply, answer) = oneshot::channel();
         let (space, document) = (self.space.id(), self.collection);
+        let near = self.open_doc.as_ref().map_or_else(Vec::new, |open_doc| open_doc.near_limits());
+        for usage in near {
+            self.space.notify(Request::NearLimit { space, usage }).await;
+        }
         self.space.notify(Request::Append { space, document, feed, ops, listing, reply }).await;
         self.writing = Some((count, answer));
     }
@@ -594,16 +613,7 @@ impl DocumentTask {
 
     /// Writes the remaining edits and unloads the document once it has no more users.
     async fn shutdown(mut self) {
-        self.with_document(OpenDocument::flush).await;
-        self.drain();
-        while self.writing.is_some() || !self.unwritten.is_empty() {
-            self.write().await;
-            if self.writing.is_none() {
-                break;
-            }
-            let done = written(&mut self.writing).await;
-            self.on_written(done);
-        }
+        self.finish_writes().await;
         self.advance().await;
         self.close().await;
         self.listing.on_end();

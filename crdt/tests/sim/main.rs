@@ -7,3 +7,4 @@
 mod feeds;
 mod partitions;
 mod presence;
+mod removals;

@@ -198,15 +198,25 @@ impl Body {
         if self.accepted.is_empty() {
             return if self.is_broken() { Err(Broken) } else { Ok(Vec::new()) };
         }
-        let changes = std::mem::take(&mut self.accepted);
         let touched = std::mem::take(&mut self.touched);
         let before = Baseline::of(self, touched)?;
+        self.apply_quietly()?;
+        before.diff(self)
+    }
+
+    /// Like [`apply`](Self::apply), but computes no patches.
+    pub(super) fn apply_quietly(&mut self) -> Result<(), Broken> {
+        if self.accepted.is_empty() {
+            return if self.is_broken() { Err(Broken) } else { Ok(()) };
+        }
+        self.touched = Touched::default();
+        let changes = std::mem::take(&mut self.accepted);
         let mut document = self.take_document()?;
         guarded(|| document.apply_changes(changes))?.map_err(|_| Broken)?;
         self.core = Core::Idle(document);
         let taken = std::mem::take(&mut self.accepted_op);
         self.indexed_mut()?.advance_to(taken);
-        before.diff(self)
+        Ok(())
     }
 
     /// Returns the patches that turn `earlier`, an older instance of this document, into this one.

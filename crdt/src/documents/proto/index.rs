@@ -174,6 +174,16 @@ impl Index {
         self.changes.contains_key(hash)
     }
 
+    /// Returns the number of actors that have written.
+    pub const fn actor_count(&self) -> usize {
+        self.logs.len()
+    }
+
+    /// Returns all changes with their actors.
+    pub(super) fn changes(&self) -> impl Iterator<Item = (&ChangeHash, &ActorId)> {
+        self.changes.iter().map(|(hash, (log, _))| (hash, &self.logs[*log as usize].actor))
+    }
+
     /// Returns the number of changes by an actor.
     pub fn written_by(&self, actor: &ActorId) -> u32 {
         self.log_of(actor).map_or(0, |log| self.counts(log).0)

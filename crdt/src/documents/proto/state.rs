@@ -29,6 +29,7 @@
 //! This module has no clock and does no I/O: the caller passes in the time and takes actions from
 //! [`poll_output`](Document::poll_output).
 
+mod log_reader;
 mod merge;
 mod rebuild;
 mod types;
@@ -38,6 +39,7 @@ mod waiting;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use aether_core::Time;
+pub use log_reader::LogReader;
 pub use types::{Config, Origin, Output, Received, SavedDocument};
 use waiting::WaitingChange;
 
@@ -78,6 +80,8 @@ pub struct Document {
     /// For each missing dependency, the changes that are waiting for it.
     waiters: BTreeMap<ChangeHash, BTreeSet<ChangeHash>>,
     void: BTreeMap<ChangeHash, VoidReason>,
+    /// Whether remote changes are applied without computing their patches.
+    is_quiet: bool,
     outputs: VecDeque<Output>,
 }
 
@@ -103,6 +107,7 @@ impl Document {
             waiting_bytes: 0,
             waiters: BTreeMap::new(),
             void: BTreeMap::new(),
+            is_quiet: false,
             outputs: VecDeque::new(),
         }
     }
@@ -123,6 +128,12 @@ impl Document {
             self.body = Some(Body::load(file, self.config.settings)?);
         }
         Ok(())
+    }
+
+    /// Sets whether remote changes are applied without patches, which is faster while nobody has
+    /// read the document yet.
+    pub const fn set_quiet(&mut self, is_quiet: bool) {
+        self.is_quiet = is_quiet;
     }
 
     /// Whether the document is loaded.
@@ -287,7 +298,11 @@ impl Document {
         self.apply_at = None;
         self.has_own_unapplied = false;
         let Some(body) = &mut self.body else { return };
-        match body.apply() {
+        let applied = match self.is_quiet {
+            true => body.apply_quietly().map(|()| Vec::new()),
+            false => body.apply(),
+        };
+        match applied {
             Ok(patches) if patches.is_empty() => {}
             Ok(patches) => self.outputs.push_back(Output::Patches(Origin::Remote, patches)),
             Err(Broken) => self.on_broken(),

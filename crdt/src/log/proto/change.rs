@@ -53,8 +53,10 @@
 
 mod chunk;
 mod column;
+pub mod copy;
 pub mod derived;
 pub mod op;
+pub(crate) mod outline;
 mod rows;
 
 use std::fmt;

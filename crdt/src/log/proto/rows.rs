@@ -19,6 +19,7 @@
 //! | 0 | unused |
 //! | 1, 2, 16 | [maps, sets, counters and registers](crate::proto::map) |
 //! | 3 to 15, 17 | the replica: its entries, feeds and positions |
+//! | 25 to 28 | the replica: revoked entries that others may need |
 //! | 31 | the replica: the proof that this node was expelled |
 //!
 //! An [`Overlay`] combines a base with the changes that aren't durable yet.

@@ -16,11 +16,15 @@
 
 mod catalog;
 mod discarded;
+mod document_log;
 mod documents;
 mod layout;
+mod overwrites;
 mod pages;
 mod revocation;
 pub mod salvage;
+mod shelf;
+mod spares;
 mod walk;
 
 use std::{
@@ -31,6 +35,8 @@ use std::{
 use aether_core::PublicKey;
 
 use self::discarded::{Discarded, DropScan};
+#[cfg(feature = "net")]
+pub(crate) use self::document_log::{Source, visit_entries};
 pub use self::{
     catalog::{Catalog, FeedRecord},
     discarded::Dropped,
@@ -38,6 +44,7 @@ pub use self::{
     revocation::Staged,
     walk::{Stored, Walker},
 };
+pub(crate) use self::{document_log::DocumentLog, overwrites::Overwrites, spares::spare_with};
 use super::{
     entry::{Authority, Checked, Collection, Entry, Header, Kind, Payload},
     feed::{Evidence, Feed, Kept as _, Node, Nodes, Placed, Tip},
@@ -81,6 +88,8 @@ pub struct EntryStore<R> {
     /// payloads.
     discarded: BTreeMap<FeedId, Discarded>,
     dropping: Option<DropScan>,
+    spares: spares::Spares,
+    revoked: overwrites::Revoked,
 }
 
 impl<R: Rows> EntryStore<R> {
@@ -107,6 +116,8 @@ impl<R: Rows> EntryStore<R> {
         let has_credentials = scan_prefix(&rows, &layout::credentials()).next().is_some();
         Ok(Self {
             discarded: discarded::read(&rows)?,
+            spares: spares::Spares::read(&rows)?,
+            revoked: overwrites::Revoked::default(),
             rows,
             catalog,
             last,

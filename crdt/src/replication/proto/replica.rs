@@ -69,6 +69,9 @@
 //!     the peer's. A peer reports its clock when it rejects an entry as too early.
 //! 17. **Warnings.** Users are warned of clock skew beyond what peers tolerate, and of an entry
 //!     with this node's key that it didn't write, which means that another node has the key.
+//! 18. **Edits on revoked entries** are upheld. Within the input that revokes, a replica that may
+//!     write [copies](crate::proto::document::change::copy) the entries that remaining document
+//!     changes depend on, and removes again the map values that remaining members overwrote.
 //!
 //! Invariants: two replicas with equal digests retain the same entries. An entry reported as
 //! written or acknowledged survives every crash, unless a [fork](crate::proto::feed) rule evicts
@@ -83,6 +86,7 @@
 //! changes. The driver writes them in order and reports when they are synced. A read error is
 //! treated like a failed write. One stream per peer carries messages in order.
 
+mod carrying;
 mod coverage;
 mod delivery;
 mod discarding;
@@ -92,6 +96,7 @@ mod ingest;
 mod late_feeds;
 mod limits;
 mod members;
+mod reissuing;
 mod session;
 mod staging;
 mod types;
@@ -110,13 +115,8 @@ use rand_chacha::{
     rand_core::{Rng as _, SeedableRng as _},
 };
 
-pub use self::{
-    delivery::{Delivery, SyncError},
-    limits::{Limit, Usage},
-    session::SyncPeer,
-    types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
-};
 use self::{
+    carrying::Carrying,
     discarding::DropSchedule,
     expulsion::Expulsion,
     ingest::IngestError,
@@ -124,6 +124,12 @@ use self::{
     session::{BranchLimiter, Session, SessionId},
     staging::ChainFetch,
     warnings::Warnings,
+};
+pub use self::{
+    delivery::{Delivery, SyncError},
+    limits::{Limit, Usage},
+    session::SyncPeer,
+    types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
 };
 use super::sync::{Notice, Row, digest};
 use crate::log::proto::{
@@ -242,6 +248,7 @@ pub struct Replica<B: Base> {
     rebuilt: (Time, Duration),
     /// The schedule for dropping discarded payloads, if any remain.
     dropping: Option<DropSchedule>,
+    carrying: Carrying,
     failed: bool,
     outputs: VecDeque<Output>,
 }
@@ -313,6 +320,7 @@ impl<B: Base> Replica<B> {
             unsynced: VecDeque::new(),
             rebuilt: (Time::ZERO, Duration::ZERO),
             dropping: None,
+            carrying: Carrying::default(),
             failed: false,
             outputs: VecDeque::new(),
             config,
@@ -590,7 +598,7 @@ impl<B: Base> Protocol for Replica<B> {
                 self.outputs.push_back(Output::Close { peer, fault: None });
             }
             _ if self.failed => token.into_iter().for_each(|token| self.refuse_failed(token)),
-            _ => match self.on_input(now, input) {
+            _ => match self.on_input(now, input).and_then(|()| self.carry(now)) {
                 Ok(()) => self.seal(),
                 Err(error) => {
                     self.outputs.push_back(Output::Unreadable { error: error.to_string() });
@@ -611,7 +619,7 @@ impl<B: Base> Protocol for Replica<B> {
         }
         let dropping = self.dropping.map(|dropping| dropping.due);
         let sessions = self.sessions.values().map(Session::deadline).filter(|at| *at < Time::MAX);
-        sessions.chain(self.rebuild_due()).chain(dropping).min()
+        sessions.chain(self.rebuild_due()).chain(dropping).chain(self.carry_due()).min()
     }
 }
 

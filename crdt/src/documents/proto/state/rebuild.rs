@@ -45,18 +45,23 @@ impl Document {
         counts: impl Fn(&ChangeHash, &ActorId) -> bool,
         fresh: ActorId,
     ) -> bool {
+        let gone = self.forget_uncounted(counts);
+        self.set_aside(&gone, fresh)
+    }
+
+    /// Forgets the rejected and waiting changes, and returns the applied ones that don't count.
+    pub(super) fn forget_uncounted(
+        &mut self,
+        counts: impl Fn(&ChangeHash, &ActorId) -> bool,
+    ) -> BTreeSet<ChangeHash> {
         self.settle();
         for hash in self.waiting.keys().copied().collect::<Vec<_>>() {
             self.remove_waiting(&hash);
         }
         self.void.clear();
-        let Some(body) = self.body.as_mut() else { return false };
-        let Ok(changes) = body.changes() else {
-            self.on_broken();
-            return false;
-        };
-        let gone = changes.iter().filter(|(actor, change)| !counts(&change.hash, actor));
-        self.set_aside(&gone.map(|(_, change)| change.hash).collect(), fresh)
+        self.make_ready();
+        let applied = self.body.iter().flat_map(|body| body.index().changes());
+        applied.filter(|(hash, actor)| !counts(hash, actor)).map(|(hash, _)| *hash).collect()
     }
 
     fn rebuild(
@@ -99,7 +104,7 @@ impl Document {
                 return Some(Err(Broken));
             }
         }
-        let diff = new.apply().and_then(|_| new.differences(body));
+        let diff = new.apply_quietly().and_then(|()| new.differences(body));
         let patches = match diff {
             Ok(patches) => patches,
             Err(broken) => return Some(Err(broken)),

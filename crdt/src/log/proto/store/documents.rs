@@ -181,6 +181,7 @@ impl<R: Rows> EntryStore<R> {
         let tip = super::tip(&entry.header().id());
         for document in of(entry) {
             self.rows.put(layout::change(document, at), layout::order_value(local, tip))?;
+            self.note_dependents(entry, *document)?;
         }
         Ok(())
     }

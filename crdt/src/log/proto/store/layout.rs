@@ -16,6 +16,10 @@
 //! | 14 | feed (40) | the first header of a feed with no retained entries |
 //! | 15 | feed (40), number (8), hash (32) | a staged entry: length of its header (4), header, payload |
 //! | 17 | feed (40) | the feed's discards: see [`discarded_value`] |
+//! | 25 | hash of an entry (32) | a spare entry: length of its header (2), header, payload |
+//! | 26 | document (16), hash of a change (32) | the key of the spare entry with that change |
+//! | 27 | document: id (16), kind (1) | nothing: the document may need a spare that has no copy |
+//! | 28 | feed (40), number (8), hash (32) | a shelved entry, in the form of a staged one |
 //!
 //! Integers are big endian. Payloads are split into pages of 4,096 bytes, the last possibly
 //! shorter, so that a value can be read without the whole payload. The prefixes 1, 2 and 16 belong
@@ -28,6 +32,7 @@ use aether_core::{
 
 use super::discarded::Discarded;
 use crate::log::proto::{
+    change::ChangeHash,
     entry::{Authority, Collection, Kind, Run},
     feed::{Branch, Branches, Chains, Evidence, Feed, Shape, Tip},
     id::{EntryId, FeedId, Position, Tag},
@@ -47,6 +52,10 @@ const UNCOUNTED: u8 = 13;
 pub(super) const CREDENTIALS: u8 = 14;
 pub(super) const STAGED: u8 = 15;
 const DISCARDED: u8 = 17;
+const SPARES: u8 = 25;
+pub(super) const SPARE_CHANGES: u8 = 26;
+pub(super) const UNCHECKED: u8 = 27;
+pub(super) const SHELVED: u8 = 28;
 
 /// Length of a replica-local entry reference: local feed, number, hash.
 const ENTRY_REF_LEN: usize = 4 + 8 + Hash::LEN;
@@ -172,7 +181,7 @@ pub(super) const fn all_stale() -> ([u8; 1], [u8; 1]) {
     ([STALE], [STALE + 1])
 }
 
-/// Decodes the collection of a [`stale`] row.
+/// Decodes the collection of a [`stale`] or [`unchecked`] row.
 pub(super) fn read_stale(row: &[u8]) -> Collection {
     let mut reader = Reader::new(row.get(1..).unwrap_or_default());
     let id = reader.array().expect("rows written by this store are well-formed");
@@ -266,7 +275,7 @@ pub(super) fn staged(id: &EntryId) -> Vec<u8> {
     writer.finish()
 }
 
-/// Decodes the entry id of a [`staged`] row.
+/// Decodes the entry id of a [`staged`] or [`shelved`] row.
 pub(super) fn read_staged(row: &[u8]) -> EntryId {
     let mut reader = Reader::new(row.get(1..).unwrap_or_default());
     EntryId::read(&mut reader).expect("rows written by this store are well-formed")
@@ -318,6 +327,36 @@ fn try_read_discarded(row: &[u8], value: &[u8]) -> Result<(FeedId, Discarded), W
     }
     reader.end()?;
     Ok((feed, Discarded { runs, is_due }))
+}
+
+/// The key of a shelved entry.
+pub(super) fn shelved(id: &EntryId) -> Vec<u8> {
+    [&[SHELVED], &staged(id)[1..]].concat()
+}
+
+/// The key prefix of a feed's [`shelved`] rows.
+pub(super) fn shelved_of(feed: &FeedId) -> Vec<u8> {
+    [&[SHELVED], &staged_of(feed)[1..]].concat()
+}
+
+/// The key of a spare entry.
+pub(super) fn spare(entry: &Hash) -> Vec<u8> {
+    [&[SPARES][..], entry.as_bytes()].concat()
+}
+
+/// The key prefix of a document's [`spare_change`] rows.
+pub(super) fn spare_changes(document: &Collection) -> Vec<u8> {
+    [&[SPARE_CHANGES][..], document.id()].concat()
+}
+
+/// The key that leads from a change to the spare entry that contains it.
+pub(super) fn spare_change(document: &Collection, change: &ChangeHash) -> Vec<u8> {
+    [&spare_changes(document)[..], &change.0].concat()
+}
+
+/// The key that marks a document for a search of the spares that it needs.
+pub(super) fn unchecked(document: &Collection) -> Vec<u8> {
+    [&[UNCHECKED][..], document.id(), &[document.kind().to_byte()]].concat()
 }
 
 const OPEN: u8 = 0;

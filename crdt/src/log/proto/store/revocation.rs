@@ -24,7 +24,7 @@ use aether_core::{
 use super::{EntryStore, Node, layout, restore, tip};
 use crate::log::proto::{
     access::Pinned,
-    entry::{Authority, Checked, Entry, Header, Payload},
+    entry::{Authority, Checked, Collection, Entry, Header, Payload},
     feed::{Feed, Kept as _, Nodes, Shape, Tip},
     id::{EntryId, FeedId, Position},
     map,
@@ -184,14 +184,29 @@ impl<R: Rows> EntryStore<R> {
     ) -> Result<Vec<EntryId>, R::Error> {
         let mut gone = Vec::new();
         let is_own = self.own.contains(&self.at(local).id.author);
+        let mut searched = BTreeSet::new();
         for tip in tips {
-            if let (true, Some(entry)) = (is_own, self.entry(local, tip)?) {
+            if let Some(entry) = self.revoke(local, tip, &mut searched)?.filter(|_| is_own) {
                 self.stage(&entry)?;
             }
             gone.extend(self.drop_entry(local, tip, true)?);
             self.rows.delete(&layout::uncounted(local, tip))?;
         }
         Ok(gone)
+    }
+
+    /// Keeps what others may have built on in an entry that is about to lose its effect, and
+    /// returns the entry. For `searched`, see [`keep_spares`](Self::keep_spares).
+    fn revoke(
+        &mut self,
+        local: u32,
+        tip: Tip,
+        searched: &mut BTreeSet<Collection>,
+    ) -> Result<Option<Entry>, R::Error> {
+        let Some(entry) = self.entry(local, tip)? else { return Ok(None) };
+        self.keep_spares(&entry, searched)?;
+        self.revoked.add(&entry);
+        Ok(Some(entry))
     }
 
     /// Marks exactly these entries of a feed as having no effect.
@@ -201,7 +216,9 @@ impl<R: Rows> EntryStore<R> {
             let tip = layout::read_entry(&row?.0).1;
             before.insert(Node { number: tip.number, hash: tip.hash, parent: tip.hash });
         }
+        let mut searched = BTreeSet::new();
         for node in uncounted.iter().filter(|node| before.get(node.tip()).is_none()) {
+            self.revoke(local, node.tip(), &mut searched)?;
             self.rows.put(layout::uncounted(local, node.tip()), Vec::new())?;
             self.set_counted(local, node.tip(), false)?;
         }
@@ -247,26 +264,13 @@ impl<R: Rows> EntryStore<R> {
 
     /// Stages an entry of a chain that a removal pins.
     pub fn stage(&mut self, entry: &Entry) -> Result<(), R::Error> {
-        let mut writer = Writer::default();
-        let header = entry.header().encode();
-        writer.u32(u32::try_from(header.len()).expect("the header length fits in a u32"));
-        writer.slice(&header).slice(entry.payload().as_bytes());
-        self.rows.put(layout::staged(&entry.header().id()), writer.finish())
+        self.rows.put(layout::staged(&entry.header().id()), pack(entry))
     }
 
     /// A staged entry.
     pub fn staged(&self, id: &EntryId) -> Result<Option<Entry>, R::Error> {
         let Some(value) = self.rows.get(&layout::staged(id))? else { return Ok(None) };
-        let mut reader = Reader::new(&value);
-        let len = reader.u32().expect("rows written by this store are well-formed");
-        let (header, payload) = reader.rest().split_at(usize::try_from(len).unwrap_or(usize::MAX));
-        let header = restore(header);
-        if payload.is_empty() && !header.content().is_empty() {
-            return Ok(Some(Entry::bare(header)));
-        }
-        let payload =
-            Payload::decode(payload.to_vec()).expect("rows written by this store are well-formed");
-        Ok(Some(Entry::new(header, payload).expect("rows written by this store are well-formed")))
+        Ok(Some(unpack(&value)))
     }
 
     /// Returns how much of the chain that ends at a pinned entry is staged. Reads the staged
@@ -338,6 +342,28 @@ impl<R: Rows> EntryStore<R> {
         let rows: Vec<Vec<u8>> = rows.map(|row| Ok(row?.0)).collect::<Result<_, R::Error>>()?;
         rows.iter().try_for_each(|row| self.rows.delete(row))
     }
+}
+
+/// Encodes an entry as one row.
+pub(super) fn pack(entry: &Entry) -> Vec<u8> {
+    let mut writer = Writer::default();
+    let header = entry.header().encode();
+    writer.u32(u32::try_from(header.len()).expect("the header length fits in a u32"));
+    writer.slice(&header).slice(entry.payload().as_bytes());
+    writer.finish()
+}
+
+pub(super) fn unpack(value: &[u8]) -> Entry {
+    let mut reader = Reader::new(value);
+    let len = reader.u32().expect("rows written by this store are well-formed");
+    let (header, payload) = reader.rest().split_at(usize::try_from(len).unwrap_or(usize::MAX));
+    let header = restore(header);
+    if payload.is_empty() && !header.content().is_empty() {
+        return Entry::bare(header);
+    }
+    let payload =
+        Payload::decode(payload.to_vec()).expect("rows written by this store are well-formed");
+    Entry::new(header, payload).expect("rows written by this store are well-formed")
 }
 
 /// Returns the retained entries that are neither one of these tips nor an ancestor of one.

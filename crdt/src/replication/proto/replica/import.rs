@@ -77,6 +77,7 @@ impl<B: Base> Replica<B> {
         header: &[u8],
         payload: Vec<u8>,
     ) -> Result<Intake, IngestError<B::Error>> {
+        self.hold_if_revoked(now, header, &payload);
         match self.awaited_header(header) {
             Some(header) => self.stage(header, payload),
             None => self.offer(now, header, payload),

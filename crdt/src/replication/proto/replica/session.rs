@@ -4,6 +4,7 @@ mod gaps;
 mod progress;
 mod receiving;
 mod sending;
+mod spares;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -78,6 +79,7 @@ pub(super) struct Session {
     /// Number of times that hello was deferred.
     deferrals: u8,
     sending: SendState,
+    spares: spares::SpareQueue,
     progress: Progress,
     /// Whether the peer may read the space.
     may_read: bool,
@@ -121,6 +123,7 @@ impl Session {
             due: now + IDLE_INTERVAL,
             deferrals: 0,
             sending: SendState::default(),
+            spares: spares::SpareQueue::default(),
             progress: Progress::default(),
             clock: None,
             next_clock_report: now,
@@ -258,6 +261,9 @@ impl<B: Base> Replica<B> {
                 let theirs = Hash::from_bytes(digest.into());
                 self.on_hello(now, from, asks, theirs)?;
                 self.note_hello(from, asks, theirs);
+                if self.digest() == theirs {
+                    self.queue_spares(from).map_err(IngestError::Rows)?;
+                }
                 Ok(())
             }
             Message::Rows { differing, last, rows } => {
@@ -371,6 +377,7 @@ impl<B: Base> Replica<B> {
             self.send_rows(from, true, &ours);
         }
         self.compare(now, from, &theirs, differing).map_err(IngestError::Rows)?;
+        self.queue_spares(from).map_err(IngestError::Rows)?;
         self.note_rows(now, from, &theirs, differing).map_err(IngestError::Rows)
     }
 

@@ -60,6 +60,9 @@ impl<B: Base> Replica<B> {
             return Err(Fault::Unasked.into());
         }
         let sender = (from, session.number);
+        if session.may_read {
+            self.hold_if_revoked(now, header, &payload);
+        }
         if self.is_rate_limited(now, from, header)? {
             self.resolve_and_ack(sender, n, false);
             return Ok(());

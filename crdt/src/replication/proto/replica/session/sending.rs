@@ -114,7 +114,7 @@ impl SendState {
     }
 
     /// Records an entry as in flight and returns its message.
-    fn entry(&mut self, stored: Stored, local: u32, is_requested: bool) -> Message {
+    pub(super) fn entry(&mut self, stored: Stored, local: u32, is_requested: bool) -> Message {
         let (bytes, number) = (stored.header.len() + stored.payload.len(), stored.id.number);
         self.last += 1;
         self.unacked.push_back(Sent { n: self.last, bytes, local, number, is_requested });
@@ -235,7 +235,8 @@ impl<B: Base> Replica<B> {
             let message = sending.entry(stored, walker.local(), false);
             self.outputs.push_back(Output::Send { to: peer, message });
         }
-        self.pump_chains(peer)
+        self.pump_chains(peer)?;
+        self.pump_spares(peer)
     }
 
     /// Sends the chains that a peer requested, each from its tip down.

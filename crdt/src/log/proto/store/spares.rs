@@ -1,0 +1,230 @@
+//! Spares: revoked entries with document changes, kept in case a remaining change depends on them.
+//!
+//! A spare has no effect. It is local, and only the source for a
+//! [copy](crate::proto::document::change::copy). A dependent change may turn up at any time, for
+//! example from an editor that was offline, so a spare stays as long as its document.
+//!
+//! A revoked entry that this replica never retained may be *offered* by a peer or an archive. It is
+//! held in memory, and becomes a spare only if a change depends on it.
+//!
+//! A document is *unchecked* while it may need a spare that has no copy yet.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+};
+
+use aether_core::Hash;
+
+use super::{
+    EntryStore,
+    document_log::{DocumentLog, Source, visit_entries},
+    documents, layout,
+};
+use crate::log::proto::{
+    change::{
+        ChangeHash, copy,
+        outline::{changes_in, ops_in},
+    },
+    entry::{Collection, Entry},
+    id::SpaceId,
+    rows::{Base, Rows, scan_prefix},
+};
+
+/// The size of the offered entries in memory at which no more are taken.
+const MAX_OFFERED_BYTES: usize = 16 << 20;
+
+/// The in-memory state of the spares.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Spares {
+    /// Whether any spare is stored.
+    exist: bool,
+    offered: BTreeMap<(Collection, ChangeHash), Arc<Entry>>,
+    offered_bytes: usize,
+    unchecked: BTreeSet<Collection>,
+    /// Whether a change by a local author has made a document unchecked.
+    is_urgent: bool,
+}
+
+impl Spares {
+    pub(super) fn read<B: Base>(rows: &B) -> Result<Self, B::Error> {
+        let exist = scan_prefix(rows, &[layout::SPARE_CHANGES]).next().transpose()?.is_some();
+        let mut unchecked = BTreeSet::new();
+        for row in scan_prefix(rows, &[layout::UNCHECKED]) {
+            unchecked.insert(layout::read_stale(&row?.0));
+        }
+        Ok(Self { exist, unchecked, ..Self::default() })
+    }
+}
+
+/// Returns the spare that contains a change.
+pub(crate) fn spare_with<B: Base>(
+    rows: &B,
+    space: &SpaceId,
+    document: &Collection,
+    change: &ChangeHash,
+) -> Result<Option<Entry>, B::Error> {
+    let Some(row) = rows.get(&layout::spare_change(document, change))? else { return Ok(None) };
+    Ok(rows.get(&row)?.and_then(|bytes| copy::decode(space, &bytes)))
+}
+
+impl<R: Rows> EntryStore<R> {
+    /// Keeps the document changes of an entry that is about to be revoked. `searched` collects the
+    /// documents whose copies are kept already.
+    pub(super) fn keep_spares(
+        &mut self,
+        entry: &Entry,
+        searched: &mut BTreeSet<Collection>,
+    ) -> Result<(), R::Error> {
+        self.put_spare(entry)?;
+        for document in documents::of(entry).copied() {
+            if ops_in(entry, document).any(copy::is_piece) && searched.insert(document) {
+                // A copy may span entries, so read it from the document's whole log.
+                let mut copies = Vec::new();
+                visit_entries(&self.rows, document, |_, entry, source| {
+                    copies.extend((source == Source::Copy).then(|| entry.clone()));
+                })?;
+                copies.iter().try_for_each(|copy| self.put_spare(copy))?;
+            }
+            if self.spares.exist {
+                self.set_unchecked(document)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn put_spare(&mut self, entry: &Entry) -> Result<(), R::Error> {
+        let row = layout::spare(&entry.header().hash());
+        let mut has_changes = false;
+        for document in documents::of(entry) {
+            for (change, _) in changes_in(entry, *document) {
+                self.rows.put(layout::spare_change(document, &change.hash), row.clone())?;
+                has_changes = true;
+            }
+        }
+        if has_changes {
+            self.spares.exist = true;
+            self.rows.put(row, copy::encode(entry))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the spare with this entry hash.
+    pub(crate) fn spare(&self, space: &SpaceId, hash: &Hash) -> Result<Option<Entry>, R::Error> {
+        Ok(self.rows.get(&layout::spare(hash))?.and_then(|bytes| copy::decode(space, &bytes)))
+    }
+
+    /// Deletes the spares and shelved entries of a deleted document.
+    pub(crate) fn forget_spares(&mut self, document: &Collection) -> Result<(), R::Error> {
+        let rows = scan_prefix(&self.rows, &layout::spare_changes(document));
+        for (change, spare) in rows.collect::<Result<Vec<_>, _>>()? {
+            self.rows.delete(&change)?;
+            self.rows.delete(&spare)?;
+        }
+        self.forget_shelved(document)
+    }
+
+    /// Holds an authentic entry that this replica doesn't admit, until it is
+    /// [forgotten](Self::forget_offered).
+    pub(crate) fn offer_spare(&mut self, entry: Entry) {
+        let entry = Arc::new(entry);
+        let header_bytes = entry.header().encode().len();
+        self.spares.offered_bytes += header_bytes + entry.payload().as_bytes().len();
+        for document in documents::of(&entry).copied() {
+            for (change, _) in changes_in(&entry, document) {
+                self.spares.offered.insert((document, change.hash), Arc::clone(&entry));
+                self.spares.unchecked.insert(document);
+            }
+        }
+    }
+
+    pub(crate) const fn has_room_for_offers(&self) -> bool {
+        self.spares.offered_bytes < MAX_OFFERED_BYTES
+    }
+
+    pub(crate) fn forget_offered(&mut self) {
+        self.spares.offered.clear();
+        self.spares.offered_bytes = 0;
+    }
+
+    /// Marks a document as unchecked if an entry that takes effect may depend on a spare.
+    pub(super) fn note_dependents(
+        &mut self,
+        entry: &Entry,
+        document: Collection,
+    ) -> Result<(), R::Error> {
+        if !self.spares.exist && self.spares.offered.is_empty() {
+            return Ok(());
+        }
+        let mut depends = false;
+        for dep in changes_in(entry, document).flat_map(|(change, _)| change.deps) {
+            depends = depends
+                || self.spares.offered.contains_key(&(document, dep))
+                || self.rows.get(&layout::spare_change(&document, &dep))?.is_some();
+        }
+        self.spares.is_urgent |= depends && self.own.contains(&entry.header().author());
+        if depends || ops_in(entry, document).any(copy::is_piece) {
+            self.set_unchecked(document)?;
+        }
+        Ok(())
+    }
+
+    /// Marks a document as unchecked, also across restarts.
+    pub(crate) fn set_unchecked(&mut self, document: Collection) -> Result<(), R::Error> {
+        self.spares.unchecked.insert(document);
+        self.rows.put(layout::unchecked(&document), Vec::new())
+    }
+
+    /// Ends a document's check. One that still lacks copies is unchecked again after a restart.
+    pub(crate) fn set_checked(
+        &mut self,
+        document: &Collection,
+        lacks_copies: bool,
+    ) -> Result<(), R::Error> {
+        self.spares.unchecked.remove(document);
+        let row = layout::unchecked(document);
+        match (self.rows.get(&row)?.is_some(), lacks_copies) {
+            (false, true) => self.rows.put(row, Vec::new()),
+            (true, false) => self.rows.delete(&row),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) const fn unchecked(&self) -> &BTreeSet<Collection> {
+        &self.spares.unchecked
+    }
+
+    /// Whether a local change has depended on a spare since the last call.
+    pub(crate) fn take_urgent(&mut self) -> bool {
+        mem::take(&mut self.spares.is_urgent)
+    }
+
+    /// Returns the spares that a document's changes depend on, directly or through other spares,
+    /// and that have no copy. Each comes after one that depends on it. Reads the document's log.
+    pub(crate) fn needed_spares(
+        &mut self,
+        space: &SpaceId,
+        document: Collection,
+    ) -> Result<Vec<Entry>, R::Error> {
+        let log = DocumentLog::read(&self.rows, document)?;
+        let mut wanted: Vec<ChangeHash> = log.missing().collect();
+        let mut found = BTreeSet::new();
+        let mut needed = Vec::new();
+        while let Some(hash) = wanted.pop() {
+            if log.has(&hash) || found.contains(&hash) {
+                continue;
+            }
+            if let Some(offered) = self.spares.offered.remove(&(document, hash)) {
+                self.put_spare(&offered)?;
+            }
+            let Some(spare) = spare_with(&self.rows, space, &document, &hash)? else { continue };
+            for (change, _) in changes_in(&spare, document) {
+                found.insert(change.hash);
+                wanted.extend(change.deps);
+            }
+            needed.push(spare);
+        }
+        Ok(needed)
+    }
+}

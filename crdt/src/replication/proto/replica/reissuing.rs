@@ -1,0 +1,123 @@
+//! Writing this node's entries again after they were revoked along with its grant.
+//!
+//! Removing an admin revokes the grants that the remover hadn't seen, and with them the grantees'
+//! feeds. That must be so, or a removed admin could go on under new keys. But a grantee that has or
+//! gets another grant, and was never removed itself, is a remaining member. It then writes its
+//! revoked feed anew, with the original times, as the feed with the next incarnation number. The
+//! existence of that feed records that the work is done. Its bytes depend only on the revoked
+//! entries and the grant, so a restored backup that writes it once more doesn't fork it.
+
+use std::collections::BTreeSet;
+
+use aether_core::Time;
+
+use super::{Replica, carrying::drafts};
+use crate::log::proto::{
+    access::{FeedStatus, Void},
+    change::copy,
+    entry::{AccessOp, Authority, Collection, Entry, Kind},
+    id::{Dot, EntryId, FeedId, Position},
+    map::{Batch, Change, Op},
+    rows::Base,
+    time::Wall,
+};
+
+type Ops = Vec<(Collection, Vec<u8>)>;
+
+impl<B: Base> Replica<B> {
+    /// Reissues each local feed whose grant was revoked, if this node may.
+    pub(super) fn reissue(&mut self, now: Time) -> Result<(), B::Error> {
+        let has_lost_grant = |feed: &FeedId| {
+            self.store.known(feed).is_some_and(|known| {
+                self.access.standing(*feed, known.authority()) == FeedStatus::Void(Void::Grant)
+            })
+        };
+        let own = self.store.catalog().of(&self.own.key.public());
+        for old in own.filter(has_lost_grant).collect::<Vec<_>>() {
+            let new = FeedId { incarnation: old.incarnation.wrapping_add(1), ..old };
+            if self.store.known(&new).is_some() || !self.is_in_good_standing(new)? {
+                continue;
+            }
+            let removed = self.store.removed_dots_of(&old)?;
+            let mut removals = Vec::new();
+            for id in self.store.set_aside(&old)? {
+                let Some(entry) = self.store.staged(&id)? else { continue };
+                removals.extend(self.reissue_entry(now, new, &entry, &removed)?);
+            }
+            let aside = self.new_feed_id(now, old.author);
+            self.write_aside(now, aside, self.wall(now), removals)?;
+        }
+        Ok(())
+    }
+
+    /// Writes a revoked entry anew. Its values get new dots, so this returns operations that remove
+    /// the values whose old dots others have `removed`.
+    fn reissue_entry(
+        &mut self,
+        now: Time,
+        feed: FeedId,
+        entry: &Entry,
+        removed: &BTreeSet<Dot>,
+    ) -> Result<Ops, B::Error> {
+        let wall = entry.header().time().wall();
+        let batch = Batch::of(entry, Position::ZERO);
+        let ops = batch.ops().iter().map(|placed| (placed.collection, placed.bytes.to_vec()));
+        let mut removals = Vec::new();
+        if let Some(id) = self.write_aside(now, feed, wall, ops.collect())? {
+            for (index, placed) in (0..).zip(batch.ops()) {
+                if removed.contains(&batch.entry().dot(placed.index))
+                    && let Ok(op) = Op::decode(placed.bytes)
+                    && let Ok(removal) = Op::new(op.key(), [id.dot(index)], Change::Remove)
+                {
+                    removals.push((placed.collection, removal.encode()));
+                }
+            }
+        }
+        let collections = entry.payload().groups().iter().map(|group| *group.collection());
+        for document in collections.filter(|collection| collection.kind() == Kind::Document) {
+            let copy = copy::ops(entry).into_iter().map(|op| (document, op));
+            self.write_aside(now, feed, wall, copy.collect())?;
+        }
+        Ok(removals)
+    }
+
+    /// Whether this node may start a feed without overriding a removal.
+    fn is_in_good_standing(&self, feed: FeedId) -> Result<bool, B::Error> {
+        Ok(match self.access.authority_for(feed) {
+            None => false,
+            Some(Authority::Genesis) => true,
+            Some(Authority::Grant(grant)) => self.store.header(&grant)?.is_some_and(|header| {
+                matches!(header.access(), Some(AccessOp::Grant { over, .. }) if over.is_empty())
+            }),
+        })
+    }
+
+    /// Writes operations to a feed of this node other than the local feed, as far as peers would
+    /// admit them. No later input continues that feed. Returns the last entry written.
+    pub(super) fn write_aside(
+        &mut self,
+        now: Time,
+        feed: FeedId,
+        wall: Wall,
+        ops: Ops,
+    ) -> Result<Option<EntryId>, B::Error> {
+        let has_room = self.store.known(&feed).is_some() || !self.is_full();
+        let Some(authority) = self.own_authority(feed).ok().filter(|_| has_room) else {
+            return Ok(None);
+        };
+        let mut last = None;
+        for draft in drafts(ops) {
+            let Some(place) = self.place(feed, authority)? else { break };
+            let Ok(entry) = draft.sign(&self.own.key, place, wall) else { break };
+            let fits = entry.header().fits(&self.genesis, authority).is_ok();
+            if !fits || self.admit_own(&entry, authority).is_err() {
+                break;
+            }
+            self.ingest(now, &entry, authority)?;
+            // Only the local feed is pushed, so announce this one.
+            self.batch.foreign = true;
+            last = Some(entry.header().id());
+        }
+        Ok(last)
+    }
+}
