@@ -5,6 +5,7 @@
 mod commit;
 mod crash;
 mod cut;
+mod erasure;
 mod faults;
 mod folder;
 mod logs;
