@@ -205,7 +205,10 @@ test("on a node with tokens", async (t) => {
     });
     const replicas = [from("ada", sync(9)), from("bob", sync(4)), from("eve", { tips: 1 })];
     answers.set("/v1/overview/gather?path=/v1/spaces/s/sync", replicas);
+    const problems = [{ kind: "expelled", message: "ask an admin", is_warning: true }];
+    answers.set("/v1/overview/gather?path=/v1/spaces/s/standing", [from("bob", { problems })]);
     await tab.go("spaces/s");
+    await tab.shows(row("Problems"), "bob", "expelled", "ask an admin");
     await tab.shows(row("Replicas"), "bob", "entries 5 to 9 of ada", "isn't connected");
     await tab.shows(panel("Replicas"), "Unreadable answer from eve");
 

@@ -67,6 +67,9 @@ test("pages and the API edit one text, at two nodes", async (t) => {
     const list = await openDocument(bob.space, "list", { b: 1, a: [] });
     await eventually(() => list.doc().a.length === 1);
     assert.deepEqual(Object.keys((await openDocument(bob.space, "list", {})).doc()), []);
+    assert.match(documentStatus(await openDocument(bob.space, "list", {})).get().warning, /list/);
+    assert.match(await two.aether("space", "contents", "s"), /document +list/);
+    assert.deepEqual(JSON.parse(await two.aether("doc", "show", "s", "list")), { a: [1], b: 1 });
   });
 
   await t.test("presence shows the other pages, through a break, until they close", async () => {
@@ -215,6 +218,8 @@ test("an edit whose answer is lost counts once, though the node has a new feed",
   assert.equal(documentStatus(first.notes).get().unsent, 2);
   first.close();
   await node.kill();
+  // Without this, the node would continue its feed.
+  rmSync(join(node.data, "store", "spaces-marker"), { recursive: true });
   await node.start();
   const second = await openNotes(t, node, { storage });
   await flushDocument(second.notes);
@@ -222,6 +227,36 @@ test("an edit whose answer is lost counts once, though the node has a new feed",
   assert.equal(await node.text(), "sent unsent");
   const { repo } = await openNotes(t, node);
   await eventually(async () => (await repo.find(url)).doc().isNew);
+});
+
+test("a deleted document leaves open and closed pages, and its name is free", async (t) => {
+  const node = await startSpace(t);
+  const storage = memoryStorage();
+  const open = await openNotes(t, node);
+  const closed = await openNotes(t, node, { storage });
+  open.type("secret");
+  await flushDocument(open.notes);
+  await closed.untilText("secret");
+  closed.repo.networkSubsystem.disconnect();
+  closed.type(" and more");
+  await closed.repo.flush();
+  closed.close();
+  await node.aether("doc", "delete", "s", "notes", "--yes");
+  await open.untilText("");
+  open.type("a");
+  await node.untilText("a");
+  for (const [before, options] of [
+    ["a", { storage }],
+    ["a+", { storage }],
+    ["a++", {}],
+  ]) {
+    const page = await openNotes(t, node, options);
+    assert.equal(page.notes.doc().text, before);
+    page.type("+");
+    await flushDocument(page.notes);
+    page.close();
+  }
+  await open.untilText("a+++");
 });
 
 test("edits wait while a restored node lacks their past", async (t) => {

@@ -10,7 +10,8 @@ import {
 
 import { hash } from "../ledger/blake3.js";
 import { type Bytes, fromHex, toUtf8 } from "../ledger/bytes.js";
-import { toBase64, toHex } from "../util.js";
+import { fromBase64, toBase64, toHex } from "../util.js";
+import { readChange } from "./change.js";
 
 const TEMPLATE_ACTOR = "00".repeat(16);
 const MAX_TEMPLATE_BYTES = 4096;
@@ -60,6 +61,14 @@ export const isNamed = (id: DocumentId) => documentIdToBinary(id)?.[VERSION_AT] 
 export function addressOfId(id: DocumentId): Address {
   const name = `automerge:${id}`;
   return { id, name, template: "", collection: collectionOf(name) };
+}
+
+/** Returns the address of the document that has the name after this many deletions. */
+export function inGeneration(address: Address, generation: number): Address {
+  if (!generation) return address;
+  const heads = address.template ? [readChange(fromBase64(address.template)).hash] : [];
+  const collection = collectionOf([address.name, ...heads, "", generation].join("\0"));
+  return { ...address, collection };
 }
 
 /** Returns a lane's actor in a document. Without a lane, any unique actor does for now. */

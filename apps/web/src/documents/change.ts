@@ -96,6 +96,12 @@ export function readChange(bytes: Uint8Array): Change {
   return { ...readHeader(new Input(bytes)), hash: toHex(sha256(bytes.subarray(UNHASHED))), bytes };
 }
 
+/** Returns what some changes depend on, apart from each other. */
+export function foreignDeps(changes: Change[]): string[] {
+  const own = new Set(changes.map(({ hash }) => hash));
+  return changes.flatMap(({ deps }) => deps).filter((dep) => !own.has(dep));
+}
+
 export function readOperations({ bytes }: Change): Operation[] {
   const input = new Input(bytes);
   const actors = [readHeader(input).actor, ...list(sized).read(input)];

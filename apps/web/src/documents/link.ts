@@ -21,15 +21,24 @@ export interface DocumentStatus {
   isCurrent: boolean;
   /** Why edits can't be sent or stored. They stay in the document. */
   error?: Error;
+  /** Says that the name is in use with other initial content, which is another document. */
+  warning?: string;
 }
 
-interface ChangesEvent {
+/** What the node may say before the first changes. */
+interface About {
+  /** How many documents of this name were deleted before this one. */
+  generation?: number;
+  warning?: string | null;
+}
+
+interface ChangesEvent extends About {
   changes: string[];
   version: string[] | null;
 }
 
 /** What holds for one lease on one connection. */
-interface Attempt {
+interface Attempt extends About {
   stop?: Stop;
   lane?: string;
   version?: string[];
@@ -104,8 +113,11 @@ export class Link {
     if (error && error !== old.error) {
       console.error(`document ${this.replica.store.address.name}: ${error.message}`);
     }
-    if (unsent === old.unsent && isCurrent === old.isCurrent && error === old.error) return;
-    this.#setStatus({ unsent, isCurrent, error });
+    const warning = attempt?.warning ?? undefined;
+    if (warning && warning !== old.warning) console.warn(warning);
+    const isAsFar = unsent === old.unsent && isCurrent === old.isCurrent;
+    if (isAsFar && error === old.error && warning === old.warning) return;
+    this.#setStatus({ unsent, isCurrent, error, ...(warning && { warning }) });
   }
 
   async reset(): Promise<void> {
@@ -145,8 +157,12 @@ export class Link {
     const route = () =>
       `${this.#route}&since=${this.replica.baseHeads().slice(0, MAX_HEADS).join()}`;
     attempt.stop = space.context.routes.watch<ChangesEvent>(route, {
-      opened: () => (batch = []),
-      event: ({ changes, version }) => {
+      opened: () => {
+        batch = [];
+        attempt.generation = attempt.warning = undefined;
+      },
+      event: ({ changes, version, ...about }) => {
+        Object.assign(attempt, about);
         batch.push(changes);
         if (version) this.#receive(attempt, batch.splice(0).flat(), version);
       },
@@ -164,7 +180,24 @@ export class Link {
       const wasReady = attempt.version && !attempt.isAhead;
       attempt.version = version;
       attempt.isAhead = this.replica.isAheadOf(version);
-      if (attempt.lane && !attempt.isAhead && !wasReady) this.replica.moveTo(attempt.lane);
+      const { store } = this.replica;
+      const { generation = 0 } = attempt;
+      // What the node lacks is of a deleted document. The next attempt takes up the new one.
+      // A lower generation may be a restored node's, so unsent edits then wait.
+      const isOutdated = this.replica.unsent.length
+        ? generation > store.generation
+        : generation !== store.generation;
+      if (attempt.isAhead && isOutdated) {
+        return void this.reset().catch(console.error);
+      }
+      const isNew = !attempt.isAhead && generation !== store.generation;
+      if (isNew) {
+        store.setGeneration(generation).catch(console.error);
+        attempt.error = undefined;
+      }
+      if (attempt.lane && !attempt.isAhead && (isNew || !wasReady)) {
+        this.replica.moveTo(attempt.lane);
+      }
     } catch (error) {
       attempt.error = error as Error;
     }

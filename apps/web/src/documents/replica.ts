@@ -6,8 +6,8 @@
 
 import * as A from "@automerge/automerge/slim";
 
-import { actorOf } from "./address.js";
-import { type Change, readChange } from "./change.js";
+import { actorOf, inGeneration } from "./address.js";
+import { type Change, foreignDeps, readChange } from "./change.js";
 import { isWithinLimits, rewrite } from "./rewrite.js";
 import type { Store, Update } from "./store.js";
 
@@ -36,7 +36,7 @@ export class Replica {
   #actor: string;
 
   constructor(readonly store: Store) {
-    this.#actor = actorOf(store.seat.space.grant.id, store.address, store.seat.lane);
+    this.#actor = this.#actorIn(store.seat.lane);
     this.doc = A.init({ actor: this.#actor });
   }
 
@@ -46,7 +46,7 @@ export class Replica {
     const isReceived = ({ hash }: Change) => A.hasHeads(base, [hash]);
     void this.#write({ removed: unsent.filter(isReceived) });
     this.unsent = unsent.filter((change) => !isReceived(change));
-    this.#actor = this.unsent[0]?.actor ?? this.#actor;
+    this.#actor = this.unsent[0]?.actor ?? this.#actorIn(this.store.seat.lane);
     this.#rebuild(A.clone(base, { actor: this.#actor }));
   }
 
@@ -101,7 +101,7 @@ export class Replica {
 
   /** Continues in a lane. All that the node accepted in the old one must have been received. */
   moveTo(lane: string): void {
-    const actor = actorOf(this.store.seat.space.grant.id, this.store.address, lane);
+    const actor = this.#actorIn(lane);
     if (actor === this.#actor) return;
     this.#actor = actor;
     this.#rebuild(fork(this.doc, this.baseHeads(), actor));
@@ -116,12 +116,16 @@ export class Replica {
     return this.store.reset(A.clone(this.doc));
   }
 
+  #actorIn(lane?: string): string {
+    const { seat, address, generation } = this.store;
+    return actorOf(seat.space.grant.id, inGeneration(address, generation), lane);
+  }
+
   /** Puts the unsent changes on top of a document without them. */
   #rebuild(base: Doc): void {
     const removed = this.unsent;
     // If stored changes are missing, the unsent ones wait as they are for the node to send those.
-    const own = new Set(removed.map(({ hash }) => hash));
-    const needed = removed.flatMap(({ deps }) => deps).filter((dep) => !own.has(dep));
+    const needed = foreignDeps(removed);
     const added = A.hasHeads(base, needed) ? rewrite(base, removed, this.#actor) : removed;
     this.doc = apply(base, added);
     if (added.at(-1)?.hash === removed.at(-1)?.hash) return;

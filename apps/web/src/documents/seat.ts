@@ -17,6 +17,7 @@ export interface SpaceAccess {
 export interface StoredChange {
   holder: string;
   address: Address;
+  generation?: number;
   bytes: Uint8Array;
 }
 

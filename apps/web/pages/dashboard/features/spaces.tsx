@@ -13,7 +13,7 @@ import { useSource } from "../source.js";
 interface Space {
   id: string;
   name: string;
-  status: { entries: number; digest: string };
+  status: { entries: number; digest: string; warnings?: string[] };
 }
 
 interface Tip {
@@ -30,6 +30,12 @@ interface Sync {
   is_complete: boolean;
   peers: { peer: string; may_read: boolean; unacknowledged: number; has_rejected_early: boolean }[];
   warnings: string[];
+}
+
+interface Problem {
+  kind: string;
+  message: string;
+  is_warning: boolean;
 }
 
 type Replica = From<Sync>;
@@ -78,6 +84,14 @@ export function Spaces() {
                 "number",
               ],
               ["", ([, some]) => <Agreement digests={some.map(({ digest }) => digest)} />],
+              [
+                "Warnings on",
+                ([, some]) => {
+                  const peers = some.filter((one) => one.warnings?.length).map(({ from }) => from);
+                  return peers.length ? <NodeList peers={peers} /> : NONE;
+                },
+                "text",
+              ],
             ]}
           />
         )}
@@ -122,7 +136,9 @@ function reasonOf(replica: Replica, { holders }: Gap) {
   if (!replica.role || sessions.some((one) => !one.may_read)) return "it may not read the space";
   if (sessions.some((one) => one.has_rejected_early)) return "their times are ahead of its clock";
   const isLinked = holders.some(({ from }) => replica.peers.some(({ peer }) => peer === from));
-  return isLinked ? "they are on their way" : "it isn't connected to a node that has them";
+  if (!isLinked) return "it isn't connected to a node that has them";
+  const isWarned = [replica, ...holders].some(({ warnings }) => warnings.length);
+  return isWarned ? "a problem may hold them back" : "they are on their way";
 }
 
 function Lacks({ replica, gaps }: { replica: Replica; gaps: Gap[] }) {
@@ -187,10 +203,37 @@ export function OneSpace({ id }: { id: string }) {
           />
         )}
       </MeshPanel>
+      <Problems id={id} />
       {own.value && <Contents id={id} />}
     </>
   );
 }
+
+const Problems = ({ id }: { id: string }) => (
+  <MeshPanel
+    title="Problems"
+    source={useGather<{ problems: Problem[] }>(route`spaces/${id}/standing`)}
+    rows={({ problems }) => withText(problems, "kind", "message")}
+  >
+    {(problems) => (
+      <Table
+        rows={problems}
+        id={({ from, message }) => `${from} ${message}`}
+        empty="No node reports a problem."
+        columns={[
+          ["Node", ({ from }) => <NodeLink peer={from} />],
+          [
+            "Kind",
+            ({ kind, is_warning }) => (
+              <Mark tone={is_warning ? "warn" : "plain"}>{kind.replaceAll("_", " ")}</Mark>
+            ),
+          ],
+          ["What to know", ({ message }) => message, "text"],
+        ]}
+      />
+    )}
+  </MeshPanel>
+);
 
 const Contents = ({ id }: { id: string }) => (
   <Panel
