@@ -105,8 +105,9 @@ pub use aether_node_api::{
     },
     spaces::{
         ClosedSpace, MapBatch, MapEntry, MapEvent, MapPage, NewSpace, Space, SpaceAccess,
-        SpaceCompacted, SpaceContents, SpaceImported, SpaceMember, SpaceMembers, SpacePeer,
-        SpaceRole, SpaceStatus, SpaceSync, SpaceTicket, SpaceTip, Spaces,
+        SpaceCompacted, SpaceContents, SpaceEvent, SpaceImported, SpaceMember, SpaceMembers,
+        SpacePeer, SpaceProblem, SpaceRole, SpaceStanding, SpaceStatus, SpaceSync, SpaceTicket,
+        SpaceTip, Spaces,
     },
     topics::{Published, TopicArrival, TopicArrivals, TopicEvent, TopicHop, TopicStatus, Topics},
 };

@@ -76,7 +76,7 @@ pub struct DocumentChange {
     /// Hashes of the change's dependencies.
     pub deps: Vec<String>,
     /// Whether the change is in effect. Changes may be excluded if their author forked, that is,
-    /// published conflicting histories.
+    /// published conflicting histories, or while an earlier change is missing.
     pub counts: bool,
 }
 

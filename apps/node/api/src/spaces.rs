@@ -1,6 +1,7 @@
 //! API types for spaces and their maps.
 
 mod client;
+mod standing;
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,8 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
+
+pub use self::standing::{SpaceEvent, SpaceProblem, SpaceStanding};
 
 /// The node's spaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -69,7 +72,7 @@ pub struct SpaceStatus {
     pub is_compacting: bool,
     /// Whether the disk failed, so that nothing is written until a restart.
     pub has_failed: bool,
-    /// Problems that need an operator's attention: wrong clocks, or another node using this key.
+    /// Problems that need an operator's attention, such as an expulsion or wrong clocks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

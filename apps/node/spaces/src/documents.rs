@@ -16,6 +16,7 @@ use self::{
     cache::DocumentCache,
     presence::{rooms::Rooms, routes::PresenceCache},
 };
+use crate::spaces::routes::refusals;
 
 type Api = server::Api<DocumentsFeature>;
 
@@ -39,6 +40,6 @@ impl DocumentsFeature {
 
 impl Feature for DocumentsFeature {
     fn routes(&self) -> Routes {
-        presence::routes::add_to(routes::table())
+        refusals::explained(presence::routes::add_to(routes::table()), &self.spaces)
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod commands;
 mod doctor;
 pub(crate) mod map_commands;
 pub mod routes;
+pub mod standing;
 
 use aether_crdt::{OpenError, Spaces};
 use aether_mesh::Node;
@@ -38,7 +39,7 @@ impl SpacesFeature {
 
 impl Feature for SpacesFeature {
     fn routes(&self) -> Routes {
-        routes::table()
+        routes::refusals::explained(routes::table(), &self.spaces)
     }
 
     fn stored(&self) -> BoxFuture<'_, Option<Vec<Stored>>> {

@@ -37,6 +37,7 @@ mod services;
 mod settings;
 mod sites;
 mod spaces;
+mod standing;
 mod stores;
 mod support;
 mod testnet;

@@ -216,9 +216,9 @@ async fn a_watch_goes_on_where_it_ended() {
     let ids: Vec<u64> =
         text.lines().filter_map(|line| line.strip_prefix("id: ")?.parse().ok()).collect();
     // Keys a and b were written in one batch, so the event for a carries the previous id. Resuming
-    // from that id replays both. The entry after that batch lists the map's name.
-    assert_eq!(ids, [begin, begin, begin + 1, begin + 3], "{text}");
-    let mut rest = node.client.watch_map(&space, "m", Some(begin + 1)).await.unwrap();
+    // from that id replays both. The entry before that batch lists the map's name.
+    assert_eq!(ids, [begin, begin + 1, begin + 2, begin + 3], "{text}");
+    let mut rest = node.client.watch_map(&space, "m", Some(begin + 2)).await.unwrap();
     within("the begin", rest.next()).await.unwrap().unwrap();
     let next = within("a change", rest.next()).await.unwrap().unwrap();
     assert!(matches!(&next, MapEvent::Put { key, .. } if key == "c"), "{next:?}");
@@ -254,7 +254,7 @@ async fn who_is_granted_a_role_reads_and_writes_until_it_is_taken_back() {
     assert!(run(&second, &["map", "put", "guests", "ages", "bob", "42"]).status.success());
     until("the other's value", || async { value(&first, "bob").await.is_some() }).await;
     assert!(run(&first, &["space", "expel", "guests", &peer]).status.success());
-    // The expelled node isn't notified, and no peer accepts its later writes.
+    // Whether or not the expelled node knows yet, no peer accepts its later writes.
     run(&second, &["map", "put", "guests", "ages", "eve", "1"]);
     assert!(run(&first, &["map", "put", "guests", "ages", "late", "2"]).status.success());
     let again = run(&first, &["space", "grant", "guests", &peer, "reader"]);

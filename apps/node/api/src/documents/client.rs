@@ -101,6 +101,12 @@ impl Client {
         self.json(self.http.post(url).json(&DocumentCopy { to: to.to_owned() })).await
     }
 
+    /// Deletes a document with its history, on all nodes.
+    pub async fn delete_document(&self, space: &str, document: &str) -> Result<(), ClientError> {
+        let url = self.document_url(space, document, None)?;
+        self.send(self.http.delete(url).timeout(TIMEOUT)).await.map(drop)
+    }
+
     /// Lists a document's changes, oldest first.
     pub async fn document_history(
         &self,

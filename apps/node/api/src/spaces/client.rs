@@ -1,6 +1,6 @@
 //! Client methods for spaces and their maps.
 
-use std::io;
+use std::{io, time::Duration};
 
 use aether_mesh::PeerId;
 use bytes::Bytes;
@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use super::{
     MapBatch, MapEvent, MapPage, NewSpace, Space, SpaceAccess, SpaceCompacted, SpaceContents,
-    SpaceImported, SpaceMembers, SpaceRole, SpaceSync, SpaceTicket, Spaces,
+    SpaceEvent, SpaceImported, SpaceMembers, SpaceRole, SpaceStanding, SpaceSync, SpaceTicket,
+    Spaces,
 };
 use crate::client::{Client, ClientError, Events, TIMEOUT};
 
@@ -30,6 +31,32 @@ impl Client {
     pub async fn space_sync(&self, space: &str) -> Result<SpaceSync, ClientError> {
         let url = self.path(["v1", "spaces", space, "sync"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Returns the node's role and problems in a space.
+    pub async fn space_standing(&self, space: &str) -> Result<SpaceStanding, ClientError> {
+        let url = self.path(["v1", "spaces", space, "standing"])?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Streams the node's standing in a space, and the names of the maps and documents that change.
+    pub async fn watch_space(&self, space: &str) -> Result<Events<SpaceEvent>, ClientError> {
+        self.events(self.http.get(self.path(["v1", "spaces", space, "events"])?)).await
+    }
+
+    /// Waits until `nodes` other nodes hold all that the node has written in a space. After
+    /// `timeout`, which is at most a day, the node answers with the status 504.
+    pub async fn wait_for_space(
+        &self,
+        space: &str,
+        nodes: usize,
+        timeout: Duration,
+    ) -> Result<(), ClientError> {
+        let mut url = self.path(["v1", "spaces", space, "wait"])?;
+        url.query_pairs_mut()
+            .append_pair("nodes", &nodes.to_string())
+            .append_pair("timeout_seconds", &timeout.as_secs_f64().to_string());
+        self.send(self.http.get(url).timeout(timeout.saturating_add(TIMEOUT))).await.map(drop)
     }
 
     /// Creates a space.

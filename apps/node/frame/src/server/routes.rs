@@ -161,6 +161,17 @@ impl Routes {
         self
     }
 
+    /// Changes the routers of the routes so far, as to add a layer inside the check of roles.
+    pub fn map(
+        mut self,
+        change: impl Fn(OpenApiRouter<RouterState>) -> OpenApiRouter<RouterState>,
+    ) -> Self {
+        for router in self.by_role.values_mut() {
+            *router = change(std::mem::take(router));
+        }
+        self
+    }
+
     fn add(mut self, role: Option<Role>, input: Input, mut handlers: Handlers) -> Self {
         for (path, item) in &mut handlers.1.paths {
             for (method, _) in openapi::operations(item) {

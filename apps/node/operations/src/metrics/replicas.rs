@@ -14,7 +14,7 @@ use aether_node_frame::{
     feature::{Feature as _, Features},
     replication::{Replicated, Subject},
 };
-use aether_node_spaces::spaces::SpacesFeature;
+use aether_node_spaces::spaces::{SpacesFeature, standing::warnings};
 use aether_node_stores::{kv::KvFeature, queues::QueuesFeature, raft::concerns};
 use futures::future::join_all;
 use tokio::time::timeout;
@@ -63,7 +63,7 @@ pub(super) async fn spaces(features: &Features, readings: &mut Readings) -> bool
     all.truncate(MAX_SPACES);
     // An async closure here crashes the incremental builds of Rust 1.95.
     let ask = |space: Space| async move {
-        let answers = timeout(TIMEOUT, async { tokio::join!(space.status(), space.warnings()) });
+        let answers = timeout(TIMEOUT, async { tokio::join!(space.status(), warnings(&space)) });
         let answers = answers.await;
         (space, answers)
     };

@@ -30,6 +30,7 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("/v1/services/calls", &[]),
     ("/v1/shardmaps", &[]),
     ("/v1/spaces", &[]),
+    ("/v1/spaces/{space}/standing", &[]),
     ("/v1/spaces/{space}/sync", &[]),
     ("/v1/status", &[]),
     ("/v1/stores", &[]),

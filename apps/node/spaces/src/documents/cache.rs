@@ -10,7 +10,7 @@ use std::{
 };
 
 use aether_crdt::{
-    Document, Space,
+    Document, DocumentError, Space,
     proto::{document::template::Template, entry::Collection, id::SpaceId},
 };
 use lru::LruCache;
@@ -19,7 +19,7 @@ use lru::LruCache;
 const MAX_CACHED: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
 /// Handles of the most recently used documents.
-pub(crate) struct DocumentCache(Mutex<LruCache<(SpaceId, Collection), (Space, Document)>>);
+pub(crate) struct DocumentCache(Mutex<LruCache<(SpaceId, Collection), Document>>);
 
 impl Default for DocumentCache {
     fn default() -> Self {
@@ -28,21 +28,34 @@ impl Default for DocumentCache {
 }
 
 impl DocumentCache {
-    /// Opens a document whose initial content is an empty text.
-    pub(super) fn open(&self, space: &Space, name: &str) -> Document {
-        self.open_from(space, name, &Template::text())
+    /// Opens the document that has a name. That is the text, if there are several or none.
+    pub(super) async fn find(&self, space: &Space, name: &str) -> Result<Document, DocumentError> {
+        let templates = templates_of(space, name).await?;
+        let text = Template::text();
+        match &templates[..] {
+            [only] => Ok(self.open_from(space, name, only)),
+            all if all.is_empty() || all.contains(&text) => Ok(self.open_from(space, name, &text)),
+            all => Err(DocumentError::Ambiguous { name: name.to_owned(), count: all.len() }),
+        }
     }
 
     /// Opens a document. A full cache evicts the least recently used handle.
     pub(super) fn open_from(&self, space: &Space, name: &str, template: &Template) -> Document {
-        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (space.id(), template.document(name));
-        // A cached handle is stale if its space was closed and reopened.
-        if let Some((_, document)) = cache.get(&key).filter(|(space, _)| !space.is_left()) {
-            return document.clone();
-        }
+        // Handles of one document share its task, which the cached one keeps running.
         let document = space.document_from(name, template);
-        cache.put(key, (space.clone(), document.clone()));
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.put((space.id(), document.id()), document.clone());
         document
     }
+}
+
+/// Returns the templates of the documents that have a name.
+pub(super) async fn templates_of(
+    space: &Space,
+    name: &str,
+) -> Result<Vec<Template>, DocumentError> {
+    let space = space.clone();
+    let name = name.to_owned();
+    let reading = tokio::task::spawn_blocking(move || space.templates_of(&name));
+    reading.await.map_err(|_| DocumentError::Closed)?
 }

@@ -20,6 +20,8 @@ pub struct DocArgs {
 #[derive(Debug, Subcommand)]
 pub enum Doc {
     /// Print the text; JSON output has the version and the document's full content
+    ///
+    /// An app's document that has no text at the key `text` is printed as JSON.
     Show {
         #[command(flatten)]
         paper: DocArgs,
@@ -67,6 +69,17 @@ pub enum Doc {
         paper: DocArgs,
         /// The name of the new document
         to: String,
+    },
+    /// Delete a document with its history, on all nodes
+    ///
+    /// The deletion wins over concurrent edits, and can't be undone. The bytes leave the disks when
+    /// an owner runs `aether space compact`.
+    Delete {
+        #[command(flatten)]
+        paper: DocArgs,
+        /// Don't ask for confirmation
+        #[arg(long)]
+        yes: bool,
     },
     /// Print presence events as nodes join, update their state, and leave
     ///

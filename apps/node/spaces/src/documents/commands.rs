@@ -11,13 +11,18 @@ use std::{
     path::Path,
 };
 
-use aether_node_api::documents::{DocumentTurn, DocumentVersion};
+use aether_node_api::{
+    client::ClientError,
+    documents::{DocumentTurn, DocumentVersion},
+    problem::Problem,
+};
 use aether_node_frame::terminal::{Common, Connected, Output, output, until_stopped};
 use anyhow::{Context as _, bail};
 use comfy_table::{Cell, Color};
 
 use self::diff::difference;
 use super::cli::{Doc, DocArgs};
+use crate::spaces::commands::confirm;
 
 /// The number of digits displayed of a change's hash.
 const DIGITS: usize = 16;
@@ -60,6 +65,13 @@ async fn run(common: &Common, command: Doc) -> anyhow::Result<()> {
             print_undo_result(common, node.explain(turn)?, none)
         }
         Doc::Copy { paper: doc, to } => copy(common, &doc, &to).await,
+        Doc::Delete { paper: doc, yes } => {
+            let node = connect(common, &doc)?;
+            if !yes {
+                confirm(&doc.name, "This deletes every document of that name, on all nodes.")?;
+            }
+            node.explain(node.client.delete_document(&doc.space, &doc.name).await)
+        }
         Doc::Presence(args) => presence::presence(common, &args).await,
     }
 }
@@ -106,8 +118,7 @@ async fn show(common: &Common, doc: &DocArgs, at: Option<&str>) -> anyhow::Resul
         let found = node.client.document(&doc.space, &doc.name, at.as_deref()).await;
         return Ok(output::json(&node.explain(found)?)?);
     }
-    let text = node.client.document_text(&doc.space, &doc.name, at.as_deref()).await;
-    let text = node.explain(text)?;
+    let text = printable(&node, doc, at.as_deref()).await?;
     let mut out = io::stdout().lock();
     if !out.is_terminal() {
         out.write_all(text.as_bytes())?;
@@ -115,6 +126,21 @@ async fn show(common: &Common, doc: &DocArgs, at: Option<&str>) -> anyhow::Resul
     }
     text.lines().try_for_each(|line| writeln!(out, "{}", output::sanitize(line)))?;
     Ok(out.flush()?)
+}
+
+/// Returns a document's text, or its content as JSON if it has none.
+async fn printable(
+    node: &Connected,
+    doc: &DocArgs,
+    at: Option<&[String]>,
+) -> anyhow::Result<String> {
+    match node.client.document_text(&doc.space, &doc.name, at).await {
+        Err(ClientError::Refused(Problem { status: 409, .. })) => {
+            let found = node.explain(node.client.document(&doc.space, &doc.name, at).await)?;
+            Ok(format!("{:#}\n", found.content))
+        }
+        text => node.explain(text),
+    }
 }
 
 async fn write(common: &Common, doc: &DocArgs, file: &Path) -> anyhow::Result<()> {
@@ -134,6 +160,11 @@ async fn write(common: &Common, doc: &DocArgs, file: &Path) -> anyhow::Result<()
     match common.output {
         Output::Json => output::json(&written)?,
         Output::Table => warn_if_full(doc, &written),
+    }
+    // An app may have a document of that name too. An older node lacks the route.
+    if let Ok(standing) = node.client.space_standing(&doc.space).await {
+        let warnings = standing.problems.iter().filter(|problem| problem.is_warning);
+        warnings.for_each(|warning| output::note(&output::sanitize(&warning.message)));
     }
     Ok(())
 }
@@ -172,7 +203,8 @@ async fn history(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         let hash = match change.counts {
             true => Cell::new(hash),
             false => {
-                Cell::new(format!("{hash} ignored: its author's history forked")).fg(Color::Red)
+                let why = "its author's history forked, or an earlier change is missing";
+                Cell::new(format!("{hash} ignored: {why}")).fg(Color::Red)
             }
         };
         table.add_row([
@@ -190,12 +222,8 @@ async fn diff(common: &Common, doc: &DocArgs, from: &str, to: Option<&str>) -> a
     let names = (from, to.unwrap_or("now"));
     let from = version::resolve(&node, doc, Some(from)).await?;
     let to = version::resolve(&node, doc, to).await?;
-    let text = async |at: Option<Vec<String>>| {
-        let text = node.client.document_text(&doc.space, &doc.name, at.as_deref()).await;
-        node.explain(text)
-    };
-    let from = text(from).await?;
-    let to = text(to).await?;
+    let from = printable(&node, doc, from.as_deref()).await?;
+    let to = printable(&node, doc, to.as_deref()).await?;
     if common.output == Output::Json {
         let texts = serde_json::json!({ "from": from, "to": to });
         return Ok(output::json(&texts)?);

@@ -1,11 +1,12 @@
-//! Document routes. Documents start with an empty text, as if opened with
-//! `space.document_from(name, &Template::text())`.
+//! Document routes. A name means the document that has it, whatever its template. A new one starts
+//! with an empty text, as if opened with `space.document_from(name, &Template::text())`.
 //!
 //! Open documents have their own task and threads, so these handlers never block.
 
 mod changes;
 mod content;
 mod copy;
+mod delete;
 mod etag;
 mod events;
 
@@ -20,7 +21,7 @@ use aether_crdt::{
         ChangeHash,
         content::{Node, ObjId},
         edit::{Edit, EditError},
-        template::TEXT,
+        template::{TEXT, Template},
         view::{View, ViewError},
         weight::DEFAULT_LIMIT,
     },
@@ -35,7 +36,7 @@ use aether_node_frame::server::{Input, Routes, Tag};
 use axum::{
     Json,
     extract::{Path, Query, State},
-    http::{HeaderMap, StatusCode},
+    http::{HeaderMap, StatusCode, header},
     response::IntoResponse,
 };
 use data_encoding::HEXLOWER_PERMISSIVE;
@@ -43,7 +44,7 @@ use serde::Deserialize;
 use utoipa_axum::routes;
 
 use super::Api;
-use crate::spaces::routes::{contents::Names, open, write_problem};
+use crate::spaces::routes::{open, write_problem};
 
 /// Maximum number of splices per request.
 const MAX_SPLICES: usize = 4_096;
@@ -63,6 +64,7 @@ pub(super) fn table() -> Routes {
         .writer(routes!(changes::lease))
         .with(Role::Writer, Input::LARGE, routes!(changes::submit))
         .writer(routes!(copy::copy))
+        .writer(routes!(delete::delete))
         .writer(routes!(undo))
         .writer(routes!(redo))
         .with(Role::Writer, Input::LARGE.conditional(), routes!(splice))
@@ -156,6 +158,9 @@ async fn text(
 ///
 /// With `base`, the diff is computed against the text at that version and applied to the current
 /// text, which preserves concurrent edits. A retry after a lost response is applied only once.
+///
+/// A document with another template is edited only with `base` or `If-Match`. Without them, the
+/// write begins a separate text of that name, and the space warns of it.
 #[utoipa::path(put, path = "/v1/spaces/{space}/documents/{document}/text",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -186,15 +191,20 @@ async fn replace(
     // Diffing needs about 50 times the size of the text.
     let _permit = api.work_permit().await?;
     let _guard = api.lock_if_conditional(&headers).await;
-    let handle = open_document(&api, &space, &document).await?;
+    let names_version = version.is_some() || headers.contains_key(header::IF_MATCH);
+    let handle = open_to_write(&api, &space, &document, names_version).await?;
     let base = version.or(etag::check(&handle, &headers).await?);
+    let is_empty = body.is_empty();
     handle.replace_text(TEXT, base, body).await.map_err(|error| match error {
         // Large writes are split to stay within the size limit per edit, so `TooLarge` means that
         // the document is full.
         ChangeError::Edit(EditError::TooLarge) => full_problem(&space, &document),
         error => change_problem(error),
     })?;
-    list_name(&api, &space, &document).await;
+    // Without an edit, a new document would not be listed.
+    if is_empty {
+        handle.create().await.map_err(change_problem)?;
+    }
     write_response(&handle).await
 }
 
@@ -228,7 +238,8 @@ async fn splice(
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail));
     }
     let _guard = api.lock_if_conditional(&headers).await;
-    let handle = open_document(&api, &space, &document).await?;
+    let names_version = headers.contains_key(header::IF_MATCH);
+    let handle = open_to_write(&api, &space, &document, names_version).await?;
     etag::check(&handle, &headers).await?;
     let size = |splice: &DocumentSplice| splice.delete.saturating_add(splice.insert.len());
     let size = splices.iter().map(size).fold(0, usize::saturating_add);
@@ -247,7 +258,9 @@ async fn splice(
         return Err(full_problem(&space, &document));
     }
     done.map_err(change_problem)?;
-    list_name(&api, &space, &document).await;
+    if size == 0 {
+        handle.create().await.map_err(change_problem)?;
+    }
     write_response(&handle).await
 }
 
@@ -381,14 +394,21 @@ fn describe(revision: Revision) -> DocumentChange {
 }
 
 async fn open_document(api: &Api, space: &str, name: &str) -> Result<Handle, Problem> {
-    Ok(api.documents.open(&open(&api.spaces, space).await?, name))
+    api.documents.find(&open(&api.spaces, space).await?, name).await.map_err(read_problem)
 }
 
-/// Lists a document that has been written in the contents of its space.
-async fn list_name(api: &Api, space: &str, name: &str) {
-    if let Ok(space) = open(&api.spaces, space).await {
-        Names::Documents.add(&space, name).await;
+/// Opens the target of a write. One that names no version goes to the text document, and never
+/// overwrites an app's document of that name, whether or not that has arrived here.
+async fn open_to_write(
+    api: &Api,
+    space: &str,
+    name: &str,
+    names_version: bool,
+) -> Result<Handle, Problem> {
+    if names_version {
+        return open_document(api, space, name).await;
     }
+    Ok(api.documents.open_from(&open(&api.spaces, space).await?, name, &Template::text()))
 }
 
 /// Returns the text object that the document was created with, unless it has been replaced.
@@ -441,7 +461,11 @@ fn parse_version(text: &str) -> Result<Vec<ChangeHash>, Problem> {
 fn read_problem(error: DocumentError) -> Problem {
     let (status, detail) = match &error {
         DocumentError::Closed => (StatusCode::SERVICE_UNAVAILABLE, error_chain(&error)),
-        DocumentError::Left => (StatusCode::CONFLICT, error_chain(&error)),
+        DocumentError::Left
+        | DocumentError::Deleted { .. }
+        | DocumentError::OtherTemplate { .. }
+        | DocumentError::Ambiguous { .. }
+        | DocumentError::UnknownTemplate { .. } => (StatusCode::CONFLICT, error_chain(&error)),
         DocumentError::UnknownVersion => {
             let next = "the document's history lists the changes that this node has";
             (StatusCode::NOT_FOUND, format!("{error}; {next}"))

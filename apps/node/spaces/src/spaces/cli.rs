@@ -1,6 +1,7 @@
 //! Arguments of `aether space` and `aether map`.
 
 use std::{
+    num::NonZeroUsize,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -35,7 +36,7 @@ pub enum Space {
     },
     /// List the node's spaces
     List(Remote),
-    /// List the maps and documents that commands or HTTP clients have written in a space
+    /// List the maps and documents of a space
     Contents {
         /// The space's id or name
         space: String,
@@ -50,6 +51,23 @@ pub enum Space {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Wait until other nodes hold all that this node has written, attachments included
+    ///
+    /// Exits with 4 after the timeout, and with 1 if it can't happen, as after an expulsion.
+    Wait {
+        /// The space's id or name
+        space: String,
+        /// How many other nodes must hold the writes
+        #[arg(long, default_value = "1")]
+        nodes: NonZeroUsize,
+        /// Give up after this long; at most a day
+        #[arg(long, value_name = "TIME", default_value = "30s", value_parser = time)]
+        timeout: Duration,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Print this node's role and problems, and each map or document that changes
+    Watch(SpaceWatchArgs),
     /// Print the ticket that others join with
     Ticket {
         /// The space's id or name
@@ -109,8 +127,8 @@ pub enum Space {
     },
     /// Reclaim the storage of overwritten and removed data on all nodes; owners only
     ///
-    /// Readable data is unaffected, as are documents and their histories. Compaction can't be
-    /// undone.
+    /// Readable data is unaffected, as are the histories of documents that weren't deleted.
+    /// Compaction can't be undone.
     Compact {
         /// The space's id or name
         space: String,
@@ -154,6 +172,20 @@ pub struct MapArgs {
     pub space: String,
     /// The map's name; the first write creates the map
     pub map: String,
+    #[command(flatten)]
+    pub remote: Remote,
+}
+
+#[derive(Debug, Args)]
+pub struct SpaceWatchArgs {
+    /// The space's id or name
+    pub space: String,
+    /// Stop after this many changes
+    #[arg(long, value_name = "CHANGES")]
+    pub count: Option<u64>,
+    /// Stop after this long; exits with 4 if --count was not reached
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub timeout: Option<Duration>,
     #[command(flatten)]
     pub remote: Remote,
 }

@@ -1,6 +1,7 @@
 //! `aether space`.
 
 mod archive;
+pub(crate) mod watch;
 
 use std::{
     io::{self, BufRead as _, IsTerminal as _},
@@ -22,7 +23,8 @@ const QUIET: Duration = Duration::from_millis(750);
 const FIRST_ENTRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn space(common: &Common, command: Space) -> anyhow::Result<()> {
-    until_stopped(false, run(common, command)).await
+    let only_watches = matches!(command, Space::Watch(_));
+    until_stopped(only_watches, run(common, command)).await
 }
 
 async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
@@ -40,6 +42,11 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
         Space::List(remote) => list(common, &remote).await,
         Space::Contents { space, remote } => contents(common, &remote, &space).await,
         Space::Show { space, remote } => show(common, &remote, &space).await,
+        Space::Wait { space, nodes, timeout, remote } => {
+            let node = Connected::new(common, &remote)?;
+            node.explain(node.client.wait_for_space(&space, nodes.get(), timeout).await)
+        }
+        Space::Watch(args) => watch::watch(common, &args).await,
         Space::Members { space, remote } => members(common, &remote, &space).await,
         Space::Grant { space, peer, role, remote } => {
             let node = Connected::new(common, &remote)?;
@@ -67,7 +74,9 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
         Space::Delete { space, yes, remote } => {
             let node = Connected::new(common, &remote)?;
             if !yes {
-                confirm(&space)?;
+                let effect = "This deletes the node's copy of the space. Data that no other node \
+                              has is lost permanently.";
+                confirm(&space, effect)?;
             }
             node.explain(node.client.delete_space(&space).await)
         }
@@ -159,7 +168,13 @@ async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
         let name = Cell::new(output::sanitize(&space.name));
         table.add_row([name, closed, Cell::new("-"), Cell::new("-"), Cell::new(&space.id)]);
     }
-    Ok(output::line(&table.trim_fmt())?)
+    output::line(&table.trim_fmt())?;
+    for space in &spaces.spaces {
+        for warning in &space.status.warnings {
+            output::note(&output::sanitize(&format!("{}: {warning}", space.name)));
+        }
+    }
+    Ok(())
 }
 
 async fn contents(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
@@ -225,19 +240,16 @@ async fn compact(
     Ok(())
 }
 
-/// Prompts the user to confirm the deletion of a space.
-fn confirm(space: &str) -> anyhow::Result<()> {
+/// Prompts the user to confirm a deletion by typing the name again.
+pub(crate) fn confirm(name: &str, effect: &str) -> anyhow::Result<()> {
     if !io::stdin().is_terminal() {
-        bail!("can't confirm deleting {space:?} without a terminal; pass --yes");
+        bail!("can't confirm deleting {name:?} without a terminal; pass --yes");
     }
-    output::note(&format!(
-        "This deletes the node's copy of the space. Data that no other node has is lost \
-         permanently.\nType {space} again to delete it:"
-    ));
+    output::note(&format!("{effect}\nType {name} again to delete it:"));
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).context("can't read the answer")?;
-    if answer.trim() != space {
-        bail!("input doesn't match {space:?}: nothing was deleted");
+    if answer.trim() != name {
+        bail!("input doesn't match {name:?}: nothing was deleted");
     }
     Ok(())
 }
@@ -270,5 +282,10 @@ async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<(
     }
     output::line(&table.trim_fmt())?;
     status.warnings.iter().for_each(|warning| output::note(&output::sanitize(warning)));
+    // An older node lacks the route.
+    if let Ok(standing) = node.client.space_standing(&space.id).await {
+        let notes = standing.problems.iter().filter(|problem| !problem.is_warning);
+        notes.for_each(|note| output::note(&output::sanitize(&note.message)));
+    }
     Ok(())
 }

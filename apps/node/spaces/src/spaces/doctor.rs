@@ -1,18 +1,21 @@
 //! What `aether doctor` says about spaces, and so about their documents and partitioned maps.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use aether_crdt::Spaces;
-use aether_node_api::diagnosis::Finding;
+use aether_node_api::{diagnosis::Finding, spaces::SpaceProblem};
 use aether_node_frame::findings::{info, limited, problem};
 
+use super::standing;
+
 pub(super) async fn diagnose(spaces: &Spaces) -> Vec<Finding> {
-    let mut warnings = Vec::new();
+    let mut problems = Vec::new();
     let mut findings = Vec::new();
     for space in spaces.list().await.unwrap_or_default() {
-        warnings.extend(space.warnings().await.unwrap_or_default());
+        let Ok(standing) = standing::read(&space).await else { continue };
         let Ok(status) = space.status().await else { continue };
         let name = space.name();
+        problems.extend(standing.problems.into_iter().map(|found| (name.to_owned(), found)));
         if status.has_failed {
             let says = format!("{name}: a write to the disk failed, and nothing more is stored");
             findings.push(problem("spaces", &says, Some("check the disk, and restart the node")));
@@ -25,24 +28,54 @@ pub(super) async fn diagnose(spaces: &Spaces) -> Vec<Finding> {
             findings.push(info("spaces", &says, Some(advice)));
         }
     }
-    findings.extend(of_warnings(warnings));
+    findings.extend(of_problems(problems));
     limited(findings, "aether space list")
 }
 
-/// Returns one finding for each distinct warning, since several spaces may report the same warning.
-/// A warning has its remedy in its text.
-fn of_warnings(warnings: Vec<String>) -> Vec<Finding> {
-    BTreeSet::from_iter(warnings).iter().map(|says| problem("spaces", says, None)).collect()
+/// Returns one finding for each distinct problem, since several spaces may report the same one. A
+/// problem has its remedy in its text.
+fn of_problems(problems: Vec<(String, SpaceProblem)>) -> Vec<Finding> {
+    let mut spaces = BTreeMap::<_, Vec<String>>::new();
+    for (space, found) in problems {
+        spaces.entry((found.message, found.is_warning)).or_default().push(space);
+    }
+    let findings = spaces.into_iter().map(|((message, hinders), names)| {
+        let says = match names.len() {
+            ..=3 => format!("{}: {message}", names.join(", ")),
+            count => format!("{} and {} other spaces: {message}", names[0], count - 1),
+        };
+        Finding { hinders, ..info("spaces", &says, None) }
+    });
+    findings.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn found_in(spaces: &[&str], is_warning: bool) -> Vec<Finding> {
+        let found = SpaceProblem {
+            kind: "clock".to_owned(),
+            peer: None,
+            message: "clocks differ".to_owned(),
+            is_warning,
+            _non_exhaustive: (),
+        };
+        of_problems(spaces.iter().map(|name| ((*name).to_owned(), found.clone())).collect())
+    }
+
     #[test]
     fn each_distinct_warning_is_a_problem() {
-        let found = of_warnings(vec!["clocks differ".into(), "clocks differ".into()]);
+        let found = found_in(&["a", "b"], true);
         assert_eq!(found.len(), 1);
-        assert!(found[0].hinders && found[0].about == "spaces" && found[0].says == "clocks differ");
+        assert!(found[0].hinders && found[0].about == "spaces");
+        assert_eq!(found[0].says, "a, b: clocks differ");
+    }
+
+    #[test]
+    fn a_note_of_many_spaces_is_short_and_no_problem() {
+        let found = found_in(&["a"; 1000], false);
+        assert!(!found[0].hinders);
+        assert_eq!(found[0].says, "a and 999 other spaces: clocks differ");
     }
 }

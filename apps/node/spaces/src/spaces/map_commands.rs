@@ -14,7 +14,10 @@ use anyhow::bail;
 use futures::StreamExt as _;
 use serde_json::Value;
 
-use super::cli::{Map, MapArgs, MapWatchArgs, ScanArgs};
+use super::{
+    cli::{Map, MapArgs, MapWatchArgs, ScanArgs},
+    commands::watch::with_notes,
+};
 
 /// The maximum number of entries per page.
 const PAGE: usize = 1000;
@@ -97,8 +100,8 @@ async fn watch(common: &Common, args: &MapWatchArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &place.remote)?;
     let events = node.client.watch_map(&place.space, &place.map, *after).await;
     let events = node.explain(events)?;
-    watch_for(*timeout, *count, "not all changes arrived", print(events, common.output, *count))
-        .await
+    let work = Box::pin(with_notes(&node, &place.space, print(events, common.output, *count)));
+    watch_for(*timeout, *count, "not all changes arrived", work).await
 }
 
 async fn print(

@@ -5,14 +5,17 @@
 
 mod archive;
 mod compaction;
-pub(crate) mod contents;
+mod contents;
 mod events;
 mod lifecycle;
 mod members;
 mod page;
+pub(crate) mod refusals;
 mod retry;
 mod sync;
 pub(crate) mod value;
+mod wait;
+mod watch;
 
 use aether_crdt::{
     LookupError, Map, Mode, OpenError, Status, WriteError, WriteFailed, proto::replica,
@@ -35,8 +38,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use utoipa_axum::routes;
 
-use self::{contents::Names, value::AnyJson};
-use super::Api;
+use self::value::AnyJson;
+use super::{Api, standing};
 
 const TAG: Tag = Tag::of_resources("spaces", "Spaces, and the maps in them.");
 
@@ -48,6 +51,9 @@ pub(super) fn table() -> Routes {
         .reader(routes!(archive::archive))
         .reader(routes!(members::members))
         .reader(routes!(sync::sync))
+        .reader(routes!(sync::show_standing))
+        .reader(routes!(wait::wait))
+        .reader(routes!(watch::watch))
         .reader(routes!(page::page))
         .reader(routes!(value))
         .reader(routes!(events::events))
@@ -243,12 +249,10 @@ async fn put(
     headers: HeaderMap,
     ExactJson(value): ExactJson<Value>,
 ) -> Result<StatusCode, Problem> {
-    let space = open(&api.spaces, &space).await?;
-    let map = space.map(&name);
+    let map = open_map(&api, &space, &name).await?;
     let _guard = api.lock_if_conditional(&headers).await;
     check_conditions(&map, &key, &headers).await?;
     map.put(&key, &AnyJson(value)).await.map_err(write_problem)?;
-    Names::Maps.add(&space, &name).await;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -311,13 +315,11 @@ async fn write(
     Query(query): Query<WriteQuery>,
     ExactJson(batch): ExactJson<MapBatch>,
 ) -> Result<StatusCode, Problem> {
-    let space = open(&api.spaces, &space).await?;
-    let map: Map<String, AnyJson> = space.map(&name);
+    let map = open_map(&api, &space, &name).await?;
     let MapBatch { put, remove } = match query.unless_changed_after {
         Some(position) => retry::skip_changed(&map, position, batch).await?,
         None => batch,
     };
-    let has_puts = !put.is_empty();
     if let Some(key) = remove.iter().find(|key| put.contains_key(*key)) {
         let detail = format!("invalid batch: key {key:?} is in both `put` and `remove`");
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
@@ -330,9 +332,6 @@ async fn write(
         batch = batch.remove(key).map_err(write_problem)?;
     }
     map.write(batch).await.map_err(write_problem)?;
-    if has_puts {
-        Names::Maps.add(&space, &name).await;
-    }
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -366,7 +365,7 @@ async fn open_map(api: &Api, space: &str, map: &str) -> Result<Map<String, AnyJs
 async fn describe(space: &aether_crdt::Space) -> Result<Space, Problem> {
     let Status { entries, feeds, forked, peers, digest, role, is_compacting, has_failed } =
         space.status().await.map_err(open_problem)?;
-    let warnings = space.warnings().await.map_err(open_problem)?;
+    let warnings = standing::warnings(space).await.map_err(open_problem)?;
     let status = SpaceStatus {
         entries,
         feeds,

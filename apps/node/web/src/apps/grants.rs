@@ -79,7 +79,9 @@ pub(super) fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> R
     let (kind, id, writes) = match parts[..] {
         // Its body names a second space.
         ["spaces", _, "documents", _, "copy"] => return Err(closed()),
-        ["spaces", id] | ["spaces", id, "contents"] if !writes => (Space, id, false),
+        ["spaces", id] | ["spaces", id, "contents" | "standing" | "wait"] if !writes => {
+            (Space, id, false)
+        }
         ["spaces", id, "maps" | "events" | "documents" | "presence", ..] => (Space, id, writes),
         ["topics", name, "messages"] => (Topic, name, writes),
         ["services", name, _, ..] => (Service, name, true),

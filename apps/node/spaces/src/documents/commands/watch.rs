@@ -2,18 +2,32 @@
 
 use aether_node_api::{client::Events, documents::DocumentEvent};
 use aether_node_frame::terminal::{Common, Connected, NoNode, Output, output, watch_for};
+use anyhow::bail;
 use futures::{FutureExt as _, StreamExt as _};
 
-use super::{connect, diff::difference};
-use crate::documents::cli::{DocArgs, DocWatchArgs};
+use super::{connect, diff::difference, printable};
+use crate::{
+    documents::cli::{DocArgs, DocWatchArgs},
+    spaces::commands::watch::with_notes,
+};
 
 pub(super) async fn watch(common: &Common, args: &DocWatchArgs) -> anyhow::Result<()> {
     let DocWatchArgs { paper: doc, count, timeout } = args;
     let node = connect(common, doc)?;
     let events = node.client.watch_document(&doc.space, &doc.name).await;
     let events = node.explain(events)?;
-    let work = print(common.output, &node, doc, events, *count);
-    watch_for(*timeout, *count, "not all changes arrived", work).await
+    let work =
+        Box::pin(with_notes(&node, &doc.space, print(common.output, &node, doc, events, *count)));
+    let ended = watch_for(*timeout, *count, "not all changes arrived", work).await;
+    // The stream of a node that still serves the space ends only with the document.
+    if ended.as_ref().is_err_and(anyhow::Error::is::<NoNode>)
+        && let Ok(contents) = node.client.space_contents(&doc.space).await
+        && !contents.is_truncated
+        && !contents.documents.contains(&doc.name)
+    {
+        bail!("the document {:?} was deleted", doc.name);
+    }
+    ended
 }
 
 async fn print(
@@ -23,16 +37,12 @@ async fn print(
     mut events: Events<DocumentEvent>,
     count: Option<u64>,
 ) -> anyhow::Result<()> {
-    let text = async || {
-        let text = node.client.document_text(&doc.space, &doc.name, None).await;
-        node.explain(text)
-    };
     let mut left = count;
     let mut shown = String::new();
     if form == Output::Table {
         // Changes made between subscribing and this read may already be part of the initial text,
         // and are then not shown as a diff.
-        shown = text().await?;
+        shown = printable(node, doc, None).await?;
     }
     output::note(&format!("watching {}", output::sanitize(&doc.name)));
     while left != Some(0) {
@@ -44,7 +54,7 @@ async fn print(
             while let Some(event) = next(&mut events).now_or_never() {
                 event?;
             }
-            let now = text().await?;
+            let now = printable(node, doc, None).await?;
             let difference = difference(&shown, &now, 0, output::is_coloured());
             shown = now;
             if difference.is_empty() {

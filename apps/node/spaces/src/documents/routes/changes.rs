@@ -1,7 +1,7 @@
 //! Routes for editors that have their own Automerge, such as web pages: they lease a lane, submit
 //! changes in it, and follow everybody's changes.
 
-use aether_crdt::{ChangeBatch, LaneError, document::Template};
+use aether_crdt::{ChangeBatch, Document, DocumentError, LaneError, Space, document::Template};
 use aether_node_api::{errors::error_chain, problem::Problem};
 use axum::{
     Json,
@@ -16,8 +16,8 @@ use utoipa::ToSchema;
 
 use super::{change_problem, hex, parse_version, read_problem};
 use crate::{
-    documents::Api,
-    spaces::routes::{contents::Names, open, write_problem},
+    documents::{Api, cache::templates_of},
+    spaces::routes::{open, write_problem},
 };
 
 /// The size of changes at which an event is complete.
@@ -59,6 +59,20 @@ pub(super) struct ChangesEvent {
     version: Option<Vec<String>>,
 }
 
+/// What the stream of changes sends.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum Streamed {
+    Changes(ChangesEvent),
+    About {
+        generation: u32,
+        warning: Option<String>,
+        /// No changes, for clients that take every event for `changes`.
+        #[serde(flatten)]
+        nothing: ChangesEvent,
+    },
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TemplateQuery {
@@ -74,7 +88,7 @@ pub(super) struct SinceQuery {
 
 /// Leases a lane, in which an editor with its own Automerge writes to the documents of a space.
 /// Responds once the lease is durable on this node. A holder gets the same lane again until the
-/// node starts a new feed, as after a crash, or has given 128 newer leases.
+/// node starts a new feed, as after a restore, or has given 128 newer leases.
 #[utoipa::path(post, path = "/v1/spaces/{space}/documents",
     operation_id = "leaseSpaceDocumentLane",
     params(("space" = String, Path, description = "The space's id, or its name.")),
@@ -126,15 +140,16 @@ pub(super) async fn submit(
     let space = open(&api.spaces, &space).await?;
     let document = api.documents.open_from(&space, &name, &template);
     document.submit(&holder, changes).await.map_err(lane_problem)?;
-    // The other routes can only open texts.
-    if template == Template::text() {
-        Names::Documents.add(&space, &name).await;
-    }
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Streams a document's Automerge changes as server-sent events: first those that a version lacks,
-/// then new ones. Each is valid, and durable on this node.
+/// then new ones. Each is valid, and durable on this node. The stream ends if the document is
+/// deleted.
+///
+/// An event `about` comes first if there is something to say: its `generation` counts the deleted
+/// documents that came before this one, and its `warning` says that the name is in use with another
+/// template.
 #[utoipa::path(get, path = "/v1/spaces/{space}/documents/{document}/changes",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -161,7 +176,8 @@ pub(super) async fn follow(
     let template = parse_template(template.as_deref())?;
     let since = since.as_deref().filter(|since| !since.is_empty());
     let since = since.map(parse_version).transpose()?.unwrap_or_default();
-    let document = api.documents.open_from(&open(&api.spaces, &space).await?, &name, &template);
+    let space = open(&api.spaces, &space).await?;
+    let document = api.documents.open_from(&space, &name, &template);
     // The first batch may be the entire history.
     let _work = api.work_permit().await?;
     let mut batches = document.changes_since(since).await.map_err(read_problem)?;
@@ -170,7 +186,33 @@ pub(super) async fn follow(
         Some((batches.next().await.ok()?, batches))
     });
     let events = stream::iter([first]).chain(later).flat_map(|batch| stream::iter(split(batch)));
-    Ok(api.events(permit, events.map(|event| ("changes", event))))
+    let events = events.map(|event| ("changes", Streamed::Changes(event)));
+    let about = about(&space, &document).await.map(|event| ("about", event));
+    Ok(api.events(permit, stream::iter(about).chain(events)))
+}
+
+async fn about(space: &Space, document: &Document) -> Option<Streamed> {
+    let generation = document.generation();
+    let name = document.name();
+    let has_namesake = match templates_of(space, name).await {
+        Ok(all) => all.iter().any(|other| other != document.template()),
+        // An older release wrote a document of that name, which may be this one.
+        Err(_) => {
+            matches!(document.check_template().await, Err(DocumentError::OtherTemplate { .. }))
+        }
+    };
+    let warning = has_namesake.then(|| {
+        format!(
+            "the name {name:?} also has a document with other initial content: to open that one, \
+             keep its initial content, and add new fields by editing it"
+        )
+    });
+    let nothing = ChangesEvent::default();
+    (generation > 0 || warning.is_some()).then_some(Streamed::About {
+        generation,
+        warning,
+        nothing,
+    })
 }
 
 fn split(batch: ChangeBatch) -> Vec<ChangesEvent> {

@@ -12,7 +12,7 @@ use axum::{
     http::StatusCode,
 };
 
-use super::{change_problem, list_name, open_document, read_problem, write_response};
+use super::{change_problem, open_document, read_problem, write_response};
 use crate::documents::Api;
 
 /// Copies a document's content, without its history, into a new document in the same space. Use
@@ -44,6 +44,5 @@ pub(super) async fn copy(
         CopyError::Change(error) => change_problem(error),
         error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)),
     })?;
-    list_name(&api, &space, &to).await;
     write_response(&copy).await
 }

@@ -1,10 +1,10 @@
-//! The route that shows how far this replica of a space has come.
+//! The routes that show how far this replica of a space has come, and what holds it back.
 
 use aether_crdt::{FeedTip, SyncPeer, SyncState};
 use aether_mesh::identity::peer_id;
 use aether_node_api::{
     problem::Problem,
-    spaces::{SpacePeer, SpaceSync, SpaceTip},
+    spaces::{SpacePeer, SpaceStanding, SpaceSync, SpaceTip},
 };
 use axum::{
     Json,
@@ -12,7 +12,7 @@ use axum::{
 };
 
 use super::{open, open_problem};
-use crate::spaces::Api;
+use crate::spaces::{Api, standing};
 
 /// Returns how far this node has each author's entries, and its sessions with peers. Contacts no
 /// peer: compare the answers of several nodes to see whose entries are missing where.
@@ -36,9 +36,22 @@ pub(super) async fn sync(
         is_complete: tips.len() == status.feeds,
         tips: tips.into_iter().map(api_tip).collect(),
         peers: peers.into_iter().map(api_peer).collect(),
-        warnings: space.warnings().await.map_err(open_problem)?,
+        warnings: standing::warnings(&space).await.map_err(open_problem)?,
         _non_exhaustive: (),
     }))
+}
+
+/// Returns this node's role in a space, and its problems: that it was expelled or demoted, that a
+/// peer refuses its entries or stays different, or that a limit is near. Contacts no peer.
+#[utoipa::path(get, path = "/v1/spaces/{space}/standing", operation_id = "getSpaceStanding",
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
+    responses((status = 200, body = SpaceStanding)))]
+pub(super) async fn show_standing(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+) -> Result<Json<SpaceStanding>, Problem> {
+    let space = open(&api.spaces, &space).await?;
+    standing::read(&space).await.map(Json).map_err(open_problem)
 }
 
 fn api_tip(FeedTip { author, incarnation, number, is_forked, .. }: FeedTip) -> SpaceTip {

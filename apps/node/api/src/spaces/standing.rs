@@ -1,0 +1,87 @@
+//! A node's role and problems in a space, and the events of a whole space.
+
+use aether_mesh::PeerId;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// What a node may do in a space, and what keeps it from syncing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SpaceStanding {
+    /// `owner`, `admin`, `writer` or `reader`; `null` if the node may not read the space.
+    pub role: Option<String>,
+    /// The current problems.
+    pub problems: Vec<SpaceProblem>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// Something that the user of a space should know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SpaceProblem {
+    /// Such as `expelled`, `demoted`, `refused`, `different`, `limit` or `attachments`. Later
+    /// releases may add kinds.
+    pub kind: String,
+    /// The other node, if the problem concerns one.
+    #[schema(value_type = Option<String>)]
+    pub peer: Option<PeerId>,
+    /// What has happened, and what to do.
+    pub message: String,
+    /// Whether somebody has to act. Only then is it one of the space's `warnings`.
+    pub is_warning: bool,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// A change in a space. Sent as a server-sent event named after the variant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "event", rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum SpaceEvent {
+    /// The first event, and sent again whenever the node's role or its problems change.
+    Standing {
+        /// The node's role, if it has one.
+        role: Option<String>,
+        /// The current problems.
+        problems: Vec<SpaceProblem>,
+    },
+    /// A map was written.
+    Map {
+        /// The map's name.
+        name: String,
+    },
+    /// A document was edited.
+    Document {
+        /// The document's name.
+        name: String,
+    },
+    /// A document was deleted.
+    Deleted {
+        /// The document's name.
+        name: String,
+    },
+    /// The space can't be read; no more events follow.
+    Failed {
+        /// The error message.
+        error: String,
+    },
+    /// Anything may have changed: list the contents again.
+    #[serde(other)]
+    Missed,
+}
+
+impl SpaceEvent {
+    /// Returns the event's name.
+    #[doc(hidden)]
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Standing { .. } => "standing",
+            Self::Map { .. } => "map",
+            Self::Document { .. } => "document",
+            Self::Deleted { .. } => "deleted",
+            Self::Failed { .. } => "failed",
+            Self::Missed => "missed",
+        }
+    }
+}

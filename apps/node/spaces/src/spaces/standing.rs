@@ -1,0 +1,36 @@
+//! A space's role and problems, as all routes, `doctor` and the metrics show them.
+
+use aether_crdt::{OpenError, Role, Space, Standing};
+use aether_node_api::spaces::{SpaceProblem, SpaceStanding};
+
+pub(super) async fn read(space: &Space) -> Result<SpaceStanding, OpenError> {
+    Ok(describe(space, space.standing().await?))
+}
+
+/// Returns the messages of the problems that somebody has to act on.
+pub async fn warnings(space: &Space) -> Result<Vec<String>, OpenError> {
+    let problems = read(space).await?.problems.into_iter();
+    Ok(problems.filter(|problem| problem.is_warning).map(|problem| problem.message).collect())
+}
+
+pub(super) fn describe(space: &Space, standing: Standing) -> SpaceStanding {
+    let of_entries = standing.problems.into_iter().map(|problem| SpaceProblem {
+        kind: problem.kind.as_str().to_owned(),
+        peer: problem.peer,
+        message: problem.message,
+        is_warning: problem.kind.is_warning(),
+        _non_exhaustive: (),
+    });
+    let of_files = space.attachments().warnings().into_iter().map(|message| SpaceProblem {
+        kind: "attachments".to_owned(),
+        peer: None,
+        message,
+        is_warning: true,
+        _non_exhaustive: (),
+    });
+    SpaceStanding {
+        role: standing.role.as_ref().map(Role::to_string),
+        problems: of_entries.chain(of_files).collect(),
+        _non_exhaustive: (),
+    }
+}
