@@ -14,7 +14,7 @@
 //! | first byte of the message | rest | meaning |
 //! |---|---|---|
 //! | 0 | version (1) | the first frame of a link |
-//! | 1 | tag (32) | the sender is about to offer this space, and may have forgotten an offer of it |
+//! | 1 | tag (32) | the sender offers this space next, and may have forgotten an offer of it |
 //! | 2 | tag (32) | the answer: an offer that is ignored if the session has started |
 //! | 3 | the tag's first 8 bytes, message | presence |
 //! | 4 | another frame, [deflated](super::deflate) | sent only to version 2 or later |

@@ -51,3 +51,20 @@ impl Outbox {
         self.bytes
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_is_on_bytes_not_frames() {
+        let (frames, mut unsent) = mpsc::channel(MAX_UNSENT);
+        let mut outbox = Outbox::new(frames);
+        assert!((0..20_000).all(|_| outbox.push(Frame::Offer([7; 32]))));
+        assert!(outbox.is_congested());
+        while unsent.try_recv().is_ok() {}
+        assert!(!outbox.is_congested());
+        let large = Frame::Message([7; 8], vec![0; 1 << 20].into());
+        assert_eq!((0..200).filter(|_| outbox.push(large.clone())).count(), 127);
+    }
+}

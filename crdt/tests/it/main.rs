@@ -35,6 +35,8 @@ mod script;
 mod shutdown;
 #[cfg(feature = "net")]
 mod spaces;
+#[cfg(feature = "net")]
+mod standing;
 mod trace;
 #[cfg(feature = "net")]
 mod twins;

@@ -1,5 +1,6 @@
 //! Two drivers in one process, with frames delivered manually.
 
+mod many_spaces;
 mod partitions;
 mod removal;
 mod repair;

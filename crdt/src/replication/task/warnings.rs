@@ -107,7 +107,7 @@ fn describe(warning: &Warning, now: Wall) -> String {
 const fn explain(reason: Reason) -> &'static str {
     match reason {
         Reason::Unknown => {
-            "it gives no reason; check on that peer that this node is still a writer, and upgrade it"
+            "it gives no reason; check on that peer that this node is a writer, and upgrade it"
         }
         Reason::Access => "it says that this node may not write; ask an admin to check its role",
         Reason::Limit => {

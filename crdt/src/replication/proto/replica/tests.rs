@@ -7,6 +7,7 @@ mod clocks;
 mod convergence;
 mod coverage;
 mod discarding;
+mod expulsion;
 mod flow_control;
 mod forks;
 mod import;
@@ -15,6 +16,8 @@ mod lifetime;
 mod limits;
 mod members;
 mod messages;
+mod pair;
+mod progress;
 mod readers;
 mod writing;
 

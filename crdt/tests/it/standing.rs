@@ -1,0 +1,90 @@
+//! Roles, problems and waiting for peers, on real nodes.
+
+use std::time::Duration;
+
+use aether_crdt::{Mode, ProblemKind, Role, Spaces, StandingWatch, SyncError, document::ObjId};
+use aether_mesh::{Node, Preset};
+
+use crate::spaces::{node, until};
+
+async fn soon<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(300), future).await.unwrap()
+}
+
+async fn shows(watch: &mut StandingWatch, role: Option<Role>, kinds: &[ProblemKind]) {
+    loop {
+        let standing = soon(watch.next()).await.unwrap();
+        if standing.role == role && standing.problems.iter().map(|problem| &problem.kind).eq(kinds)
+        {
+            return;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_member_watches_its_role_and_waits_for_its_writes() {
+    let alice = node("standing", None).await;
+    let at_alice = Spaces::open(&alice).await.unwrap();
+    let bob = node("standing", Some(&alice)).await;
+    let at_bob = Spaces::open(&bob).await.unwrap();
+    let hers = at_alice.create_as("notes", Mode::Granted).await.unwrap();
+    let his = at_bob.join(&hers.ticket().await.unwrap().to_string()).await.unwrap();
+    let mut watch = his.watch_standing().await.unwrap();
+    shows(&mut watch, None, &[ProblemKind::NoRole]).await;
+    hers.grant(&bob.id(), Role::Writer).await.unwrap();
+    shows(&mut watch, Some(Role::Writer), &[]).await;
+
+    let long = "compressible ".repeat(1000);
+    his.register::<String>("motto").set(&long).await.unwrap();
+    let kept = his.document("kept");
+    kept.change(|edit| edit.put(ObjId::Root, "n", "1")).await.unwrap();
+    his.document("dropped").change(|edit| edit.put(ObjId::Root, "n", "1")).await.unwrap();
+    soon(his.synced()).await.unwrap();
+    assert_eq!(hers.register::<String>("motto").get().unwrap(), Some(long));
+    for name in ["kept", "dropped"] {
+        assert_eq!(hers.document(name).history().await.unwrap().len(), 1);
+    }
+
+    let member = bob.id();
+    let (waited, removed) = tokio::join!(soon(his.synced_to(2)), hers.remove(&member));
+    assert_eq!((waited, removed), (Err(SyncError::Expelled), Ok(())));
+    shows(&mut watch, None, &[ProblemKind::Expelled]).await;
+    assert!(his.register::<u32>("late").set(&1).await.is_err());
+    assert_eq!(his.status().await.unwrap().role, None);
+    assert!(his.warnings().await.unwrap()[0].contains("expelled"));
+
+    hers.grant(&member, Role::Reader).await.unwrap();
+    shows(&mut watch, Some(Role::Reader), &[ProblemKind::Demoted]).await;
+    let (waited, closed) = tokio::join!(soon(his.synced_to(2)), at_bob.close(his.id()));
+    closed.unwrap();
+    assert_eq!(waited, Err(SyncError::Left));
+    while soon(watch.next()).await.is_some() {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: 24 nodes visit each other"]
+async fn pairs_sync_in_a_mesh_with_more_members_than_links() {
+    let mut nodes: Vec<(Node, Spaces)> = Vec::new();
+    for _ in 0..24 {
+        let mut builder = Node::builder(Preset::Local).mesh("crowd").configure(|config| {
+            config.limits.max_connections = 20;
+            config.limits.target_peers = 4;
+        });
+        if let Some((last, _)) = nodes.last() {
+            builder = builder.seeds(last.addresses().await.unwrap());
+        }
+        let node = builder.spawn().await.unwrap();
+        let spaces = Spaces::open(&node).await.unwrap();
+        nodes.push((node, spaces));
+    }
+    until("all have joined", async || nodes[0].0.members().await.unwrap().len() == 23).await;
+    let mut shared = Vec::new();
+    for (number, (_, spaces)) in (0..).zip(&nodes) {
+        let space = spaces.open_shared("pair", &[number % 12; 32]).await.unwrap();
+        space.register::<u8>("number").set(&number).await.unwrap();
+        shared.push(space);
+    }
+    for space in shared {
+        soon(space.synced()).await.unwrap();
+    }
+}
