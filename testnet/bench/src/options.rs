@@ -47,7 +47,7 @@ pub struct Options {
     /// The baseline of `program`. The default is the same program, which shows the noise
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
-    /// The edit history for the `documents` workload: a sequential editing trace, plain or gzipped
+    /// The edit history for `documents` and `crdt`: a sequential editing trace, plain or gzipped
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// How long `soak` writes to each subject, and how long `kills` runs
@@ -70,7 +70,7 @@ pub enum Name {
     Service,
     /// Blobs, compared with a raw stream, and with iroh-blobs and plain TCP if built.
     Blob,
-    /// Spaces: maps compared with the bare storage engine, and sync traffic between two replicas.
+    /// Spaces: maps compared with the bare storage engine, and sync with iroh-docs and Automerge.
     Crdt,
     /// Documents, compared with plain Automerge.
     Documents,
@@ -301,6 +301,7 @@ async fn measure(
         size = Size::Smoke;
         length = smoke::LENGTH;
     }
+    let trace = options.trace.as_ref().map(std::path::absolute).transpose()?;
     match work {
         "soak" => soak::run(length, report).await,
         "shards" => shards::run(size, report).await?,
@@ -318,17 +319,14 @@ async fn measure(
         }
         // The others compare with peers, so their smoke runs are trials of their own.
         _ if options.smoke => smoke::check(work, aether, report).await?,
-        "documents" => {
-            let trace = options.trace.as_ref().map(std::path::absolute).transpose()?;
-            documents::measure(effort, trace, report).await;
-        }
+        "documents" => documents::measure(effort, trace, report).await,
         "jobs" => jobs::measure(effort, aether, report).await?,
         #[cfg(feature = "evm")]
         "evm" => evm::measure(effort, report).await,
         "gossip" => gossip::measure(effort, report).await,
         "service" => service::measure(effort, report).await,
         "blob" => blob::measure(effort, report).await,
-        "crdt" => crdt::measure(effort, report).await,
+        "crdt" => crdt::measure_with(effort, trace, report).await,
         "consensus" => consensus::measure(effort, report).await,
         "ledger" => ledger::measure(effort, report).await,
         "kv" => kv::measure(effort, report).await,
@@ -371,10 +369,13 @@ fn sample(workload: Workload, trial: &str) -> anyhow::Result<String> {
                 serde_json::to_string(&runtime.block_on(blob::trial::run(&trial))?)
             }
         },
-        Name::Crdt => {
-            let trial = serde_json::from_str(trial).context(UNKNOWN)?;
-            serde_json::to_string(&runtime.block_on(crdt::trial::run(&trial))?)
-        }
+        Name::Crdt => match serde_json::from_str::<crdt::fetch::Trial>(trial) {
+            Ok(trial) => serde_json::to_string(&runtime.block_on(trial.sample())?),
+            Err(_) => {
+                let trial = serde_json::from_str(trial).context(UNKNOWN)?;
+                serde_json::to_string(&runtime.block_on(crdt::trial::run(&trial))?)
+            }
+        },
         Name::Documents => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(documents::trial::run(&trial))?)

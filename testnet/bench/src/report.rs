@@ -87,6 +87,9 @@ pub const GOALS: &[Goal] = &[
     at_most("crdt/kept-per-key", 1.0),
     at_most("crdt/sync-0", 1.0),
     at_most("crdt/sync-100", 1.0),
+    at_least("crdt/fetch-keys", 3.0),
+    at_most("crdt/fetch-document-time", 1.0),
+    at_most("crdt/fetch-document-bytes", 2.0),
     at_most("documents/apply-cpu", 1.5),
     at_most("documents/typed-memory", 0.2),
     at_most("documents/open-time", 1.2),
@@ -192,7 +195,7 @@ pub struct Row {
     pub ratio: Option<f64>,
     /// The id of the goal that applies to this row.
     pub goal: Option<String>,
-    /// Whether the goal is met; `None` if there is no goal.
+    /// Whether the goal is met; `None` if there is no goal, or its baseline was left out.
     pub met: Option<bool>,
 }
 

@@ -111,7 +111,7 @@ where
 }
 
 /// Sums libp2p's outbound bandwidth counters, given all metrics in OpenMetrics text format.
-fn outbound_bytes(metrics: &str) -> u64 {
+pub(crate) fn outbound_bytes(metrics: &str) -> u64 {
     let counters = metrics.lines().filter(|line| {
         line.starts_with("libp2p_bandwidth_bytes_total{") && line.contains("direction=\"Outbound\"")
     });

@@ -15,8 +15,14 @@
 //! - **Sync**: two in-memory replicas, running as on a node but without disk or network. Counts all
 //!   traffic from connection to convergence. The differences are single-put entries, all written by
 //!   one replica.
+//! - **Fetch**: a new replica gets a map or a document from another node, and stores it. The map is
+//!   compared with iroh-docs, a program of `testnet/peers`, and the document with Automerge's own
+//!   sync protocol. The rows' conditions say what each side does.
 
+pub(crate) mod fetch;
 pub mod trial;
+
+use std::path::PathBuf;
 
 use trial::{Sample, Subject, Trial};
 
@@ -46,6 +52,12 @@ const SYNC_BUDGET: Figure<Sample> = ("least", "bytes", |sample| 2.0 * sample.giv
 
 /// Runs all space benchmarks.
 pub async fn measure(effort: Effort, report: &mut Report) {
+    measure_with(effort, None, report).await;
+}
+
+/// Like [`measure`], with the edit history of the document that is fetched.
+pub(crate) async fn measure_with(effort: Effort, trace: Option<PathBuf>, report: &mut Report) {
+    fetch::measure(effort, trace, report).await;
     puts(effort, report).await;
     footprint(effort, report).await;
     sync(effort, report).await;

@@ -17,7 +17,7 @@
 //! The history is a sequential trace from <https://github.com/josephg/editing-traces>, if one is
 //! given. Otherwise it is generated, with typing, cursor moves and some deletions.
 
-mod history;
+pub(super) mod history;
 pub mod trial;
 
 use std::path::PathBuf;

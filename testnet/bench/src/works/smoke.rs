@@ -50,6 +50,7 @@ pub(crate) async fn check(
         "crdt" => {
             let subject = crdt::trial::Subject::Single;
             runs::check(work, crdt::trial::Trial { subject, operations: 640, seed }, report).await;
+            crdt::fetch::smoke(report).await;
         }
         "documents" => {
             let subject = documents::trial::Subject::Apply;

@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use crate::works::runs;
 
 /// The number of puts per batch.
-const BATCH: u64 = 1000;
+pub(super) const BATCH: u64 = 1000;
 /// The sizes of a key and of a value, in bytes.
 const KEY: usize = 20;
 const VALUE: usize = 100;
@@ -113,7 +113,7 @@ fn now() -> Instant {
     Instant::now()
 }
 
-fn random_pair(rng: &mut ChaCha8Rng) -> (Vec<u8>, Vec<u8>) {
+pub(super) fn random_pair(rng: &mut ChaCha8Rng) -> (Vec<u8>, Vec<u8>) {
     let (mut key, mut value) = (vec![0; KEY], vec![0; VALUE]);
     rng.fill_bytes(&mut key);
     rng.fill_bytes(&mut value);

@@ -8,12 +8,12 @@ use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
 
 /// An edit: its position, the number of characters to delete, and the text to insert.
-pub(super) type Splice = (usize, usize, String);
+pub(crate) type Splice = (usize, usize, String);
 
 /// A sequence of edits and the resulting text.
-pub(super) struct History {
-    pub(super) edits: Vec<Splice>,
-    pub(super) end: String,
+pub(crate) struct History {
+    pub(crate) edits: Vec<Splice>,
+    pub(crate) end: String,
 }
 
 #[derive(Deserialize)]
@@ -31,7 +31,7 @@ struct Transaction {
 
 impl History {
     /// Reads at most `count` edits from a trace, or generates them if there is no trace.
-    pub(super) fn new(trace: Option<&Path>, count: usize, seed: u64) -> anyhow::Result<Self> {
+    pub(crate) fn new(trace: Option<&Path>, count: usize, seed: u64) -> anyhow::Result<Self> {
         match trace {
             Some(path) => Self::read(path, count),
             None => Ok(Self::generate(count, seed)),

@@ -147,17 +147,17 @@ fn settings(actor: ActorId) -> Settings {
     Settings { actor, unit: TextUnit::CodePoint, limit: DEFAULT_LIMIT }
 }
 
-fn splice(edit: &mut Edit<'_>, (at, delete, insert): &Splice) -> Result<(), EditError> {
+pub(crate) fn splice(edit: &mut Edit<'_>, (at, delete, insert): &Splice) -> Result<(), EditError> {
     let text = edit.view()?.get(ObjId::Root, TEXT)?.and_then(|node| node.object());
     edit.splice_text(text.ok_or(EditError::NotFound)?, *at, *delete, insert)
 }
 
-fn text(view: &View<'_>) -> anyhow::Result<String> {
+pub(crate) fn text(view: &View<'_>) -> anyhow::Result<String> {
     let text = view.get(ObjId::Root, TEXT)?.and_then(|node| node.object());
     Ok(view.text(text.context("the document has no text")?)?)
 }
 
-fn text_of(document: &Automerge) -> anyhow::Result<String> {
+pub(crate) fn text_of(document: &Automerge) -> anyhow::Result<String> {
     let (_, text) = document.get(automerge::ROOT, TEXT)?.context("the document has no text")?;
     Ok(document.text(&text)?)
 }
@@ -332,9 +332,8 @@ fn type_all(history: &History) -> anyhow::Result<Sample> {
     Ok(Sample { seconds: spent.as_secs_f64(), bytes, is_right: found == history.end })
 }
 
-fn type_automerge(history: &History) -> anyhow::Result<Sample> {
-    let before = memory()?.resident;
-    let started = cpu_time();
+/// Returns an Automerge document with one change for each edit.
+pub(crate) fn typed_automerge(history: &History) -> anyhow::Result<Automerge> {
     let mut document = automerge()?;
     let (_, id) = document.get(automerge::ROOT, TEXT)?.context("the document has no text")?;
     for (at, delete, insert) in &history.edits {
@@ -342,6 +341,13 @@ fn type_automerge(history: &History) -> anyhow::Result<Sample> {
         tx.splice_text(&id, *at, delete.cast_signed(), insert)?;
         tx.commit();
     }
+    Ok(document)
+}
+
+fn type_automerge(history: &History) -> anyhow::Result<Sample> {
+    let before = memory()?.resident;
+    let started = cpu_time();
+    let document = typed_automerge(history)?;
     let found = text_of(&document)?;
     let spent = cpu_time().saturating_sub(started);
     let bytes = memory()?.resident.saturating_sub(before) as f64;
