@@ -9,6 +9,7 @@ fuzz_target!(|data: &[u8]| {
     if let Some(record) = Record::decode(data) {
         assert_eq!(record.encode(), data);
     }
+    assert!(Origin::decode(data).is_none() || Op::decode(data).is_err());
     let Ok(op) = Op::decode(data) else { return };
     assert_eq!(op.encode(), data);
 });

@@ -1,14 +1,17 @@
 //! Storage of each space's rows in the node's store.
 
 use std::{
+    collections::BTreeSet,
     ops::Range,
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 
-use aether_store::{Batch, Keyspace, KeyspaceError, ReadError, Slice, Snapshot, Store};
+use aether_store::{
+    Batch, CommitError, Durability, Keyspace, KeyspaceError, ReadError, Slice, Snapshot, Store,
+};
 
 use crate::log::proto::{
     id::{EntryId, FeedId, Position},
@@ -18,6 +21,9 @@ use crate::log::proto::{
     time::Hybrid,
 };
 
+/// The prefix of markers, which no space has. The space's number and eight random bytes follow.
+const MARKERS: [u8; 5] = [0xff, 0xff, 0xff, 0xff, 0];
+
 /// The keyspaces that hold the rows of all spaces.
 #[derive(Clone, Debug)]
 pub(crate) struct Keyspaces {
@@ -25,7 +31,8 @@ pub(crate) struct Keyspaces {
     /// Append-only rows, which make up most of the bytes. They have their own keyspace because the
     /// storage engine compacts each keyspace separately.
     appended: Keyspace,
-    is_merging: Arc<AtomicBool>,
+    /// The keys of the markers, including those that aren't committed yet.
+    markers: Arc<Mutex<BTreeSet<Vec<u8>>>>,
 }
 
 impl Keyspaces {
@@ -35,38 +42,51 @@ impl Keyspaces {
     pub(crate) fn open(store: &Store) -> Result<Self, KeyspaceError> {
         let [rows, appended] = Self::NAMES;
         let (rows, appended) = (store.keyspace(rows)?, store.keyspace(appended)?);
-        Ok(Self { rows, appended, is_merging: Arc::default() })
+        let keyspaces = Self { rows, appended, markers: Arc::default() };
+        keyspaces.markers().extend(keyspaces.committed_markers());
+        Ok(keyspaces)
     }
 
     pub(crate) const fn all(&self) -> [&Keyspace; 2] {
         [&self.rows, &self.appended]
     }
 
-    /// Returns the total size of the keyspaces' files.
-    pub(crate) fn disk_bytes(&self) -> u64 {
-        self.all().iter().map(|keyspace| keyspace.disk_bytes()).sum()
+    fn markers(&self) -> MutexGuard<'_, BTreeSet<Vec<u8>>> {
+        self.markers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Merges the files to reclaim the space of deleted rows, on a blocking thread of the caller's
-    /// runtime. Does nothing if a merge is already running.
-    pub(crate) fn merge(&self) {
-        if self.is_merging.swap(true, Ordering::AcqRel) {
-            return;
+    /// Adds a marker to a batch: a space's deleted rows have to be erased from the store's files.
+    #[expect(clippy::disallowed_methods, reason = "the key must differ from those of earlier runs")]
+    pub(crate) fn add_marker(&self, space: u32, batch: &mut Batch) {
+        let key = [&MARKERS[..], &space.to_be_bytes(), &rand::random::<[u8; 8]>()].concat();
+        batch.put(&self.rows, key.clone(), &[]);
+        self.markers().insert(key);
+    }
+
+    pub(crate) fn has_markers(&self) -> bool {
+        !self.markers().is_empty()
+    }
+
+    /// Returns the keys of the markers that are committed. The store itself reports damage.
+    pub(crate) fn committed_markers(&self) -> Vec<Vec<u8>> {
+        self.rows.prefix(&MARKERS).map_while(Result::ok).map(|(key, _)| key.to_vec()).collect()
+    }
+
+    /// Removes markers, and blocks until that is committed.
+    pub(crate) fn remove_markers(
+        &self,
+        store: &Store,
+        keys: &[Vec<u8>],
+    ) -> Result<(), CommitError> {
+        let mut batch = Batch::new();
+        for key in keys {
+            batch.remove(&self.rows, &key[..]);
         }
-        let keyspaces = self.clone();
-        tokio::task::spawn_blocking(move || {
-            for keyspace in keyspaces.all() {
-                if let Err(error) = keyspace.merge() {
-                    // A failed merge leaves the keyspace unchanged, and it will be merged later.
-                    tracing::warn!(
-                        keyspace = keyspace.name(),
-                        %error,
-                        "failed to merge the keyspace's files"
-                    );
-                }
-            }
-            keyspaces.is_merging.store(false, Ordering::Release);
-        });
+        store.commit(batch, Durability::Buffered).wait()?;
+        for key in keys {
+            self.markers().remove(key);
+        }
+        Ok(())
     }
 
     /// Returns the keyspace that holds a row. A scan that starts at the row stays in this keyspace.
@@ -105,6 +125,12 @@ impl SpaceStore {
         self.is_left.load(Ordering::Acquire)
     }
 
+    /// Whether dropped payloads of this space may still be in the store's files.
+    pub(crate) fn is_erasing(&self) -> bool {
+        let prefix = [&MARKERS[..], &self.space.to_be_bytes()].concat();
+        self.keyspaces.markers().iter().any(|key| key.starts_with(&prefix))
+    }
+
     /// Returns all readable rows with this prefix; see [`Keyspace::salvage`].
     pub(crate) fn salvage(&self, prefix: &[u8]) -> impl Iterator<Item = Scanned<Self>> + use<> {
         let rows = self.keyspaces.for_row(prefix).salvage(&self.key(prefix));
@@ -139,12 +165,17 @@ impl SpaceStore {
 
     /// Adds changes to the next commit's batch.
     pub(crate) fn write(&self, changes: &Changes, batch: &mut Batch) {
+        let mut is_dropped = false;
         for (row, value) in changes {
+            is_dropped |= value.as_ref().is_some_and(|value| store::ends_dropping(row, value));
             let keyspace = self.keyspaces.for_row(row);
             match value {
                 Some(value) => batch.put(keyspace, self.key(row), value),
                 None => batch.remove(keyspace, self.key(row)),
             };
+        }
+        if is_dropped {
+            self.keyspaces.add_marker(self.space, batch);
         }
     }
 }

@@ -4,9 +4,20 @@ use aether_store::ReadError;
 use futures::future::BoxFuture;
 
 use crate::{
-    log::proto::{compact, rows::Overlay, space::Role, store::EntryStore},
+    log::proto::{
+        compact,
+        id::{EntryId, FeedId},
+        rows::Overlay,
+        space::Role,
+        store::EntryStore,
+    },
     replication::{Request, Space, WriteFailed},
 };
+
+/// Approximate size of the entries that are restated in one commit.
+const RESTATED_BYTES: usize = 32 << 10;
+
+type Progress = Box<dyn FnMut(CompactProgress) + Send>;
 
 /// The progress of a search for discardable payloads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,16 +56,21 @@ pub enum CompactError {
 }
 
 impl Space {
-    /// Discards the payloads of all entries whose values were overwritten or removed. This takes
-    /// effect on this node, and on every other node once it learns of the compaction. Nodes that
-    /// join later aren't sent those payloads. The readable state is unchanged everywhere, as are
-    /// documents and their histories; [`compact`] has the rules. This can't be undone: removing a
-    /// member later doesn't restore values that the member had overwritten.
+    /// Erases overwritten and removed values, and deleted documents, from the data folder. This
+    /// takes effect on this node, and on every other node once it learns of the compaction. Nodes
+    /// that join later aren't sent them. All live values stay, as do other documents and their
+    /// histories. This can't be undone: removing a member later doesn't restore values that the
+    /// member had overwritten.
+    ///
+    /// Live values that share an entry with dead ones are written again, so they then have this
+    /// node as their author, and watchers are told of their keys. Writes that this node hasn't seen
+    /// yet still prevail. [`compact`] has the rules.
     ///
     /// The compaction is recorded durably on this node when the call returns. Payloads are then
-    /// dropped incrementally and the store's files are merged, which needs disk space for a second
-    /// copy of the remaining data. Other nodes do the same. Call this only occasionally: it reads
-    /// all payloads and costs one lookup per operation, on a blocking thread.
+    /// dropped incrementally and the store's files are rewritten, which needs disk space for a
+    /// second copy of all spaces. [`Status::is_compacting`](crate::Status::is_compacting) is set
+    /// until that is done. Call this only occasionally: it reads all payloads and costs a few
+    /// lookups per operation, on a blocking thread.
     ///
     /// # Errors
     /// This node isn't an owner, or the disk fails; nothing is discarded then.
@@ -62,14 +78,7 @@ impl Space {
         &self,
         progress: impl FnMut(CompactProgress) + Send + 'static,
     ) -> Result<Compacted, CompactError> {
-        let found = self.find_dead(Box::new(progress)).await?;
-        let compacted = Compacted { entries: found.entries, bytes: found.bytes };
-        if found.entries > 0 {
-            let runs = found.runs;
-            let written = self.request(|space, reply| Request::Discard { space, runs, reply });
-            written.await.unwrap_or(Err(WriteFailed::Closed))?;
-        }
-        Ok(compacted)
+        self.run_compaction(Box::new(progress), false).await
     }
 
     /// Returns how much [`compact`](Self::compact) would discard now, without changing anything.
@@ -80,15 +89,15 @@ impl Space {
         &self,
         progress: impl FnMut(CompactProgress) + Send + 'static,
     ) -> Result<Compacted, CompactError> {
-        let found = self.find_dead(Box::new(progress)).await?;
-        Ok(Compacted { entries: found.entries, bytes: found.bytes })
+        self.run_compaction(Box::new(progress), true).await
     }
 
     /// Boxed, so that the search is compiled in this crate.
-    fn find_dead(
+    fn run_compaction(
         &self,
-        mut progress: Box<dyn FnMut(CompactProgress) + Send>,
-    ) -> BoxFuture<'_, Result<compact::Discardable, CompactError>> {
+        progress: Progress,
+        is_dry_run: bool,
+    ) -> BoxFuture<'_, Result<Compacted, CompactError>> {
         Box::pin(async move {
             let role = self.request(|space, reply| Request::OwnRole { space, reply });
             match role.await.ok_or(CompactError::Closed)? {
@@ -96,16 +105,67 @@ impl Space {
                 _ if self.storage().is_left() => return Err(WriteFailed::Left.into()),
                 _ => return Err(CompactError::Owner),
             }
-            let space = self.clone();
-            let find = move || {
-                let snapshot = space.storage().snapshot(space.store().snapshot())?;
-                let store = EntryStore::open(Overlay::new(snapshot))?;
-                compact::find(&store, |done, of| {
-                    progress(CompactProgress { done: done.as_number(), of: of.as_number() });
-                })
-            };
-            let found = tokio::task::spawn_blocking(find).await;
-            Ok(found.map_err(|_| CompactError::Closed)??)
+            if !is_dry_run {
+                self.unlist_deleted().await?;
+                // A failure is among the attachments' warnings, and is retried.
+                let _ = self.attachments().sweep().await;
+            }
+            let writer = self.request(|space, reply| Request::Writer { space, reply }).await;
+            let own = writer.flatten().map(|writer| writer.feed);
+            let mut plan = self.plan_compaction(own, progress).await?;
+            if !is_dry_run && !plan.mixed.is_empty() {
+                self.restate(plan.mixed).await?;
+                // Only what is dead now may be discarded.
+                plan = self.plan_compaction(None, Box::new(|_| {})).await?;
+            }
+            if plan.stuck > 0 {
+                tracing::warn!(
+                    space = %self.id(),
+                    entries = plan.stuck,
+                    "some deleted data can't be compacted yet: write conflicting keys and counters \
+                     again, or copy the live data to a new space and delete this one"
+                );
+            }
+            let compact::Discardable { runs, entries, bytes } = plan.found;
+            if !is_dry_run && entries > 0 {
+                let written = self.request(|space, reply| Request::Discard { space, runs, reply });
+                written.await.unwrap_or(Err(WriteFailed::Closed))?;
+            }
+            Ok(Compacted { entries, bytes })
         })
+    }
+
+    async fn plan_compaction(
+        &self,
+        restater: Option<FeedId>,
+        mut progress: Progress,
+    ) -> Result<compact::Plan, CompactError> {
+        let space = self.clone();
+        let plan = move || {
+            let snapshot = space.storage().snapshot(space.store().snapshot())?;
+            let store = EntryStore::open(Overlay::new(snapshot))?;
+            compact::plan(&store, restater.as_ref(), |done, of| {
+                progress(CompactProgress { done: done.as_number(), of: of.as_number() });
+            })
+        };
+        Ok(tokio::task::spawn_blocking(plan).await.map_err(|_| CompactError::Closed)??)
+    }
+
+    /// Restates the live values of entries, a few at a time, so that other writes go on.
+    async fn restate(&self, mixed: Vec<(EntryId, usize)>) -> Result<(), WriteFailed> {
+        let mut mixed = mixed.into_iter();
+        while mixed.len() > 0 {
+            let mut entries = Vec::new();
+            let mut bytes = 0;
+            while bytes < RESTATED_BYTES
+                && let Some((entry, len)) = mixed.next()
+            {
+                entries.push(entry);
+                bytes += len;
+            }
+            let written = self.request(|space, reply| Request::Restate { space, entries, reply });
+            written.await.unwrap_or(Err(WriteFailed::Closed))?;
+        }
+        Ok(())
     }
 }

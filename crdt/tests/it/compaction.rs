@@ -1,6 +1,11 @@
 //! Compacting spaces on real nodes.
 
-use aether_crdt::{Changed, CompactError, Compacted, Space, Spaces, Watch, proto::id::Position};
+use std::{fs, io::Read as _, path::Path};
+
+use aether_crdt::{
+    Changed, CompactError, Compacted, Space, Spaces, Watch,
+    proto::{document::content::ObjId, id::Position},
+};
 use tempfile::tempdir;
 
 use crate::spaces::{node, node_on_disk, until};
@@ -100,4 +105,52 @@ impl std::io::Write for Shared {
     fn flush(&mut self) -> std::io::Result<()> {
         Ok(())
     }
+}
+
+/// Whether a file in the folder has this text near its start. Journals end in megabytes of zeros.
+fn is_in_files(path: &Path, text: &str) -> bool {
+    if let Ok(entries) = fs::read_dir(path) {
+        return entries.flatten().any(|entry| is_in_files(&entry.path(), text));
+    }
+    let mut bytes = Vec::new();
+    // A file may be deleted meanwhile.
+    let _ = fs::File::open(path).and_then(|file| file.take(1 << 17).read_to_end(&mut bytes));
+    String::from_utf8_lossy(&bytes).contains(text)
+}
+
+#[tokio::test]
+async fn deleted_values_documents_and_spaces_leave_the_files_of_every_replica() {
+    // Nothing in them repeats, so compression leaves them as they are.
+    let [value, note, kept] = ["q7ZpX2mK9vLw4RtB8n", "H3jD6sYc1FgU5aEo0i", "T8bN4xQ1zW6rJ9kM2d"];
+    let folder = tempdir().unwrap();
+    let first = node_on_disk("erasing", &folder.path().join("first")).await;
+    let second = node("erasing", Some(&first)).await;
+    let one = Spaces::open(&first).await.unwrap();
+    let other = Spaces::open(&second).await.unwrap();
+    let space = one.create("office").await.unwrap();
+    let joined = other.join(&space.ticket().await.unwrap().to_string()).await.unwrap();
+    let map = joined.map::<u32, String>("pins");
+    let batch = map.batch().put(&1, &value.into()).unwrap().put(&2, &kept.into()).unwrap();
+    map.write(batch).await.unwrap();
+    let document = joined.document("diary");
+    document.change(move |edit| edit.put(ObjId::Root, "note", note)).await.unwrap();
+    joined.synced().await.unwrap();
+    let stores = [first.store().path(), second.store().path()];
+    assert!(stores.iter().all(|store| is_in_files(store, value) && is_in_files(store, note)));
+
+    map.remove(&1).await.unwrap();
+    document.delete().await.unwrap();
+    joined.synced().await.unwrap();
+    space.compact(|_| {}).await.unwrap();
+    for (replica, store) in [&space, &joined].into_iter().zip(stores) {
+        until("it is compacted", async || {
+            let status = replica.status().await.unwrap();
+            status.digest == space.status().await.unwrap().digest && !status.is_compacting
+        })
+        .await;
+        assert!(!is_in_files(store, value) && !is_in_files(store, note));
+        assert_eq!(replica.map::<u32, String>("pins").get(&2).unwrap().as_deref(), Some(kept));
+    }
+    one.delete(space.id()).await.unwrap();
+    until("the space is erased", async || !is_in_files(stores[0], kept)).await;
 }

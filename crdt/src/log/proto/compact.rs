@@ -15,9 +15,8 @@
 //!
 //! # When an entry is dead
 //!
-//! An entry of an unforked feed is dead if all its operations are dead and none belongs to a
-//! document, whose changes are a permanent part of its history. An operation of feed F on key k is
-//! dead if
+//! An entry of an unforked feed is dead if all its operations are dead. The changes of a document
+//! are dead once the document is deleted. An operation of feed F on key k is dead if
 //!
 //! 1. its value isn't live;
 //! 2. dropping it revives none of its predecessors: F retains no earlier operation on k, or retains
@@ -30,22 +29,38 @@
 //! *Big(ger) sets*, arXiv 1605.06424). An operation that isn't applied, because it is malformed or
 //! of the wrong kind, is dead from the start.
 //!
-//! An entry is discarded as a whole. An entry with a thousand operations is retained as long as one
-//! of its values is live, whereas entries with frequently overwritten or temporary data are
-//! discarded completely.
-//!
 //! A discarded value never returns, even if a member's removal later voids the entry that overwrote
 //! it. An owner that forks its own feed can hide a discard from replicas that haven't seen it;
 //! owners are trusted not to.
+//!
+//! # Restating
+//!
+//! An entry is discarded as a whole. If it has both dead operations and live values, the owner's
+//! node first *restates* the live ones: it writes them again, in an entry that names their
+//! [`Origin`]. It can't restate another feed's counter total, a value that has lost a conflict,
+//! one that conflicts with its own, or the record of an attachment.
+//!
+//! A restatement is an ordinary write, so replicas of every release agree on its effect. But it
+//! must not undo a write that the owner hadn't seen. A restated value therefore *yields* to
+//!
+//! 1. an operation that removes or follows the original, and
+//! 2. a live value that would have won against the original, and loses against the restatement.
+//!
+//! The node of that operation's author *withdraws* the restated value as soon as it has both, by
+//! another ordinary write. So does the owner's node, since the author may be gone or not upgraded.
+
+mod origin;
 
 use std::{cell::RefCell, collections::BTreeMap};
 
 use aether_core::Domain;
 
+pub use self::origin::Origin;
 use super::{
+    directory,
     entry::{Collection, Entry, Kind, Run},
     feed::{Feed, Shape},
-    id::{FeedId, Position},
+    id::{EntryId, FeedId, Position},
     map::{self, Feeds as _, LivenessContext, Op},
     rows::Rows,
     store::EntryStore,
@@ -106,10 +121,15 @@ impl DeadKeyIndex {
         let local = feeds.local(&feed).expect("a stored entry's feed is in the catalog");
         let is_plain =
             |feed: &FeedId| store.known(feed).is_some_and(|known| is_linear(known.feed()));
-        let mut judged = Liveness { is_free: is_plain(&feed), alive: Vec::new(), dead: Vec::new() };
+        let mut judged = Liveness { is_free: is_plain(&feed), ..Liveness::default() };
         for (index, (collection, bytes)) in (0..).zip(entry.payload().ops()) {
-            if collection.kind() == Kind::Document {
+            let is_document = collection.kind() == Kind::Document;
+            if is_document && !directory::is_deleted(rows, collection)? {
                 judged.is_free = false;
+                continue;
+            }
+            if is_document {
+                judged.has_remains = true;
                 continue;
             }
             let Some(op) = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind())) else {
@@ -132,6 +152,7 @@ impl DeadKeyIndex {
                 judged.is_free &= !self.has_earlier(&name, number) || self.has_later(&name, number);
                 judged.dead.extend((!fate.is_alive).then_some(name));
             }
+            judged.has_remains |= !fate.is_alive;
             if fate.is_alive {
                 judged.alive.push((*collection, op.key().to_vec(), index));
             }
@@ -141,8 +162,10 @@ impl DeadKeyIndex {
 }
 
 /// The liveness of an entry's operations.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Liveness {
+    /// Whether the entry has a removal, a dead value or a change of a deleted document.
+    has_remains: bool,
     /// Whether dropping the entry would remove only its own live values, and revive no others.
     is_free: bool,
     /// The entry's live values: collection, key, index.
@@ -155,6 +178,11 @@ impl Liveness {
     /// Whether dropping the entry would change nothing.
     pub(super) const fn is_dead(&self) -> bool {
         self.is_free && self.alive.is_empty()
+    }
+
+    /// Whether only live values keep the entry's dead operations from being dropped.
+    const fn is_mixed(&self) -> bool {
+        self.has_remains && self.is_free && !self.alive.is_empty()
     }
 
     /// Whether dropping the entry would remove only its own values, and revive no others.
@@ -170,11 +198,13 @@ fn key_hash(feed: &FeedId, collection: &Collection, op: &Op) -> [u8; 16] {
     *hasher.finish().as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
-/// Whether a feed's entry numbers can be relied on for ordering: the feed is neither forked nor
-/// pinned by a removal.
+/// Whether a feed's entry numbers can be relied on for ordering: the feed isn't forked.
 pub(super) fn is_linear(feed: &Feed) -> bool {
-    let is_open = matches!(feed.shape(), Shape::Open(branches) if branches.fork().is_none());
-    is_open && feed.evidence().is_none()
+    let has_one_branch = match feed.shape() {
+        Shape::Open(branches) => branches.fork().is_none(),
+        Shape::Pinned(chains) => chains.tips().count() <= 1,
+    };
+    has_one_branch && feed.evidence().is_none()
 }
 
 /// The payloads that can be discarded.
@@ -195,8 +225,31 @@ pub struct Discardable {
 /// The rows can't be read.
 pub fn find<R: Rows>(
     store: &EntryStore<R>,
-    mut progress: impl FnMut(Position, Position),
+    progress: impl FnMut(Position, Position),
 ) -> Result<Discardable, R::Error> {
+    Ok(plan(store, None, progress)?.found)
+}
+
+/// What a compaction would do.
+#[derive(Debug)]
+#[cfg_attr(not(feature = "net"), allow(dead_code))]
+pub(crate) struct Plan {
+    /// The entries whose live values have to be restated first, with their sizes in bytes.
+    pub(crate) mixed: Vec<(EntryId, usize)>,
+    /// The entries that are dead after that.
+    pub(crate) found: Discardable,
+    /// The number of entries that stay although they have dead operations.
+    pub(crate) stuck: u64,
+}
+
+/// Like [`find`], but also finds the entries that are dead once `restater` has restated them.
+pub(crate) fn plan<R: Rows>(
+    store: &EntryStore<R>,
+    restater: Option<&FeedId>,
+    mut progress: impl FnMut(Position, Position),
+) -> Result<Plan, R::Error> {
+    let mut mixed = Vec::new();
+    let mut stuck = 0;
     let (mut keys, mut finding) = (DeadKeyIndex::default(), BTreeMap::<FeedId, DeadRuns>::new());
     let mut found = Discardable::default();
     let mut after = Position::ZERO;
@@ -204,14 +257,17 @@ pub fn find<R: Rows>(
         let some = store.order(after).take(CHUNK).collect::<Result<Vec<_>, _>>()?;
         for (at, local, tip) in &some {
             let known = store.catalog().at(*local);
-            let Some(entry) = store.entry(*local, *tip)?.filter(|_| is_linear(known.feed())) else {
+            let counts = store.has_effect(*local, *tip)?;
+            let Some(entry) = store.entry(*local, *tip)?.filter(|_| counts) else {
                 continue;
             };
             let bytes = entry.payload().as_bytes().len();
             if bytes == 0 || store.is_discarded(&known.id(), tip.number) {
                 // There is nothing to discard, but including the entry joins runs, which shortens
                 // the encoding.
-                finding.entry(known.id()).or_default().add(tip.number, 0);
+                if is_linear(known.feed()) {
+                    finding.entry(known.id()).or_default().add(tip.number, 0);
+                }
                 continue;
             }
             let is_gone = |feed: &FeedId, number| {
@@ -219,11 +275,18 @@ pub fn find<R: Rows>(
                 found || store.is_discarded(feed, number)
             };
             let liveness = keys.liveness(store, &entry, *at, is_gone)?;
-            if liveness.is_dead() {
+            let id = entry.header().id();
+            let is_mixed = match restater.filter(|_| liveness.is_mixed()) {
+                Some(own) => !store.restatement(&id, own)?.is_empty(),
+                None => false,
+            };
+            mixed.extend(is_mixed.then_some((id, bytes)));
+            if is_mixed || liveness.is_dead() {
                 finding.entry(known.id()).or_default().add(tip.number, 1);
                 found.entries += 1;
                 found.bytes += bytes as u64;
             } else {
+                stuck += u64::from(liveness.has_remains);
                 keys.insert(tip.number, liveness.dead);
             }
         }
@@ -240,7 +303,7 @@ pub fn find<R: Rows>(
             found.runs.insert(feed, runs);
         }
     }
-    Ok(found)
+    Ok(Plan { mixed, found, stuck })
 }
 
 /// The runs found in a feed, each with its number of dead entries.

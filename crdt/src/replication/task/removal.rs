@@ -9,7 +9,7 @@
 //! The number of a deleted space moves to a separate list, and its rows are removed in batches that
 //! are added to other commits (the sweep). If the node is killed, the sweep resumes at startup. The
 //! number isn't reused while rows may remain, nor before the next restart, since handles to the
-//! space may still exist.
+//! space may still exist. Finally the [eraser](super::eraser) takes the rows out of all files.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 
 use super::{
     Driver, OpenSpace, PartitionRequest, Request, SpaceEvent, SpaceShared, WriteFailed,
+    eraser::Eraser,
     list::{SpaceRecord, SpaceState},
 };
 use crate::{
@@ -46,9 +47,12 @@ pub(super) struct SpaceRemovals {
     closed: BTreeMap<SpaceId, SpaceRecord>,
     /// Numbers of deleted spaces that may still have rows.
     sweeping: VecDeque<u32>,
-    /// Sweep progress of the first deleted space: keyspace index, last key removed, and bytes
-    /// removed.
-    swept: (usize, Vec<u8>, u64),
+    /// Sweep progress of the first deleted space: keyspace index, and last key removed.
+    swept: (usize, Vec<u8>),
+    /// The deleted spaces that are partitions, with the bytes removed so far.
+    partitions: BTreeMap<u32, u64>,
+    /// Started when it first has work.
+    eraser: Option<Eraser>,
     /// The number of the next space.
     next: u32,
     /// Spaces whose list record is about to change, and the requests that wait for that change.
@@ -80,6 +84,8 @@ impl SpaceRemovals {
             next: rest.last().map_or(0, |last| last.saturating_add(1)),
             sweeping: rest.into_iter().collect(),
             swept: Default::default(),
+            partitions: BTreeMap::new(),
+            eraser: None,
             in_progress: BTreeSet::new(),
             deferred: VecDeque::new(),
             is_stopping: false,
@@ -215,6 +221,9 @@ impl Driver {
         for PendingRemoval { space, listed, deletes, reply } in left {
             self.removals.in_progress.remove(&space);
             let number = listed.number;
+            if deletes && listed.listing == SpaceState::Part {
+                self.removals.partitions.insert(number, 0);
+            }
             if let Some(open) = self.spaces.remove(&space) {
                 open.opened.storage.leave();
                 // There may be no reader.
@@ -265,13 +274,14 @@ impl Driver {
     /// Removes a batch of a deleted space's rows. No commit is in flight and the space gets no more
     /// writes, so the scan misses nothing.
     pub(super) fn sweep(&mut self) {
+        self.erase();
         let Some(number) = self.removals.sweeping.front().copied() else { return };
         if self.removals.is_stopping {
             return;
         }
         self.pending.batch.use_reserve();
         let (mut rows, mut bytes) = (0, 0);
-        let (from, last, mut gone) = mem::take(&mut self.removals.swept);
+        let (from, last) = mem::take(&mut self.removals.swept);
         let below = number.saturating_add(1).to_be_bytes();
         let keyspaces = self.keyspaces.all();
         for (at, keyspace) in keyspaces.iter().enumerate().skip(from) {
@@ -300,21 +310,44 @@ impl Driver {
                 self.pending.bytes += key.len();
                 self.pending.batch.remove(keyspace, &key[..]);
                 if rows == MAX_ROWS || bytes >= MAX_BYTES {
-                    self.removals.swept = (at, key, gone + bytes as u64);
+                    self.removals.swept = (at, key);
+                    self.removals.partitions.entry(number).and_modify(|gone| *gone += bytes as u64);
                     return;
                 }
             }
         }
-        gone += bytes as u64;
+        // The list is written before the rows, so the marker needs an earlier commit.
+        if from < keyspaces.len() && self.is_worth_erasing(number, bytes as u64) {
+            self.keyspaces.add_marker(number, &mut self.pending.batch);
+            rows += 1;
+        }
         if rows > 0 {
-            self.removals.swept = (keyspaces.len(), Vec::new(), gone);
+            self.removals.swept = (keyspaces.len(), Vec::new());
             return;
         }
+        self.removals.partitions.remove(&number);
         self.list.mark_swept(number, &mut self.pending.batch);
         self.removals.sweeping.pop_front();
-        // Force a merge: with few writes, the storage engine is slow to reclaim the disk space.
-        if gone > self.keyspaces.disk_bytes() / 4 {
-            self.keyspaces.merge();
+    }
+
+    /// Whether a space whose last `bytes` were just swept needs an erasure. A partition has only
+    /// moved, or is erased with its map's control space, so it needs one only to free much space.
+    fn is_worth_erasing(&self, number: u32, bytes: u64) -> bool {
+        let stored: u64 = self.keyspaces.all().iter().map(|keyspace| keyspace.disk_bytes()).sum();
+        self.removals.partitions.get(&number).is_none_or(|gone| gone + bytes > stored / 4)
+    }
+
+    /// Has deleted rows erased from the store's files, if there are any.
+    pub(super) fn erase(&mut self) {
+        if !self.keyspaces.has_markers() {
+            return;
         }
+        if self.removals.eraser.is_none() {
+            match Eraser::start(self.store.clone(), self.keyspaces.clone()) {
+                Ok(eraser) => self.removals.eraser = Some(eraser),
+                Err(error) => tracing::warn!(%error, "failed to start erasing data: will retry"),
+            }
+        }
+        self.removals.eraser.iter().for_each(Eraser::wake);
     }
 }

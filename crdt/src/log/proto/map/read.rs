@@ -2,6 +2,7 @@
 
 use crate::log::proto::{
     entry::Collection,
+    id::Position,
     rows::{Base, prefix_end},
 };
 
@@ -131,6 +132,11 @@ impl Alive {
             [slot] => value(slot, rows, feeds),
             _ => Ok(self.elements(rows, feeds)?.pop().map(|last| last.value)),
         }
+    }
+
+    /// Returns the positions of the values' entries.
+    pub(in crate::log) fn positions(&self) -> impl Iterator<Item = Position> {
+        self.slots.iter().map(|slot| slot.position)
     }
 
     pub(super) fn slots(&self) -> &[Slot] {

@@ -6,14 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use super::{EntryStore, documents, layout, pages, restore, tip};
+use super::{EntryStore, documents, layout, pages, restated, restore, tip};
 use crate::log::proto::{
-    compact::{DeadKeyIndex, is_linear},
-    entry::{Entry, Group, Run},
+    compact::{DeadKeyIndex, Origin, is_linear},
+    directory,
+    entry::{Collection, Entry, Group, Kind, Run},
     feed::Tip,
     id::{FeedId, Position},
     map,
-    rows::Rows,
+    rows::{Rows, scan_prefix},
 };
 
 /// Number of entry references read per batch.
@@ -168,7 +169,7 @@ impl<R: Rows> EntryStore<R> {
         let is_gone = |feed: &FeedId, number| self.is_discarded(feed, number);
         let judged = dropping.keys.liveness(self, &entry, at, is_gone)?;
         if !dropping.is_second_pass {
-            if is_linear(self.at(local).feed()) {
+            if is_linear(self.at(local).feed()) && self.counts(local, tip)? {
                 dropping.keys.insert(tip.number, judged.dead);
             }
         } else if judged.is_dead() {
@@ -195,6 +196,8 @@ impl<R: Rows> EntryStore<R> {
         if dropping.has_skipped {
             return Ok(Dropped::Later);
         }
+        self.drop_staged()?;
+        self.drop_deleted_documents()?;
         for (feed, discarded) in &mut self.discarded {
             if discarded.is_due {
                 discarded.is_due = false;
@@ -205,11 +208,66 @@ impl<R: Rows> EntryStore<R> {
         Ok(Dropped::Done { is_seen: dropping.dropped_live })
     }
 
+    /// Drops the snapshots and spares of deleted documents.
+    fn drop_deleted_documents(&mut self) -> Result<(), R::Error> {
+        let keys = map::scan(&directory::DELETED, map::Keys::All, &self.rows).map(|row| Ok(row?.0));
+        let keys = keys.collect::<Result<Vec<_>, R::Error>>()?;
+        for id in keys.into_iter().filter_map(|key| key.try_into().ok()) {
+            let document = Collection::from_parts(id, Kind::Document);
+            self.rows.delete(&layout::file(&document))?;
+            self.forget_spares(&document)?;
+        }
+        Ok(())
+    }
+
+    /// Whether an entry that was set aside has no more use: its feed was reissued, or it changes
+    /// only documents that are deleted. No owner knows such an entry, so none discards it.
+    fn is_obsolete(&self, entry: &Entry) -> Result<bool, R::Error> {
+        let feed = entry.header().feed();
+        let has_entries =
+            |feed: &FeedId| self.known(feed).is_some_and(|known| !known.feed().tips().is_empty());
+        let reissued = FeedId { incarnation: feed.incarnation.wrapping_add(1), ..feed };
+        let mut is_deleted = documents::of(entry).next().is_some();
+        for document in documents::of(entry) {
+            is_deleted &= directory::is_deleted(&self.rows, document)?;
+        }
+        let is_reissued = !has_entries(&feed) && has_entries(&reissued);
+        Ok(self.own.contains(&feed.author) && (is_deleted || is_reissued))
+    }
+
+    /// Drops the discarded payloads of staged entries, and obsolete ones that no later one needs.
+    fn drop_staged(&mut self) -> Result<(), R::Error> {
+        let rows = scan_prefix(&self.rows, &[layout::STAGED]);
+        let ids = rows.map(|row| Ok(layout::read_staged(&row?.0)));
+        let ids = ids.collect::<Result<Vec<_>, R::Error>>()?;
+        let mut needed = None;
+        for id in ids.iter().rev() {
+            let Some(entry) = self.staged(id)? else { continue };
+            if needed != Some(id.feed) && self.is_obsolete(&entry)? {
+                self.forget_staged(id)?;
+                continue;
+            }
+            needed = Some(id.feed);
+            if let Some(bare) = self.stripped(&entry) {
+                self.stage(&bare)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a retained entry has an effect.
+    pub(in crate::log) fn has_effect(&self, local: u32, tip: Tip) -> Result<bool, R::Error> {
+        self.counts(local, tip)
+    }
+
     fn drop_payload(&mut self, local: u32, entry: &Entry) -> Result<(), R::Error> {
         let row = layout::header(local, tip(&entry.header().id()));
         let Some(value) = self.rows.get(&row)? else { return Ok(()) };
         let (position, _) = layout::read_header(&value);
         self.drop_changes(entry, position)?;
+        if Origin::of(entry).is_some() {
+            self.rows.delete(&restated::origin_row(position))?;
+        }
         documents::of(entry).try_for_each(|document| self.make_stale(document))?;
         pages::delete(&mut self.rows, position, entry.payload().as_bytes().len())
     }
@@ -223,6 +281,12 @@ impl<R: Rows> EntryStore<R> {
         let value = self.rows.get(&layout::header(local, tip))?;
         Ok(value.map(|value| Entry::bare(restore(layout::read_header(&value).1))))
     }
+}
+
+/// Whether writing this row records that a feed's discarded payloads are all dropped.
+#[cfg(feature = "net")]
+pub(crate) fn ends_dropping(row: &[u8], value: &[u8]) -> bool {
+    row.starts_with(&layout::all_discarded().0) && !layout::read_discarded(row, value).1.is_due
 }
 
 /// Reads the discards from the rows.

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Operations visited per step, unless one entry has more: a few milliseconds of work.
-const BUDGET: usize = 1024;
+pub(super) const BUDGET: usize = 1024;
 /// How long a discarded payload that is still live is kept while the entries that supersede it may
 /// arrive, and how often that is rechecked. Each check scans all entries.
 const GRACE: Duration = Duration::from_secs(600);
@@ -79,6 +79,10 @@ impl<B: Base> Replica<B> {
         let dropped = self.store.drop_some(BUDGET, now >= deadline)?;
         if let Dropped::Done { is_seen } = dropped {
             self.batch.is_dropped = true;
+            // Stale rows may hold dropped values, so their rebuild must be in the same batch.
+            if !self.store.stale().is_empty() {
+                self.rebuilt.1 = Duration::ZERO;
+            }
             self.batch.is_rebuilt |= is_seen;
         }
         self.dropping = match dropped {
@@ -106,6 +110,10 @@ impl<B: Base> Replica<B> {
         if !self.owns() {
             self.refuse(token, SpaceRuleError::Discard.into());
             return Ok(());
+        }
+        // A removal may be all that tells that a restated value is outdated.
+        while self.store.has_entries_to_check() {
+            self.withdraw_some(now)?;
         }
         let own = self.owners_feed(now);
         let mut operations = Vec::new();

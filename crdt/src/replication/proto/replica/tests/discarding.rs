@@ -36,7 +36,7 @@ fn payloads(node: &Node) -> usize {
 }
 
 /// Fires a replica's timeouts until none is due.
-fn run_timeouts(node: &mut Node, now: Time) {
+pub(super) fn run_timeouts(node: &mut Node, now: Time) {
     for _ in 0..1000 {
         if node.replica.poll_timeout().is_none_or(|due| due > now) {
             return;
@@ -49,7 +49,11 @@ fn run_timeouts(node: &mut Node, now: Time) {
 
 /// Discards the payloads of these entry ranges, or by default of all entries that no longer have an
 /// effect.
-fn discard(node: &mut Node, now: Time, runs: Option<BTreeMap<FeedId, Vec<Run>>>) -> Vec<Output> {
+pub(super) fn discard(
+    node: &mut Node,
+    now: Time,
+    runs: Option<BTreeMap<FeedId, Vec<Run>>>,
+) -> Vec<Output> {
     let Ok(found) = compact::find(node.replica.book(), |_, _| {});
     let runs = runs.unwrap_or(found.runs);
     let mut outputs = node.handle(now, Input::Discard { token: 7, runs });

@@ -1,0 +1,171 @@
+//! Restated values, and the check for writes that they must yield to. See
+//! [`compact`](crate::proto::compact) for the rules.
+//!
+//! | first byte | rest of the key | value |
+//! |---|---|---|
+//! | 40 | position (8) | the [`Origin`] of the entry's values |
+//! | 41 | | a position (8) up to which entries are checked, if later ones have to be |
+
+use super::{EntryStore, layout};
+use crate::log::proto::{
+    compact::Origin,
+    entry::{Collection, Draft, Entry, Kind},
+    id::{Dot, EntryId, FeedId, Position},
+    map::{self, Change, Element, Op},
+    rows::Rows,
+};
+
+const ORIGINS: u8 = 40;
+const CHECKED: [u8; 1] = [41];
+/// The progress of the check is stored once per this many entries. Checking again is harmless.
+const SAVE_INTERVAL: u64 = 256;
+
+pub(super) fn origin_row(at: Position) -> Vec<u8> {
+    [&[ORIGINS][..], &at.as_number().to_be_bytes()].concat()
+}
+
+/// Reads the position up to which entries are checked.
+pub(super) fn read<R: Rows>(rows: &R) -> Result<Option<Position>, R::Error> {
+    Ok(rows.get(&CHECKED)?.map(|value| layout::read_header(&value).0))
+}
+
+/// Whether the feed `own` can restate one of a key's elements, so that all reads stay the same.
+fn can_restate(kind: Kind, element: &Element, all: &[Element], own: &FeedId) -> bool {
+    let replaces_another = all.iter().any(|other| other != element && other.entry.feed == *own);
+    let wins = all.last().is_some_and(|last| last.value == element.value);
+    !replaces_another && if kind == Kind::Counter { element.entry.feed == *own } else { wins }
+}
+
+/// Returns an entry's operations on maps, sets, counters and registers, with their dots.
+fn applied(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
+    let id = entry.header().id();
+    (0..).zip(entry.payload().ops()).filter_map(move |(index, (collection, bytes))| {
+        let op = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind()))?;
+        Some((id.dot(index), collection, op))
+    })
+}
+
+impl<R: Rows> EntryStore<R> {
+    /// Notes the origin of the entry that was stored last, and which entries have to be checked.
+    pub(super) fn note_origin(&mut self, entry: &Entry) -> Result<(), R::Error> {
+        let is_own = self.own.contains(&entry.header().feed().author);
+        // A new local entry has seen all restated values, and a local restatement all entries.
+        if is_own && self.checked == Some(self.last.before()) {
+            self.check_after(self.last)?;
+        }
+        let Some(origin) = Origin::of(entry) else { return Ok(()) };
+        self.rows.put(origin_row(self.last), origin.encode())?;
+        let checked = if is_own { self.checked.unwrap_or(self.last) } else { Position::ZERO };
+        self.checked = None;
+        self.check_after(checked)
+    }
+
+    fn check_after(&mut self, at: Position) -> Result<(), R::Error> {
+        let interval = |at: Position| at.as_number() / SAVE_INTERVAL;
+        if self.checked.replace(at).map(interval) == Some(interval(at)) {
+            return Ok(());
+        }
+        self.rows.put(CHECKED.to_vec(), layout::header_value(at, &[]))
+    }
+
+    fn origin(&self, entry: &EntryId) -> Result<Option<Origin>, R::Error> {
+        let Some(at) = self.position(entry)? else { return Ok(None) };
+        Ok(self.rows.get(&origin_row(at))?.and_then(|bytes| Origin::decode(&bytes)))
+    }
+
+    /// Drafts the entries of the feed `own` that restate all live values of an entry, or none.
+    pub(crate) fn restatement(&self, id: &EntryId, own: &FeedId) -> Result<Vec<Draft>, R::Error> {
+        let Some(local) = self.local(&id.feed) else { return Ok(Vec::new()) };
+        let Some(entry) = self.entry(local, super::tip(id))? else { return Ok(Vec::new()) };
+        let origin = Origin::after(Origin::of(&entry), id, entry.header().time());
+        // A replica may drop a value before its restatement arrives, and would then free the file.
+        let attachments = Collection::new(Kind::Map, "aether attachments");
+        let mut drafts: Vec<Draft> = Vec::new();
+        for (dot, collection, op) in applied(&entry) {
+            let all = map::get(collection, op.key(), &self.rows, &self.catalog)?;
+            let Some(element) = all.iter().find(|element| element.dot() == dot) else { continue };
+            if *collection == attachments
+                || self.stale.contains(collection)
+                || !can_restate(collection.kind(), element, &all, own)
+            {
+                return Ok(Vec::new());
+            }
+            let over = (dot.feed != *own).then_some(dot);
+            let op = Op::new(op.key(), over, op.change().clone());
+            let op = op.expect("the key and value were decoded").encode();
+            if drafts.last_mut().is_none_or(|last| last.op(*collection, op.clone()).is_err()) {
+                // The collections ascend, so the origin stays the first operation.
+                let mut draft = Draft::new();
+                for op in [origin.encode(), op] {
+                    draft.op(*collection, op).expect("an origin and any value fit in an entry");
+                }
+                drafts.push(draft);
+            }
+        }
+        Ok(drafts)
+    }
+
+    /// Whether [`check_next`](Self::check_next) has work. It waits for rebuilds.
+    pub(crate) fn has_entries_to_check(&self) -> bool {
+        self.checked.is_some_and(|checked| checked < self.last) && self.stale.is_empty()
+    }
+
+    /// Returns the next entry to check for [withdrawals](Self::withdrawals), unless that is left to
+    /// other nodes: only an owner checks the entries of other authors.
+    pub(crate) fn check_next(&mut self, is_owner: bool) -> Result<Option<Entry>, R::Error> {
+        let next = self.order(self.checked.unwrap_or(self.last)).next().transpose()?;
+        self.check_after(next.map_or(self.last, |(at, ..)| at))?;
+        if !is_owner && self.checked == Some(self.last) {
+            self.checked = None;
+            self.rows.delete(&CHECKED)?;
+        }
+        let Some((_, local, tip)) = next else { return Ok(None) };
+        let is_ours = is_owner || self.own.contains(&self.at(local).id.author);
+        if !is_ours || !self.counts(local, tip)? {
+            return Ok(None);
+        }
+        Ok(self.entry(local, tip)?.filter(|entry| Origin::of(entry).is_none()))
+    }
+
+    /// Returns the operations that remove the restated values which yield to an entry.
+    pub(crate) fn withdrawals(
+        &self,
+        entry: &Entry,
+    ) -> Result<Vec<(Collection, Vec<u8>)>, R::Error> {
+        let id = entry.header().id();
+        let mut ops = Vec::new();
+        for (dot, collection, op) in applied(entry) {
+            let all = self.elements_if_restated(collection, op.key())?;
+            let has_winner = matches!(collection.kind(), Kind::Map | Kind::Register);
+            let rival = all.iter().find(|element| has_winner && element.dot() == dot);
+            for element in &all {
+                let Some(origin) = self.origin(&element.entry)? else { continue };
+                let is_overtaken = |rival: &Element| {
+                    rival.value != element.value
+                        && origin.time < rival.time
+                        && rival.time <= element.time
+                };
+                if origin.is_removed_by(&id, &op) || rival.is_some_and(is_overtaken) {
+                    let removal = Op::new(op.key(), [element.dot()], Change::Remove);
+                    ops.push((*collection, removal.expect("the key was decoded").encode()));
+                }
+            }
+        }
+        Ok(ops)
+    }
+
+    /// Returns a key's elements if any of them is restated. Otherwise no value is read.
+    fn elements_if_restated(
+        &self,
+        collection: &Collection,
+        key: &[u8],
+    ) -> Result<Vec<Element>, R::Error> {
+        let alive = map::find(collection, key, &self.rows)?;
+        for at in alive.positions() {
+            if self.rows.get(&origin_row(at))?.is_some() {
+                return alive.elements(&self.rows, &self.catalog);
+            }
+        }
+        Ok(Vec::new())
+    }
+}
