@@ -1,6 +1,6 @@
 //! Presence handles.
 
-use std::{fmt, marker::PhantomData, time::Duration};
+use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use aether_mesh::{PeerId, TopicError, identity};
 use serde::{Serialize, de::DeserializeOwned};
@@ -24,7 +24,7 @@ use crate::{
 ///
 /// **Guarantees.** Connected peers see a value within about a second. It disappears as quickly when
 /// it is cleared or its node shuts down gracefully, and within 45 seconds if the node is
-/// disconnected or crashes. Values are signed by their nodes, the newest of each is visible, and
+/// disconnected or crashes. Values are authenticated, the newest of each node is visible, and
 /// nothing is stored. A node doesn't see its own values.
 ///
 /// **Visibility.** In a space with restricted read access, all members are visible; in other
@@ -32,7 +32,9 @@ use crate::{
 /// don't put secrets in them.
 ///
 /// **Limits.** An encoded value has at most 4 KiB. A node has at most 16 names per space, with 16
-/// KiB in total. At most 256 nodes are visible.
+/// KiB in total. At most 256 nodes are visible. The number of spaces is unlimited, and values that
+/// don't change cause no traffic. Only a space that is synced with a node of an older release needs
+/// a topic and heartbeats. Such spaces get at most a third of the node's topics.
 ///
 /// Cloning is cheap. A node's values remain until they are cleared or all presence handles of the
 /// space are dropped.
@@ -40,7 +42,7 @@ pub struct Presence<T> {
     space: Space,
     name: String,
     commands: mpsc::Sender<Command>,
-    events: EventSource<ValueEvent>,
+    events: EventSource<Arc<ValueEvent>>,
     types: PhantomData<fn() -> T>,
 }
 
@@ -81,7 +83,7 @@ pub enum PresenceError {
         /// The encoder's error message.
         reason: String,
     },
-    /// The space's topic can't be joined.
+    /// The space's topic can't be joined. This release never returns it.
     #[error("failed to join the space's presence topic: {0}")]
     Topic(#[from] TopicError),
 }
@@ -202,7 +204,7 @@ fn present<T: DeserializeOwned>(
 
 /// A subscription to presence changes. See [`Presence::changes`].
 pub struct PresenceChanges<T> {
-    events: broadcast::Receiver<ValueEvent>,
+    events: broadcast::Receiver<Arc<ValueEvent>>,
     presence: Presence<T>,
 }
 
@@ -213,13 +215,13 @@ impl<T> fmt::Debug for PresenceChanges<T> {
 }
 
 impl<T: DeserializeOwned> PresenceChanges<T> {
-    /// Returns the next event. Returns `None` once the node has stopped, the space was closed or
-    /// deleted, or its topic can't be joined. Cancel safe. A value of another type is treated as
-    /// cleared.
+    /// Returns the next event. Returns `None` once the node has stopped, or the space was closed or
+    /// deleted. Cancel safe. A value of another type is treated as cleared.
     pub async fn next(&mut self) -> Option<PresenceEvent<T>> {
         loop {
             match self.events.recv().await {
-                Ok(ValueEvent { author, name, value }) if name == self.presence.name => {
+                Ok(event) if event.name == self.presence.name => {
+                    let ValueEvent { author, value, .. } = Arc::unwrap_or_clone(event);
                     let peer = identity::peer_id(&author);
                     let current = value.and_then(|value| present(author, &value).ok());
                     return Some(current.map_or(PresenceEvent::Gone { peer }, PresenceEvent::Says));

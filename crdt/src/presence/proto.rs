@@ -1,13 +1,14 @@
 //! Presence: ephemeral state that online nodes publish, such as cursor positions.
 //!
 //! Each node has a few named values per space, which its peers see only while it is online. Nothing
-//! is stored, and a silent node expires. Values are sent as messages on a mesh topic, signed and
-//! numbered by their authors.
+//! is stored, and a silent node expires. On a mesh topic, values are sent as messages that their
+//! authors sign and number. A *linked* author sends the same messages over its session instead,
+//! without heartbeats, and stays visible until the driver [forgets](Presence::forget) it.
 //!
 //! *Invariants*: a listener exposes the newest message received from each author, ordered by
-//! incarnation and message number. An author is visible for at most [`Config::expiry`] after its
-//! last message. No set of authors can make a listener hold more than [`MAX_AUTHORS`] times
-//! [`MAX_BYTES`].
+//! incarnation and message number. An unlinked author is visible for at most [`Config::expiry`]
+//! after its last message. No set of authors can make a listener hold more than [`MAX_AUTHORS`]
+//! times [`MAX_BYTES`].
 //!
 //! # Timing
 //!
@@ -259,6 +260,34 @@ impl Presence {
         self.others.is_empty()
     }
 
+    /// Returns the message that tells a linked peer this node's values.
+    pub fn state(&self) -> Vec<u8> {
+        self.message(false).encode()
+    }
+
+    fn message(&self, asks: bool) -> Message {
+        let values = self.own.iter().map(|(name, own)| (name.clone(), own.value.clone()));
+        Message { asks, values: values.collect() }
+    }
+
+    /// Takes the [state](Self::state) of a linked author, whose messages on the topic are ignored
+    /// from then on. A malformed state has no values.
+    pub fn on_linked(&mut self, author: PublicKey, state: &[u8]) {
+        if self.others.len() < MAX_AUTHORS || self.others.contains_key(&author) {
+            let values = Message::decode(state).unwrap_or_default().values;
+            let newest = (u64::MAX, u64::MAX);
+            self.replace(author, RemoteAuthor { newest, expires: Time::MAX, values });
+        }
+    }
+
+    /// Removes the values of all authors that aren't linked, as when the topic is left.
+    pub fn forget_unlinked(&mut self) {
+        let unlinked = self.others.iter().filter(|(_, other)| other.expires < Time::MAX);
+        for author in unlinked.map(|(author, _)| *author).collect::<Vec<_>>() {
+            self.forget(author);
+        }
+    }
+
     fn set(&mut self, now: Time, name: String, value: Vec<u8>, lasts: Option<Duration>) {
         if self.admits(&name, &value).is_err() {
             return;
@@ -288,10 +317,7 @@ impl Presence {
     fn on_message(&mut self, now: Time, incoming: IncomingMessage) {
         let IncomingMessage { author, life: incarnation, number, counts, bytes } = incoming;
         if !counts {
-            if let Some(gone) = self.others.remove(&author) {
-                self.emit_removed(author, gone.values);
-            }
-            return;
+            return self.forget(author);
         }
         let Some(Message { asks, values }) = Message::decode(&bytes) else { return };
         let newest = (incarnation, number);
@@ -306,7 +332,11 @@ impl Presence {
             return;
         }
         let expires = now + self.config.expiry;
-        let other = RemoteAuthor { newest, expires, values: values.clone() };
+        self.replace(author, RemoteAuthor { newest, expires, values });
+    }
+
+    fn replace(&mut self, author: PublicKey, other: RemoteAuthor) {
+        let values = other.values.clone();
         let before = self.others.insert(author, other).map(|other| other.values);
         let before = before.unwrap_or_default();
         let gone = before.keys().filter(|name| !values.contains_key(*name));
@@ -319,7 +349,9 @@ impl Presence {
         }
     }
 
-    fn emit_removed(&mut self, author: PublicKey, values: BTreeMap<String, Vec<u8>>) {
+    /// Removes an author's values.
+    pub fn forget(&mut self, author: PublicKey) {
+        let values = self.others.remove(&author).map(|other| other.values).unwrap_or_default();
         let gone = values.into_keys().map(|name| Output::Changed { author, name, value: None });
         self.outputs.extend(gone);
     }
@@ -327,8 +359,7 @@ impl Presence {
     fn on_timeout(&mut self, now: Time) {
         let expired = self.others.iter().filter(|(_, other)| other.expires <= now);
         for author in expired.map(|(author, _)| *author).collect::<Vec<_>>() {
-            let gone = self.others.remove(&author).map(|other| other.values);
-            self.emit_removed(author, gone.unwrap_or_default());
+            self.forget(author);
         }
         let count = self.own.len();
         self.own.retain(|_, own| own.until.is_none_or(|until| until > now));
@@ -336,8 +367,7 @@ impl Presence {
             self.schedule_send(now);
         }
         if self.has_listeners && self.next_send().is_some_and(|at| at <= now) {
-            let values = self.own.iter().map(|(name, own)| (name.clone(), own.value.clone()));
-            let message = Message { asks: self.wants_values, values: values.collect() };
+            let message = self.message(self.wants_values);
             self.outputs.push_back(Output::Say(message.encode()));
             (self.wants_values, self.due, self.last_sent) = (false, None, Some(now));
         }
@@ -383,7 +413,7 @@ impl Protocol for Presence {
         let expiries = self.others.values().map(|other| other.expires);
         let ends = self.own.values().filter_map(|own| own.until);
         let send = self.next_send().filter(|_| self.has_listeners);
-        expiries.chain(ends).chain(send).min()
+        expiries.chain(ends).chain(send).min().filter(|due| *due < Time::MAX)
     }
 }
 

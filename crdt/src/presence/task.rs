@@ -2,28 +2,22 @@
 //!
 //! A process runs one task per space: two would publish conflicting values for the same node.
 
-use std::{fmt, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use aether_core::{Domain, Protocol as _, PublicKey};
-use aether_mesh::{Clock, Event, Message, Subscription, Topic, identity};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use tokio::sync::{broadcast, mpsc, oneshot};
+use aether_core::{Protocol as _, PublicKey};
+use aether_mesh::Clock;
+use futures::future::BoxFuture;
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tracing::Instrument as _;
 
 use super::{
     PresenceError,
-    proto::{Config, IncomingMessage, Input, MAX_BYTES, Output, Presence},
+    proto::{Config, Input, Output, Presence},
+    topic::{PresenceTopic, TopicEvent},
 };
-use crate::{
-    log::proto::{
-        id::SpaceId,
-        space::{Mode, Role},
-    },
-    replication::{EventSource, Request, Space},
+use crate::replication::{
+    EventSource, PresenceRequest, Request, Space, is_visible, proto::listeners::PeerStates,
 };
-
-/// How long a stopping task waits for its leave message to be sent.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Reply<T> = oneshot::Sender<Result<T, PresenceError>>;
 
@@ -33,16 +27,6 @@ pub(super) enum Command {
     Set { name: String, value: Vec<u8>, lasts: Option<Duration>, reply: Reply<()> },
     Clear { name: String, reply: Reply<()> },
     Others { name: String, reply: Reply<Vec<(PublicKey, Vec<u8>)>> },
-}
-
-impl Command {
-    fn refuse(self, error: PresenceError) {
-        // The caller may have stopped waiting.
-        match self {
-            Self::Set { reply, .. } | Self::Clear { reply, .. } => drop(reply.send(Err(error))),
-            Self::Others { reply, .. } => drop(reply.send(Err(error))),
-        }
-    }
 }
 
 /// An event for subscribers: an author's new value under a name.
@@ -55,74 +39,29 @@ pub(super) struct ValueEvent {
 
 /// Returns the channels of a space's task, spawning the task if necessary. A new task publishes
 /// nothing until the previous one has sent its leave message.
-pub(super) fn get_or_spawn(space: &Space) -> (mpsc::Sender<Command>, EventSource<ValueEvent>) {
+pub(super) fn get_or_spawn(space: &Space) -> (mpsc::Sender<Command>, EventSource<Arc<ValueEvent>>) {
     let run = |inbox, events| {
         let span = tracing::info_span!(parent: None, "presence", space = %space.id());
-        run_task(space.clone(), inbox, events).instrument(span)
+        PresenceTask::new(space.clone(), events).run(inbox).instrument(span)
     };
     space.presences().get_or_spawn(space.runtime(), space.id(), run)
 }
 
-/// A presence message as sent on the topic: one CBOR byte string.
-#[derive(Debug)]
-struct Frame(Vec<u8>);
-
-impl Serialize for Frame {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&self.0)
-    }
+/// The space's topic, which is joined only while a peer needs it.
+enum Fallback {
+    Unused,
+    Joining(BoxFuture<'static, Option<PresenceTopic>>),
+    Joined(Box<PresenceTopic>),
 }
 
-impl<'de> Deserialize<'de> for Frame {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-
-        impl de::Visitor<'_> for Visitor {
-            type Value = Frame;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a presence message")
-            }
-
-            fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Frame, E> {
-                Ok(Frame(bytes.to_vec()))
-            }
-
-            fn visit_byte_buf<E: de::Error>(self, bytes: Vec<u8>) -> Result<Frame, E> {
-                Ok(Frame(bytes))
-            }
-        }
-
-        deserializer.deserialize_bytes(Visitor)
-    }
-}
-
-/// Returns the name of a space's presence topic, which doesn't reveal the space's id.
-fn topic_of(space: &SpaceId) -> String {
-    const TOPIC: Domain = Domain::new("aether 2026-11 space presence topic v1");
-    format!("space-presence/{}", TOPIC.hash(space.as_hash().as_bytes()))
-}
-
-async fn run_task(
-    space: Space,
-    inbox: mpsc::Receiver<Command>,
-    events: broadcast::Sender<ValueEvent>,
-) {
-    let opened = async {
-        let topic: Topic<Frame> = space.node().topic(&topic_of(&space.id())).await?;
-        let messages = topic.subscribe().await.map_err(|_| PresenceError::Closed)?;
-        // Don't fetch messages that are too large to be pushed: they can't be valid presence
-        // messages.
-        Ok::<_, PresenceError>((topic, messages.pull_up_to(0)))
-    };
-    match opened.await {
-        Ok((topic, messages)) => PresenceTask::new(space, topic, events).run(inbox, messages).await,
-        Err(error) => {
-            // End the subscriptions: there will be no events.
-            drop(events);
-            let mut inbox = inbox;
-            while let Some(command) = inbox.recv().await {
-                command.refuse(error.clone());
+impl Fallback {
+    /// Returns the topic's next event, or `None` if the node has stopped. Cancel safe.
+    async fn next(&mut self) -> Option<TopicEvent> {
+        loop {
+            match self {
+                Self::Unused => return std::future::pending().await,
+                Self::Joining(join) => *self = Self::Joined(Box::new(join.await?)),
+                Self::Joined(topic) => return topic.next().await,
             }
         }
     }
@@ -131,38 +70,52 @@ async fn run_task(
 struct PresenceTask {
     presence: Presence,
     space: Space,
-    topic: Topic<Frame>,
-    events: broadcast::Sender<ValueEvent>,
-    has_listeners: bool,
+    fallback: Fallback,
+    /// The last states that were sent and received over the links.
+    said: Vec<u8>,
+    heard: PeerStates,
+    events: broadcast::Sender<Arc<ValueEvent>>,
     clock: Clock,
 }
 
 impl PresenceTask {
     #[expect(clippy::disallowed_methods, reason = "the task draws its seed")]
-    fn new(space: Space, topic: Topic<Frame>, events: broadcast::Sender<ValueEvent>) -> Self {
-        let presence = Presence::new(Config::default(), rand::random());
-        Self { presence, space, topic, events, has_listeners: false, clock: Clock::start() }
+    fn new(space: Space, events: broadcast::Sender<Arc<ValueEvent>>) -> Self {
+        Self {
+            presence: Presence::new(Config::default(), rand::random()),
+            space,
+            fallback: Fallback::Unused,
+            said: Vec::new(),
+            heard: PeerStates::default(),
+            events,
+            clock: Clock::start(),
+        }
     }
 
-    async fn run(mut self, mut inbox: mpsc::Receiver<Command>, mut messages: Subscription<Frame>) {
+    async fn run(mut self, mut inbox: mpsc::Receiver<Command>) {
         let mut space_events = self.space.subscribe();
+        let (listener, mut heard) = watch::channel(PeerStates::default());
+        tell_driver(&self.space, PresenceRequest::Listen(listener)).await;
+        self.handle(Input::Reaches(true)).await;
         while !self.space.is_left() {
             let wake = self.presence.poll_timeout();
-            let listener = self.topic.wait_for_neighbours(1);
             let input = tokio::select! {
                 command = inbox.recv() => match command {
                     Some(command) => self.on_command(command),
                     None => break,
                 },
-                event = messages.next_event() => match event {
-                    Some(Event::Message(message)) => self.on_message(message).await,
-                    Some(_) => None,
+                changed = heard.changed() => match changed {
+                    Ok(()) => {
+                        let states = heard.borrow_and_update().clone();
+                        self.on_heard(states);
+                        Some(Input::Timeout)
+                    }
+                    Err(_) => break,
+                },
+                event = self.fallback.next() => match event {
+                    Some(event) => Some(self.on_topic(event).await),
                     None => break,
                 },
-                () = listener, if !self.has_listeners => {
-                    self.has_listeners = true;
-                    Some(Input::Reaches(true))
-                }
                 // The loop condition checks whether the space was closed or deleted.
                 event = space_events.recv() => match event {
                     Err(broadcast::error::RecvError::Closed) => break,
@@ -171,10 +124,13 @@ impl PresenceTask {
                 () = self.clock.sleep_until(wake) => Some(Input::Timeout),
             };
             if let Some(input) = input {
-                self.handle(input);
+                self.handle(input).await;
             }
         }
-        self.leave().await;
+        tell_driver(&self.space, PresenceRequest::Stop).await;
+        if let (Fallback::Joined(topic), Some(bytes)) = (self.fallback, self.presence.farewell()) {
+            topic.leave(bytes).await;
+        }
     }
 
     fn on_command(&self, command: Command) -> Option<Input> {
@@ -198,55 +154,66 @@ impl PresenceTask {
         }
     }
 
-    async fn on_message(&self, message: Message<Frame>) -> Option<Input> {
-        let Message { value: Frame(bytes), author, life: incarnation, number, .. } = message;
-        let author = identity::public_key(&author).filter(|_| bytes.len() <= MAX_BYTES)?;
-        let role =
-            self.space.request(|space, reply| Request::Role { space, member: author, reply });
-        let role = role.await.flatten();
-        let counts = match self.space.genesis().mode() {
-            // Reading requires a grant, so every member is visible.
-            Mode::Granted => role.is_some(),
-            // Anyone can read this space, so only writers are visible.
-            _ => role >= Some(Role::Writer),
-        };
-        Some(Input::Heard(IncomingMessage { author, life: incarnation, number, counts, bytes }))
+    fn on_heard(&mut self, heard: PeerStates) {
+        for gone in self.heard.states.keys().filter(|peer| !heard.states.contains_key(*peer)) {
+            self.presence.forget(*gone);
+        }
+        for (peer, state) in &heard.states {
+            if self.heard.states.get(peer) != Some(state) {
+                self.presence.on_linked(*peer, state);
+            }
+        }
+        if heard.has_old_peer && !self.heard.has_old_peer {
+            if self.space.presence_topics().available_permits() == 0 {
+                tracing::warn!(
+                    "presence in this space waits for a free topic to reach nodes of an older \
+                     release: upgrade them"
+                );
+            }
+            self.fallback = Fallback::Joining(Box::pin(PresenceTopic::join(self.space.clone())));
+        } else if self.heard.has_old_peer && !heard.has_old_peer {
+            self.fallback = Fallback::Unused;
+            self.presence.forget_unlinked();
+        }
+        self.heard = heard;
     }
 
-    fn handle(&mut self, input: Input) {
+    async fn on_topic(&mut self, event: TopicEvent) -> Input {
+        let TopicEvent::Heard(mut message) = event else {
+            // Starting anew asks the listeners for their values.
+            self.presence.handle(self.clock.now(), Input::Reaches(false));
+            return Input::Reaches(true);
+        };
+        let member = message.author;
+        let role = self.space.request(|space, reply| Request::Role { space, member, reply }).await;
+        message.counts = is_visible(self.space.genesis().mode(), role.flatten());
+        Input::Heard(message)
+    }
+
+    async fn handle(&mut self, input: Input) {
         self.presence.handle(self.clock.now(), input);
         while let Some(output) = self.presence.poll_output() {
             match output {
-                Output::Say(bytes) if self.topic.neighbours() > 0 => {
-                    // A full outbox means a slow network; the next message repeats the values.
-                    if let Err(error) = self.topic.try_publish(&Frame(bytes)) {
-                        tracing::debug!(
-                            space = %self.space.id(),
-                            %error,
-                            "failed to publish presence"
-                        );
+                Output::Say(bytes) => {
+                    if let Fallback::Joined(topic) = &mut self.fallback {
+                        topic.publish(bytes);
                     }
-                }
-                Output::Say(_) => {
-                    self.has_listeners = false;
-                    self.presence.handle(self.clock.now(), Input::Reaches(false));
+                    // Links need neither heartbeats nor answers.
+                    let state = self.presence.state();
+                    if state != self.said {
+                        self.said.clone_from(&state);
+                        tell_driver(&self.space, PresenceRequest::Say(state)).await;
+                    }
                 }
                 Output::Changed { author, name, value } => {
                     // There may be no subscribers.
-                    let _ = self.events.send(ValueEvent { author, name, value });
+                    let _ = self.events.send(Arc::new(ValueEvent { author, name, value }));
                 }
             }
         }
     }
+}
 
-    /// Publishes the leave message, which clears this node's values.
-    async fn leave(self) {
-        let Some(bytes) = self.presence.farewell().filter(|_| self.topic.neighbours() > 0) else {
-            return;
-        };
-        if let Ok(receipt) = self.topic.try_publish(&Frame(bytes)) {
-            // Peers that miss the message see the values expire.
-            let _ = tokio::time::timeout(LEAVE_TIMEOUT, receipt.handed()).await;
-        }
-    }
+async fn tell_driver(space: &Space, request: PresenceRequest) {
+    space.notify(Request::Presence { space: space.id(), request }).await;
 }

@@ -208,3 +208,25 @@ async fn cursors_move_with_the_text() {
     document.change(splice(0, 16, "")).await.unwrap();
     assert_eq!(at().await, [(0, 0), (0, 0), (0, 0)]);
 }
+
+#[tokio::test]
+async fn presence_in_many_spaces_takes_no_topic() {
+    let count = std::env::var("AETHER_SPACES").map_or(8, |count| count.parse().unwrap());
+    let builder = Node::builder(aether_mesh::Preset::Local).mesh("many-present");
+    let first = builder.configure(|config| config.limits.max_topics = 1).spawn().await.unwrap();
+    let second = node("many-present", Some(&first)).await;
+    let one = Spaces::open(&first).await.unwrap();
+    let other = Spaces::open(&second).await.unwrap();
+    let mut all = Vec::new();
+    for name in (0..count).map(|number: usize| number.to_string()) {
+        let space = one.create(&name).await.unwrap();
+        let ada = space.presence::<Here>("online");
+        ada.set(&here(&name)).await.unwrap();
+        let joined = other.join(&space.ticket().await.unwrap().to_string()).await.unwrap();
+        all.push((name, ada, joined.presence::<Here>("online")));
+    }
+    for (name, _, bob) in &all {
+        until("ada is seen", async || sees(bob, &first).await == Some(here(name))).await;
+    }
+    first.topic::<String>("chat").await.unwrap();
+}

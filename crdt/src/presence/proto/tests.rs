@@ -296,3 +296,22 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_linked_author_needs_no_heartbeat_and_outranks_the_topic() {
+    let [linked, unlinked] = [1, 2].map(|byte| PublicKey::from_bytes([byte; 32]));
+    let state = |value| Message { asks: false, values: [("name".into(), vec![value])].into() };
+    let mut presence = Presence::new(Config::default(), [0; 32]);
+    presence.on_linked(linked, &state(1).encode());
+    assert_eq!(presence.poll_timeout(), None);
+    for author in [linked, unlinked] {
+        let bytes = state(2).encode();
+        let message = IncomingMessage { author, life: 9, number: 9, counts: true, bytes };
+        presence.handle(Time::ZERO + Duration::from_secs(3600), Input::Heard(message));
+    }
+    assert!(presence.others("name").eq([(linked, &[1][..]), (unlinked, &[2][..])]));
+    presence.forget_unlinked();
+    assert!(presence.others("name").eq([(linked, &[1][..])]));
+    presence.forget(linked);
+    assert!(presence.is_empty());
+}

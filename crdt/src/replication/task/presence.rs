@@ -1,0 +1,88 @@
+//! Passing presence between a space's presence task and the links.
+
+use std::collections::BTreeMap;
+
+use aether_core::PublicKey;
+use tokio::sync::watch;
+
+use super::Driver;
+use crate::{
+    log::proto::{
+        id::SpaceId,
+        space::{Mode, Role},
+    },
+    replication::proto::listeners::{Frames, Listeners, PeerStates},
+};
+
+/// A request from a space's presence task.
+#[derive(Debug)]
+pub(crate) enum PresenceRequest {
+    Listen(watch::Sender<PeerStates>),
+    Say(Vec<u8>),
+    Stop,
+}
+
+/// The presence of a space whose task is running.
+#[derive(Debug)]
+pub(super) struct Listening {
+    listeners: Listeners,
+    task: watch::Sender<PeerStates>,
+}
+
+/// Whether the presence of a node with this role is shown.
+pub(crate) fn is_visible(mode: Mode, role: Option<Role>) -> bool {
+    match mode {
+        // Reading requires a grant, so every member is visible.
+        Mode::Granted => role.is_some(),
+        // Anyone can read this space, so only writers are visible.
+        _ => role >= Some(Role::Writer),
+    }
+}
+
+impl Driver {
+    pub(super) fn on_presence_request(&mut self, space: SpaceId, request: PresenceRequest) {
+        let Some(open) = self.spaces.get_mut(&space) else { return };
+        match request {
+            PresenceRequest::Listen(task) => {
+                open.presence = Some(Listening { listeners: Listeners::default(), task });
+                self.refresh_presence(space, false);
+            }
+            PresenceRequest::Say(state) => {
+                self.update_presence(space, |listeners| listeners.set_own(state));
+            }
+            PresenceRequest::Stop => {
+                let frames = open.presence.take().map(|listening| listening.listeners.stop());
+                self.send_presence(space, frames.unwrap_or_default());
+            }
+        }
+    }
+
+    pub(super) fn on_presence_frame(&mut self, space: SpaceId, from: PublicKey, frame: &[u8]) {
+        self.update_presence(space, |listeners| listeners.on_frame(from, frame));
+    }
+
+    /// Follows the replica's sessions, and the roles that new entries may have changed.
+    pub(super) fn refresh_presence(&mut self, space: SpaceId, has_new_entries: bool) {
+        let Some(open) = self.spaces.get(&space) else { return };
+        let Some(listening) = &open.presence else { return };
+        if !listening.listeners.peers().eq(open.replica.peers()) {
+            let peers: BTreeMap<_, _> =
+                open.replica.peers().map(|peer| (peer, self.is_old_peer(&peer))).collect();
+            self.update_presence(space, |listeners| listeners.set_peers(peers));
+        } else if has_new_entries {
+            self.update_presence(space, |_| Frames::new());
+        }
+    }
+
+    fn update_presence(&mut self, space: SpaceId, update: impl FnOnce(&mut Listeners) -> Frames) {
+        let Some(open) = self.spaces.get_mut(&space) else { return };
+        let Some(Listening { listeners, task }) = &mut open.presence else { return };
+        let frames = update(listeners);
+        let mode = open.opened.genesis.mode();
+        let heard = listeners.heard(|peer| is_visible(mode, open.replica.access().role_of(peer)));
+        if *task.borrow() != heard {
+            task.send_replace(heard);
+        }
+        self.send_presence(space, frames);
+    }
+}
