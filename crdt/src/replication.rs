@@ -50,6 +50,6 @@ pub(crate) use self::{
     link::tag,
     request::{Request, SpaceEvent, SpaceShared, Writer, Written},
     storage::{FeedTable, SpaceSnapshot, SpaceStore},
-    task::{PartitionRequest, owner_key, wall},
+    task::{PartitionRequest, PresenceRequest, is_visible, owner_key, wall},
     task_set::{EventSource, TaskSet},
 };

@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use aether_crdt::proto::{directory::Record, map::Op};
+use aether_crdt::proto::{compact::Origin, directory::Record, map::Op};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {

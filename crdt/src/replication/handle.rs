@@ -35,6 +35,8 @@ pub(crate) struct DriverHandle {
     /// The runtime on which document tasks run.
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) presences: TaskSet<SpaceId>,
+    /// The topics that presence may use, for peers of older releases.
+    pub(crate) presence_topics: Arc<Semaphore>,
     /// The memory budget for loading documents, in MiB.
     pub(crate) loading: Arc<Semaphore>,
     /// Held while a lane is leased.
@@ -89,9 +91,19 @@ impl DriverHandle {
             runtime.spawn(links.run(incoming, fault_rx).instrument(links_span));
             let (node, presences) = (node.clone(), TaskSet::default());
             let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
+            let presence_topics = Arc::new(Semaphore::new(node.config().limits.max_topics / 3));
             let leasing = tokio::sync::Mutex::default();
             let attachments = OnceLock::new();
-            Ok(Arc::new(Self { node, requests, runtime, presences, loading, leasing, attachments }))
+            Ok(Arc::new(Self {
+                node,
+                requests,
+                runtime,
+                presences,
+                presence_topics,
+                loading,
+                leasing,
+                attachments,
+            }))
         })
     }
 

@@ -2,6 +2,8 @@
 
 #[cfg(any(feature = "net", test))]
 pub(crate) mod lineage;
+#[cfg(any(feature = "net", test))]
+pub(crate) mod listeners;
 #[cfg(feature = "net")]
 pub(crate) mod neighbours;
 pub(crate) mod partition;

@@ -10,8 +10,8 @@ use aether_mesh::PeerId;
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    EventSource, FeedTable, Member, OpenError, PartitionRequest, SpaceStore, Standing, Status,
-    SyncError, SyncState, TaskSet,
+    EventSource, FeedTable, Member, OpenError, PartitionRequest, PresenceRequest, SpaceStore,
+    Standing, Status, SyncError, SyncState, TaskSet,
     names::DocumentNames,
     proto::replica::{Change, Offered, WriteError},
 };
@@ -74,6 +74,16 @@ pub(crate) enum Request {
         member: PublicKey,
         change: Change,
         reply: Reply,
+    },
+    /// Restates the live values of entries, so that the entries can be discarded.
+    Restate {
+        space: SpaceId,
+        entries: Vec<EntryId>,
+        reply: Reply,
+    },
+    Presence {
+        space: SpaceId,
+        request: PresenceRequest,
     },
     /// Discards payloads with the owner's key.
     Discard {

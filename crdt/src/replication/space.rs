@@ -196,6 +196,10 @@ impl Space {
         &self.driver.presences
     }
 
+    pub(crate) fn presence_topics(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.driver.presence_topics)
+    }
+
     pub(crate) fn node(&self) -> &aether_mesh::Node {
         &self.driver.node
     }

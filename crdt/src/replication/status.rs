@@ -54,7 +54,7 @@ pub struct Status {
     /// This node's role: `owner`, `admin`, `writer` or `reader`. `None` if it has no role and
     /// reading requires one.
     pub role: Option<String>,
-    /// Whether this node is still deleting payloads that a compaction discarded.
+    /// Whether this node is still erasing what a compaction discarded from its files.
     pub is_compacting: bool,
     /// Whether the disk failed, so that nothing is written until a restart.
     pub has_failed: bool,
@@ -70,7 +70,8 @@ impl Status {
             peers: replica.peers().count(),
             digest: sync::digest(rows.values()).to_string(),
             role: replica.role().map(|role| role.to_string()),
-            is_compacting: replica.book().is_dropping(),
+            is_compacting: replica.book().is_dropping()
+                || replica.book().rows().base().is_erasing(),
             has_failed: replica.has_failed(),
         }
     }

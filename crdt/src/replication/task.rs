@@ -7,6 +7,7 @@
 mod congestion;
 mod dispatch;
 mod documents;
+mod eraser;
 mod import;
 mod limits;
 mod list;
@@ -14,6 +15,7 @@ mod marker;
 mod opening;
 mod partitions;
 mod peers;
+mod presence;
 mod removal;
 mod repair;
 mod saved_tips;
@@ -45,7 +47,11 @@ pub use self::{
     opening::StartError,
     repair::{REPAIRED, RepairError, RepairProgress, Repaired, repair_spaces},
 };
-pub(crate) use self::{opening::owner_key, partitions::PartitionRequest};
+pub(crate) use self::{
+    opening::owner_key,
+    partitions::PartitionRequest,
+    presence::{PresenceRequest, is_visible},
+};
 use super::{
     link::Event,
     proto::replica::{Input, Offered, Output, Replica, WriteError},
@@ -100,6 +106,7 @@ struct OpenSpace {
     is_leaving: bool,
     /// Additional state, if the space is a map's partition.
     part: Option<partitions::PartitionState>,
+    presence: Option<presence::Listening>,
 }
 
 /// The changes of one commit, in flight or still being batched.
@@ -299,7 +306,7 @@ impl Driver {
                     }
                     self.emit(space, SpaceEvent::Rebuilt);
                 }
-                Output::Dropped => self.keyspaces.merge(),
+                Output::Dropped => self.erase(),
                 Output::Written { token, id } => self.reply_to_writers(space, token, &Ok(id)),
                 Output::Offered { token, offered } => self.on_imported(space, token, Ok(offered)),
                 Output::Refused { token, why } => self.on_refused(space, token, why),
@@ -322,6 +329,7 @@ impl Driver {
             }
         }
         self.send_notices(space);
+        self.refresh_presence(space, held.is_some());
         self.notify_observers(space);
         if let Some(position) = held {
             self.emit(space, SpaceEvent::Synced(position));

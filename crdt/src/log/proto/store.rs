@@ -21,6 +21,7 @@ mod documents;
 mod layout;
 mod overwrites;
 mod pages;
+mod restated;
 mod revocation;
 pub mod salvage;
 mod shelf;
@@ -34,6 +35,8 @@ use std::{
 
 use aether_core::PublicKey;
 
+#[cfg(feature = "net")]
+pub(crate) use self::discarded::ends_dropping;
 use self::discarded::{Discarded, DropScan};
 #[cfg(feature = "net")]
 pub(crate) use self::document_log::{Source, visit_entries};
@@ -88,6 +91,8 @@ pub struct EntryStore<R> {
     /// payloads.
     discarded: BTreeMap<FeedId, Discarded>,
     dropping: Option<DropScan>,
+    /// The position up to which entries are checked against [`restated`] values.
+    checked: Option<Position>,
     spares: spares::Spares,
     revoked: overwrites::Revoked,
 }
@@ -116,6 +121,7 @@ impl<R: Rows> EntryStore<R> {
         let has_credentials = scan_prefix(&rows, &layout::credentials()).next().is_some();
         Ok(Self {
             discarded: discarded::read(&rows)?,
+            checked: restated::read(&rows)?,
             spares: spares::Spares::read(&rows)?,
             revoked: overwrites::Revoked::default(),
             rows,
@@ -380,6 +386,7 @@ impl<R: Rows> EntryStore<R> {
             self.rows.put(layout::operation(local, tip), Vec::new())?;
         }
         self.put_changes(local, entry, self.last)?;
+        self.note_origin(entry)?;
         self.rows.put(layout::last_position().to_vec(), layout::header_value(self.last, &[]))
     }
 

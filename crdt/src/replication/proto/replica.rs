@@ -97,6 +97,7 @@ mod late_feeds;
 mod limits;
 mod members;
 mod reissuing;
+mod restating;
 mod session;
 mod staging;
 mod types;
@@ -249,6 +250,8 @@ pub struct Replica<B: Base> {
     /// The schedule for dropping discarded payloads, if any remain.
     dropping: Option<DropSchedule>,
     carrying: Carrying,
+    /// The last entry of the feed that withdraws restated values.
+    last_withdrawal: Option<EntryId>,
     failed: bool,
     outputs: VecDeque<Output>,
 }
@@ -319,8 +322,9 @@ impl<B: Base> Replica<B> {
             batch: Batch::default(),
             unsynced: VecDeque::new(),
             rebuilt: (Time::ZERO, Duration::ZERO),
-            dropping: None,
+            dropping: store.is_dropping().then(|| DropSchedule::new(Time::ZERO)),
             carrying: Carrying::default(),
+            last_withdrawal: None,
             failed: false,
             outputs: VecDeque::new(),
             config,
@@ -330,9 +334,6 @@ impl<B: Base> Replica<B> {
         };
         let keys = replica.owner.iter().chain([&replica.own]).map(|signer| signer.key.public());
         replica.store.own(keys.collect::<Vec<_>>());
-        if replica.store.is_dropping() {
-            replica.dropping = Some(DropSchedule::new(Time::ZERO));
-        }
         replica.load_access().map_err(OpenError::Rows)?;
         replica.load_expulsion().map_err(OpenError::Rows)?;
         replica.load_last_times().map_err(OpenError::Rows)?;
@@ -570,6 +571,7 @@ impl<B: Base> Replica<B> {
             Input::Timeout => {
                 self.drop_some(now)?;
                 self.rebuild(now)?;
+                self.withdraw_some(now)?;
                 for peer in self.sessions.keys().copied().collect::<Vec<_>>() {
                     self.tick(now, peer);
                 }
@@ -619,6 +621,7 @@ impl<B: Base> Protocol for Replica<B> {
         }
         let dropping = self.dropping.map(|dropping| dropping.due);
         let sessions = self.sessions.values().map(Session::deadline).filter(|at| *at < Time::MAX);
+        let sessions = sessions.chain(self.withdrawal_due());
         sessions.chain(self.rebuild_due()).chain(dropping).chain(self.carry_due()).min()
     }
 }

@@ -7,11 +7,11 @@ use aether_store::CommitError;
 use tokio::sync::oneshot;
 
 use super::{
-    Driver, OpenSpace, Reply, Request, WRITE_CLOCK_INTERVAL, WriteFailed, active_space,
-    list::SpaceState,
+    Driver, OpenSpace, Reply, Request, SpaceShared, WRITE_CLOCK_INTERVAL, WriteFailed,
+    active_space, list::SpaceState,
 };
 use crate::{
-    log::proto::id::SpaceId,
+    log::proto::id::{EntryId, SpaceId},
     replication::{
         Member, SpaceStore, Status, SyncState,
         proto::replica::{Input, Replica},
@@ -52,6 +52,7 @@ impl Driver {
             // Send errors are ignored: the caller may be gone.
             Request::Edit { reply, .. }
             | Request::Change { reply, .. }
+            | Request::Restate { reply, .. }
             | Request::Discard { reply, .. }
                 if !self.has_disk_space() =>
             {
@@ -64,11 +65,7 @@ impl Driver {
                 let listing = if is_map { SpaceState::Map } else { SpaceState::Open };
                 let _ = reply.send(self.open_space(genesis, listing));
             }
-            Request::List { reply } => {
-                let is_users = |open: &&OpenSpace| !open.is_leaving && open.part.is_none();
-                let spaces = self.spaces.values().filter(is_users);
-                let _ = reply.send(spaces.map(|open| open.opened.clone()).collect());
-            }
+            Request::List { reply } => drop(reply.send(self.users_spaces())),
             Request::Edit { space, edits, reply } => match active_space(&mut self.spaces, &space) {
                 Some(open) => {
                     self.queued_edits += edits.len();
@@ -94,6 +91,8 @@ impl Driver {
                 self.write(space, reply, |token| Input::Discard { token, runs });
             }
             Request::NearLimit { space, usage } => self.on_near_limit(space, usage),
+            Request::Restate { space, entries, reply } => self.restate(space, &entries, reply),
+            Request::Presence { space, request } => self.on_presence_request(space, request),
             Request::Members { space, reply } => self.inspect(&space, reply, Member::all),
             Request::Role { space, member, reply } => {
                 let open = active_space(&mut self.spaces, &space);
@@ -136,6 +135,22 @@ impl Driver {
             self.disk = DiskCheck { has_space: !is_full, checked_at: now };
         }
         self.disk.has_space
+    }
+
+    fn users_spaces(&self) -> Vec<SpaceShared> {
+        let is_users = |open: &&OpenSpace| !open.is_leaving && open.part.is_none();
+        self.spaces.values().filter(is_users).map(|open| open.opened.clone()).collect()
+    }
+
+    fn restate(&mut self, space: SpaceId, entries: &[EntryId], reply: Reply) {
+        let now = self.now();
+        let Some(open) = active_space(&mut self.spaces, &space) else {
+            return drop(reply.send(Err(WriteFailed::Left)));
+        };
+        open.last_token += 1;
+        open.waiting.insert(open.last_token, vec![(Vec::new(), reply)]);
+        open.replica.restate(now, open.last_token, entries);
+        self.drain(space);
     }
 
     /// Submits a write other than an edit.

@@ -89,7 +89,11 @@ impl SpaceList {
             read.apply(record).ok_or(StartError::List)?;
         }
         let needed = read.spaces.len() + read.unswept.len();
-        if records.len() > REWRITE_THRESHOLD.max(2 * needed) {
+        // The earlier records of a deleted space have its name.
+        let erases = records.iter().any(|record| record.starts_with(&[SWEPT]));
+        if (erases && store.check_room(1 << 20).is_ok())
+            || records.len() > REWRITE_THRESHOLD.max(2 * needed)
+        {
             let mut batch = Batch::new();
             batch.rewrite(&log, read.records()).use_reserve();
             store.commit(batch, Durability::Synced).wait().map_err(StartError::Write)?;

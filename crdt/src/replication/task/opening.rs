@@ -208,6 +208,7 @@ impl Driver {
             rebuilt: 0,
             is_leaving: false,
             part,
+            presence: None,
         };
         self.spaces.insert(space, open);
         self.drain(space);

@@ -119,7 +119,11 @@ impl Driver {
             }
             Frame::Reminder(tag) if link.spaces.contains_key(&tag_prefix(&tag)) => {}
             Frame::Reminder(tag) => self.start_session(&peer, tag),
-            Frame::Presence(..) => {}
+            Frame::Presence(front, bytes) => {
+                if let Some(space) = link.spaces.get(&front).copied() {
+                    self.on_presence_frame(space, key, &bytes);
+                }
+            }
             Frame::End(named) => {
                 // The peer's offer may have arrived before this node had the space.
                 link.offers.retain(|tag| tag_prefix(tag) != named);
@@ -182,6 +186,14 @@ impl Driver {
         let Some(peer) = self.link_of(to) else { return };
         let ours = tag_prefix(&tag(&space, &self.key.public(), to));
         self.queue(&peer, Frame::Message(ours, message.into()));
+    }
+
+    pub(super) fn send_presence(&mut self, space: SpaceId, frames: Vec<(PublicKey, Vec<u8>)>) {
+        for (to, frame) in frames {
+            let Some(peer) = self.link_of(&to) else { continue };
+            let ours = tag_prefix(&tag(&space, &self.key.public(), &to));
+            self.queue(&peer, Frame::Presence(ours, frame.into()));
+        }
     }
 
     pub(super) fn send_notices(&mut self, space: SpaceId) {

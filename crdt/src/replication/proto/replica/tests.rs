@@ -19,6 +19,7 @@ mod messages;
 mod pair;
 mod progress;
 mod readers;
+mod restating;
 mod writing;
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -43,7 +43,7 @@ impl World {
     }
 
     fn tick(&mut self) {
-        self.wall = self.wall + Duration::from_millis(10);
+        self.wall = Wall::from_millis(self.wall.as_millis() + 10);
         for node in &mut self.nodes {
             node.handle(NOW, Input::Wall(self.wall));
         }
