@@ -47,6 +47,10 @@ mod services {}
 mod shared_state {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/sync.md")]
+mod sync {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/topics.md")]
 mod topics {}
 
