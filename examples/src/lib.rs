@@ -7,6 +7,10 @@
 mod readme {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/attachments.md")]
+mod attachments {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/blobs.md")]
 mod blobs {}
 

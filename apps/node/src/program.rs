@@ -30,7 +30,7 @@ use aether_node_mesh::{access, blobs, node, services, topics, traces};
 use aether_node_operations::{
     backup, diagnostics, maintenance, metrics, overview, testnet, upgrade,
 };
-use aether_node_spaces::{documents, pmaps, spaces};
+use aether_node_spaces::{attachments, documents, pmaps, spaces};
 use aether_node_stores::{RAFT_KINDS, jobs, kv, pipelines, queues};
 use aether_node_web::{apps, sites};
 use anyhow::Context as _;
@@ -44,6 +44,7 @@ use self::{
 /// The config file's sections in order, excluding the mesh node's own sections, which come first.
 pub(crate) const SECTIONS: &[Schema] = &[
     Schema::of::<settings::cluster::ClusterSettings>(),
+    Schema::of::<attachments::config::AttachmentsSettings>(),
     Schema::of::<groups::config::Groups>(),
     #[cfg(feature = "evm")]
     Schema::of::<evm::config::EvmSettings>(),
@@ -157,6 +158,9 @@ enum Command {
     /// Read and write the maps of spaces
     #[command(subcommand)]
     Map(Box<spaces::cli::Map>),
+    /// Add and read the files of spaces, which follow to their members
+    #[command(subcommand)]
+    Attachment(Box<attachments::cli::Attachment>),
     /// Create, serve and use partitioned maps: each serving node stores a part of the map
     #[command(subcommand)]
     Pmap(Box<pmaps::cli::Pmap>),
@@ -292,6 +296,7 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
         Command::Blob(blob) => aether_node_mesh::commands::blob(common, blob),
         Command::Space(space) => aether_node_spaces::commands::space(common, space),
         Command::Map(map) => aether_node_spaces::commands::map(common, *map),
+        Command::Attachment(args) => aether_node_spaces::commands::attachment(common, *args),
         Command::Pmap(pmap) => aether_node_spaces::commands::pmap(common, *pmap),
         Command::Group(group) => aether_node_chains::commands::group(common, *group),
         Command::Kv(kv) => aether_node_stores::commands::kv(common, *kv),

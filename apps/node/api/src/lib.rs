@@ -10,6 +10,7 @@
 
 pub mod access;
 pub mod apps;
+pub mod attachments;
 pub mod blobs;
 pub mod client;
 pub mod diagnosis;

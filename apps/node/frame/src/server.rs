@@ -15,6 +15,7 @@ pub mod media;
 mod memory;
 pub mod openapi;
 pub mod params;
+pub mod ranges;
 mod rejections;
 mod routes;
 pub mod serve;

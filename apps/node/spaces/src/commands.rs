@@ -2,7 +2,7 @@
 
 use aether_node_frame::terminal::{Common, block_on, block_on_stdin};
 
-use crate::{documents, pmaps, spaces};
+use crate::{attachments, documents, pmaps, spaces};
 
 pub fn space(common: &Common, args: spaces::cli::Space) -> anyhow::Result<()> {
     block_on(spaces::commands::space(common, args))
@@ -10,6 +10,10 @@ pub fn space(common: &Common, args: spaces::cli::Space) -> anyhow::Result<()> {
 
 pub fn map(common: &Common, args: spaces::cli::Map) -> anyhow::Result<()> {
     block_on_stdin(spaces::map_commands::map(common, args))
+}
+
+pub fn attachment(common: &Common, args: attachments::cli::Attachment) -> anyhow::Result<()> {
+    block_on_stdin(attachments::commands::attachment(common, args))
 }
 
 pub fn pmap(common: &Common, args: pmaps::cli::Pmap) -> anyhow::Result<()> {

@@ -11,12 +11,14 @@
 //! | `json_cases` | generated JSON values for tests |
 //! | `spaces` | replicated state that converges, and its maps |
 //! | `documents` | texts and presence in spaces |
+//! | `attachments` | files in spaces |
 //! | `pmaps` | partitioned maps |
 //! | `commands` | the entry points of the commands |
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only the program uses this crate")]
 #![allow(rustdoc::private_intra_doc_links, reason = "its readers see the private items")]
 
+pub mod attachments;
 pub mod commands;
 pub mod documents;
 #[cfg(test)]
@@ -30,9 +32,12 @@ use aether_node_frame::feature::{Opening, Startup};
 /// Opens these features, and returns the node's spaces.
 pub fn open<'a>(start: &'a mut Startup<'_>) -> Opening<'a, Spaces> {
     Box::pin(async move {
-        let spaces = spaces::SpacesFeature::open(start.node, &start.founding.settings).await?;
+        let files = start.settings.section::<attachments::config::AttachmentsSettings>()?.config();
+        let spaces =
+            spaces::SpacesFeature::open(start.node, &start.founding.settings, files).await?;
         let spaces = start.add(spaces).spaces.clone();
         start.add(documents::DocumentsFeature::new(&spaces));
+        start.add(attachments::AttachmentsFeature::new(&spaces));
         start.add(pmaps::PmapsFeature::new(&spaces));
         Ok(spaces)
     })

@@ -7,7 +7,7 @@ pub(crate) mod map_commands;
 pub mod routes;
 pub mod standing;
 
-use aether_crdt::{OpenError, Spaces};
+use aether_crdt::{AttachmentConfig, OpenError, Spaces};
 use aether_mesh::Node;
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
@@ -25,8 +25,13 @@ pub struct SpacesFeature {
 }
 
 impl SpacesFeature {
-    pub async fn open(node: &Node, cluster: &ClusterSettings) -> anyhow::Result<Self> {
-        let spaces = Spaces::open(node).await.context("failed to open the spaces")?;
+    pub async fn open(
+        node: &Node,
+        cluster: &ClusterSettings,
+        files: AttachmentConfig,
+    ) -> anyhow::Result<Self> {
+        let spaces = Spaces::open_with_attachments(node, files).await;
+        let spaces = spaces.context("failed to open the spaces")?;
         for name in &cluster.spaces {
             let secret = cluster.first_secret().expect("the settings were checked");
             if matches!(spaces.find(name).await, Err(OpenError::NotFound { .. })) {

@@ -2,6 +2,7 @@
 
 mod api;
 mod archives;
+mod attachments;
 mod backup;
 mod blobs;
 mod closed;

@@ -13,7 +13,7 @@ use async_compression::tokio::bufread::GzipDecoder;
 use axum::{
     body::Body,
     extract::Request,
-    http::{HeaderValue, StatusCode, header},
+    http::{Extensions, HeaderMap, HeaderValue, StatusCode, Version, header},
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
@@ -39,7 +39,12 @@ const ALLOWANCE: u64 = 16 << 20;
 /// Compresses responses for clients that accept gzip. Skips blobs and archives, which are often
 /// compressed already, and event streams, which must not be delayed.
 pub(super) fn compression() -> CompressionLayer<impl Predicate> {
+    // Compression would take away a file's length and its ranges.
+    let is_no_file = |_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions| {
+        !headers.contains_key(header::ACCEPT_RANGES)
+    };
     let worth = SizeAbove::new(MIN_COMPRESS_SIZE)
+        .and(is_no_file)
         .and(NotForContentType::SSE)
         .and(NotForContentType::const_new("application/octet-stream"));
     CompressionLayer::new().compress_when(worth)

@@ -55,11 +55,12 @@ fn add_store(writer: &mut Writer<impl Write>, store: &Store) -> anyhow::Result<(
 fn is_skipped(path: &str) -> bool {
     match path.split('/').collect::<Vec<_>>()[..] {
         [STORE | "api.json" | "job-scratch" | "lost+found"]
-        | ["blobs", "blobs" | "lock" | "tmp"] => true,
+        | ["blobs", "blobs" | "lock" | "tmp"]
+        | ["attachments", _, "lock" | "tmp"] => true,
         // Temporary files, and what a repair leaves.
         [name] => name.starts_with('.') || name.starts_with("store."),
         // The files of a partial blob change, and only they have extensions.
-        ["blobs", "blobs", name] => name.contains('.'),
+        ["blobs", "blobs", name] | ["attachments", _, "blobs", name] => name.contains('.'),
         _ => false,
     }
 }

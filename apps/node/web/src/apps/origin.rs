@@ -5,10 +5,12 @@
 //! | `/_aether/socket` | the [WebSocket](socket) for calls and watches |
 //! | `/_aether/session` | what that socket says first, or why it would be refused |
 //! | `/_aether/blobs`, `/_aether/blobs/ID` | adding and reading [blobs] |
+//! | `/_aether/attachments/SPACE/NAME` | the [attachments] of a granted space |
 //! | `/_aether/invite` | the page that turns a visitor's link into a cookie |
 //! | `/_aether/client.js`, `/_aether/worker.js` | the npm package, and its service worker |
 //! | any other | the app's [files] |
 
+mod attachments;
 mod blobs;
 mod files;
 pub(super) mod guard;
@@ -154,6 +156,9 @@ async fn route(visit: Visit, request: Request) -> Result<Response, Problem> {
         ("GET", ("session", "")) => Ok(Json(visit.session()?).into_response()),
         ("GET", ("blobs", id)) => blobs::read(&visit, id, request).await,
         ("POST", ("blobs", "")) => blobs::add(&visit, request).await,
+        ("GET" | "HEAD" | "PUT" | "DELETE", ("attachments", path)) => {
+            attachments::forward(&visit, path, request).await
+        }
         ("GET", ("invite", "")) => Ok(page(HTML, INVITE_PAGE).into_response()),
         ("GET", ("invite.js", "")) => Ok(page(JAVASCRIPT, INVITE_SCRIPT).into_response()),
         ("POST", ("invite", "")) => visit.set_cookie(),

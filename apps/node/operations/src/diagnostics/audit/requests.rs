@@ -23,7 +23,8 @@ const MAX_PATH: usize = 256;
 
 /// The segments of the routes by which applications write data, at any rate. A route that isn't
 /// known as one of them is recorded as a change.
-const DATA: [&str; 16] = [
+const DATA: [&str; 17] = [
+    "attachments",
     "beat",
     "blobs",
     "documents",

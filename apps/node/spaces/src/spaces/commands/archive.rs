@@ -31,6 +31,7 @@ pub(super) async fn export(
         bail!("{} already exists; choose another name, or pass --force", file.display());
     }
     let node = Connected::new(common, remote)?;
+    let absent = absent_attachment(&node, space).await;
     let mut bytes = node.explain(node.client.export_space(space).await)?;
     let partial = save_as(file, Readers::Default);
     let mut partial = partial.with_context(|| format!("failed to create {}", file.display()))?;
@@ -50,7 +51,26 @@ pub(super) async fn export(
     }
     committed.with_context(failed)?;
     bar.finish_and_clear();
+    if let Some(name) = absent {
+        let name = output::sanitize(&name);
+        output::note(&format!(
+            "the archive lacks the content of attachments that this node doesn't have, such as \
+             {name}; export the space on a node that keeps them all"
+        ));
+    }
     print_summary(common, file, &contents)
+}
+
+/// Returns the name of an attachment whose content isn't on the node. Older nodes list none.
+async fn absent_attachment(node: &Connected, space: &str) -> Option<String> {
+    let mut after: Option<String> = None;
+    loop {
+        let page = node.client.attachments(space, "", after.as_deref()).await.ok()?;
+        if let Some(file) = page.attachments.into_iter().find(|file| !file.is_local) {
+            return Some(file.name);
+        }
+        after = Some(page.next?);
+    }
 }
 
 fn print_summary(common: &Common, file: &Path, contents: &Contents) -> anyhow::Result<()> {

@@ -86,6 +86,7 @@ pub(super) async fn import(
 fn import_problem(error: ImportError) -> Problem {
     let status = match error {
         ImportError::Open(error) => return open_problem(error),
+        ImportError::Attachment(_) => StatusCode::INSUFFICIENT_STORAGE,
         ImportError::Read { .. } => StatusCode::BAD_REQUEST,
         ImportError::Write { source: aether_crdt::WriteFailed::Refused(_), .. } => {
             StatusCode::INSUFFICIENT_STORAGE
