@@ -17,6 +17,8 @@
 #   kills     200 kills of a node under load            AETHER_KILLS says another number
 #             and 160 of a ledger's node, one at each step to the disk; and ten minutes of
 #             a group at full load; validators on full disks
+#   spaces    ten simulated years of devices that are killed, and 2,000 real kills; 10,000 histories
+#             of edits, removals and versions; and 200 seeds of chaos with the last release
 #   store     300 histories of a key-value store        AETHER_HISTORIES
 #             under faults, with clock jumps if there is faketime; 200 kills of all its members;
 #             100 drills of an operator               AETHER_DRILLS

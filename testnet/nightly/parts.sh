@@ -1,8 +1,8 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # Sourced by nightly.sh: the checks of each part. A short run leaves out what CI runs anyway.
 
-parts=(seeds model values kills store queue jobs evm web tour networks systems compat api soak
-    chaos upgrade packages fuzz mutants bench)
+parts=(seeds model values kills spaces store queue jobs evm web tour networks systems compat api
+    soak chaos upgrade packages fuzz mutants bench)
 
 # CI ends with one of these short checks. Each must have fixed seeds, take at most about two minutes,
 # and compile nothing after `cargo test --workspace`.
@@ -44,6 +44,17 @@ part_kills() {
     check steps apps/node/tests/kills.sh "$(size 40 3)"
     check disks apps/node/tests/disks.sh
     check group bench kills --minutes 10
+}
+
+part_spaces() {
+    local crdt=(tests --profile "$(size soak test)" -p aether-crdt)
+    check years AETHER_DAYS="$(size 3653 100)" "${crdt[@]}" --lib -- lifetime::
+    check kills AETHER_KILLS="$(setting AETHER_KILLS 2000 20)" "${crdt[@]}" --test it -- kills::
+    check histories AETHER_SEEDS="$(setting AETHER_SEEDS 10000 100)" "${crdt[@]}" --test sim -- \
+        no_remaining_members_edit_is_lost
+    check compactions AETHER_SEEDS="$(size 2000 100)" "${crdt[@]}" --lib -- restating
+    check presence AETHER_SPACES="$(size 2000 200)" "${crdt[@]}" --test it -- presence_in_many
+    full devices AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/devices.sh 0..200
 }
 
 part_store() {
