@@ -186,8 +186,8 @@ impl Space {
     /// Returns the document with this name, initialized from a template such as [`Template::text`].
     /// All users must pass the same template, apart from its [migrations](Template::migrate).
     ///
-    /// Another template yields a separate document, and a [warning](Self::warnings). While that
-    /// document doesn't exist, [`Document::read`] and [`Document::update`] fail.
+    /// Another template yields a separate document, and a [warning](Self::warnings). If it looks
+    /// like [another version](Document::check_template) of the name's template, typed calls fail.
     pub fn document_from(&self, name: &str, template: &Template) -> Document {
         Document::new(self.clone(), name, template.clone())
     }
@@ -325,9 +325,8 @@ impl Document {
         let template = self.template.clone();
         let listing = self.listing.clone();
         self.view(move |view| {
-            let value = view.hydrate_with(&template)?;
             listing.check_template()?;
-            Ok(value)
+            Ok(view.hydrate_with(&template)?)
         })
         .await?
     }
@@ -352,13 +351,7 @@ impl Document {
         let template = self.template.clone();
         let listing = self.listing.clone();
         self.run(move |open_doc| {
-            if let Err(error) = listing.check_template() {
-                // As in `read`, a template that doesn't fit the type is reported first.
-                open_doc
-                    .view(|view| view.hydrate_with::<T>(&template))?
-                    .map_err(EditError::from)?;
-                return Err(error.into());
-            }
+            listing.check_template()?;
             Ok(open_doc.update(&template, update)?)
         })
         .await?

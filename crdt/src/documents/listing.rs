@@ -31,18 +31,28 @@ impl Listing {
         Ok(())
     }
 
-    /// Fails if the document doesn't exist yet, but its name does with another template.
+    /// Fails if the document doesn't exist yet, but its name does with another version of its
+    /// template.
     pub(super) fn check_template(&self) -> Result<(), DocumentError> {
         if !self.record.is_stored(self.space.storage())?
-            && self.differs_from_any(&names::search(&self.space, &self.record.name)?)
+            && names::search(&self.space, &self.record.name)?
+                .iter()
+                .any(|other| self.is_akin(other))
         {
             return Err(DocumentError::OtherTemplate { name: self.record.name.clone() });
         }
         Ok(())
     }
 
-    fn differs_from_any(&self, records: &[Record]) -> bool {
-        records.iter().any(|other| other.template != self.record.template)
+    fn is_akin(&self, other: &Record) -> bool {
+        if other.template == self.record.template {
+            return false;
+        }
+        let Some(own) = names::template_of(&self.record) else { return false };
+        match names::template_of(other) {
+            Some(other) => own.is_version_of(&other),
+            None => other.template.is_some_and(|hash| own.extends(&hash)),
+        }
     }
 
     /// Checks a document that is being loaded, and warns if its name has another template too.
@@ -52,8 +62,9 @@ impl Listing {
             true => names::lookup(&self.space, &self.record.name)?,
             false => names::search(&self.space, &self.record.name)?,
         };
+        let clashes = namesakes.iter().any(|other| other.template != self.record.template);
         let mut names = self.space.document_names();
-        names.set_clash(&self.record.name, self.differs_from_any(&namesakes));
+        names.set_clash(&self.record.name, clashes);
         names.in_use.insert(self.collection, self.record.clone());
         Ok(())
     }

@@ -161,7 +161,8 @@ impl Document {
     /// template. [`read`](Self::read) and [`update`](Self::update) do so themselves.
     ///
     /// # Errors
-    /// This document doesn't exist yet, and its name does with another template.
+    /// This document doesn't exist yet, and its name does with a template that looks like another
+    /// version of this one: either has all root fields of the other.
     pub async fn check_template(&self) -> Result<(), DocumentError> {
         let listing = self.listing.clone();
         blocking(&self.space, move |_| listing.check_template()).await

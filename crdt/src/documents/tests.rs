@@ -1,5 +1,7 @@
 //! Documents that an older release wrote without a record.
 
+use std::collections::BTreeMap;
+
 use aether_mesh::{Node, Preset};
 
 use super::{
@@ -17,6 +19,15 @@ use crate::{
     Spaces,
     replication::{Request, Space},
 };
+
+/// Returns a template with a number at each pair of an outer and an inner key.
+fn nested(fields: &[(&str, &str)]) -> Template {
+    let mut value = BTreeMap::<&str, BTreeMap<&str, u64>>::new();
+    for &(outer, inner) in fields {
+        value.entry(outer).or_default().insert(inner, 0);
+    }
+    Template::of(&value).unwrap()
+}
 
 async fn write_unlisted(space: &Space, name: &str, template: &Template) {
     let document = template.document(name);
@@ -36,11 +47,13 @@ async fn write_unlisted(space: &Space, name: &str, template: &Template) {
 async fn unlisted_documents_are_recognized_by_name() {
     let node = Node::builder(Preset::Local).mesh("unlisted").spawn().await.unwrap();
     let space = Spaces::open(&node).await.unwrap().create("notes").await.unwrap();
-    let template = |name: &str| Template::new(|edit| edit.put(ObjId::Root, name, 0)).unwrap();
+    let template = |name: &str| nested(&[(name, "first")]);
     // The first is found by a scan of all documents, the second among the new entries.
     for name in ["diary", "plans"] {
         write_unlisted(&space, name, &template(name)).await;
-        let checked = space.document_from(name, &template("other")).check_template().await;
+        space.document_from(name, &template("unrelated")).check_template().await.unwrap();
+        let later = nested(&[(name, "first"), (name, "added"), ("added", "inner")]);
+        let checked = space.document_from(name, &later).check_template().await;
         assert!(matches!(checked, Err(DocumentError::OtherTemplate { .. })), "{checked:?}");
         let found = space.find_document(name).await;
         assert!(matches!(found, Err(DocumentError::UnknownTemplate { .. })), "{found:?}");

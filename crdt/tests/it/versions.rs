@@ -142,6 +142,21 @@ async fn another_template_is_an_error_or_a_warning() {
 }
 
 #[tokio::test]
+async fn unrelated_templates_share_a_name_with_a_warning() {
+    #[derive(Default, Hydrate, Reconcile)]
+    struct Settings {
+        size: u64,
+    }
+    let device = Device::new().await;
+    device.tag("home").await;
+    let other = device.space.document_from("diary", &Template::of(&Settings::default()).unwrap());
+    let resize = |settings: &mut Settings| Ok(std::mem::replace(&mut settings.size, 12));
+    assert_eq!(other.update(resize).await.unwrap(), 0);
+    assert_eq!(other.read::<Settings>().await.unwrap().size, 12);
+    assert!(device.space.warnings().await.unwrap().concat().contains("\"diary\""));
+}
+
+#[tokio::test]
 async fn a_deletion_wins_ends_handles_and_frees_the_name() {
     let laptop = Device::new().await;
     let phone = Device::new().await;

@@ -33,6 +33,8 @@
 //! fields below a `*` are created by ordinary edits. So is a field that was created and deleted.
 
 mod derive;
+#[cfg(feature = "net")]
+mod kinship;
 
 use std::collections::{BTreeMap, BTreeSet};
 
