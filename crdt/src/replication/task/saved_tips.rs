@@ -55,8 +55,8 @@ pub(super) struct SavedTips {
 }
 
 impl SavedTips {
-    /// Decides whether feeds go on, and returns the tips that an earlier release saved. Commits
-    /// nothing, so neither a crash nor a full disk matters here.
+    /// Decides whether feeds go on, and returns the tips that an earlier release saved. Neither a
+    /// crash nor a full disk ends a feed here.
     pub(super) fn open(store: &Store, keyspaces: &Keyspaces) -> Result<(Self, Tips), StartError> {
         let aether_store::Opened { log, records, .. } = store.log(OLD_LOG)?;
         let rows = SpaceStore::new(keyspaces.clone(), u32::MAX);
@@ -75,6 +75,15 @@ impl SavedTips {
             Self { rows, state, marker, boot, old_log, ended: BTreeSet::new(), has_warned: false };
         // The last run may have crashed between a commit and the rename.
         saved.on_synced();
+        if let Start::Continue(lineage) = saved.state
+            && lineage.boot != boot
+        {
+            // A snapshot of this run must not look like a clean shutdown, even before any write.
+            let mut batch = Batch::new();
+            saved.put(Lineage { boot, ..lineage }, &mut batch);
+            // If this fails, the first write records the boot.
+            let _ = store.commit(batch, Durability::Synced).wait();
+        }
         Ok((saved, read_old_log(store, &records)?))
     }
 

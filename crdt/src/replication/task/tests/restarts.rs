@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::*;
+use crate::{log::proto::rows::Base as _, replication::proto::lineage::Lineage};
 
 impl Side {
     async fn write_entry(&mut self) -> EntryId {
@@ -42,6 +43,22 @@ async fn a_feed_goes_on_after_a_kill_at_any_step_of_a_write() {
     }
     let last = open(home.path(), 1, None).write_entry().await;
     assert_eq!((last.feed, last.number), (first.feed, 3));
+}
+
+#[tokio::test]
+async fn the_boot_is_recorded_from_a_start_until_a_clean_stop() {
+    let boot = |side: &Side| {
+        let row = SpaceStore::new(side.driver.keyspaces.clone(), u32::MAX).get(&[255]);
+        Lineage::decode(&row.unwrap().unwrap()).unwrap().boot
+    };
+    let home = tempfile::tempdir().unwrap();
+    let mut side = open(home.path(), 1, None);
+    side.write_entry().await;
+    assert_eq!(boot(&side), marker::boot());
+    side.driver.save_tips().await;
+    assert_eq!(boot(&side), None);
+    drop(side);
+    assert_eq!(boot(&open(home.path(), 1, None)), marker::boot());
 }
 
 /// What a restore does to the marker.
