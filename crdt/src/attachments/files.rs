@@ -181,7 +181,11 @@ impl Files {
             unnamed.clear();
         }
         let position = store::last(&rows)?.as_number();
-        drop(rows);
+        if !unnamed.is_empty() {
+            for id in record::set_aside(rows, self.node.secret_key().public())? {
+                unnamed.remove(&id);
+            }
+        }
         let mut is_done = true;
         for id in unnamed {
             is_done &= disk.remove_if(self.space(), id, |ledger| {

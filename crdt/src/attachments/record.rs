@@ -3,7 +3,7 @@
 //! A key is a name in UTF-8. A value is a CBOR map with `id` (the content's BLAKE3 hash, as
 //! hexadecimal text), `size` and `media_type`. Other fields are ignored, and so are invalid rows.
 
-use aether_core::BlobId;
+use aether_core::{BlobId, PublicKey};
 use aether_store::ReadError;
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +14,10 @@ use super::{
 use crate::{
     log::proto::{
         entry::{Collection, Kind},
-        map::{self, Action, Edit, Element, Keys},
-        rows::Base,
+        id::FeedId,
+        map::{self, Action, Change, Edit, Element, Keys, Op},
+        rows::{Base, Overlay},
+        store::EntryStore,
     },
     maps,
     replication::{FeedTable, SpaceShared},
@@ -45,9 +47,9 @@ struct Value {
 }
 
 impl Attachment {
-    fn decode(key: &[u8], element: &Element) -> Option<Self> {
+    fn decode(key: &[u8], value: &[u8]) -> Option<Self> {
         let name = str::from_utf8(key).ok().filter(|name| is_name(name))?.to_owned();
-        let Value { id, size, media_type } = maps::decode(&element.value).ok()?;
+        let Value { id, size, media_type } = maps::decode(value).ok()?;
         let id = id.parse().ok()?;
         is_media_type(&media_type).then_some(Self { name, media_type, id, size })
     }
@@ -78,7 +80,7 @@ pub(super) fn edit(name: &str, action: Action) -> Result<Edit> {
 }
 
 fn decode_all(key: &[u8], elements: &[Element]) -> Vec<Attachment> {
-    elements.iter().filter_map(|element| Attachment::decode(key, element)).collect()
+    elements.iter().filter_map(|element| Attachment::decode(key, &element.value)).collect()
 }
 
 /// Returns the concurrent files of a name, the latest last.
@@ -98,6 +100,33 @@ pub(super) fn is_whole(rows: &impl Base<Error = ReadError>, feeds: &FeedTable) -
         }
     }
     Ok(true)
+}
+
+/// Returns the files in this node's revoked entries. It may yet restore or reissue those, and
+/// other nodes have deleted the content.
+pub(super) fn set_aside(rows: impl Base<Error = ReadError>, me: PublicKey) -> Result<Vec<BlobId>> {
+    let mut store = EntryStore::open(Overlay::new(rows))?;
+    store.own([me]);
+    let has_entries =
+        |feed: &FeedId| store.known(feed).is_some_and(|known| !known.feed().tips().is_empty());
+    let is_reissued = |feed: &FeedId| {
+        let next = FeedId { incarnation: feed.incarnation.wrapping_add(1), ..*feed };
+        !has_entries(feed) && has_entries(&next)
+    };
+    let names = collection();
+    let mut ids = Vec::new();
+    for feed in store.catalog().of(&me).filter(|feed| !is_reissued(feed)) {
+        for id in store.set_aside(&feed)? {
+            let Some(entry) = store.staged(&id)? else { continue };
+            let ops = entry.payload().ops().filter(|(of, _)| **of == names);
+            for op in ops.filter_map(|(_, bytes)| Op::decode(bytes).ok()) {
+                if let Change::Put(value) = op.change() {
+                    ids.extend(Attachment::decode(op.key(), value).map(|file| file.id));
+                }
+            }
+        }
+    }
+    Ok(ids)
 }
 
 /// Like [`get`], for each name from `from` on.

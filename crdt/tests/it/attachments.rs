@@ -83,6 +83,13 @@ impl Device {
         self.spaces.join(&space.ticket().await.unwrap().to_string()).await.unwrap()
     }
 
+    /// Gets what another node has of a space, without a connection.
+    async fn import(&self, space: &Space) -> Space {
+        let archive = self.data.path().join("archive");
+        space.export(fs::File::create(&archive).unwrap(), |_| {}).await.unwrap();
+        self.spaces.import(fs::File::open(&archive).unwrap()).await.unwrap().0
+    }
+
     fn folder(&self, space: &Space) -> PathBuf {
         self.data.path().join("attachments").join(space.id().to_string())
     }
@@ -287,6 +294,30 @@ async fn a_start_finishes_what_a_kill_interrupted() {
     let _device = Device::start("files killed", data, |_| {}).await;
     until("the file without a name goes", || !paths[0].exists()).await;
     assert_eq!([1, 2, 3].map(|number| paths[number].exists()), [false, true, true]);
+}
+
+#[tokio::test]
+async fn a_file_outlasts_the_removal_of_the_admin_who_admitted_its_author() {
+    let owner = Device::new("files of an owner").await;
+    let admin = Device::new("files of an admin").await;
+    let friend = Device::new("files of a friend").await;
+    let space = owner.spaces.create_as("notes", Mode::Readable).await.unwrap();
+    space.grant(&admin.node.id(), Role::Admin).await.unwrap();
+    let admitting = admin.import(&space).await;
+    admitting.grant(&friend.node.id(), Role::Writer).await.unwrap();
+    let files = friend.import(&admitting).await.attachments();
+    let file = files.put("only copy", JPEG, vec![1]).await.unwrap();
+
+    space.remove(&admin.node.id()).await.unwrap();
+    friend.import(&space).await;
+    until("the name is revoked", || files.get("only copy").unwrap().is_none()).await;
+    files.sweep().await.unwrap();
+    space.grant(&friend.node.id(), Role::Writer).await.unwrap();
+    friend.import(&space).await;
+    named(&files, "only copy").await;
+    assert!(files.is_local(&file));
+    files.remove("only copy").await.unwrap();
+    until("the file goes", || !files.is_local(&file)).await;
 }
 
 #[tokio::test]
