@@ -84,7 +84,12 @@ async fn pairs_sync_in_a_mesh_with_more_members_than_links() {
         space.register::<u8>("number").set(&number).await.unwrap();
         shared.push(space);
     }
-    for space in shared {
+    for (space, (node, _)) in shared.iter().zip(&nodes) {
+        println!(
+            "waiting for {}, which lists {} members",
+            node.id(),
+            node.members().await.unwrap().len()
+        );
         soon(space.synced()).await.unwrap();
     }
 }

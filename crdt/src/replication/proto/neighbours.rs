@@ -4,9 +4,10 @@
 //! *visits* every member after it starts or opens a space: of two nodes that share a space, the one
 //! that opened it later finds the other. Likely members are visited first.
 //!
-//! Half of the link limit is for any links. Beyond that, a node closes those that share nothing,
-//! and then those whose spaces have many other sessions. The remaining, *needed* links may fill
-//! seven eighths of the limit, and beyond that take turns. The last eighth is for visits.
+//! Each link holds a connection, which the mesh may need. So beyond an eighth of the link limit, a
+//! node closes links that share nothing, and beyond half, those whose spaces have many other
+//! sessions. The remaining, *needed* links may fill seven eighths, and beyond that take turns. The
+//! last eighth is for visits.
 
 use std::{
     cmp::Reverse,
@@ -137,6 +138,7 @@ impl<P: Copy + Ord> Neighbours<P> {
         for (id, sessions, age) in &tried {
             let left = tried.len() - close.len();
             let is_surplus = match *sessions > enough {
+                true if *sessions == usize::MAX => left > self.max_links / 8,
                 true => left > self.max_links / 2 && sessions.saturating_sub(sharing) > enough,
                 false => left > self.max_links * 7 / 8 && *age >= TURN,
             };
