@@ -188,7 +188,8 @@ impl Attachments {
     }
 
     /// Waits until each file that this node keeps, such as its own, is kept by `nodes` other nodes.
-    /// Copies that may be evicted don't count. There is no timeout. Cancel safe.
+    /// Copies that may be evicted don't count. There is no timeout, but it fails if this node
+    /// may no longer read the space. Cancel safe.
     pub async fn synced(&self, nodes: usize) -> Result<()> {
         self.files.while_open(Box::pin(self.files.synced(nodes))).await
     }

@@ -20,6 +20,7 @@ use super::{
     record::Attachment,
     service::STREAM,
 };
+use crate::replication::{WriteFailed, proto::replica::WriteError};
 
 /// Number of peers that are asked at a time.
 const MAX_ASKING: usize = 16;
@@ -112,6 +113,9 @@ impl Files {
             waiting.retain(|_, keepers: &mut BTreeSet<PeerId>| keepers.len() < nodes);
             if waiting.is_empty() {
                 return Ok(());
+            }
+            if !self.members().has_role().await {
+                return Err(WriteFailed::Refused(WriteError::NotGranted).into());
             }
             sleep(delay).await;
             delay = MAX_DELAY.min(delay * 2);

@@ -23,6 +23,11 @@ impl Members {
         answer.await.ok()?
     }
 
+    /// Whether this node may read the space.
+    pub(super) async fn has_role(&self) -> bool {
+        self.request(|space, reply| Request::OwnRole { space, reply }).await.is_some()
+    }
+
     /// Whether a peer that knows the space's id may read it.
     pub(super) async fn may_read(&self, peer: PeerId) -> bool {
         let Some(member) = identity::public_key(&peer) else { return false };
@@ -33,6 +38,9 @@ impl Members {
 impl Circle for Members {
     fn peers(&self) -> BoxFuture<'_, Vec<PeerId>> {
         Box::pin(async move {
+            if !self.has_role().await {
+                return Vec::new();
+            }
             let state = self.request(|space, reply| Request::SyncState { space, reply }).await;
             let peers = state.into_iter().flat_map(|state| state.peers);
             peers.filter(|peer| peer.may_read).map(|peer| identity::peer_id(&peer.key)).collect()

@@ -58,6 +58,7 @@ pub(crate) struct Service {
     pub(super) searches: Semaphore,
     pub(super) downloads: Semaphore,
     pub(super) served: Semaphore,
+    pub(super) answers: Semaphore,
     spaces: Mutex<BTreeMap<SpaceId, Arc<Followed>>>,
     stopped: CancellationToken,
 }
@@ -93,6 +94,7 @@ impl Service {
             searches: Semaphore::new(16),
             downloads: Semaphore::new(8),
             served: Semaphore::new(node.config().blobs.serve.max_streams),
+            answers: Semaphore::new(4),
             spaces: Mutex::default(),
             stopped: CancellationToken::new(),
         });

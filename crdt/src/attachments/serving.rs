@@ -75,7 +75,7 @@ async fn send_file(files: &Files, stream: Stream) -> Option<()> {
 }
 
 async fn send_holdings(files: &Files, request: Request, mut stream: Stream) -> Option<()> {
-    let permit = files.service.served.acquire().await;
+    let permit = files.service.answers.acquire().await;
     let answer = files.blocking(move |files| holdings(files, &request)).await.ok()?;
     drop(permit);
     stream.write_all(&answer).await.ok()?;
@@ -92,7 +92,9 @@ fn holdings(files: &Files, request: &Request) -> Result<Vec<u8>> {
             disk.refresh(&*disk.folder(files.space())?, id);
         }
         let holding = disk.ledger().holding(files.id(), id, size);
-        if holding != believed || (is_offer && holding != Holding::Kept) {
+        let needed = disk.ledger().needed(files.id(), id, size);
+        let fits = disk.ledger().check_room(files.id(), needed).is_ok();
+        if holding != believed || (is_offer && fits && holding != Holding::Kept) {
             files.followed.fetch.notify_one();
         }
         answer.push(holding as u8);

@@ -301,7 +301,8 @@ async fn a_file_outlasts_the_removal_of_the_admin_who_admitted_its_author() {
     let owner = Device::new("files of an owner").await;
     let admin = Device::new("files of an admin").await;
     let friend = Device::new("files of a friend").await;
-    let space = owner.spaces.create_as("notes", Mode::Readable).await.unwrap();
+    let space = owner.spaces.create_as("notes", Mode::Granted).await.unwrap();
+    space.attachments().put("older", JPEG, vec![2]).await.unwrap();
     space.grant(&admin.node.id(), Role::Admin).await.unwrap();
     let admitting = admin.import(&space).await;
     admitting.grant(&friend.node.id(), Role::Writer).await.unwrap();
@@ -312,6 +313,7 @@ async fn a_file_outlasts_the_removal_of_the_admin_who_admitted_its_author() {
     friend.import(&space).await;
     until("the name is revoked", || files.get("only copy").unwrap().is_none()).await;
     files.sweep().await.unwrap();
+    assert!(matches!(soon(files.synced(1)).await, Err(AttachmentError::Space(_))));
     space.grant(&friend.node.id(), Role::Writer).await.unwrap();
     friend.import(&space).await;
     named(&files, "only copy").await;
