@@ -31,6 +31,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 const INBOUND_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a peer is banned after a protocol violation.
 const BAN_DURATION: Duration = Duration::from_secs(60);
+/// How long a failed member keeps its link. Its presence lasts as long, and a suspended process
+/// doesn't close its connections.
+const FAILED_GRACE: Duration = Duration::from_secs(15);
 /// How often the member list is polled, in case an event was missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// How often links are chosen in a large mesh.
@@ -49,6 +52,8 @@ pub(crate) struct Links {
     awaited: BTreeMap<PeerId, Instant>,
     /// Peers that violated the protocol, with the end of their bans.
     banned: BTreeMap<PeerId, Instant>,
+    /// Members that have stopped responding, with the time at which their links are closed.
+    failed: BTreeMap<PeerId, Instant>,
     last_number: u64,
     max_links: usize,
     neighbours: Neighbours<PeerId>,
@@ -68,6 +73,7 @@ impl Links {
             retry_at: BTreeMap::new(),
             awaited: BTreeMap::new(),
             banned: BTreeMap::new(),
+            failed: BTreeMap::new(),
             last_number: 0,
             max_links,
             neighbours: Neighbours::new(max_links),
@@ -102,6 +108,9 @@ impl Links {
                 },
                 event = members.next() => match event {
                     None => return,
+                    Some(MemberEvent::Failed(peer)) if self.linked.contains_key(&peer) => {
+                        self.failed.insert(peer, Instant::now() + FAILED_GRACE);
+                    }
                     Some(_) if self.is_crowded => {}
                     Some(_) if self.neighbours.is_crowded(self.linked.len()) => {
                         next = Instant::now();
@@ -142,6 +151,12 @@ impl Links {
         let members: Vec<PeerId> = members.into_iter().map(|member| member.peer).collect();
         self.retry_at.retain(|_, at| *at > now);
         self.banned.retain(|_, until| *until > now);
+        self.failed.retain(|peer, _| self.linked.contains_key(peer) && !members.contains(peer));
+        let silent = self.failed.iter().filter(|(_, until)| **until <= now);
+        for peer in silent.map(|(peer, _)| *peer).collect::<Vec<_>>() {
+            self.failed.remove(&peer);
+            self.events.send(Event::Down { peer, number: self.linked[&peer] }).await.ok()?;
+        }
         self.is_crowded = self.neighbours.is_crowded(members.len().max(self.linked.len()));
         if self.is_crowded {
             self.choose(members).await?;

@@ -115,6 +115,34 @@ async fn who_dies_is_forgotten() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits until a silent member has failed"]
+async fn who_is_suspended_is_gone_and_comes_back() {
+    // Blocking the only thread suspends the node, while its connections stay open.
+    let node_runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let begin = async {
+        let first = node("suspended", None).await;
+        let spaces = Spaces::open(&first).await.unwrap();
+        let space = spaces.create("office").await.unwrap();
+        let ticket = space.ticket().await.unwrap().to_string();
+        let ada = space.presence::<Here>("notes");
+        ada.set(&here("ada")).await.unwrap();
+        (first, spaces, ada, ticket)
+    };
+    let (first, _spaces, _ada, ticket) = node_runtime.spawn(begin).await.unwrap();
+    let second = node("suspended", Some(&first)).await;
+    let other = Spaces::open(&second).await.unwrap();
+    let bob = other.join(&ticket).await.unwrap().presence::<Here>("notes");
+    until("ada is seen", async || sees(&bob, &first).await.is_some()).await;
+    let (resume, suspended) = std::sync::mpsc::channel::<()>();
+    node_runtime.spawn(async move { suspended.recv() });
+    until("ada is gone", async || sees(&bob, &first).await.is_none()).await;
+    drop(resume);
+    until("ada is back", async || sees(&bob, &first).await.is_some()).await;
+    node_runtime.shutdown_background();
+}
+
+#[tokio::test]
 async fn who_may_not_read_is_not_seen() {
     let first = node("guests", None).await;
     let second = node("guests", Some(&first)).await;
