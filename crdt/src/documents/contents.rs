@@ -5,13 +5,14 @@ use std::{
     fmt,
 };
 
+use aether_core::PublicKey;
 use aether_store::ReadError;
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::names;
 use crate::{
     log::proto::{
-        directory::{self, DOCUMENTS, MAPS, RECORDS, Record},
+        directory::{self, DOCUMENTS, MAP_WRITERS, MAPS, RECORDS, Record},
         entry::{Collection, Entry, Kind},
         id::Position,
         map::{self, Change, Keys, Op},
@@ -65,7 +66,7 @@ impl Space {
     /// # Errors
     /// As [`contents`](Self::contents).
     pub fn contents_up_to(&self, limit: usize) -> Result<Contents, LookupError> {
-        let maps = listed(self, *MAPS).take(limit).collect::<Result<_, _>>()?;
+        let maps = map_names(self, limit)?;
         let mut documents = Vec::new();
         for name in listed(self, *DOCUMENTS) {
             if documents.len() == limit {
@@ -98,6 +99,22 @@ fn listed(space: &Space, set: Collection) -> impl Iterator<Item = Result<String,
     rows.filter_map(|row| row.map(|(key, _)| String::from_utf8(key).ok()).transpose())
 }
 
+/// Returns the name in a key of [`MAP_WRITERS`].
+fn written_map(key: &[u8]) -> Option<&str> {
+    str::from_utf8(&key[..key.len().checked_sub(PublicKey::LEN)?]).ok()
+}
+
+fn map_names(space: &Space, limit: usize) -> Result<Vec<String>, ReadError> {
+    let mut names: BTreeSet<_> = listed(space, *MAPS).take(limit).collect::<Result<_, _>>()?;
+    for row in map::scan(&MAP_WRITERS, Keys::All, space.storage()) {
+        names.extend(written_map(&row?.0).map(str::to_owned));
+        if names.len() > limit {
+            names.pop_last();
+        }
+    }
+    Ok(names.into_iter().collect())
+}
+
 /// The names of collections.
 #[derive(Default)]
 struct Names(BTreeMap<Collection, String>);
@@ -105,8 +122,8 @@ struct Names(BTreeMap<Collection, String>);
 impl Names {
     fn read(space: &Space) -> Result<Self, ReadError> {
         let mut names = Self::default();
-        for name in listed(space, *MAPS).take(MAX_NAMES) {
-            names.add_map(&name?);
+        for name in map_names(space, MAX_NAMES)? {
+            names.add_map(&name);
         }
         for record in directory::records(space.storage(), space.feeds(), Keys::All).take(MAX_NAMES)
         {
@@ -149,7 +166,7 @@ impl Names {
         entry: &Entry,
     ) -> Result<BTreeSet<ContentsEvent>, ReadError> {
         let mut events = BTreeSet::new();
-        let lists = [*MAPS, *DOCUMENTS, *RECORDS];
+        let lists = [*MAPS, *MAP_WRITERS, *DOCUMENTS, *RECORDS];
         for (of, op) in entry.payload().ops().filter(|(of, _)| lists.contains(of)) {
             let Ok(op) = Op::decode(op) else { continue };
             events.extend(self.on_listing(space, of, &op)?);
@@ -180,6 +197,12 @@ impl Names {
                 && let Some(record) = Record::decode(value)
             {
                 self.add_record(&record);
+            }
+            return Ok(None);
+        }
+        if *of == *MAP_WRITERS {
+            if let Some(name) = written_map(op.key()) {
+                self.add_map(name);
             }
             return Ok(None);
         }

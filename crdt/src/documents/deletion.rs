@@ -59,11 +59,7 @@ impl Space {
         let records: Vec<_> =
             names.in_use.values().filter(|record| record.name == name).cloned().collect();
         drop(names);
-        let open = |record: Record| {
-            let template = names::template_of(&record)?;
-            Some(Document::of_record(self.clone(), record, template))
-        };
-        records.into_iter().filter_map(open).collect()
+        self.open_records(records)
     }
 
     async fn delete_records(

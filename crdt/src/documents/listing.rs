@@ -55,14 +55,14 @@ impl Listing {
         }
     }
 
-    /// Checks a document that is being loaded, and warns if its name has another template too.
+    /// Checks a document that is being loaded, and warns if its name has another document too.
     pub(super) fn on_open(&self) -> Result<(), DocumentError> {
         self.check_present()?;
         let namesakes = match self.record.is_stored(self.space.storage())? {
             true => names::lookup(&self.space, &self.record.name)?,
             false => names::search(&self.space, &self.record.name)?,
         };
-        let clashes = namesakes.iter().any(|other| other.template != self.record.template);
+        let clashes = namesakes.iter().any(|other| other.collection() != self.collection);
         let mut names = self.space.document_names();
         names.set_clash(&self.record.name, clashes);
         names.in_use.insert(self.collection, self.record.clone());

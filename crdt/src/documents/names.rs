@@ -108,6 +108,27 @@ impl Space {
         .await
     }
 
+    /// Returns all documents with this name whose templates are recorded, earlier generations
+    /// first. There are several if writers disagreed on the template, or if a member's removal
+    /// revoked a deletion after the name had been used again.
+    ///
+    /// # Errors
+    /// The store can't be read.
+    pub async fn documents_named(&self, name: &str) -> Result<Vec<Document>, DocumentError> {
+        let name = name.to_owned();
+        let mut records = blocking(self, move |space| Ok(lookup(space, &name)?)).await?;
+        records.sort_by_key(|record| record.generation);
+        Ok(self.open_records(records))
+    }
+
+    pub(super) fn open_records(&self, records: Vec<Record>) -> Vec<Document> {
+        let open = |record: Record| {
+            let template = template_of(&record)?;
+            Some(Document::of_record(self.clone(), record, template))
+        };
+        records.into_iter().filter_map(open).collect()
+    }
+
     /// Returns the templates of the documents with this name, without migrations. There is more
     /// than one if writers disagreed on it. Blocks on the disk.
     ///

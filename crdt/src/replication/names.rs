@@ -25,7 +25,7 @@ pub(crate) struct DocumentNames {
 }
 
 impl DocumentNames {
-    /// Records whether a name was last opened beside a document of another template.
+    /// Records whether a name was last opened beside another document.
     pub(crate) fn set_clash(&mut self, name: &str, clashes: bool) {
         if !clashes {
             self.clashes.remove(name);
@@ -48,7 +48,8 @@ impl DocumentNames {
 
 fn warning(name: &str) -> String {
     format!(
-        "document {name:?} was opened with one template and also exists with another, so these \
-         are separate documents: keep the first template, and add fields with `Template::migrate`"
+        "the name {name:?} has another document than the one opened, from another template or a \
+         revoked deletion: `Space::documents_named` opens all; to add fields, keep the first \
+         template and use `Template::migrate`"
     )
 }

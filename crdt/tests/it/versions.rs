@@ -30,7 +30,7 @@ fn first() -> Template {
 
 /// A node without peers, so that the test decides what it learns and when.
 struct Device {
-    _node: Node,
+    node: Node,
     spaces: Spaces,
     space: Space,
 }
@@ -40,14 +40,21 @@ impl Device {
         let node = node("versions", None).await;
         let spaces = Spaces::open(&node).await.unwrap();
         let space = spaces.open_shared("notes", &[1; 32]).await.unwrap();
-        Self { _node: node, spaces, space }
+        Self { node, spaces, space }
     }
 
-    async fn pull(&self, other: &Self) {
+    /// Returns a device that has the space, from an archive.
+    async fn pair(&self) -> Self {
+        let mut device = Self::new().await;
+        device.space = device.pull(self).await;
+        device
+    }
+
+    async fn pull(&self, other: &Self) -> Space {
         let mut file = tempfile::tempfile().unwrap();
         other.space.export(file.try_clone().unwrap(), |_| {}).await.unwrap();
         file.rewind().unwrap();
-        self.spaces.import(file).await.unwrap();
+        self.spaces.import(file).await.unwrap().0
     }
 
     fn diary(&self) -> Document {
@@ -198,4 +205,25 @@ async fn a_document_with_only_pending_edits_is_deleted() {
     }
     let text = device.space.document_from("diary", &Template::text());
     text.check_template().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_removal_hides_nothing_that_others_wrote() {
+    let mut owner = Device::new().await;
+    owner.space = owner.spaces.create("owned").await.unwrap();
+    owner.tag("first").await;
+    let thief = owner.pair().await;
+    thief.space.map::<u32, u32>("known").put(&1, &1).await.unwrap();
+    owner.pull(&thief).await;
+    thief.diary().delete().await.unwrap();
+    thief.space.map::<u32, u32>("shared").put(&1, &1).await.unwrap();
+    let friend = thief.pair().await;
+    friend.tag("second").await;
+    friend.space.map::<u32, u32>("shared").put(&2, &2).await.unwrap();
+    owner.space.remove(&thief.node.id()).await.unwrap();
+    friend.pull(&owner).await;
+    friend.has_tags(&["first"]).await;
+    let both = friend.space.documents_named("diary").await.unwrap();
+    assert_eq!(both[1].read::<Note>().await.unwrap().tags, ["second"]);
+    until("the maps", async || friend.space.contents().unwrap().maps == ["known", "shared"]).await;
 }

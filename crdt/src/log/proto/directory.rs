@@ -6,6 +6,7 @@
 //! | collection | key | value |
 //! |---|---|---|
 //! | set `aether maps` | a map's name | |
+//! | set `aether map writers` | a map's name, and an author (32) that found it listed by another | |
 //! | set `aether documents` | a document's name | |
 //! | map `aether documents v2` | hash of the name (16), document (16) | a [`Record`] |
 //! | set `aether deleted documents` | a document (16) | |
@@ -41,6 +42,9 @@ const NAME: Domain = Domain::new("aether 2026-12 document name v1");
 
 /// The set of the maps' names.
 pub static MAPS: LazyLock<Collection> = LazyLock::new(|| Collection::new(Kind::Set, "aether maps"));
+/// The set that keeps a map listed if the entry that listed it first is voided.
+pub static MAP_WRITERS: LazyLock<Collection> =
+    LazyLock::new(|| Collection::new(Kind::Set, "aether map writers"));
 /// The set of the documents' names.
 pub static DOCUMENTS: LazyLock<Collection> =
     LazyLock::new(|| Collection::new(Kind::Set, "aether documents"));
@@ -142,16 +146,22 @@ impl Record {
         Ok(store::changes(rows, &document, Position::ZERO).next().transpose()?.is_some())
     }
 
-    /// Advances to the generation in use: the highest listed one, or the first after it that isn't
-    /// deleted. A deletion that is voided later thus doesn't hide the document's successor.
+    /// Advances to the generation in use: the lowest that exists, or else the first that isn't
+    /// deleted. Several exist if a deletion was voided after the name had been used again.
     pub fn advance<B: Base>(&mut self, rows: &B, feeds: &impl Entries<B>) -> Result<(), B::Error> {
-        for other in named(rows, feeds, &self.name)? {
-            if other.template == self.template {
-                self.generation = self.generation.max(other.generation);
-            }
-        }
         while self.generation < u32::MAX && is_deleted(rows, &self.collection())? {
             self.generation += 1;
+        }
+        if self.is_stored(rows)? {
+            return Ok(());
+        }
+        let mut listed = named(rows, feeds, &self.name)?;
+        listed.sort_by_key(|other| other.generation);
+        for other in listed {
+            if other.template == self.template && !is_deleted(rows, &other.collection())? {
+                self.generation = other.generation;
+                break;
+            }
         }
         Ok(())
     }
