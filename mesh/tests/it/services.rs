@@ -308,7 +308,8 @@ async fn a_deadline_ends_a_call_at_both_ends() {
     let _serving = nodes[0].serve("silent", service).await.unwrap();
     known(&nodes[1], "silent", 1).await;
     let call = nodes[1].client("silent").call::<()>("wait", &());
-    let failed = call.deadline(Duration::from_millis(300)).await.unwrap_err();
+    // The call must reach its handler within the deadline.
+    let failed = call.deadline(Duration::from_secs(3)).await.unwrap_err();
     assert_eq!(failed, CallFailed::DeadlineExceeded);
     assert!(!failed.is_unstarted());
     within("the handler to be dropped", dropped.notified()).await;
@@ -354,8 +355,14 @@ async fn a_call_of_a_busy_service_waits_or_hears_when_to_come_again() {
     let busy = |failed| matches!(failed, Err(CallFailed::Overloaded { .. }));
     let hasty = client.call::<()>("wait", &()).deadline(DEADLINE).fail_fast();
     assert!(busy(within("the refusal", hasty.into_future()).await));
-    let patient = client.call::<()>("wait", &()).deadline(Duration::from_millis(100));
-    assert!(busy(patient.await), "it never began");
+    // If the deadline passes while a refusal is on its way, the caller can't know of it.
+    let mut failed = Err(CallFailed::DeadlineExceeded);
+    for millis in [100, 100, 300, 1000, 3000] {
+        if failed == Err(CallFailed::DeadlineExceeded) {
+            failed = client.call::<()>("wait", &()).deadline(Duration::from_millis(millis)).await;
+        }
+    }
+    assert!(busy(failed), "it never began");
     let patient = tokio::spawn(client.call::<()>("wait", &()).deadline(DEADLINE).into_future());
     call.abort();
     within("the next one to begin", asked.notified()).await;

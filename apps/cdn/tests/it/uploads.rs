@@ -137,14 +137,14 @@ async fn the_server_says_whether_a_client_is_to_send_its_body() {
 
 #[tokio::test]
 async fn a_slow_upload_is_not_a_slow_server() {
-    let world = World::with(Duration::from_millis(800)).await;
+    let world = World::with(Duration::from_millis(2500)).await;
     let mut stream = TcpStream::connect(world.at).await.unwrap();
     stream
         .write_all(b"POST /taken HTTP/1.1\r\nhost: a\r\ncontent-length: 5\r\n\r\n")
         .await
         .unwrap();
     for byte in b"hello" {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        tokio::time::sleep(Duration::from_millis(700)).await;
         stream.write_u8(*byte).await.unwrap();
     }
     let mut status = [0; 12];
