@@ -64,27 +64,26 @@ async fn a_member_watches_its_role_and_waits_for_its_writes() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: 24 nodes visit each other"]
 async fn pairs_sync_in_a_mesh_with_more_members_than_links() {
-    let mut nodes: Vec<(Node, Spaces)> = Vec::new();
+    let mut nodes: Vec<Node> = Vec::new();
     for _ in 0..24 {
         let mut builder = Node::builder(Preset::Local).mesh("crowd").configure(|config| {
             config.limits.max_connections = 20;
             config.limits.target_peers = 4;
         });
-        if let Some((last, _)) = nodes.last() {
+        if let Some(last) = nodes.last() {
             builder = builder.seeds(last.addresses().await.unwrap());
         }
-        let node = builder.spawn().await.unwrap();
-        let spaces = Spaces::open(&node).await.unwrap();
-        nodes.push((node, spaces));
+        nodes.push(builder.spawn().await.unwrap());
     }
-    until("all have joined", async || nodes[0].0.members().await.unwrap().len() == 23).await;
+    until("all have joined", async || nodes[0].members().await.unwrap().len() == 23).await;
     let mut shared = Vec::new();
-    for (number, (_, spaces)) in (0..).zip(&nodes) {
+    for (number, node) in (0..).zip(&nodes) {
+        let spaces = Spaces::open(node).await.unwrap();
         let space = spaces.open_shared("pair", &[number % 12; 32]).await.unwrap();
         space.register::<u8>("number").set(&number).await.unwrap();
         shared.push(space);
     }
-    for (space, (node, _)) in shared.iter().zip(&nodes) {
+    for (space, node) in shared.iter().zip(&nodes) {
         println!(
             "waiting for {}, which lists {} members",
             node.id(),
