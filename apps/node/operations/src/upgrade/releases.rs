@@ -34,6 +34,9 @@ pub struct Release {
 const RECOVERIES: &str = "recovering a group, ledger or chain, and going back while a member has \
     halted or waits to be admitted: that release knows of none of these";
 
+const SPACES: &str = "attachments, deleting or migrating documents, and expelling members of \
+    spaces: that release has no attachments, shows deleted documents, and may hide later edits";
+
 /// The releases whose folders this program opens, oldest first.
 pub const RELEASES: &[Release] = &[
     Release {
@@ -51,6 +54,7 @@ pub const RELEASES: &[Release] = &[
         follows_recoveries: false,
         lacks_settings: &[
             "apps",
+            "attachments",
             "audit",
             "cluster",
             "dashboard",
@@ -66,6 +70,7 @@ pub const RELEASES: &[Release] = &[
             "restoring or recovering a store or sharded map: that release lacks a command that \
              this puts in their logs",
             RECOVERIES,
+            SPACES,
             "EVM chains and apps: that release doesn't run them",
             "jobs and pipelines: that release doesn't run them, and lets clients change their \
              journals",
@@ -79,9 +84,10 @@ pub const RELEASES: &[Release] = &[
         formats: Formats { store: 2, blobs: 1 },
         lacks_kinds: &[],
         follows_recoveries: false,
-        lacks_settings: &["cluster.first_secret", "cluster.first_secret_file"],
+        lacks_settings: &["attachments", "cluster.first_secret", "cluster.first_secret_file"],
         avoid: &[
             RECOVERIES,
+            SPACES,
             "going back while new rules wait for a quorum: that release doesn't wait",
         ],
     },
