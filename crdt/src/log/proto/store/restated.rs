@@ -46,18 +46,28 @@ fn applied(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
 }
 
 impl<R: Rows> EntryStore<R> {
-    /// Notes the origin of the entry that was stored last, and which entries have to be checked.
+    /// Notes the origin of the entry that was stored last. All entries are then checked anew, even
+    /// if this node is its author: a restored node may have forgotten writing it.
     pub(super) fn note_origin(&mut self, entry: &Entry) -> Result<(), R::Error> {
-        let is_own = self.own.contains(&entry.header().feed().author);
-        // A new local entry has seen all restated values, and a local restatement all entries.
-        if is_own && self.checked == Some(self.last.before()) {
-            self.check_after(self.last)?;
-        }
         let Some(origin) = Origin::of(entry) else { return Ok(()) };
         self.rows.put(origin_row(self.last), origin.encode())?;
-        let checked = if is_own { self.checked.unwrap_or(self.last) } else { Position::ZERO };
-        self.checked = None;
-        self.check_after(checked)
+        self.check_after(Position::ZERO)
+    }
+
+    /// Returns the position up to which no entry has to be checked.
+    pub(crate) fn checked(&self) -> Position {
+        self.checked.unwrap_or(self.last)
+    }
+
+    /// Notes that the last entry was signed just now. It has seen all others, so it adds no work to
+    /// the check, which stood at `before`.
+    pub(crate) fn note_signed(&mut self, before: Position) -> Result<(), R::Error> {
+        match self.checked {
+            None => Ok(()),
+            Some(_) => {
+                self.check_after(if before.next() == self.last { self.last } else { before })
+            }
+        }
     }
 
     fn check_after(&mut self, at: Position) -> Result<(), R::Error> {
@@ -113,7 +123,7 @@ impl<R: Rows> EntryStore<R> {
     /// Returns the next entry to check for [withdrawals](Self::withdrawals), unless that is left to
     /// other nodes: only an owner checks the entries of other authors.
     pub(crate) fn check_next(&mut self, is_owner: bool) -> Result<Option<Entry>, R::Error> {
-        let next = self.order(self.checked.unwrap_or(self.last)).next().transpose()?;
+        let next = self.order(self.checked()).next().transpose()?;
         self.check_after(next.map_or(self.last, |(at, ..)| at))?;
         if !is_owner && self.checked == Some(self.last) {
             self.checked = None;

@@ -186,7 +186,12 @@ impl<B: Base> Replica<B> {
         if let Err(why) = self.admit_own(&entry, authority) {
             return Ok(Err(why));
         }
+        let checked = self.store.checked();
         self.ingest(now, &entry, authority)?;
+        // An access change may bring other entries back.
+        if entry.header().access().is_none() {
+            self.store.note_signed(checked)?;
+        }
         let id = entry.header().id();
         self.batch.own.insert(feed, id);
         let last = Some(entry.header().time());

@@ -205,6 +205,29 @@ fn an_unseen_write_prevails_at_its_author_and_at_the_owner_and_dead_values_leave
 }
 
 #[test]
+fn a_restored_owner_withdraws_whether_it_has_forgotten_the_restatement_or_the_removal() {
+    let compact = |world: &mut World| assert_eq!(world.compact(), 1);
+    let delete = |world: &mut World| world.write(0, &[remove(0)]);
+    let orders: [[fn(&mut World); 2]; 2] = [[compact, delete], [delete, compact]];
+    for [forgotten, later] in orders {
+        let mut world = World::new();
+        world.write(0, &[put(1, 0), put(1, 1), put(1, 2)]);
+        world.write(0, &[remove(1)]);
+        let backup = world.nodes[0].replica.base_mut().clone();
+        forgotten(&mut world);
+        world.settle();
+        *world.nodes[0].replica.base_mut() = backup;
+        world.restart(0, false);
+        later(&mut world);
+        world.settle();
+        for node in 0..3 {
+            let values = [0, 2].map(|key| world.read(node, Kind::Map, key));
+            assert_eq!(values, [None, Some(value(1, 2))]);
+        }
+    }
+}
+
+#[test]
 fn the_dead_values_of_an_expelled_member_are_dropped_and_its_unseen_writes_undo_nothing() {
     for is_expelled_first in [false, true] {
         let mut world = World::new();
