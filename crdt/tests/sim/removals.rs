@@ -189,7 +189,7 @@ fn history(run: Run) -> Outcome {
 fn no_remaining_members_edit_is_lost() {
     Runner::new(env!("CARGO_PKG_NAME"), "no_remaining_members_edit_is_lost")
         .seeds(40)
-        .regressions(&[185, 1464])
+        .regressions(&[185, 1464, 2595])
         .sometimes(&["copied", "left for good", "several removed", "added field"])
         .run(history);
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::{Contents, Encoder, FilePiece, Record};
 use crate::log::proto::{
+    access::{Access, FeedStatus},
     entry::{Authority, Header},
     feed::Tip,
     id::{EntryId, FeedId, Position},
@@ -61,6 +62,8 @@ pub struct Export<B: Base> {
     rounds: usize,
     /// The ids of the entries in `waiting`.
     waiting_ids: BTreeSet<EntryId>,
+    /// The access operations emitted so far, unless the space's mode has none.
+    access: Option<Access>,
 }
 
 impl<B: Base> Export<B> {
@@ -85,6 +88,7 @@ impl<B: Base> Export<B> {
             waiting: VecDeque::new(),
             rounds: 0,
             waiting_ids: BTreeSet::new(),
+            access: Access::new(genesis.clone()).ok(),
         })
     }
 
@@ -196,6 +200,12 @@ impl<B: Base> Export<B> {
             return Ok(false);
         }
         self.waiting_ids.remove(&stored.id);
+        if let Some(access) = self.access.as_mut().filter(|_| header.access().is_some())
+            && let Some(checked) = self.store.header(&stored.id)?
+        {
+            // The operation was within the limits when it was stored.
+            let _ = access.insert(&checked, self.store.catalog().at(local).authority());
+        }
         self.emit_credentials(&header)?;
         let Stored { id, header, payload, .. } = stored;
         self.emit(&Record::Entry { header, payload });
@@ -243,21 +253,38 @@ impl<B: Base> Export<B> {
             if self.waiting_ids.contains(cited) {
                 return Ok(true);
             }
-            let is_before = self.store.position(cited)?.is_some_and(|place| place < at);
-            if !is_before && !self.is_excused(cited) {
+            // After the first pass, a stored entry that doesn't wait has been emitted.
+            let is_late = self.stage != Stage::Order;
+            let is_before = self.store.position(cited)?.is_some_and(|place| is_late || place < at);
+            if !(is_before || self.is_excused(cited) || (is_late && self.is_closed(&cited.feed)?)) {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Whether the records emitted so far let an importer proceed without a cited entry. If a
-    /// removal evicted the cited entry, only the end of the archive is certain to come after that
-    /// removal.
+    /// Whether the entries emitted so far show an importer that a feed takes no further entries.
+    fn is_closed(&self, feed: &FeedId) -> Result<bool, B::Error> {
+        let authority = match self.store.known(feed) {
+            Some(known) => Some(known.authority()),
+            None => self
+                .store
+                .credential(feed)?
+                .and_then(|first| Header::decode(&first).ok()?.authority()),
+        };
+        let Some((access, authority)) = self.access.as_ref().zip(authority) else {
+            return Ok(false);
+        };
+        let is_pinned = access.pending(&feed.author).iter().any(|pending| {
+            pending.pin.feed == *feed
+                && !self.waiting_ids.contains(&pending.pin)
+                && access.is_about(pending.removal, *feed, authority)
+        });
+        Ok(is_pinned || access.standing(*feed, authority) != FeedStatus::Open)
+    }
+
+    /// Whether the fork evidence emitted so far lets an importer proceed without a cited entry.
     fn is_excused(&self, cited: &EntryId) -> bool {
-        if self.is_void(&cited.feed) {
-            return self.stage != Stage::Order;
-        }
         let local = self.store.catalog().local(&cited.feed);
         let is_shown = local.is_some_and(|local| self.started.contains(&local));
         let evidence = self.store.evidence(&cited.feed);
