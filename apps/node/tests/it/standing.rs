@@ -128,6 +128,12 @@ async fn what_a_program_writes_is_watched_listed_found_and_deleted() {
         assert_eq!(done(&node, "doc show s list"), "milk");
         done(&node, "doc delete s list --yes");
     }
+    assert!(failure(&run(&node, "doc copy s typo copied"), 1).contains("not found"));
+    assert!(stderr(&run(&node, "doc show s typo")).contains("no document of that name"));
+    for map in ["aether attachments", "aether documents v2"] {
+        let put = output(&mut node.aether(&["map", "put", "s", map, "k", "1"]));
+        assert!(failure(&put, 1).contains("is reserved"));
+    }
     node.client.write_document("s", "blank", None, String::new()).await.unwrap();
     assert_eq!(node.client.space_contents("s").await.unwrap().documents, ["blank"]);
     program.shutdown().await;

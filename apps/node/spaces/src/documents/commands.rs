@@ -119,6 +119,9 @@ async fn show(common: &Common, doc: &DocArgs, at: Option<&str>) -> anyhow::Resul
         return Ok(output::json(&node.explain(found)?)?);
     }
     let text = printable(&node, doc, at.as_deref()).await?;
+    if text.is_empty() && is_unlisted(&node, doc).await {
+        output::note("this node has no document of that name yet: see `aether space contents`");
+    }
     let mut out = io::stdout().lock();
     if !out.is_terminal() {
         out.write_all(text.as_bytes())?;
@@ -126,6 +129,12 @@ async fn show(common: &Common, doc: &DocArgs, at: Option<&str>) -> anyhow::Resul
     }
     text.lines().try_for_each(|line| writeln!(out, "{}", output::sanitize(line)))?;
     Ok(out.flush()?)
+}
+
+/// Whether the node says that its space has no such document.
+async fn is_unlisted(node: &Connected, doc: &DocArgs) -> bool {
+    let contents = node.client.space_contents(&doc.space).await;
+    contents.is_ok_and(|all| !all.is_truncated && !all.documents.contains(&doc.name))
 }
 
 /// Returns a document's text, or its content as JSON if it has none.

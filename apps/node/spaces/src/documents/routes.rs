@@ -476,6 +476,11 @@ fn read_problem(error: DocumentError) -> Problem {
     Problem::new(status, detail)
 }
 
+fn not_found(space: &str, name: &str) -> Problem {
+    let detail = format!("document {name:?} not found: see `aether space contents {space}`");
+    Problem::new(StatusCode::NOT_FOUND, detail)
+}
+
 fn no_text() -> (StatusCode, String) {
     let detail = format!("the document has no text at key {TEXT:?}");
     (StatusCode::CONFLICT, detail)

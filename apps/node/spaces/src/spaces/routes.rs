@@ -43,6 +43,10 @@ use super::{Api, standing};
 
 const TAG: Tag = Tag::of_resources("spaces", "Spaces, and the maps in them.");
 
+/// The maps in which the library keeps its records, each with the command that changes them.
+const RESERVED: [(&str, &str); 2] =
+    [("aether attachments", "aether attachment"), ("aether documents v2", "aether doc")];
+
 pub(super) fn table() -> Routes {
     Routes::new(&TAG)
         .reader(routes!(list))
@@ -249,7 +253,7 @@ async fn put(
     headers: HeaderMap,
     ExactJson(value): ExactJson<Value>,
 ) -> Result<StatusCode, Problem> {
-    let map = open_map(&api, &space, &name).await?;
+    let map = open_to_write(&api, &space, &name).await?;
     let _guard = api.lock_if_conditional(&headers).await;
     check_conditions(&map, &key, &headers).await?;
     map.put(&key, &AnyJson(value)).await.map_err(write_problem)?;
@@ -275,7 +279,7 @@ async fn remove(
     Path((space, map, key)): Path<(String, String, String)>,
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
-    let map = open_map(&api, &space, &map).await?;
+    let map = open_to_write(&api, &space, &map).await?;
     let _guard = api.lock_if_conditional(&headers).await;
     check_conditions(&map, &key, &headers).await?;
     map.remove(&key).await.map_err(write_problem)?;
@@ -315,7 +319,7 @@ async fn write(
     Query(query): Query<WriteQuery>,
     ExactJson(batch): ExactJson<MapBatch>,
 ) -> Result<StatusCode, Problem> {
-    let map = open_map(&api, &space, &name).await?;
+    let map = open_to_write(&api, &space, &name).await?;
     let MapBatch { put, remove } = match query.unless_changed_after {
         Some(position) => retry::skip_changed(&map, position, batch).await?,
         None => batch,
@@ -360,6 +364,14 @@ pub(crate) async fn open(
 
 async fn open_map(api: &Api, space: &str, map: &str) -> Result<Map<String, AnyJson>, Problem> {
     Ok(open(&api.spaces, space).await?.map(map))
+}
+
+async fn open_to_write(api: &Api, space: &str, map: &str) -> Result<Map<String, AnyJson>, Problem> {
+    if let Some((_, command)) = RESERVED.iter().find(|(name, _)| *name == map) {
+        let detail = format!("the map {map:?} is reserved: choose another, or use `{command}`");
+        return Err(Problem::conflict(detail));
+    }
+    open_map(api, space, map).await
 }
 
 async fn describe(space: &aether_crdt::Space) -> Result<Space, Problem> {

@@ -5,7 +5,7 @@ use aether_node_frame::terminal::{Common, Connected, NoNode, Output, output, wat
 use anyhow::bail;
 use futures::{FutureExt as _, StreamExt as _};
 
-use super::{connect, diff::difference, printable};
+use super::{connect, diff::difference, is_unlisted, printable};
 use crate::{
     documents::cli::{DocArgs, DocWatchArgs},
     spaces::commands::watch::with_notes,
@@ -20,11 +20,7 @@ pub(super) async fn watch(common: &Common, args: &DocWatchArgs) -> anyhow::Resul
         Box::pin(with_notes(&node, &doc.space, print(common.output, &node, doc, events, *count)));
     let ended = watch_for(*timeout, *count, "not all changes arrived", work).await;
     // The stream of a node that still serves the space ends only with the document.
-    if ended.as_ref().is_err_and(anyhow::Error::is::<NoNode>)
-        && let Ok(contents) = node.client.space_contents(&doc.space).await
-        && !contents.is_truncated
-        && !contents.documents.contains(&doc.name)
-    {
+    if ended.as_ref().is_err_and(anyhow::Error::is::<NoNode>) && is_unlisted(&node, doc).await {
         bail!("the document {:?} was deleted", doc.name);
     }
     ended

@@ -12,8 +12,11 @@ use axum::{
     http::StatusCode,
 };
 
-use super::{change_problem, open_document, read_problem, write_response};
-use crate::documents::Api;
+use super::{change_problem, not_found, read_problem, write_response};
+use crate::{
+    documents::{Api, cache::templates_of},
+    spaces::routes::open,
+};
 
 /// Copies a document's content, without its history, into a new document in the same space. Use
 /// this to shrink a document, which retains everything ever written. The copy's `copied_from` key
@@ -26,7 +29,7 @@ use crate::documents::Api;
     request_body = DocumentCopy,
     responses(
         (status = 200, description = "The version of the copy.", body = DocumentVersion),
-        (status = 404, description = "No such space.", body = Problem),
+        (status = 404, description = "No such space or document.", body = Problem),
         (status = 409, description = "The target document already has changes.", body = Problem),
         (status = 503, description = "Overloaded or shutting down.", body = Problem),
         (status = 507, description = "The change can't be stored.", body = Problem),
@@ -37,7 +40,11 @@ pub(super) async fn copy(
     Json(DocumentCopy { to }): Json<DocumentCopy>,
 ) -> Result<Json<DocumentVersion>, Problem> {
     let _permit = api.work_permit().await?;
-    let document = open_document(&api, &space, &document).await?;
+    let opened = open(&api.spaces, &space).await?;
+    if templates_of(&opened, &document).await.map_err(read_problem)?.is_empty() {
+        return Err(not_found(&space, &document));
+    }
+    let document = api.documents.find(&opened, &document).await.map_err(read_problem)?;
     let copy = document.copy_to(&to).await.map_err(|error| match error {
         CopyError::Exists { .. } => Problem::new(StatusCode::CONFLICT, error_chain(&error)),
         CopyError::Document(error) => read_problem(error),

@@ -6,7 +6,7 @@ use axum::{
     http::StatusCode,
 };
 
-use super::change_problem;
+use super::{change_problem, not_found};
 use crate::{documents::Api, spaces::routes::open};
 
 /// Deletes a document with its history on all nodes, whatever its template. The deletion wins over
@@ -30,6 +30,5 @@ pub(super) async fn delete(
     if open(&api.spaces, &space).await?.delete_document(&name).await.map_err(change_problem)? {
         return Ok(StatusCode::NO_CONTENT);
     }
-    let detail = format!("document {name:?} not found: see `aether space contents {space}`");
-    Err(Problem::new(StatusCode::NOT_FOUND, detail))
+    Err(not_found(&space, &name))
 }
