@@ -38,8 +38,6 @@ use aether_core::PublicKey;
 #[cfg(feature = "net")]
 pub(crate) use self::discarded::ends_dropping;
 use self::discarded::{Discarded, DropScan};
-#[cfg(feature = "net")]
-pub(crate) use self::document_log::{Source, visit_entries};
 pub use self::{
     catalog::{Catalog, FeedRecord},
     discarded::Dropped,
@@ -47,7 +45,11 @@ pub use self::{
     revocation::Staged,
     walk::{Stored, Walker},
 };
-pub(crate) use self::{document_log::DocumentLog, overwrites::Overwrites, spares::spare_with};
+pub(crate) use self::{
+    document_log::{DocumentLog, Source, visit_entries},
+    overwrites::Overwrites,
+    spares::spare_with,
+};
 use super::{
     entry::{Authority, Checked, Collection, Entry, Header, Kind, Payload},
     feed::{Evidence, Feed, Kept as _, Node, Nodes, Placed, Tip},

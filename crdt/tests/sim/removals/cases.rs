@@ -6,10 +6,11 @@ use aether_crdt::proto::{
     map::{Action, Edit},
     replica::{Change, Input},
     space::Role,
+    time::Wall,
 };
 
 use super::{
-    device::{Device, counter, map},
+    device::{Device, WALL, counter, map},
     editor::NOTE,
     network::{ADMIN, FRIEND, GUEST, Network, OWNER, PHONE, SERVER},
 };
@@ -217,4 +218,25 @@ fn a_restored_grantee_neither_counts_twice_nor_revives_a_deleted_value() {
     network.devices[GUEST].restart(true);
     let late = healed(&mut network, &[OWNER, GUEST]);
     assert_eq!((late.values().len(), late.total()), (0, 1));
+}
+
+#[test]
+fn an_edit_takes_along_what_was_written_with_the_clock_ahead() {
+    let next_year = Wall::from_millis(WALL.as_millis() + 365 * 86_400_000);
+    let mut network = Network::new();
+    let phone = &mut network.devices[PHONE];
+    phone.handle(Input::Wall(next_year));
+    phone.write('a');
+    for letter in ['b', 'c'] {
+        phone.restart(false);
+        phone.write(letter);
+    }
+    network.meet(PHONE, OWNER);
+    assert_eq!(network.devices[OWNER].letters(), "abc");
+    assert_eq!(network.devices[OWNER].copies(), 1);
+    for device in [OWNER, PHONE] {
+        network.devices[device].handle(Input::Wall(next_year));
+    }
+    network.heal(&[OWNER, PHONE]);
+    assert_eq!(network.devices[OWNER].letters(), "abc");
 }

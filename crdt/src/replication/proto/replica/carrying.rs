@@ -12,9 +12,14 @@
 //!
 //! Several replicas may do the same repair, which has the effect of one.
 
+mod early;
 mod shelving;
 
-use std::{collections::BTreeMap, mem, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
 
 use aether_core::{Hash, Time};
 
@@ -45,11 +50,14 @@ pub(super) struct Carrying {
     uncopied: BTreeMap<Collection, (Position, Vec<Hash>)>,
     /// The number of access operations after the previous input.
     access_ops: usize,
+    /// The documents whose [early] entries were copied, with the local feed at the time.
+    early_copied: BTreeSet<(FeedId, Collection)>,
 }
 
 impl<B: Base> Replica<B> {
     /// Makes the repairs that an input calls for.
     pub(super) fn carry(&mut self, now: Time) -> Result<(), B::Error> {
+        self.carry_early(now)?;
         let mut revoked = self.store.take_revoked();
         self.shelve(mem::take(&mut revoked.entries))?;
         // An author can evict its own open feeds at will, which mustn't cost a search each time.
