@@ -28,16 +28,16 @@ pub(crate) fn export_files<E: From<AttachmentError>>(
     // All are leased first, so that a file that is replaced during the export is still in it.
     let leases = held.into_iter().map(|(id, size)| files.disk().lease(files.space(), id, size));
     for lease in leases.collect::<Result<Vec<_>, _>>()? {
+        if !lease.verify() {
+            // The node doesn't hold it after all. It fetches the file again, or warns.
+            files.followed.fetch.notify_one();
+            continue;
+        }
         let mut reader = lease.folder.store.reader(&lease.id).map_err(AttachmentError::storage)?;
         let size = reader.size();
         for _ in 0..size.div_ceil(FilePiece::MAX).max(1) {
             let mut bytes = Vec::new();
             let read = reader.by_ref().take(FilePiece::MAX).read_to_end(&mut bytes);
-            if read.is_err() {
-                // The store has dropped any damaged part, which a peer may have.
-                files.disk().refresh(&lease.folder, lease.id);
-                files.followed.fetch.notify_one();
-            }
             read.map_err(AttachmentError::storage)?;
             write(&FilePiece { id: lease.id, size, bytes })?;
         }
@@ -61,8 +61,12 @@ impl FileImport {
 
     pub(crate) fn push(&mut self, piece: &FilePiece) -> Result<(), AttachmentError> {
         let disk = self.files.disk();
-        let holding = disk.ledger().holding(self.files.id(), piece.id, piece.size);
-        if self.read == 0 && holding != Holding::Kept {
+        let is_intact = || {
+            let holding = disk.ledger().holding(self.files.id(), piece.id, piece.size);
+            let lease = || disk.lease(self.files.space(), piece.id, piece.size);
+            holding == Holding::Kept && lease().is_ok_and(|lease| lease.verify())
+        };
+        if self.read == 0 && !is_intact() {
             self.upload = Some(Upload::begin(disk, self.files.space())?);
         }
         if let Some(upload) = &mut self.upload {

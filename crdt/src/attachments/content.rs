@@ -58,6 +58,10 @@ impl AttachmentContent {
         let read = async {
             let read = self.blobs.read(self.file.id, range).await;
             self.files.disk().refresh(&self.lease.folder, self.file.id);
+            if read.is_err() {
+                // It may have found damage.
+                self.files.followed.sweep.notify_one();
+            }
             read.map_err(|error| fetch_error(&self.file, error))
         };
         self.files.while_open(read).await

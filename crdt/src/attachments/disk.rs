@@ -5,6 +5,7 @@
 //! | `SPACE/` | a blob store; a kept file has the pin `since-POSITION` |
 //! | `SPACE.deleting` | empty; marks a folder that goes if its space is gone |
 
+mod check;
 mod upload;
 
 use std::{
@@ -173,6 +174,9 @@ impl Disk {
     }
 
     fn open(&self, folders: &mut Folders, space: SpaceId) -> Result<Arc<Folder>> {
+        if folders.known.contains_key(&space) || self.path(space).exists() {
+            self.restore_layout(space).map_err(AttachmentError::storage)?;
+        }
         let folder = match folders.known.get(&space).and_then(Weak::upgrade) {
             Some(folder) => folder,
             None => {
@@ -236,6 +240,7 @@ impl Disk {
     ) -> Result<Lease> {
         let mut folders = self.lock_for(space)?;
         let folder = self.open(&mut folders, space.genesis.space_id())?;
+        self.check_in(&folder, id)?;
         self.make_room(&mut folders, folder.space, |ledger| ledger.needed(folder.space, id, size))?;
         self.ledger().acquire(folder.space, id, size);
         Ok(Lease { disk: self.clone(), folder, id })

@@ -97,14 +97,23 @@ impl Files {
     }
 
     pub(super) fn holding(&self, file: &Attachment) -> Holding {
-        self.disk().ledger().holding(self.id(), file.id, file.size)
+        let believed = self.disk().ledger().holding(self.id(), file.id, file.size);
+        if believed != Holding::Missing && self.disk().is_absent(self.id(), file.id) {
+            self.followed.sweep.notify_one();
+            return Holding::Missing;
+        }
+        believed
+    }
+
+    /// Whether the node keeps a file, or did until it lost the content.
+    pub(super) fn is_kept(&self, file: &Attachment) -> bool {
+        let stored = self.disk().ledger().file(self.id(), file.id);
+        stored.is_some_and(|stored| stored.kept_since.is_some())
     }
 
     /// Whether the node should fetch and keep a file unasked. On demand, it only mends kept files.
     pub(super) fn wants(&self, file: &Attachment) -> bool {
-        let stored = self.disk().ledger().file(self.id(), file.id);
-        let is_kept = stored.is_some_and(|stored| stored.kept_since.is_some());
-        (is_kept || !self.service.on_demand) && self.holding(file) != Holding::Kept
+        (self.is_kept(file) || !self.service.on_demand) && self.holding(file) != Holding::Kept
     }
 
     pub(super) async fn blocking<T: Send + 'static>(
@@ -167,6 +176,9 @@ impl Files {
         disk.load(self.space())?;
         let read_at = disk.ledger().clock();
         let mut unnamed: BTreeSet<BlobId> = disk.ledger().ids(self.id()).collect();
+        for id in unnamed.iter().filter(|id| disk.is_absent(self.id(), **id)) {
+            disk.check(self.space(), *id)?;
+        }
         let mut wanted = None;
         let rows = self.visit(|file| {
             if unnamed.remove(&file.id) {

@@ -122,6 +122,8 @@ async fn news(files: &Files, mut peers: Vec<PeerId>, freed: Option<u64>, interva
 #[derive(Default)]
 struct Failures {
     count: u64,
+    /// Whether the node had one of them, and has lost it.
+    has_lost: bool,
     /// One of the errors; one of this node's own, if there is any.
     error: Option<AttachmentError>,
 }
@@ -140,7 +142,8 @@ impl Failures {
     }
 
     fn warning(&self, is_late: bool) -> Option<String> {
-        let error = self.error.as_ref().filter(|_| is_late || self.is_local())?.describe();
+        let error =
+            self.error.as_ref().filter(|_| is_late || self.has_lost || self.is_local())?.describe();
         Some(format!("this node lacks {} of the space's attachments: {error}", self.count))
     }
 }
@@ -198,7 +201,10 @@ async fn locate(
     let holders = files.holders(&ask, Holding::Cached, 1).await;
     for (file, mut holders) in sought.into_iter().zip(holders) {
         match holders.pop() {
-            None => failures.note(Err(file.unavailable())),
+            None => {
+                failures.has_lost |= files.is_kept(file);
+                failures.note(Err(file.unavailable()));
+            }
             holder => found.push((file.clone(), holder)),
         }
     }

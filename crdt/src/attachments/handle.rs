@@ -16,7 +16,7 @@ use super::{
     error::{AttachmentError, Result},
     files::{AttachmentStatus, Files},
     proto::{
-        Holding, is_media_type,
+        Holding, Request, is_media_type,
         ledger::{Full, Ledger, Verdict},
     },
     record::{self, Attachment},
@@ -240,13 +240,14 @@ fn upload(files: &Files, content: &mut impl Read) -> Result<(Lease, u64)> {
 
 async fn release(files: Files, file: Attachment) -> Result<()> {
     if files.holding(&file) != Holding::Missing {
-        if files.holder(&file, Holding::Kept).await.is_none() {
+        let verify = Request::Verify(files.id(), (file.id, file.size));
+        let Some(keeper) = files.holders(&verify, Holding::Kept, 1).await.concat().pop() else {
             return Err(AttachmentError::LastCopy(file.name));
-        }
+        };
         // Of two nodes that release at once, at least one now hears that the other doesn't keep it.
         let (lease, _) = files.lease(&file).await?;
         files.set_kept(lease.clone(), false).await?;
-        if files.holder(&file, Holding::Kept).await.is_none() {
+        if !files.is_kept_by(keeper, &file).await {
             files.set_kept(lease, true).await?;
             return Err(AttachmentError::LastCopy(file.name));
         }

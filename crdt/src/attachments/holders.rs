@@ -28,6 +28,14 @@ const MAX_ASKING: usize = 16;
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(2);
 
+/// Returns how long an answer may take. Verifying gets a second more for each MiB.
+pub(super) fn patience(request: &Request) -> Duration {
+    match request {
+        Request::Verify(_, (_, size)) => PATIENCE + Duration::from_secs(size >> 20),
+        _ => PATIENCE,
+    }
+}
+
 impl Files {
     async fn ask(&self, peer: PeerId, request: &Request) -> Option<(PeerId, Vec<u8>)> {
         let mut stream = self.node.open_stream(peer, STREAM).await.ok()?;
@@ -50,7 +58,7 @@ impl Files {
     ) -> Vec<Vec<PeerId>> {
         let mut holders = vec![Vec::new(); request.files().len()];
         let peers = stream::iter(self.members().peers().await);
-        let asking = peers.map(|peer| timeout(PATIENCE, self.ask(peer, request)));
+        let asking = peers.map(|peer| timeout(patience(request), self.ask(peer, request)));
         let mut answers = asking.buffer_unordered(MAX_ASKING);
         while holders.iter().any(|found| found.len() < enough) {
             let Some(answer) = answers.next().await else { break };
@@ -64,9 +72,15 @@ impl Files {
         holders
     }
 
-    pub(super) async fn holder(&self, file: &Attachment, least: Holding) -> Option<PeerId> {
+    pub(super) async fn is_kept_by(&self, peer: PeerId, file: &Attachment) -> bool {
         let request = Request::Ask(self.id(), vec![(file.id, file.size)]);
-        self.holders(&request, least, 1).await.pop()?.pop()
+        let answer = timeout(PATIENCE, self.ask(peer, &request)).await.ok().flatten();
+        answer.is_some_and(|(_, answer)| answer == [Holding::Kept as u8])
+    }
+
+    async fn holder(&self, file: &Attachment) -> Option<PeerId> {
+        let request = Request::Ask(self.id(), vec![(file.id, file.size)]);
+        self.holders(&request, Holding::Cached, 1).await.pop()?.pop()
     }
 
     /// Waits for a peer that has a file. Returns `None` if this node has it.
@@ -74,7 +88,7 @@ impl Files {
         let search = async {
             let mut delay = FIRST_DELAY;
             while self.holding(file) == Holding::Missing {
-                if let Some(peer) = self.holder(file, Holding::Cached).await {
+                if let Some(peer) = self.holder(file).await {
                     return Some(peer);
                 }
                 sleep(delay).await;

@@ -59,6 +59,7 @@ pub(crate) struct Service {
     pub(super) downloads: Semaphore,
     pub(super) served: Semaphore,
     pub(super) answers: Semaphore,
+    pub(super) verifying: Semaphore,
     spaces: Mutex<BTreeMap<SpaceId, Arc<Followed>>>,
     stopped: CancellationToken,
 }
@@ -95,6 +96,7 @@ impl Service {
             downloads: Semaphore::new(8),
             served: Semaphore::new(node.config().blobs.serve.max_streams),
             answers: Semaphore::new(4),
+            verifying: Semaphore::new(2),
             spaces: Mutex::default(),
             stopped: CancellationToken::new(),
         });

@@ -13,6 +13,7 @@ use tokio::{
 use super::{
     error::Result,
     files::{Files, PATIENCE},
+    holders::patience,
     proto::{Holding, Request},
     service::Service,
 };
@@ -56,7 +57,9 @@ async fn serve(node: Node, service: Arc<Service>, mut stream: Stream) -> Option<
     let answering = async {
         match request {
             Request::Fetch(_) => send_file(&files, stream).await,
-            request => timeout(PATIENCE, send_holdings(&files, request, stream)).await.ok()?,
+            request => {
+                timeout(patience(&request), send_holdings(&files, request, stream)).await.ok()?
+            }
         }
     };
     tokio::select! {
@@ -75,7 +78,10 @@ async fn send_file(files: &Files, stream: Stream) -> Option<()> {
 }
 
 async fn send_holdings(files: &Files, request: Request, mut stream: Stream) -> Option<()> {
-    let permit = files.service.answers.acquire().await;
+    let permit = match request {
+        Request::Verify(..) => files.service.verifying.acquire().await,
+        _ => files.service.answers.acquire().await,
+    };
     let answer = files.blocking(move |files| holdings(files, &request)).await.ok()?;
     drop(permit);
     stream.write_all(&answer).await.ok()?;
@@ -89,9 +95,13 @@ fn holdings(files: &Files, request: &Request) -> Result<Vec<u8>> {
     for &(id, size) in request.files() {
         let believed = disk.ledger().holding(files.id(), id, size);
         if believed != Holding::Missing {
-            disk.refresh(&*disk.folder(files.space())?, id);
+            disk.check(files.space(), id)?;
         }
-        let holding = disk.ledger().holding(files.id(), id, size);
+        let mut holding = disk.ledger().holding(files.id(), id, size);
+        let must_read = matches!(request, Request::Verify(..)) && holding != Holding::Missing;
+        if must_read && !disk.lease(files.space(), id, size)?.verify() {
+            holding = Holding::Missing;
+        }
         let needed = disk.ledger().needed(files.id(), id, size);
         let fits = disk.ledger().check_room(files.id(), needed).is_ok();
         if holding != believed || (is_offer && fits && holding != Holding::Kept) {

@@ -268,6 +268,39 @@ async fn a_full_quota_is_reported_and_fetching_resumes() {
 }
 
 #[tokio::test]
+async fn a_lost_copy_is_not_vouched_for_and_is_fetched_again() {
+    let server = Device::new("files lost").await;
+    let on_demand = |config: &mut AttachmentConfig| config.on_demand = true;
+    let phone = Device::start("files lost", TempDir::new().unwrap(), on_demand).await;
+    let space = phone.spaces.create("photos").await.unwrap();
+    let files = space.attachments().look_for(TIMEOUT);
+    let served = server.join(&space).await;
+    let id = files.put("one", JPEG, vec![1; SIZE]).await.unwrap().id;
+    let path = server.path(&space, id);
+    let rot = || {
+        let mut file = fs::File::options().write(true).open(&path).unwrap();
+        std::io::Write::write_all(&mut file, b"rot").unwrap();
+    };
+    let delete = || fs::remove_file(&path).unwrap();
+    let move_folder = || fs::rename(server.folder(&space), server.data.path().join("x")).unwrap();
+    for lose in [&rot as &dyn Fn(), &delete, &move_folder] {
+        files.keep("one").await.unwrap();
+        soon(files.synced(1)).await.unwrap();
+        lose();
+        soon(async { while files.release("one").await.is_err() {} }).await;
+        assert_eq!(fs::read(&path).unwrap()[..SIZE], [1; SIZE]);
+    }
+
+    phone.stop().await;
+    rot();
+    served.export(std::io::sink(), |_| {}).await.unwrap();
+    let served = served.attachments();
+    until("the server warns", || served.warnings().concat().contains("\"one\"")).await;
+    served.put("one", JPEG, vec![1; SIZE]).await.unwrap();
+    assert_eq!(served.read("one").await.unwrap(), vec![1; SIZE]);
+}
+
+#[tokio::test]
 async fn a_start_finishes_what_a_kill_interrupted() {
     let device = Device::new("files killed").await;
     let saved = TempDir::new().unwrap();

@@ -54,11 +54,14 @@ impl Upload {
         let blob = blob.finish().map_err(AttachmentError::storage)?;
         let lease = {
             let _folders = room.disk.lock_for(&room.space)?;
+            room.disk.check_in(&room.folder, blob.id())?;
             let mut ledger = room.disk.ledger();
             ledger.reserve(room.folder.space, mem::take(&mut room.bytes), 0);
             ledger.acquire(room.folder.space, blob.id(), size);
             Lease { disk: room.disk.clone(), folder: room.folder.clone(), id: blob.id() }
         };
+        // The store would prefer an earlier copy, unless it knows that to be damaged.
+        lease.verify();
         let _added = blob.add().map_err(AttachmentError::storage)?;
         lease.set_kept(Some(store::last(&room.space.storage)?.as_number()))?;
         Ok(lease)

@@ -14,9 +14,9 @@ pub const MAX_ASKED: usize = 512;
 ///
 /// | bytes | field |
 /// |---|---|
-/// | 1 | kind: 0 fetch, 1 ask, 2 offer |
+/// | 1 | kind: 0 fetch, 1 ask, 2 offer, 3 verify |
 /// | 32 | the space's id |
-/// | 40 each | for kinds 1 and 2: a file's id (32) and size (8) |
+/// | 40 each | for kinds 1 to 3: a file's id (32) and size (8) |
 ///
 /// The space's id shows that the sender has the ticket. It is sent only to peers that have shown
 /// the same in a sync session. A refused or unknown request is answered by closing the stream.
@@ -29,13 +29,18 @@ pub enum Request {
     Ask(SpaceId, Vec<(BlobId, u64)>),
     /// Like `Ask`, from a node that has these files and waits for others to fetch them.
     Offer(SpaceId, Vec<(BlobId, u64)>),
+    /// Like `Ask`, for one file, which the peer first reads in full.
+    Verify(SpaceId, (BlobId, u64)),
 }
 
 impl Request {
     /// Returns the space that the request is about.
     pub const fn space(&self) -> SpaceId {
         match self {
-            Self::Fetch(space) | Self::Ask(space, _) | Self::Offer(space, _) => *space,
+            Self::Fetch(space)
+            | Self::Ask(space, _)
+            | Self::Offer(space, _)
+            | Self::Verify(space, _) => *space,
         }
     }
 
@@ -44,6 +49,7 @@ impl Request {
         match self {
             Self::Fetch(_) => &[],
             Self::Ask(_, files) | Self::Offer(_, files) => files,
+            Self::Verify(_, file) => std::slice::from_ref(file),
         }
     }
 
@@ -53,6 +59,7 @@ impl Request {
             Self::Fetch(_) => 0,
             Self::Ask(..) => 1,
             Self::Offer(..) => 2,
+            Self::Verify(..) => 3,
         };
         let mut body = Writer::default();
         body.u8(kind).array(self.space().as_hash().as_bytes());
@@ -69,7 +76,7 @@ impl Request {
         let mut reader = Reader::new(bytes);
         let kind = reader.u8().ok()?;
         let space = SpaceId::from_hash(Hash::from_bytes(reader.array().ok()?));
-        let files = reader.rest().chunks(BlobId::LEN + 8).map(|file| {
+        let mut files = reader.rest().chunks(BlobId::LEN + 8).map(|file| {
             let mut file = Reader::new(file);
             Some((BlobId::from_bytes(file.array().ok()?), file.u64().ok()?))
         });
@@ -77,6 +84,7 @@ impl Request {
             (0, 0) => Some(Self::Fetch(space)),
             (1, ..=MAX_ASKED) => Some(Self::Ask(space, files.collect::<Option<_>>()?)),
             (2, ..=MAX_ASKED) => Some(Self::Offer(space, files.collect::<Option<_>>()?)),
+            (3, 1) => Some(Self::Verify(space, files.next()??)),
             _ => None,
         }
     }
@@ -119,6 +127,7 @@ mod tests {
             (Request::Fetch(SPACE), [&[0, 33, 0][..], &[7; 32]].concat()),
             (Request::Ask(SPACE, vec![FILE]), [&[0, 73, 1][..], &[7; 32], &file].concat()),
             (Request::Offer(SPACE, vec![FILE]), [&[0, 73, 2][..], &[7; 32], &file].concat()),
+            (Request::Verify(SPACE, FILE), [&[0, 73, 3][..], &[7; 32], &file].concat()),
         ] {
             assert_eq!(request.frame(), bytes);
             assert_eq!(Request::decode(&bytes[2..]), Some(request));

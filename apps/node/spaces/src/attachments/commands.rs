@@ -47,7 +47,13 @@ async fn run(common: &Common, command: Attachment) -> anyhow::Result<()> {
         }
         Attachment::Delete { target } => {
             let node = connect(common, &target, None)?;
-            node.explain(node.client.remove_attachment(&target.space, &target.name).await)
+            let Target { space, name, .. } = &target;
+            let page = node.explain(node.client.attachments(space, name, None).await)?;
+            ensure!(
+                page.attachments.first().is_some_and(|file| file.name == *name),
+                "attachment {name:?} not found on this node: see `aether attachment list`"
+            );
+            node.explain(node.client.remove_attachment(space, name).await)
         }
         Attachment::Keep { target, timeout } => {
             let node = connect(common, &target, timeout)?;
