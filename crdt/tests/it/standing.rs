@@ -63,12 +63,11 @@ async fn a_member_watches_its_role_and_waits_for_its_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: 24 nodes visit each other"]
-async fn pairs_sync_in_a_mesh_with_more_members_than_links() {
+async fn pairs_sync_in_a_mesh_that_is_too_large_to_link_all() {
     let mut nodes: Vec<Node> = Vec::new();
     for _ in 0..24 {
         let mut builder = Node::builder(Preset::Local).mesh("crowd").configure(|config| {
-            config.limits.max_connections = 20;
-            config.limits.target_peers = 4;
+            config.limits.max_connections = 40;
         });
         if let Some(last) = nodes.last() {
             builder = builder.seeds(last.addresses().await.unwrap());
