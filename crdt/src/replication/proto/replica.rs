@@ -96,6 +96,7 @@ mod ingest;
 mod late_feeds;
 mod limits;
 mod members;
+mod postdated;
 mod reissuing;
 mod restating;
 mod session;

@@ -57,7 +57,8 @@ fn describe(warning: &Warning, now: Wall) -> String {
         ),
         Warning::Waiting { until } => format!(
             "this node's clock was ahead: peers will accept the writes made during that time in \
-             {}; new writes, including repeats of those, are accepted immediately",
+             {}; new writes, including repeats of those, are accepted immediately, so repeat the \
+             puts, grants and expulsions, and edit the documents again",
             humanize(until.since(now))
         ),
         Warning::Early { author, until } => format!(

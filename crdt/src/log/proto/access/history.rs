@@ -11,9 +11,9 @@ impl Access {
         self.removals(member, Role::Reader)
     }
 
-    /// Returns the number of effective grants and removals of a member.
-    pub(crate) fn change_count(&self, member: PublicKey) -> usize {
-        self.ops_about(member).count()
+    /// Returns the effective grants and removals of a member.
+    pub(crate) fn changes_of(&self, member: PublicKey) -> impl Iterator<Item = EntryId> {
+        self.ops_about(member).map(|(id, _)| id)
     }
 
     /// Returns the highest role that a member was granted, even if it was removed since.

@@ -14,6 +14,8 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Delivery {
     tops: BTreeMap<FeedId, u64>,
+    /// The last due entry of each feed that ends in postdated ones.
+    due: BTreeMap<FeedId, u64>,
     holders: BTreeSet<PublicKey>,
 }
 
@@ -39,6 +41,12 @@ pub enum SyncError {
          them again once it has the writer role"
     )]
     Dropped,
+    /// Enough nodes hold all writes except those that are dated ahead of this node's clock.
+    #[error(
+        "all writes have arrived, except those made while this node's clock was ahead: peers \
+         take them only at that time, so repeat any that you haven't repeated yet"
+    )]
+    Postdated,
     /// The disk has failed, or edits of a document were rolled back.
     #[error("some writes could not be stored on this node; its log says why")]
     Unwritten,
@@ -63,7 +71,8 @@ impl<B: Base> Replica<B> {
         if self.holders_of(&tops).count() < self.sessions.len() {
             self.schedule_announce(now);
         }
-        Ok(Delivery { tops, holders: BTreeSet::new() })
+        let due = self.due_tops(now).map_err(|_| SyncError::Unwritten)?;
+        Ok(Delivery { tops, due, holders: BTreeSet::new() })
     }
 
     /// Whether this many peers have confirmed syncing the tracked writes, or there are none. Only
@@ -85,6 +94,13 @@ impl<B: Base> Replica<B> {
             delivery.tops = self.own_tops();
         }
         delivery.holders.extend(self.holders_of(&delivery.tops));
+        if !delivery.due.is_empty() && delivery.holders.len() < nodes {
+            let mut due = delivery.tops.clone();
+            due.extend(&delivery.due);
+            if self.holders_of(&due).count() >= nodes {
+                return Err(SyncError::Postdated);
+            }
+        }
         Ok(delivery.tops.is_empty() || delivery.holders.len() >= nodes)
     }
 

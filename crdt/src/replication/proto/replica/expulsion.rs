@@ -164,7 +164,7 @@ impl<B: Base> Replica<B> {
     /// Forgets the proof if the entries that have arrived since supersede it.
     pub(super) fn review_expulsion(&mut self) -> Result<(), B::Error> {
         let Some(Expulsion { proof, changes }) = self.expulsion.take() else { return Ok(()) };
-        if changes == self.access.change_count(self.own.key.public()) {
+        if changes == self.access.changes_of(self.own.key.public()).count() {
             self.judge_proof(proof)?;
         }
         if self.expulsion.is_none() {
@@ -215,7 +215,7 @@ impl<B: Base> Replica<B> {
                 access.insert(header, authority).ok();
             }
         }
-        let changes = self.access.change_count(me);
+        let changes = self.access.changes_of(me).count();
         self.expulsion = access.role_of(&me).is_none().then_some(Expulsion { proof, changes });
         Ok(())
     }

@@ -359,13 +359,15 @@ impl<B: Base> Replica<B> {
                 return Ok(());
             }
         };
+        let repeating = self.access_for_repeating(now, member, change)?;
+        let access = repeating.as_ref().unwrap_or(&self.access);
         let operations = match change {
             Change::Grant(role) => {
-                self.access.grant(feed, authority, member, role).map(|operation| vec![operation])
+                access.grant(feed, authority, member, role).map(|operation| vec![operation])
             }
             Change::Remove => {
                 let tips = self.tips_of(&member);
-                self.access.removal(feed, authority, member, tips)
+                access.removal(feed, authority, member, tips)
             }
         };
         let operations = match operations {
@@ -375,6 +377,10 @@ impl<B: Base> Replica<B> {
                 return Ok(());
             }
         };
+        if repeating.is_some() && self.owns() && member == self.own.key.public() {
+            // The local feed cites the postdated grant.
+            self.retire_own();
+        }
         self.sign_all(now, token, feed, operations)
     }
 

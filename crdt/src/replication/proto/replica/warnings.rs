@@ -137,7 +137,7 @@ impl<B: Base> Replica<B> {
 
     /// Loads the time of this node's last write, in any incarnation.
     pub(super) fn load_last_times(&mut self) -> Result<(), B::Error> {
-        for feed in self.store.catalog().of(&self.own.key.public()).collect::<Vec<_>>() {
+        for feed in self.own_tops().into_keys() {
             self.latest = self.latest.max(self.last_time(&feed)?);
         }
         let last = |signer: &Signer| signer.feed.map_or(Ok(None), |feed| self.last_time(&feed));

@@ -130,3 +130,26 @@ fn another_branch_of_the_own_feed_confirms_nothing() {
         assert_eq!(node.replica.is_delivered(&mut delivery, 1), Ok(hash == own.hash));
     }
 }
+
+#[test]
+fn postdated_access_changes_are_named_and_can_be_repeated() {
+    for made in [Access::Grant(Role::Writer), Access::Remove] {
+        let [mut founder, mut other] = [1, 2].map(|seed| member(Mode::Granted, seed, seed == 1));
+        change(&mut founder, 2, Access::Grant(Role::Reader));
+        change(&mut founder, 3, Access::Grant(Role::Reader));
+        founder.handle(NOW, Input::Wall(Wall::at((NOW, WALL), NOW + seconds(7200))));
+        change(&mut founder, 3, made);
+        restart(&mut founder);
+        assert!(matches!(founder.replica.problems(NOW)[..], [Warning::Waiting { .. }]));
+        change(&mut founder, 3, made);
+        let mut delivery = founder.replica.track_delivery(NOW).unwrap();
+        assert_eq!(founder.replica.is_delivered(&mut delivery, 1), Ok(false));
+        let mut pair = Pair::connect(&mut founder, &mut other);
+        for outcome in [Err(SyncError::Postdated), Ok(true)] {
+            assert_eq!(pair.nodes[0].replica.is_delivered(&mut delivery, 1), outcome);
+            let role = pair.nodes[1].replica.access().role_of(&peer(3));
+            assert_eq!(role, (made != Access::Remove).then_some(Role::Writer));
+            pair.run(7200);
+        }
+    }
+}
