@@ -16,6 +16,10 @@ impl<B: Base> Replica<B> {
             let mut last = None;
             for id in entries {
                 let own = self.own_feed(now);
+                // Older releases refuse a late feed, so they would drop the values without a copy.
+                if self.own_authority(own).is_ok_and(|by| self.incarnations.is_late(own, by)) {
+                    break;
+                }
                 for draft in self.store.restatement(id, &own)? {
                     match self.draft(now, draft, &[id.feed])? {
                         Ok(written) => last = Some(written),

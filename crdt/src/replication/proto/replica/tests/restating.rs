@@ -228,6 +228,20 @@ fn a_restored_owner_withdraws_whether_it_has_forgotten_the_restatement_or_the_re
 }
 
 #[test]
+fn nothing_is_restated_in_a_feed_that_older_releases_refuse() {
+    let mut world = World::new();
+    world.write(0, &[put(1, 0), put(1, 1)]);
+    world.write(0, &[remove(1)]);
+    for incarnation in 0..1024 {
+        let earlier = FeedId { author: peer(0), incarnation };
+        let _ = world.nodes[0].replica.incarnations.insert(earlier, Authority::Genesis);
+    }
+    let before = world.nodes[0].last();
+    world.compact();
+    assert_eq!(world.nodes[0].last(), before);
+}
+
+#[test]
 fn the_dead_values_of_an_expelled_member_are_dropped_and_its_unseen_writes_undo_nothing() {
     for is_expelled_first in [false, true] {
         let mut world = World::new();
