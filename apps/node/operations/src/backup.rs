@@ -6,6 +6,7 @@
 //! | save.rs | what goes into it |
 //! | restore.rs | how it becomes a data folder |
 
+mod attachments;
 pub mod cli;
 pub mod commands;
 mod format;

@@ -1,10 +1,10 @@
 //! `aether attachment`, and the routes of the API and of apps behind it.
 
-use std::fs;
+use std::{fs, io::Write as _, path::PathBuf};
 
 use reqwest::Method;
 
-use crate::support::{Node, failure, http, output, stdout};
+use crate::support::{Node, failure, http, output, stderr, stdout};
 
 fn run(node: &Node, line: &str) -> std::process::Output {
     let words: Vec<_> = line.split(' ').collect();
@@ -41,6 +41,24 @@ async fn a_file_is_put_served_harmlessly_exported_and_deleted() {
     assert_eq!(done(&node, "attachment get notes a/b.html"), "0123456789");
     done(&node, "attachment delete notes a/b.html");
     assert_eq!(http().get(&url).send().await.unwrap().status(), 404);
+    assert!(failure(&run(&node, "attachment delete notes a/b.html"), 1).contains("not found"));
+}
+
+#[tokio::test]
+async fn backups_and_exports_report_a_damaged_file() {
+    let node = Node::start("damaged attachments", &[]).await;
+    fs::write(node.home.path().join("in"), vec![1; 40_000]).unwrap();
+    done(&node, "space create notes");
+    done(&node, "attachment put notes photo in");
+    done(&node, "backup create saved");
+    done(&node, "backup verify saved");
+    let only = |folder: PathBuf| fs::read_dir(folder).unwrap().next().unwrap().unwrap().path();
+    let path = only(only(node.data().join("attachments")).join("blobs"));
+    fs::File::options().write(true).open(path).unwrap().write_all(b"rot").unwrap();
+    assert!(stderr(&run(&node, "backup create saved")).contains("1 of the attachments"));
+    assert!(failure(&run(&node, "backup verify saved"), 1).contains("1 of the attachments"));
+    let export = run(&node, "space export notes archive");
+    assert!(export.status.success() && stderr(&export).contains("photo"), "{export:?}");
 }
 
 #[tokio::test]

@@ -38,6 +38,9 @@ pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result
         BackupCommand::Verify { file } => {
             let summary = format::read(open(&file)?, |_| Ok(()))
                 .with_context(|| format!("invalid backup {}", file.display()))?;
+            if let Some(damage) = damage(&summary) {
+                bail!(damage);
+            }
             print(common, "intact", &summary)?;
             if common.output == Output::Table {
                 for (group, height) in &summary.groups {
@@ -106,6 +109,7 @@ fn create(
             true => anyhow::anyhow!("the backup is incomplete: {error:#}"),
             false => error,
         })?;
+        note_damage(&summary);
         output::note(&format!("saved: {}", describe(&summary)));
         return Ok(());
     }
@@ -224,7 +228,25 @@ fn describe(Summary { manifest, rows, files, bytes, .. }: &Summary) -> String {
     ))
 }
 
+fn damage(summary: &Summary) -> Option<String> {
+    let count = summary.damaged_attachments;
+    (count > 0).then(|| {
+        format!(
+            "{count} of the attachments were already damaged on the node's disk; all else can be \
+             restored; run `aether space export` for each space, which finds them and has the node \
+             fetch them again, and then make a new backup"
+        )
+    })
+}
+
+fn note_damage(summary: &Summary) {
+    if let Some(damage) = damage(summary) {
+        output::note(&damage);
+    }
+}
+
 fn print(common: &Common, verb: &str, summary: &Summary) -> anyhow::Result<()> {
+    note_damage(summary);
     match common.output {
         Output::Json => Ok(output::json(summary)?),
         Output::Table => Ok(output::line(&format!("{verb}: {}", describe(summary)))?),

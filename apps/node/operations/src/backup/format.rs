@@ -20,6 +20,8 @@ use aether_store::{MAX_KEY, MAX_VALUE, files};
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use super::attachments::Checked;
+
 pub(super) const VERSION: u32 = 1;
 const MANIFEST: &str = "aether-backup.json";
 const CHECKSUM: &str = "BLAKE3";
@@ -58,6 +60,8 @@ pub(super) struct Summary {
     pub(super) bytes: u64,
     /// The last block of each group, ledger and chain, by id.
     pub(super) groups: BTreeMap<String, u64>,
+    /// The number of attachments that were already damaged on the node's disk.
+    pub(super) damaged_attachments: u64,
 }
 
 impl Summary {
@@ -213,7 +217,14 @@ pub(super) fn read(
         Ok((name, entry))
     };
     let manifest = read_manifest(next())?;
-    let mut summary = Summary { manifest, rows: 0, files: 0, bytes: 0, groups: BTreeMap::new() };
+    let mut summary = Summary {
+        manifest,
+        rows: 0,
+        files: 0,
+        bytes: 0,
+        groups: BTreeMap::new(),
+        damaged_attachments: 0,
+    };
     loop {
         let (name, mut entry) = next()?;
         if name == CHECKSUM {
@@ -224,8 +235,10 @@ pub(super) fn read(
         }
         ensure!(name.split('/').all(files::is_file_name), "it has the invalid name {name:?}");
         if let Some(path) = name.strip_prefix("files/") {
-            take(Part::File { path, content: &mut entry })?;
-            io::copy(&mut entry, &mut io::sink())?;
+            let mut file = Checked::new(path, entry.size(), &mut entry);
+            take(Part::File { path, content: &mut file })?;
+            io::copy(&mut file, &mut io::sink())?;
+            summary.damaged_attachments += u64::from(file.is_damaged());
             summary.files += 1;
         } else if let ["rows", keyspace, _] = name.split('/').collect::<Vec<_>>()[..] {
             let bytes = load(&mut entry, MAX_ROWS_LEN)?;

@@ -51,7 +51,8 @@ pub(super) async fn export(
     }
     committed.with_context(failed)?;
     bar.finish_and_clear();
-    if let Some(name) = absent {
+    // The export may have found one damaged.
+    if let Some(name) = absent.or(absent_attachment(&node, space).await) {
         let name = output::sanitize(&name);
         output::note(&format!(
             "the archive lacks the content of attachments that this node doesn't have, such as \
