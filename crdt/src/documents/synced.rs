@@ -43,10 +43,10 @@ impl Space {
         for commands in self.documents().running::<Command, DocumentEvent>().await {
             let (waiter, answer) = oneshot::channel();
             // A task that has ended has nothing left to write.
-            let _ = commands.send(Command::Durable(waiter)).await;
+            let _ = commands.send(Command::Flush(waiter)).await;
             answers.push(answer);
         }
         let answers = futures::future::join_all(answers).await;
-        answers.into_iter().flatten().all(|durable| durable.is_ok())
+        answers.into_iter().flatten().all(|is_stored| is_stored)
     }
 }

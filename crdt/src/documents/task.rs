@@ -69,6 +69,8 @@ pub(super) enum Command {
     Commit(Run, Waiter),
     /// Replies once all edits so far are durable.
     Durable(Waiter),
+    /// Replies at the same moment whether no edit was lost, but leaves a rollback for `Durable`.
+    Flush(oneshot::Sender<bool>),
     /// Unloads the document if it was opened with another feed than this one.
     UseFeed(FeedId),
 }
@@ -81,6 +83,7 @@ impl fmt::Debug for Command {
             Self::Run(_) => "Run",
             Self::Commit(..) => "Commit",
             Self::Durable(_) => "Durable",
+            Self::Flush(_) => "Flush",
             Self::UseFeed(_) => "UseFeed",
         })
     }
@@ -143,6 +146,9 @@ struct DocumentTask {
     waiters: VecDeque<(u64, Waiter)>,
     /// The reason for a rollback, retained until a durability request reports it.
     rollback: Option<RollbackReason>,
+    /// The waiting flushes, and whether one has been told of that rollback.
+    flushes: Vec<(u64, oneshot::Sender<bool>)>,
+    is_rollback_flushed: bool,
     /// The feed that changes are written to.
     feed: Option<FeedId>,
     /// This document's share of the [load budget](LOAD_BUDGET_MIB).
@@ -183,6 +189,8 @@ impl DocumentTask {
             durable: 0,
             waiters: VecDeque::new(),
             rollback: None,
+            flushes: Vec::new(),
+            is_rollback_flushed: false,
             feed: None,
             load: 1,
             ready_by: None,
@@ -255,6 +263,17 @@ impl DocumentTask {
                 self.with_document(OpenDocument::flush).await;
                 self.drain();
                 self.discard();
+            }
+            Command::Flush(reply) => {
+                self.with_document(OpenDocument::flush).await;
+                self.drain();
+                if self.rollback.is_some()
+                    && !std::mem::replace(&mut self.is_rollback_flushed, true)
+                {
+                    let _ = reply.send(false);
+                } else {
+                    self.flushes.push((self.appended, reply));
+                }
             }
             Command::Durable(waiter) => {
                 if self.open_doc.is_some() {
@@ -480,6 +499,9 @@ impl DocumentTask {
             self.roll_back(RollbackReason::Broken);
         }
         self.write().await;
+        for (_, reply) in self.flushes.extract_if(.., |(until, _)| *until <= self.durable) {
+            let _ = reply.send(true);
+        }
         while let Some((until, _)) = self.waiters.front()
             && *until <= self.durable
             && let Some((_, waiter)) = self.waiters.pop_front()
@@ -586,6 +608,10 @@ impl DocumentTask {
     fn report_rollback(&mut self, why: &RollbackReason) {
         if self.waiters.is_empty() {
             self.rollback = Some(why.clone());
+            self.is_rollback_flushed = !self.flushes.is_empty();
+        }
+        for (_, reply) in self.flushes.drain(..) {
+            let _ = reply.send(false);
         }
         for (_, waiter) in self.waiters.drain(..) {
             let _ = waiter.send(Err(why.clone().into()));

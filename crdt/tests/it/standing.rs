@@ -50,6 +50,9 @@ async fn a_member_watches_its_role_and_waits_for_its_writes() {
     assert_eq!((waited, removed), (Err(SyncError::Expelled), Ok(())));
     shows(&mut watch, None, &[ProblemKind::Expelled]).await;
     assert!(his.register::<u32>("late").set(&1).await.is_err());
+    kept.change(|edit| edit.put(ObjId::Root, "n", "2")).await.unwrap();
+    assert_eq!(soon(his.synced()).await, Err(SyncError::Expelled));
+    assert!(kept.durable().await.is_err(), "the wait leaves the rollback to be reported");
     assert_eq!(his.status().await.unwrap().role, None);
     assert!(his.warnings().await.unwrap()[0].contains("expelled"));
 
