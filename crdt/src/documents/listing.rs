@@ -8,9 +8,9 @@ use crate::{
         directory::{self, DOCUMENTS, RECORDS, Record},
         entry::Collection,
         id::FeedId,
-        map::{self, Change, Op},
+        map::{Change, Op},
     },
-    replication::Space,
+    replication::{Space, wall},
 };
 
 /// A document's place in its space. The document's task and handles share it. All methods may block
@@ -77,8 +77,9 @@ impl Listing {
     /// Whether an author has listed the document.
     pub(super) fn is_listed_by(&self, feed: &FeedId) -> Result<bool, ReadError> {
         let key = self.record.key();
-        let values = map::get(&RECORDS, &key, self.space.storage(), self.space.feeds())?;
-        Ok(values.iter().any(|value| value.entry.feed.author == feed.author))
+        let listers =
+            directory::listers(self.space.storage(), self.space.feeds(), &RECORDS, &key, wall())?;
+        Ok(listers.contains(&feed.author))
     }
 
     /// Returns the collection, key and value of each row that lists the document.

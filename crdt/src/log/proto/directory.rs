@@ -23,7 +23,7 @@ mod unlisted;
 use std::sync::LazyLock;
 
 use aether_core::{
-    Domain,
+    Domain, PublicKey,
     wire::{Reader, Writer},
 };
 
@@ -36,6 +36,7 @@ use super::{
     map::{self, Entries, Keys},
     rows::Base,
     store,
+    time::Wall,
 };
 
 const NAME: Domain = Domain::new("aether 2026-12 document name v1");
@@ -174,6 +175,19 @@ fn name_hash(name: &str) -> [u8; 16] {
 /// Whether a collection of the directory has a key.
 pub fn contains<B: Base>(rows: &B, of: &Collection, key: &[u8]) -> Result<bool, B::Error> {
     Ok(!map::find(of, key, rows)?.is_empty())
+}
+
+/// Returns the authors who have listed a key. What was written while a clock was ahead doesn't
+/// count until its time has come, since peers don't take it before.
+pub fn listers<B: Base>(
+    rows: &B,
+    feeds: &impl Entries<B>,
+    of: &Collection,
+    key: &[u8],
+    now: Wall,
+) -> Result<Vec<PublicKey>, B::Error> {
+    let due = map::get(of, key, rows, feeds)?.into_iter().filter(|value| value.time.is_due(now));
+    Ok(due.map(|value| value.entry.feed.author).collect())
 }
 
 /// Whether a document is deleted. Costs one lookup.
