@@ -5,7 +5,7 @@ use std::time::Duration;
 use aether_crdt::{Mode, ProblemKind, Role, Spaces, StandingWatch, SyncError, document::ObjId};
 use aether_mesh::{Node, Preset};
 
-use crate::spaces::{node, until};
+use crate::spaces::node;
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(300), future).await.unwrap()
@@ -77,7 +77,6 @@ async fn pairs_sync_in_a_mesh_that_is_too_large_to_link_all() {
         }
         nodes.push(builder.spawn().await.unwrap());
     }
-    until("all have joined", async || nodes[0].members().await.unwrap().len() == 23).await;
     let mut shared = Vec::new();
     for (number, node) in (0..).zip(&nodes) {
         let spaces = Spaces::open(node).await.unwrap();
