@@ -69,6 +69,14 @@ impl Listing {
         Ok(())
     }
 
+    /// Warns of another document of this name, which may have arrived since this one was loaded.
+    pub(super) fn on_first_write(&self) {
+        let namesakes = names::lookup(&self.space, &self.record.name).unwrap_or_default();
+        if namesakes.iter().any(|other| other.collection() != self.collection) {
+            self.space.document_names().set_clash(&self.record.name, true);
+        }
+    }
+
     /// Called when the document's task ends.
     pub(super) fn on_end(&self) {
         self.space.document_names().in_use.remove(&self.collection);

@@ -567,7 +567,12 @@ impl DocumentTask {
             ops.extend(self.unwritten.pop_front());
         }
         self.is_listed = self.is_listed || self.listing.is_listed_by(&feed).unwrap_or(false);
-        let listing = if self.is_listed { Vec::new() } else { self.listing.ops() };
+        let listing = if self.is_listed {
+            Vec::new()
+        } else {
+            self.listing.on_first_write();
+            self.listing.ops()
+        };
         let count = ops.len() as u64;
         let (reply, answer) = oneshot::channel();
         let (space, document) = (self.space.id(), self.collection);
