@@ -122,9 +122,15 @@ async fn what_a_full_disk_holds_up_is_written_in_its_order_once_there_is_capacit
 
     // An unrelated commit stalls the disk.
     faults.stall();
+    faults.fill_disk(10_000);
     let mut other = Batch::new();
     other.put(&replica.driver.store.keyspace("other").unwrap(), b"key", b"value");
     let other = replica.driver.store.commit(other, Durability::Synced);
+    // Once it has taken its space, no later commit can join its group.
+    while replica.driver.store.check_room(10_000).is_ok() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    faults.free_disk();
 
     // A large entry is being committed, and a small one that depends on it is batched.
     let mut written = author.put(b"large", 50_000);
