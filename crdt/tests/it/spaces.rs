@@ -157,16 +157,19 @@ fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
 #[tokio::test]
 async fn two_nodes_that_both_write_end_with_the_same() {
     let alice = node("two", None).await;
-    let bob = node("two", Some(&alice)).await;
-    let (at_alice, at_bob) =
-        (Spaces::open(&alice).await.unwrap(), Spaces::open(&bob).await.unwrap());
+    let at_alice = Spaces::open(&alice).await.unwrap();
     let one = at_alice.create("guests").await.unwrap();
     one.map::<String, u32>("ages").put(&text("ada"), &36).await.unwrap();
-    let other = at_bob.join(&one.ticket().await.unwrap().to_string()).await.unwrap();
+    let ticket = one.ticket().await.unwrap().to_string();
+    at_alice.close(one.id()).await.unwrap();
+    let bob = node("two", Some(&alice)).await;
+    let at_bob = Spaces::open(&bob).await.unwrap();
+    let other = at_bob.join(&ticket).await.unwrap();
     assert_eq!((other.id(), other.name()), (one.id(), "guests"));
 
     // Written before the nodes have synced this space.
     other.map::<String, u32>("ages").put(&text("ada"), &63).await.unwrap();
+    let one = at_alice.open_again(one.id()).await.unwrap();
     until("both hold both", async || {
         same(&[&one, &other]).await && one.status().await.unwrap().feeds == 2
     })
