@@ -101,6 +101,13 @@ pub struct Limits {
     pub budget: budget::Config,
 }
 
+impl Limits {
+    /// Returns the number of connected peers beyond which idle ones are dropped.
+    pub(crate) const fn max_kept_peers(&self) -> usize {
+        (self.max_connections as usize).saturating_mul(3) / 4
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {

@@ -77,6 +77,7 @@ pub struct Roster {
     rng: ChaCha12Rng,
     members: BTreeMap<PublicKey, Member>,
     connected: BTreeSet<PublicKey>,
+    max_connected: usize,
     /// Tombstones: the last (incarnation, revision) of removed members, and the time of removal.
     dead: BTreeMap<PublicKey, (u64, u64, Time)>,
     /// The remaining probe targets of this round, taken from the end.
@@ -117,6 +118,7 @@ impl Roster {
             rng,
             members: BTreeMap::new(),
             connected: BTreeSet::new(),
+            max_connected: usize::MAX,
             dead: BTreeMap::new(),
             round: Vec::new(),
             urgent: VecDeque::new(),
@@ -130,6 +132,16 @@ impl Roster {
             now: Time::ZERO,
             outputs: VecDeque::new(),
         }
+    }
+
+    /// Sets how many members a node can stay connected to. By default there is no limit.
+    ///
+    /// A member that disconnects is normally probed at once. In a mesh with more members than this
+    /// it isn't: nodes then close connections to make room, and the probe would reopen them.
+    #[must_use]
+    pub fn with_max_connected(mut self, members: usize) -> Self {
+        self.max_connected = members;
+        self
     }
 
     /// Returns this node's card: its signed description of itself.
@@ -264,7 +276,8 @@ impl Protocol for Roster {
             }
             Input::Disconnected { peer } => {
                 self.connected.remove(&peer);
-                if self.members.contains_key(&peer) && !self.urgent.contains(&peer) {
+                let is_routine = self.members.len() > self.max_connected;
+                if !is_routine && self.members.contains_key(&peer) && !self.urgent.contains(&peer) {
                     self.urgent.push_back(peer);
                 }
             }

@@ -17,6 +17,7 @@ mod maintenance;
 mod probes;
 mod providers;
 mod status;
+mod trimming;
 mod upgrade;
 
 use std::{
@@ -136,6 +137,8 @@ pub(crate) struct Network {
     next_tick: Time,
     next_discovery: Time,
     next_bootstrap: Time,
+    /// The end of the rest from bootstraps that follows trimming.
+    crowded_until: Time,
     draining: Option<(Time, oneshot::Sender<()>)>,
     /// Swarm events received before this driver started.
     early: Vec<SwarmEvent<BehaviourEvent>>,
@@ -239,6 +242,7 @@ impl Network {
             next_tick: Time::ZERO,
             next_discovery: Time::ZERO,
             next_bootstrap: Time::ZERO,
+            crowded_until: Time::ZERO,
             draining: None,
             early: parts.early,
             config,

@@ -258,7 +258,8 @@ fn roster_driver(
     let profile = Profile { agent: config.agent.clone(), ..Profile::default() };
     let (roster, key) = (config.roster.clone(), common.key.clone());
     RosterDriver {
-        roster: Roster::new(roster, common.mesh, key, common.incarnation, profile, seed()),
+        roster: Roster::new(roster, common.mesh, key, common.incarnation, profile, seed())
+            .with_max_connected(config.limits.max_kept_peers()),
         clock: common.clock,
         metrics: metrics.clone(),
         network: common.network.clone(),

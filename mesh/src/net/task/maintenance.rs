@@ -1,5 +1,4 @@
-//! Periodic maintenance of the network driver: discovering peers, closing duplicate connections and
-//! trimming peers near the connection limit.
+//! Periodic maintenance of the network driver: discovering peers and closing duplicate connections.
 
 use libp2p::swarm::{DialError, dial_opts::PeerCondition};
 
@@ -60,7 +59,7 @@ impl Network {
         self.close_duplicates(now);
         self.reset_unsubscribed(now);
         self.upgrade_relayed(now);
-        self.trim();
+        self.trim(now);
         self.swarm.behaviour_mut().streams.on_tick();
         self.expire_tests(now);
         self.listen_through_relays();
@@ -148,7 +147,7 @@ impl Network {
     /// Starts a Kademlia bootstrap to find nearby peers, at most once a second.
     pub(super) fn bootstrap(&mut self) {
         let now = self.clock.now();
-        if now >= self.next_bootstrap && !self.peers.is_empty() {
+        if now >= self.next_bootstrap && !self.peers.is_empty() && !self.is_crowded(now) {
             self.next_bootstrap = now + Duration::from_secs(1);
             let _ = self.swarm.behaviour_mut().kad.bootstrap();
         }
@@ -190,26 +189,6 @@ impl Network {
                 self.resets.insert(peer, now);
                 self.reset_peer(peer, "the peer announced no topics");
             }
-        }
-    }
-
-    /// Frees capacity near the connection limit by dropping peers that are in no gossip mesh and
-    /// have no open stream.
-    fn trim(&mut self) {
-        let high = (self.config.limits.max_connections as usize) * 3 / 4;
-        if self.peers.len() <= high {
-            return;
-        }
-        let gossip = &self.swarm.behaviour().gossip;
-        let needed: BTreeSet<PeerId> = gossip.all_mesh_peers().copied().collect();
-        let low = high.saturating_sub(high / 4).max(self.config.limits.target_peers);
-        let surplus = self.peers.len() - low.min(self.peers.len());
-        let streams = &self.swarm.behaviour().streams;
-        let is_idle = |peer: &&PeerId| !needed.contains(peer) && !streams.has_streams(peer);
-        let idle: Vec<PeerId> = self.peers.keys().filter(is_idle).copied().collect();
-        for peer in idle.into_iter().take(surplus) {
-            tracing::debug!(%peer, "disconnecting an idle peer: near the connection limit");
-            let _ = self.swarm.disconnect_peer_id(peer);
         }
     }
 }

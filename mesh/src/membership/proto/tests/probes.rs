@@ -237,3 +237,16 @@ fn a_long_solitude_is_no_reason_for_doubt() {
     fixture.handle(Input::Timeout);
     assert_eq!(fixture.roster.doubt(), 0);
 }
+
+#[test]
+fn a_closed_connection_is_probed_only_if_all_members_can_stay_connected() {
+    for (max_connected, probes) in [(8, 1), (7, 0)] {
+        let mut fixture = Fixture::with_members(Config::default(), 2..10);
+        fixture.roster = fixture.roster.with_max_connected(max_connected);
+        fixture.pass_ms(1);
+        fixture.pings.clear();
+        fixture.handle(Input::Disconnected { peer: peer(5) });
+        fixture.pass_ms(1);
+        assert_eq!(fixture.pings.len(), probes);
+    }
+}
