@@ -93,11 +93,7 @@ impl Links {
                     None => return,
                     Some(stream) => {
                         let peer = stream.peer();
-                        // A peer that reconnects has lost its previous link.
-                        let has_capacity = self.has_capacity() || self.linked.contains_key(&peer);
-                        let is_banned =
-                            self.banned.get(&peer).is_some_and(|until| *until > Instant::now());
-                        if has_capacity && !is_banned {
+                        if self.admit(peer, Instant::now()) {
                             let (number, events) = (self.register(peer), self.events.clone());
                             self.tasks.spawn(async move {
                                 link::run(stream, number, events).await;
@@ -203,6 +199,19 @@ impl Links {
             true => RETRY_DELAY + INBOUND_TIMEOUT,
             false => RETRY_DELAY,
         }
+    }
+
+    /// Decides whether to accept a peer's stream.
+    fn admit(&mut self, peer: PeerId, now: Instant) -> bool {
+        if self.banned.get(&peer).is_some_and(|until| *until > now) {
+            return false;
+        }
+        // A peer that reconnects has lost its previous link.
+        if self.linked.contains_key(&peer) {
+            return true;
+        }
+        let is_crowded = self.is_crowded || self.neighbours.is_crowded(self.linked.len());
+        self.has_capacity() && (!is_crowded || self.neighbours.admit(self.clock.now()))
     }
 
     fn has_capacity(&self) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aether_crdt::{Mode, ProblemKind, Role, Spaces, StandingWatch, SyncError, document::ObjId};
 use aether_mesh::{Node, Preset};
 
-use crate::spaces::node;
+use crate::spaces::{node, until};
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(300), future).await.unwrap()
@@ -66,16 +66,20 @@ async fn a_member_watches_its_role_and_waits_for_its_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: 24 nodes visit each other"]
-async fn pairs_sync_in_a_mesh_that_is_too_large_to_link_all() {
+async fn pairs_sync_in_a_mesh_with_more_members_than_connections() {
     let mut nodes: Vec<Node> = Vec::new();
     for _ in 0..24 {
         let mut builder = Node::builder(Preset::Local).mesh("crowd").configure(|config| {
-            config.limits.max_connections = 40;
+            config.limits.max_connections = 20;
+            config.limits.target_peers = 4;
         });
         if let Some(last) = nodes.last() {
             builder = builder.seeds(last.addresses().await.unwrap());
         }
         nodes.push(builder.spawn().await.unwrap());
+    }
+    for node in &nodes {
+        until("all have joined", async || node.members().await.unwrap().len() == 23).await;
     }
     let mut shared = Vec::new();
     for (number, node) in (0..).zip(&nodes) {
@@ -85,11 +89,15 @@ async fn pairs_sync_in_a_mesh_that_is_too_large_to_link_all() {
         shared.push(space);
     }
     for (space, node) in shared.iter().zip(&nodes) {
-        println!(
-            "waiting for {}, which lists {} members",
-            node.id(),
-            node.members().await.unwrap().len()
-        );
+        println!("waiting for {}", node.id());
         soon(space.synced()).await.unwrap();
+    }
+    for node in &nodes {
+        let metrics = node.metrics().encode();
+        let counts = metrics
+            .lines()
+            .filter(|line| line.starts_with("libp2p_swarm_connections_established_total"))
+            .map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap());
+        println!("{} has had {} connections", node.id(), counts.sum::<u64>());
     }
 }

@@ -7,11 +7,12 @@
 //! Each link holds a connection, which the mesh may need. So beyond an eighth of the link limit, a
 //! node closes links that share nothing, and beyond half, those whose spaces have many other
 //! sessions. The remaining, *needed* links may fill seven eighths, and beyond that take turns. The
-//! last eighth is for visits.
+//! last eighth is for visits. All members visit a new one at once, so it admits only a quarter of
+//! the limit at a time.
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -67,16 +68,34 @@ pub(crate) struct Neighbours<P> {
     likely: BTreeSet<P>,
     /// Earlier visits can't have shown the space that was opened last.
     valid_from: Time,
+    /// When the visitors that are still on trial arrived.
+    arrivals: VecDeque<Time>,
 }
 
 impl<P: Copy + Ord> Neighbours<P> {
     pub(crate) const fn new(max_links: usize) -> Self {
-        Self { max_links, peers: BTreeMap::new(), likely: BTreeSet::new(), valid_from: Time::ZERO }
+        Self {
+            max_links,
+            peers: BTreeMap::new(),
+            likely: BTreeSet::new(),
+            valid_from: Time::ZERO,
+            arrivals: VecDeque::new(),
+        }
     }
 
     /// Whether there are too many members to link to all.
     pub(crate) const fn is_crowded(&self, members: usize) -> bool {
         members > self.max_links / 2
+    }
+
+    /// Decides whether to accept a link that another member opens.
+    pub(crate) fn admit(&mut self, now: Time) -> bool {
+        self.arrivals.retain(|at| now.since(*at) < TRIAL);
+        let has_room = self.arrivals.len() < self.max_links / 4;
+        if has_room {
+            self.arrivals.push_back(now);
+        }
+        has_room
     }
 
     /// Decides what to do, about once a second. Equally good `members` are visited in their order.

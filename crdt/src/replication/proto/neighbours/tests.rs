@@ -59,7 +59,7 @@ impl Mesh {
             }
             for peer in plan.open {
                 self.dials += 1;
-                if links[peer].len() < self.max_links {
+                if links[peer].len() < self.max_links && self.nodes[peer].admit(self.now) {
                     links[node].insert(peer);
                     links[peer].insert(node);
                 }
@@ -135,5 +135,17 @@ fn more_clients_than_a_server_has_links_take_turns() {
             served.extend(mesh.links[0].iter().copied());
         }
         assert_eq!(served.len(), 23);
+    }
+}
+
+#[test]
+fn a_node_that_all_visit_at_once_keeps_connections_free() {
+    let mut mesh = Mesh::new(40, 32);
+    for node in 1..40 {
+        mesh.open(node, node, Some(0));
+    }
+    for _ in 0..30 {
+        mesh.step();
+        assert!(mesh.links[0].len() <= 24, "{:?}", mesh.links[0]);
     }
 }
