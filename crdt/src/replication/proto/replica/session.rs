@@ -52,8 +52,8 @@ pub(super) type SessionId = (PublicKey, u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaiting {
     Nothing,
-    /// The peer's hello, in reply to ours with this digest.
-    Hello(Hash),
+    /// The peer's hello, in reply to ours with this digest, which covered the local feed so far.
+    Hello(Hash, PushCursor),
     /// The peer's full set of rows, which follows its hello because the digests differed.
     Rows,
 }
@@ -202,8 +202,9 @@ impl<B: Base> Replica<B> {
     fn send_hello(&mut self, now: Time, peer: PublicKey) {
         let message = self.hello_message(true);
         let (due, digest) = (self.next_idle_hello(now), self.digest());
+        let own = self.own_tip();
         let Some(session) = self.sessions.get_mut(&peer) else { return };
-        session.awaiting = Awaiting::Hello(digest);
+        session.awaiting = Awaiting::Hello(digest, own);
         session.deferrals = 0;
         (session.due, session.reply_deadline) = (due, now + REPLY_TIMEOUT);
         self.outputs.push_back(Output::Send { to: peer, message });
@@ -313,6 +314,7 @@ impl<B: Base> Replica<B> {
             }
             session.awaits_diff = !is_equal;
             session.advertised = Some(own);
+            session.due = due;
             session.reply_deadline = now + REPLY_TIMEOUT;
             self.outputs.push_back(Output::Send { to: from, message });
             if !is_equal {
@@ -322,11 +324,17 @@ impl<B: Base> Replica<B> {
             }
             return Ok(());
         }
-        let Awaiting::Hello(advertised) = session.awaiting else {
+        let Awaiting::Hello(advertised, tip) = session.awaiting else {
             return Err(Fault::Unasked.into());
         };
         // The peer compared the digest that was sent, which may differ from the current one.
         session.awaiting = if advertised == theirs { Awaiting::Nothing } else { Awaiting::Rows };
+        let is_sending = session.sending.own.is_some() || !session.sending.walkers.is_empty();
+        if advertised == theirs && !is_sending {
+            // No rows follow that would show what was written since the hello.
+            session.push_from(tip);
+            self.pump(now, from).map_err(IngestError::Rows)?;
+        }
         Ok(())
     }
 
@@ -368,6 +376,9 @@ impl<B: Base> Replica<B> {
         }
         let theirs = gathered.take().into_iter().map(|row| (row.feed(), row));
         let theirs: BTreeMap<FeedId, Row> = theirs.collect();
+        // The peer answers the rows that it was sent. A change since then still needs its hello.
+        let is_outdated = session.awaits_diff && session.due <= now + ANNOUNCE_DELAY * 2;
+        let latest = if is_outdated { session.due } else { Time::MAX };
         match differing {
             true => session.awaits_diff = false,
             false => session.awaiting = Awaiting::Nothing,
@@ -378,7 +389,11 @@ impl<B: Base> Replica<B> {
         }
         self.compare(now, from, &theirs, differing).map_err(IngestError::Rows)?;
         self.queue_spares(from).map_err(IngestError::Rows)?;
-        self.note_rows(now, from, &theirs, differing).map_err(IngestError::Rows)
+        self.note_rows(now, from, &theirs, differing).map_err(IngestError::Rows)?;
+        if let Some(session) = self.sessions.get_mut(&from) {
+            session.due = session.due.min(latest);
+        }
+        Ok(())
     }
 
     /// Returns the rows that differ from a peer's full set, with empty rows for feeds that only the

@@ -6,6 +6,7 @@ mod chains;
 mod clocks;
 mod convergence;
 mod coverage;
+mod crossing;
 mod discarding;
 mod expulsion;
 mod flow_control;
@@ -59,6 +60,7 @@ fn seconds(seconds: u64) -> Duration {
 }
 
 /// A replica and its unsynced changes.
+#[derive(Clone)]
 struct Node {
     replica: Replica<Memory>,
     unsynced: VecDeque<(u64, Written)>,

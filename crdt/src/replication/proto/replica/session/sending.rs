@@ -35,7 +35,7 @@ use crate::{
 const MAX_CHAINS: usize = 64;
 
 /// The entry up to which a peer has the local feed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PushCursor {
     local: Option<u32>,
     pub(super) tip: Tip,

@@ -19,11 +19,17 @@ impl<'a> Pair<'a> {
     }
 
     pub(super) fn connect_as(nodes: [&'a mut Node; 2], is_older: bool) -> Self {
+        let mut pair = Self::start(nodes, [true, false], is_older);
+        pair.run(0);
+        pair
+    }
+
+    /// Starts a session in which these sides send a hello, and delivers nothing yet.
+    pub(super) fn start(nodes: [&'a mut Node; 2], asks: [bool; 2], is_older: bool) -> Self {
         let mut pair = Self { nodes, now: NOW, wire: VecDeque::new(), sent: 0, is_older };
         for side in [0, 1] {
-            pair.handle(side, Input::Connected { peer: pair.key(1 - side), opens: side == 0 });
+            pair.handle(side, Input::Connected { peer: pair.key(1 - side), opens: asks[side] });
         }
-        pair.run(0);
         pair
     }
 
@@ -58,14 +64,19 @@ impl<'a> Pair<'a> {
         self.handle(side, Input::Write { token: 1, draft: draft(1), cites: Vec::new() });
     }
 
+    /// Delivers the oldest message. Returns `false` if there is none.
+    pub(super) fn deliver(&mut self) -> bool {
+        let Some((side, bytes)) = self.wire.pop_front() else { return false };
+        self.sent += 1;
+        self.handle(side, Input::Message { from: self.key(1 - side), bytes });
+        true
+    }
+
     /// Delivers messages and fires timers for some seconds.
     pub(super) fn run(&mut self, duration: u64) {
         let until = self.now + seconds(duration);
         loop {
-            while let Some((side, bytes)) = self.wire.pop_front() {
-                self.sent += 1;
-                self.handle(side, Input::Message { from: self.key(1 - side), bytes });
-            }
+            while self.deliver() {}
             let timer = |side: usize| Some((self.nodes[side].replica.poll_timeout()?, side));
             let next = (0..2).filter_map(timer).min().filter(|(at, _)| *at <= until);
             let Some((at, side)) = next else { break };
