@@ -4,7 +4,7 @@
 //!
 //! | first byte | rest | meaning |
 //! |---|---|---|
-//! | 0 | tag (32) | the sender has this space and starts a session in it |
+//! | 0 | tag (32) | the sender [offers](super::proto::offers) one session in this space |
 //! | 1 | the tag's first 8 bytes | the sender has closed that session |
 //! | 2 | the tag's first 8 bytes, message | a session [message](crate::proto::sync::Message) |
 //!
@@ -15,7 +15,7 @@
 //! |---|---|---|
 //! | 0 | version (1) | the first frame of a link |
 //! | 1 | tag (32) | the sender offers this space next, and may have forgotten an offer of it |
-//! | 2 | tag (32) | the answer: an offer that is ignored if the session has started |
+//! | 2 | tag (32) | the answer: a copy of the offer that waits, if there is one |
 //! | 3 | the tag's first 8 bytes, message | presence |
 //! | 4 | another frame, [deflated](super::deflate) | sent only to version 2 or later |
 //!
@@ -34,7 +34,11 @@ use tokio_util::bytes::Bytes;
 use super::{
     deflate::{Deflater, inflate},
     outbox::MAX_UNSENT,
-    proto::{neighbours::Survey, sync::MAX_MESSAGE},
+    proto::{
+        neighbours::Survey,
+        offers::{Tag, TagPrefix},
+        sync::MAX_MESSAGE,
+    },
 };
 use crate::log::proto::id::SpaceId;
 
@@ -51,20 +55,10 @@ const EXTENSION: &[u8] = &[2, 0, 0, 0, 0, 0, 0, 0, 0];
 /// The byte after that in a compressed frame.
 const DEFLATED: u8 = 4;
 
-/// A hash that identifies a space in one direction of a link.
-pub(crate) type Tag = [u8; 32];
-
-/// The first bytes of a tag, which identify the session in later frames.
-pub(crate) type TagPrefix = [u8; 8];
-
 pub(crate) fn tag(space: &SpaceId, from: &PublicKey, to: &PublicKey) -> Tag {
     let mut hasher = TAG.hasher();
     hasher.update(space.as_hash().as_bytes()).update(from.as_bytes()).update(to.as_bytes());
     *hasher.finish().as_bytes()
-}
-
-pub(super) fn tag_prefix(tag: &Tag) -> TagPrefix {
-    *tag.first_chunk().expect("a tag has 32 bytes")
 }
 
 /// A frame on a link.

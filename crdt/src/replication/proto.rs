@@ -6,6 +6,8 @@ pub(crate) mod lineage;
 pub(crate) mod listeners;
 #[cfg(feature = "net")]
 pub(crate) mod neighbours;
+#[cfg(feature = "net")]
+pub(crate) mod offers;
 pub(crate) mod partition;
 pub mod replica;
 pub mod sync;

@@ -134,6 +134,8 @@ pub(crate) struct Driver {
     spaces: BTreeMap<SpaceId, OpenSpace>,
     removals: SpaceRemovals,
     links: BTreeMap<PeerId, Link>,
+    /// When links to older peers were last replaced because their offers were ambiguous.
+    relinked: BTreeMap<PeerId, Time>,
     congested: Congested,
     leads: Leads,
     observers: Observers,

@@ -190,6 +190,29 @@ async fn two_nodes_that_both_write_end_with_the_same() {
 }
 
 #[tokio::test]
+async fn a_space_that_is_reopened_while_a_peer_joins_syncs() {
+    let alice = node("reopened", None).await;
+    let bob = node("reopened", Some(&alice)).await;
+    let at_alice = Spaces::open(&alice).await.unwrap();
+    let at_bob = Spaces::open(&bob).await.unwrap();
+    // The first round races the start of the link, and the others find it up.
+    for name in ["first", "second", "third"] {
+        let one = at_alice.create(name).await.unwrap();
+        one.map::<String, u32>("ages").put(&text("ada"), &36).await.unwrap();
+        let ticket = one.ticket().await.unwrap().to_string();
+        let (closed, other) = tokio::join!(at_alice.close(one.id()), at_bob.join(&ticket));
+        closed.unwrap();
+        let other = other.unwrap();
+        other.map::<String, u32>("ages").put(&text("ada"), &63).await.unwrap();
+        let one = at_alice.open_again(one.id()).await.unwrap();
+        until("both hold both", async || {
+            same(&[&one, &other]).await && one.status().await.unwrap().feeds == 2
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn who_lacks_the_ticket_hears_nothing_of_a_space() {
     let alice = node("private", None).await;
     let bob = node("private", Some(&alice)).await;

@@ -95,6 +95,7 @@ impl Driver {
             spaces: BTreeMap::new(),
             removals: SpaceRemovals::new(listed.unswept),
             links: BTreeMap::new(),
+            relinked: BTreeMap::new(),
             congested: BTreeMap::new(),
             leads: Leads::default(),
             observers: Observers::default(),

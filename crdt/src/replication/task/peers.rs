@@ -1,6 +1,6 @@
 //! Linked peers and the frames exchanged with them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use aether_core::PublicKey;
 use aether_mesh::PeerId;
@@ -10,15 +10,20 @@ use super::{Driver, OpenSpace};
 use crate::{
     log::proto::id::SpaceId,
     replication::{
-        link::{Event, Frame, Tag, TagPrefix, VERSION, tag, tag_prefix},
+        link::{Event, Frame, VERSION, tag},
         outbox::Outbox,
-        proto::replica::{Fault, Input},
+        proto::{
+            offers::{MAX_OFFERS, Offers, Step, Steps, tag_prefix},
+            replica::{Fault, Input},
+        },
     },
 };
 
-/// Maximum offers remembered per peer, for spaces that this node may open later. The peer is
-/// asked to repeat any others when they are needed.
-pub(super) const MAX_OFFERS: usize = 4096;
+/// Maximum number of closed spaces whose offers wait on a link. Only a new link clears them.
+pub(super) const MAX_CLOSED: usize = 1024;
+/// Minimum interval between replacements of an older peer's link. If a replica has failed there,
+/// the peer ends each of its sessions at once, and the other spaces still need the link.
+const RELINK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A link to a peer.
 #[derive(Debug)]
@@ -28,14 +33,7 @@ pub(super) struct Link {
     outbox: Outbox,
     /// The peer's version of the link protocol.
     version: u8,
-    /// The tag that the peer would send to offer each local space, and the tag prefixes of active
-    /// sessions.
-    expected: BTreeMap<Tag, SpaceId>,
-    spaces: BTreeMap<TagPrefix, SpaceId>,
-    /// The peer's offers for spaces that aren't open here.
-    offers: BTreeSet<Tag>,
-    /// Whether there were too many of those to remember.
-    has_forgotten: bool,
+    offers: Offers<SpaceId>,
 }
 
 impl Driver {
@@ -64,10 +62,7 @@ impl Driver {
             key,
             outbox: Outbox::new(frames),
             version: 1,
-            expected: BTreeMap::new(),
-            spaces: BTreeMap::new(),
-            offers: BTreeSet::new(),
-            has_forgotten: false,
+            offers: Offers::new(MAX_OFFERS),
         };
         self.links.insert(peer, link);
         self.queue(&peer, Frame::Version(VERSION));
@@ -90,89 +85,93 @@ impl Driver {
         let me = self.key.public();
         let is_staying = self.spaces.get(&space).is_some_and(OpenSpace::is_open);
         let Some(link) = self.links.get_mut(peer).filter(|_| is_staying) else { return };
-        let theirs = tag(&space, &link.key, &me);
-        let is_new = link.expected.insert(theirs, space).is_none();
-        let ours = tag(&space, &me, &link.key);
-        let is_offered = link.offers.remove(&theirs);
-        if is_new && !is_offered && link.has_forgotten {
-            self.queue(peer, Frame::Recall(ours));
-        }
-        self.queue(peer, Frame::Offer(ours));
-        if is_offered {
-            self.start_session(peer, theirs);
-        }
+        let steps = link.offers.open(space, tag(&space, &link.key, &me));
+        self.take_steps(peer, steps);
     }
 
     fn on_frame(&mut self, peer: PeerId, frame: Frame) {
         let Some(link) = self.links.get_mut(&peer) else { return };
         let key = link.key;
-        match frame {
-            Frame::Offer(tag) if link.expected.contains_key(&tag) => self.start_session(&peer, tag),
-            Frame::Offer(tag) if link.offers.len() < MAX_OFFERS => drop(link.offers.insert(tag)),
-            Frame::Offer(_) => link.has_forgotten = true,
-            Frame::Version(version) => link.version = version,
-            Frame::Recall(theirs) => {
-                if let Some(space) = link.expected.get(&theirs) {
-                    let ours = tag(space, &self.key.public(), &key);
-                    self.queue(&peer, Frame::Reminder(ours));
-                }
-            }
-            Frame::Reminder(tag) if link.spaces.contains_key(&tag_prefix(&tag)) => {}
-            Frame::Reminder(tag) => self.start_session(&peer, tag),
-            Frame::Presence(front, bytes) => {
-                if let Some(space) = link.spaces.get(&front).copied() {
-                    self.on_presence_frame(space, key, &bytes);
-                }
-            }
-            Frame::End(named) => {
-                // The peer's offer may have arrived before this node had the space.
-                link.offers.retain(|tag| tag_prefix(tag) != named);
-                if let Some(space) = link.spaces.remove(&named) {
-                    self.handle(space, Input::Disconnected { peer: key });
-                    self.offer(&peer, space);
-                }
-            }
-            Frame::Message(front, bytes) => {
-                if let Some(space) = link.spaces.get(&front).copied() {
-                    self.handle(space, Input::Message { from: key, bytes: bytes.into() });
-                }
-            }
+        let is_ambiguous = link.version < VERSION
+            && matches!(frame, Frame::End(prefix) if link.offers.is_unconfirmed(prefix));
+        if is_ambiguous {
+            self.relink(peer);
         }
+        let Some(link) = self.links.get_mut(&peer) else { return };
+        let steps = match frame {
+            Frame::Offer(theirs) => link.offers.on_offer(&theirs),
+            Frame::End(prefix) => link.offers.on_end(prefix),
+            Frame::Recall(theirs) => link.offers.on_recall(&theirs),
+            Frame::Reminder(theirs) => link.offers.on_reminder(&theirs),
+            Frame::Version(version) => {
+                link.version = version;
+                return;
+            }
+            Frame::Presence(prefix, bytes) => {
+                let Some(space) = link.offers.on_message(prefix) else { return };
+                return self.on_presence_frame(space, key, &bytes);
+            }
+            Frame::Message(prefix, bytes) => {
+                let Some(space) = link.offers.on_message(prefix) else { return };
+                return self.handle(space, Input::Message { from: key, bytes: bytes.into() });
+            }
+        };
+        self.take_steps(&peer, steps);
     }
 
-    /// Starts a session with a peer that has the space.
-    fn start_session(&mut self, peer: &PeerId, theirs: Tag) {
+    fn take_steps(&mut self, peer: &PeerId, steps: Steps<SpaceId>) {
+        let Some((space, steps)) = steps else { return };
+        let Some(key) = self.links.get(peer).map(|link| link.key) else { return };
         let me = self.key.public();
-        let Some(link) = self.links.get_mut(peer) else { return };
-        let Some(space) = link.expected.get(&theirs).copied() else { return };
-        let key = link.key;
-        if link.spaces.insert(tag_prefix(&theirs), space).is_some() {
-            self.handle(space, Input::Disconnected { peer: key });
+        let ours = tag(&space, &me, &key);
+        for step in steps {
+            match step {
+                Step::Offer => self.queue(peer, Frame::Offer(ours)),
+                Step::End => self.queue(peer, Frame::End(tag_prefix(&ours))),
+                Step::Recall => self.queue(peer, Frame::Recall(ours)),
+                Step::Remind => self.queue(peer, Frame::Reminder(ours)),
+                // A full queue has dropped the link.
+                Step::Start if !self.links.contains_key(peer) => {}
+                Step::Start => self.handle(space, Input::Connected { peer: key, opens: me < key }),
+                Step::Stop => self.handle(space, Input::Disconnected { peer: key }),
+            }
         }
-        self.handle(space, Input::Connected { peer: key, opens: me < key });
     }
 
-    /// Withdraws this node's offer of a space from all peers. Each peer then resends its own offer,
-    /// which this node remembers.
+    /// Drops the link to an older peer that may or may not have used this node's offer. A wrong
+    /// guess would stall the space or end in a ban, while a new link takes a few seconds.
+    fn relink(&mut self, peer: PeerId) {
+        let now = self.now();
+        self.relinked.retain(|_, at| now.since(*at) < RELINK_INTERVAL);
+        if self.relinked.contains_key(&peer) {
+            return;
+        }
+        tracing::debug!(%peer, "older peer closed a space while offers crossed: reconnecting");
+        self.relinked.insert(peer, now);
+        self.drop_link(&peer);
+    }
+
+    /// Ends a space's sessions. Those peers then offer it again, which this node remembers.
     pub(super) fn withdraw(&mut self, space: SpaceId) {
-        let me = self.key.public();
+        let max_tracked = self.spaces.len() + MAX_CLOSED;
         for peer in self.links.keys().copied().collect::<Vec<_>>() {
-            let Some(link) = self.links.get_mut(&peer) else { continue };
-            let key = link.key;
-            let theirs = tag(&space, &key, &me);
-            link.expected.remove(&theirs);
-            let session = link.spaces.remove(&tag_prefix(&theirs));
-            self.queue(&peer, Frame::End(tag_prefix(&tag(&space, &me, &key))));
-            if session.is_some() {
-                self.handle(space, Input::Disconnected { peer: key });
+            self.end_session(&peer, space);
+            if self.links.get(&peer).is_some_and(|link| link.offers.tracked() > max_tracked) {
+                self.drop_link(&peer);
             }
         }
+    }
+
+    fn end_session(&mut self, peer: &PeerId, space: SpaceId) {
+        let Some(link) = self.links.get_mut(peer) else { return };
+        let steps = link.offers.close(&tag(&space, &link.key, &self.key.public()));
+        self.take_steps(peer, steps);
     }
 
     fn drop_link(&mut self, peer: &PeerId) {
         let Some(link) = self.links.remove(peer) else { return };
         self.congested.remove(&link.key);
-        for space in link.spaces.into_values() {
+        for space in link.offers.sessions() {
             self.handle(space, Input::Disconnected { peer: link.key });
         }
     }
@@ -235,14 +234,10 @@ impl Driver {
             let _ = self.faults.try_send(peer);
             return self.drop_link(&peer);
         }
-        let ours = tag(&space, &self.key.public(), key);
-        let theirs = tag_prefix(&tag(&space, key, &self.key.public()));
-        let Some(link) = self.links.get_mut(&peer) else { return };
-        link.spaces.remove(&theirs);
-        self.queue(&peer, Frame::End(tag_prefix(&ours)));
+        self.end_session(&peer, space);
         // A failed replica would close the next session too, without end.
         if self.spaces.get(&space).is_some_and(|open| !open.replica.has_failed()) {
-            self.queue(&peer, Frame::Offer(ours));
+            self.offer(&peer, space);
         }
     }
 }

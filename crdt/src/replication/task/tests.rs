@@ -3,6 +3,7 @@
 mod many_spaces;
 mod partitions;
 mod removal;
+mod reopening;
 mod repair;
 mod restarts;
 

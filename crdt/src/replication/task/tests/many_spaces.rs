@@ -1,7 +1,7 @@
 //! Many spaces on one link.
 
 use super::*;
-use crate::replication::{outbox::MAX_UNSENT, task::peers::MAX_OFFERS};
+use crate::replication::{outbox::MAX_UNSENT, proto::offers::MAX_OFFERS, task::peers::MAX_CLOSED};
 
 /// Opens a space without listing it, which would take a sync of the disk.
 fn add(side: &mut Side, number: u32) -> SpaceId {
@@ -91,4 +91,17 @@ async fn spaces_take_turns_on_a_congested_link() {
     }
     assert_eq!(one.driver.resume_paused(), None);
     assert!(spaces.iter().all(|space| other.driver.spaces[space].replica.rows().len() == 1));
+}
+
+#[tokio::test]
+async fn a_link_is_replaced_once_it_tracks_too_many_closed_spaces() {
+    let home = tempfile::tempdir().unwrap();
+    let [mut one, _other] = two(home.path());
+    for number in (0..).take(MAX_CLOSED + 1) {
+        assert_eq!(one.driver.links.len(), 1);
+        let space = add(&mut one, number);
+        one.driver.spaces.remove(&space);
+        one.driver.withdraw(space);
+    }
+    assert!(one.driver.links.is_empty());
 }
