@@ -33,8 +33,6 @@ struct History {
     draw: Draw,
     /// The devices that anybody has ever removed.
     removed: BTreeSet<usize>,
-    /// The devices whose grants depend on the admin.
-    grantees: BTreeSet<usize>,
     /// Whether the friend has gone offline for good.
     has_friend_left: bool,
     writes: BTreeMap<u8, Write>,
@@ -115,9 +113,7 @@ impl History {
         }
         if self.draw.chance(0.3) {
             let role = *self.draw.pick(&[Role::Reader, Role::Writer]).unwrap();
-            if self.network.change(by, member, Change::Grant(role)) && by == ADMIN {
-                self.grantees.insert(member);
-            }
+            self.network.change(by, member, Change::Grant(role));
         }
     }
 
@@ -146,13 +142,7 @@ impl History {
         for (step, write) in self.writes.iter().filter(|(_, of)| !self.removed.contains(&of.by)) {
             let is_replaced = self.writes.values().any(|other| other.over.contains(step));
             assert!(!write.is_put || is_replaced || values.contains(step), "{step} is lost");
-            // The manual names these two ways in which an overwritten value can return.
-            let is_reissued = |by| self.grantees.contains(&by) && self.removed.contains(&ADMIN);
-            let is_unattended = write.by == FRIEND && self.has_friend_left;
-            for back in write.over.intersection(&values) {
-                let is_known = is_reissued(write.by) || is_reissued(self.writes[back].by);
-                assert!(is_known || is_unattended, "{back} is back after {step}");
-            }
+            assert!(write.over.is_disjoint(&values), "one of {values:?} is back after {step}");
         }
     }
 }
@@ -162,7 +152,6 @@ fn history(run: Run) -> Outcome {
         network: Network::new(),
         draw: run.draw,
         removed: BTreeSet::new(),
-        grantees: [GUEST].into(),
         has_friend_left: false,
         writes: BTreeMap::new(),
         added: [0; DEVICES],

@@ -26,6 +26,7 @@ mod revocation;
 pub mod salvage;
 mod shelf;
 mod spares;
+mod traces;
 mod walk;
 
 use std::{
@@ -47,8 +48,9 @@ pub use self::{
 };
 pub(crate) use self::{
     document_log::{DocumentLog, Source, visit_entries},
-    overwrites::Overwrites,
+    overwrites::Revoked,
     spares::spare_with,
+    traces::has_proof,
 };
 use super::{
     entry::{Authority, Checked, Collection, Entry, Header, Kind, Payload},
@@ -96,7 +98,8 @@ pub struct EntryStore<R> {
     /// The position up to which entries are checked against [`restated`] values.
     checked: Option<Position>,
     spares: spares::Spares,
-    revoked: overwrites::Revoked,
+    traces: traces::Traces,
+    revoked: Revoked,
 }
 
 impl<R: Rows> EntryStore<R> {
@@ -125,7 +128,8 @@ impl<R: Rows> EntryStore<R> {
             discarded: discarded::read(&rows)?,
             checked: restated::read(&rows)?,
             spares: spares::Spares::read(&rows)?,
-            revoked: overwrites::Revoked::default(),
+            traces: traces::Traces::read(&rows)?,
+            revoked: Revoked::default(),
             rows,
             catalog,
             last,
@@ -387,6 +391,7 @@ impl<R: Rows> EntryStore<R> {
         if header.access().is_some() {
             self.rows.put(layout::operation(local, tip), Vec::new())?;
         }
+        self.note_overwrites(entry)?;
         self.put_changes(local, entry, self.last)?;
         self.note_origin(entry)?;
         self.rows.put(layout::last_position().to_vec(), layout::header_value(self.last, &[]))

@@ -27,7 +27,7 @@ pub(super) fn problem(warning: &Warning) -> Problem {
         }
         Warning::Waiting { .. } => (ProblemKind::Clock, None),
         Warning::Twin => (ProblemKind::DuplicateKey, None),
-        Warning::NearLimit(_) => (ProblemKind::Limit, None),
+        Warning::NearLimit(_) | Warning::RevokedTooMuch { .. } => (ProblemKind::Limit, None),
         Warning::Expelled => (ProblemKind::Expelled, None),
         Warning::Demoted { .. } => (ProblemKind::Demoted, None),
         Warning::NoRole => (ProblemKind::NoRole, None),
@@ -96,6 +96,12 @@ fn describe(warning: &Warning, now: Wall) -> String {
             "peer {} runs an older release, which doesn't report expulsions, and may show \
              documents differently after a removal, migration or deletion: upgrade it",
             peer_id(peer)
+        ),
+        Warning::RevokedTooMuch { author } => format!(
+            "a removal revoked more than 64 MiB, and this node didn't keep all entries of {}: if \
+             that removal lapses, or overwritten values return, import an archive from before it \
+             on a node that may write",
+            peer_id(author)
         ),
         Warning::Twin => {
             "another node is writing with this node's key, which is unsupported and may lose \

@@ -299,7 +299,9 @@ impl Host {
             }
             Message::Entry { header, .. } => {
                 let id = Header::decode(header).expect("honest headers are read").id();
-                if !self.is_synced(&id) {
+                // A revoked entry that is handed over for a repair is in a row of its own.
+                let proof = [&[30, 1][..], id.hash.as_bytes()].concat();
+                if !self.is_synced(&id) && !self.replica.base_mut().contains_key(&proof) {
                     self.violated(format!("{id:?} is sent"));
                 }
             }

@@ -240,3 +240,70 @@ fn an_edit_takes_along_what_was_written_with_the_clock_ahead() {
     network.heal(&[OWNER, PHONE]);
     assert_eq!(network.devices[OWNER].letters(), "abc");
 }
+
+/// Gives a device the entries of another, which learns nothing in return.
+fn tell(network: &mut Network, from: usize, to: usize) {
+    let archive = network.devices[from].replica.base_mut().clone();
+    network.devices[to].import(archive);
+    network.rest();
+}
+
+#[test]
+fn an_absent_members_deletion_holds_in_any_order_of_arrival() {
+    let orders = [[FRIEND, OWNER, PHONE], [PHONE, OWNER, FRIEND], [OWNER, PHONE, FRIEND]];
+    for (holder, order) in [SERVER, ADMIN].into_iter().flat_map(|to| orders.map(|of| (to, of))) {
+        let mut network = Network::new();
+        network.devices[OWNER].edit(map(), Action::Put(vec![1]));
+        tell(&mut network, OWNER, PHONE);
+        // Only the first of these entries names the owner's value.
+        network.devices[PHONE].edit(map(), Action::Put(vec![2]));
+        network.devices[PHONE].edit(counter(), Action::Add(1));
+        network.devices[PHONE].edit(map(), Action::Put(vec![3]));
+        tell(&mut network, PHONE, FRIEND);
+        network.devices[FRIEND].edit(map(), Action::Remove);
+        network.change(OWNER, PHONE, Change::Remove);
+        for from in order {
+            tell(&mut network, from, holder);
+            network.devices[holder].restart(false);
+        }
+        let late = healed(&mut network, &[OWNER, holder]);
+        assert_eq!((late.values().len(), late.total()), (0, 0), "{holder} hears {order:?}");
+    }
+}
+
+#[test]
+fn a_removed_member_deletes_nothing_by_signing_another_past() {
+    let mut network = Network::new();
+    network.devices[PHONE].edit(counter(), Action::Add(1));
+    let backup = network.devices[PHONE].replica.clone();
+    for value in [1, 2] {
+        network.devices[PHONE].edit(map(), Action::Put(vec![value]));
+    }
+    tell(&mut network, PHONE, FRIEND);
+    network.devices[FRIEND].edit(map(), Action::Remove);
+    network.devices[OWNER].edit(map(), Action::Put(vec![3]));
+    network.devices[PHONE].replica = backup;
+    tell(&mut network, OWNER, PHONE);
+    network.devices[PHONE].edit(map(), Action::Remove);
+    network.change(OWNER, PHONE, Change::Remove);
+    network.meet(OWNER, FRIEND);
+    tell(&mut network, PHONE, FRIEND);
+    assert_eq!(healed(&mut network, &[OWNER, FRIEND]).values(), [3].into());
+}
+
+#[test]
+fn a_reissued_value_yields_to_a_write_that_its_author_never_sees() {
+    for action in [Action::Remove, Action::Put(vec![2])] {
+        let mut network = Network::new();
+        network.admit_guest();
+        network.devices[GUEST].edit(map(), Action::Put(vec![1]));
+        network.meet(GUEST, FRIEND);
+        network.devices[FRIEND].edit(map(), action);
+        let expected = network.devices[FRIEND].values();
+        network.change(OWNER, ADMIN, Change::Remove);
+        network.change(OWNER, GUEST, Change::Grant(Role::Writer));
+        network.meet(OWNER, GUEST);
+        assert_eq!(network.devices[OWNER].values(), [1].into());
+        assert_eq!(healed(&mut network, &[OWNER, FRIEND]).values(), expected);
+    }
+}

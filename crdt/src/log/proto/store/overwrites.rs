@@ -4,6 +4,9 @@
 //! member overwrites a value, and a second member then deletes the key. The deletion names the new
 //! value alone. If the overwrite is revoked, nothing removes the old value any more, and the second
 //! member's deletion is lost. The same holds for sets, counters and registers.
+//!
+//! A value that is reissued gets a new dot, so a deletion of its *original* would be lost too. A
+//! reissued value names its original, which is in the feed with the previous incarnation number.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,32 +17,32 @@ use super::EntryStore;
 use crate::log::proto::{
     entry::{Collection, Entry},
     id::{Dot, FeedId, Position},
-    map::{Batch, Change, Op},
+    map::{Change, Op},
     rows::Rows,
 };
 
-/// Maximum number of dots that are remembered of the operations revoked at once.
-const MAX_DOTS: usize = 1 << 18;
-/// Maximum size of the entries that are remembered whole.
-const MAX_BYTES: usize = 64 << 20;
+/// Maximum size of the entries revoked at once that are remembered whole. Tests use a lower limit.
+const MAX_BYTES: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
+/// How many reissues in a row a replica may have missed, and still recognize an original.
+const MAX_REISSUES: u64 = 8;
 
-type Key = (Collection, Vec<u8>);
-
-/// An operation without its key and value.
-#[derive(Clone, Debug)]
+/// A remaining operation without its key and value.
+#[derive(Debug)]
 struct Step {
     over: Vec<Dot>,
+    originals: Vec<Dot>,
     has_value: bool,
-    is_revoked: bool,
 }
+
+type Steps = BTreeMap<Dot, Step>;
 
 /// The entries that access control has just revoked.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Revoked {
     pub(crate) feeds: BTreeSet<FeedId>,
-    keys: BTreeMap<Key, Vec<(Dot, Step)>>,
-    dots: usize,
     pub(crate) entries: Vec<Entry>,
+    /// The feeds with entries that didn't fit in `entries`.
+    pub(crate) cut: BTreeSet<FeedId>,
     bytes: usize,
 }
 
@@ -50,12 +53,8 @@ impl Revoked {
         self.bytes = self.bytes.saturating_add(bytes);
         if self.bytes <= MAX_BYTES {
             self.entries.push(entry.clone());
-        }
-        for (key, dot, step) in steps(entry, true) {
-            self.dots = self.dots.saturating_add(1 + step.over.len());
-            if self.dots <= MAX_DOTS {
-                self.keys.entry(key).or_insert_with(|| Vec::with_capacity(1)).push((dot, step));
-            }
+        } else {
+            self.cut.insert(entry.header().feed());
         }
     }
 }
@@ -67,6 +66,21 @@ pub(crate) struct Overwrites {
     /// The feeds that can't carry the operations: a feed's operation removes that feed's own value
     /// at the key, and these feeds have one that must stay.
     pub(crate) unfit: BTreeSet<FeedId>,
+    /// The number of each feed's last revoked entry that the operations follow from.
+    pub(crate) grounds: BTreeMap<FeedId, u64>,
+    /// The offered entries that were traced.
+    pub(crate) accepted: Vec<Entry>,
+    /// The number of entries and operations that the search read.
+    pub(crate) cost: u32,
+}
+
+/// Returns an entry's operations on maps, sets, counters and registers, with their dots.
+pub(super) fn ops(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
+    let id = entry.header().id();
+    (0..).zip(entry.payload().ops()).filter_map(move |(index, (collection, bytes))| {
+        let op = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind()))?;
+        Some((id.dot(index), collection, op))
+    })
 }
 
 impl<R: Rows> EntryStore<R> {
@@ -75,87 +89,139 @@ impl<R: Rows> EntryStore<R> {
         mem::take(&mut self.revoked)
     }
 
-    /// Returns the operations that uphold what remaining members wrote over revoked values. Reads
-    /// all entries if any operation on a map was revoked, as the rebuild of that map does.
-    pub(crate) fn overwrites(&self, revoked: Revoked) -> Result<Overwrites, R::Error> {
-        let mut overwrites = Overwrites::default();
-        let mut keys = revoked.keys;
-        if keys.is_empty() {
-            return Ok(overwrites);
-        }
-        self.visit_steps(|key, dot, step| {
-            if let Some(of_key) = keys.get_mut(&key) {
-                of_key.push((dot, step));
+    /// Returns the operations that are missing to uphold what remaining members wrote over revoked
+    /// values. Reads all entries, as the rebuild of a map does, and again if there is such a write.
+    pub(crate) fn overwrites(&mut self) -> Result<Overwrites, R::Error> {
+        let accepted = self.accept_awaited()?;
+        let mut keys = BTreeMap::new();
+        let cost = self.visit_steps(|collection, key, _, step| {
+            if self.is_any_revoked(collection, key, &step.over)? {
+                keys.insert((*collection, key.to_vec()), Vec::new());
             }
+            Ok(())
         })?;
-        for ((collection, key), of_key) in keys {
-            let of_key: BTreeMap<Dot, Step> = of_key.into_iter().collect();
-            let dots = Vec::from_iter(overwritten(&of_key));
-            if dots.is_empty() {
+        let mut found = Overwrites { accepted, cost, ..Overwrites::default() };
+        if keys.is_empty() {
+            return Ok(found);
+        }
+        self.visit_steps(|collection, key, dot, step| {
+            if let Some(steps) = keys.get_mut(&(*collection, key.to_vec())) {
+                steps.push((dot, step));
+            }
+            Ok(())
+        })?;
+        for ((collection, key), steps) in keys {
+            self.search_key(&collection, &key, &steps.into_iter().collect(), &mut found)?;
+        }
+        Ok(found)
+    }
+
+    /// Follows the remaining operations on one key through the traces.
+    fn search_key(
+        &mut self,
+        collection: &Collection,
+        key: &[u8],
+        steps: &Steps,
+        found: &mut Overwrites,
+    ) -> Result<(), R::Error> {
+        let named: BTreeSet<Dot> = steps.values().flat_map(|step| &step.over).copied().collect();
+        let mut open: Vec<Dot> = named.iter().copied().collect();
+        let mut reached = BTreeSet::new();
+        let mut followed = BTreeMap::new();
+        while let Some(dot) = open.pop() {
+            if !reached.insert(dot) || steps.contains_key(&dot) {
                 continue;
             }
-            let stays = |dot: &Dot, step: &Step| step.has_value && dots.binary_search(dot).is_err();
-            let last: BTreeMap<FeedId, bool> =
-                of_key.iter().map(|(dot, step)| (dot.feed, stays(dot, step))).collect();
-            let unfit = last.into_iter().filter_map(|(feed, stays)| stays.then_some(feed));
-            overwrites.unfit.extend(unfit);
-            let ops = Op::all(&key, &dots, Change::Remove).expect("the key is from an operation");
-            overwrites.ops.extend(ops.iter().map(|op| (collection, op.encode())));
+            found.accepted.extend(self.accept_offer(dot)?);
+            let done = followed.get(&dot.feed).copied();
+            if done < Some(dot) && self.has_trace(collection, key, &dot)? {
+                followed.insert(dot.feed, dot);
+                // An operation also replaces its own feed's earlier ones, without naming them.
+                open.extend(self.named_by_traces(collection, key, done, dot)?);
+                let previous = steps.range(..dot).next_back().filter(|(_, step)| step.has_value);
+                open.extend(previous.map(|(own, _)| *own).filter(|own| own.feed == dot.feed));
+            }
         }
-        Ok(overwrites)
+        let last: BTreeMap<_, _> = steps.iter().map(|(dot, of)| (dot.feed, (*dot, of))).collect();
+        for (dot, step) in last.values() {
+            let is_replaced =
+                |old: &Dot| reached.range(*old..).next().is_some_and(|by| by.feed == old.feed);
+            if step.originals.iter().any(is_replaced) {
+                reached.insert(*dot);
+            }
+        }
+        // Revoked dots are named too: they may count again, or lead further on another replica.
+        let dots: Vec<Dot> = reached.difference(&named).copied().collect();
+        if dots.is_empty() {
+            return Ok(());
+        }
+        let staying = last.values().filter(|(dot, step)| step.has_value && !reached.contains(dot));
+        found.unfit.extend(staying.map(|(dot, _)| dot.feed));
+        for (feed, dot) in followed {
+            let number = found.grounds.entry(feed).or_default();
+            *number = dot.number.max(*number);
+        }
+        let ops = Op::all(key, &dots, Change::Remove).expect("the key is from an operation");
+        found.ops.extend(ops.iter().map(|op| (*collection, op.encode())));
+        Ok(())
     }
 
-    /// Returns the dots of a feed that remaining operations name. Reads all entries.
-    pub(crate) fn removed_dots_of(&self, feed: &FeedId) -> Result<BTreeSet<Dot>, R::Error> {
-        let mut dots = BTreeSet::new();
-        self.visit_steps(|_, _, step| {
-            dots.extend(step.over.into_iter().filter(|dot| dot.feed == *feed));
-        })?;
-        Ok(dots)
+    /// Whether one of a key's dots is traced, is offered, or may have been reissued.
+    pub(super) fn is_any_revoked(
+        &self,
+        collection: &Collection,
+        key: &[u8],
+        dots: &[Dot],
+    ) -> Result<bool, R::Error> {
+        for dot in dots {
+            let is_known = |later| {
+                let incarnation = dot.feed.incarnation.wrapping_add(later);
+                self.known(&FeedId { incarnation, ..dot.feed }).is_some()
+            };
+            let is_reissued = self.holds_none_of(&dot.feed) && (1..=MAX_REISSUES).any(is_known);
+            if is_reissued || self.is_offered(dot) || self.has_trace(collection, key, dot)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
-    /// Visits the operations on maps of all entries that take effect.
-    fn visit_steps(&self, mut visit: impl FnMut(Key, Dot, Step)) -> Result<(), R::Error> {
+    fn holds_none_of(&self, feed: &FeedId) -> bool {
+        self.known(feed).is_none_or(|known| known.feed().tips().is_empty())
+    }
+
+    /// Visits the operations on maps of all entries that take effect, and returns the cost.
+    fn visit_steps(
+        &self,
+        mut visit: impl FnMut(&Collection, &[u8], Dot, Step) -> Result<(), R::Error>,
+    ) -> Result<u32, R::Error> {
+        let mut cost = 0_u32;
         for found in self.order(Position::ZERO) {
             let (_, local, tip) = found?;
+            cost = cost.saturating_add(1);
             if self.counts(local, tip)?
                 && let Some(entry) = self.entry(local, tip)?
             {
-                steps(&entry, false).into_iter().for_each(|(key, dot, step)| visit(key, dot, step));
+                for (dot, collection, op) in ops(&entry) {
+                    cost = cost.saturating_add(1);
+                    visit(collection, op.key(), dot, self.step_of(dot.feed, &op))?;
+                }
             }
         }
-        Ok(())
+        Ok(cost)
     }
-}
 
-fn steps(entry: &Entry, is_revoked: bool) -> Vec<(Key, Dot, Step)> {
-    let batch = Batch::of(entry, Position::ZERO);
-    let steps = batch.ops().iter().filter_map(|placed| {
-        let op = Op::decode(placed.bytes).ok().filter(|op| op.fits(placed.collection.kind()))?;
+    fn step_of(&self, mut feed: FeedId, op: &Op) -> Step {
         let has_value = *op.change() != Change::Remove;
-        let step = Step { over: op.over().to_vec(), has_value, is_revoked };
-        Some(((placed.collection, op.key().to_vec()), batch.entry().dot(placed.index), step))
-    });
-    steps.collect()
-}
-
-/// Returns the dots of one key that remaining operations remove by way of revoked ones.
-fn overwritten(steps: &BTreeMap<Dot, Step>) -> BTreeSet<Dot> {
-    let revoked = |dot: &Dot| steps.get(dot).filter(|step| step.is_revoked);
-    let remaining = steps.values().filter(|step| !step.is_revoked);
-    let named = remaining.flat_map(|step| &step.over);
-    let mut open: Vec<Dot> = named.filter(|dot| revoked(dot).is_some()).copied().collect();
-    let mut reached = BTreeSet::new();
-    while let Some(dot) = open.pop() {
-        if reached.insert(dot)
-            && let Some(step) = revoked(&dot)
-        {
-            // An operation also removes its own feed's previous value, without naming it.
-            let previous = steps.range(..dot).next_back().map(|(previous, _)| *previous);
-            open.extend(previous.filter(|previous| previous.feed == dot.feed));
-            open.extend(&step.over);
+        let mut step = Step { over: op.over().to_vec(), originals: Vec::new(), has_value };
+        loop {
+            feed.incarnation = feed.incarnation.wrapping_sub(1);
+            match step.over.iter().rposition(|dot| dot.feed == feed) {
+                Some(at) if has_value && self.holds_none_of(&feed) => {
+                    step.originals.push(step.over.remove(at));
+                }
+                _ => return step,
+            }
         }
     }
-    reached.retain(|dot| revoked(dot).is_none());
-    reached
 }

@@ -205,6 +205,7 @@ impl<R: Rows> EntryStore<R> {
     ) -> Result<Option<Entry>, R::Error> {
         let Some(entry) = self.entry(local, tip)? else { return Ok(None) };
         self.keep_spares(&entry, searched)?;
+        self.trace(&entry)?;
         self.revoked.add(&entry);
         Ok(Some(entry))
     }
@@ -234,7 +235,10 @@ impl<R: Rows> EntryStore<R> {
         let Some(entry) = self.entry(local, tip)? else { return Ok(()) };
         let Some(at) = self.position(&entry.header().id())? else { return Ok(()) };
         match counts {
-            true => self.put_changes(local, &entry, at)?,
+            true => {
+                self.note_overwrites(&entry)?;
+                self.put_changes(local, &entry, at)?;
+            }
             false => self.drop_changes(&entry, at)?,
         }
         self.make_all_stale(&entry, at)

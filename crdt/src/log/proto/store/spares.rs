@@ -110,9 +110,10 @@ impl<R: Rows> EntryStore<R> {
         Ok(())
     }
 
-    /// Returns the spare with this entry hash.
+    /// Returns the spare or the [proof](super::traces) with this entry hash.
     pub(crate) fn spare(&self, space: &SpaceId, hash: &Hash) -> Result<Option<Entry>, R::Error> {
-        Ok(self.rows.get(&layout::spare(hash))?.and_then(|bytes| copy::decode(space, &bytes)))
+        let Some(bytes) = self.rows.get(&layout::spare(hash))? else { return self.proof(hash) };
+        Ok(copy::decode(space, &bytes))
     }
 
     /// Deletes the spares and shelved entries of a deleted document.
@@ -129,6 +130,7 @@ impl<R: Rows> EntryStore<R> {
     /// [forgotten](Self::forget_offered).
     pub(crate) fn offer_spare(&mut self, entry: Entry) {
         let entry = Arc::new(entry);
+        self.traces.offer(&entry);
         let header_bytes = entry.header().encode().len();
         self.spares.offered_bytes += header_bytes + entry.payload().as_bytes().len();
         for document in documents::of(&entry).copied() {
@@ -144,6 +146,7 @@ impl<R: Rows> EntryStore<R> {
     }
 
     pub(crate) fn forget_offered(&mut self) {
+        self.traces.forget_offered();
         self.spares.offered.clear();
         self.spares.offered_bytes = 0;
     }

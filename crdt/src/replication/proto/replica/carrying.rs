@@ -6,18 +6,19 @@
 //! - It [copies](crate::proto::document::change::copy) the revoked entries that remaining document
 //!   changes depend on. If it may not write, it sends them to its peers instead. They reject those
 //!   entries, but copy or forward the ones that they need too.
-//! - It removes again the map values that were overwritten by way of revoked operations.
+//! - It [removes again](overwriting) the map values that were overwritten by way of revoked
+//!   operations, or likewise sends those to its peers.
 //! - It [reissues](super::reissuing) its own entries if they were revoked with its grant.
 //! - It [shelves](shelving) other authors' entries if their removal can lapse.
 //!
 //! Several replicas may do the same repair, which has the effect of one.
 
 mod early;
+mod overwriting;
 mod shelving;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    mem,
     time::Duration,
 };
 
@@ -28,11 +29,10 @@ use crate::log::proto::{
     access::FeedStatus,
     change::copy,
     directory,
-    entry::{Collection, Draft, Header, Kind, Payload},
+    entry::{Collection, Draft, Header, Payload},
     id::{FeedId, Position},
     rows::Base,
     space::Role,
-    store::Overwrites,
 };
 
 /// The minimum interval between checks that peers cause. A check reads a document's whole log.
@@ -45,6 +45,7 @@ const OFFER_LIFETIME: Duration = Duration::from_secs(600);
 pub(super) struct Carrying {
     next_check: Option<Time>,
     offers_expire: Option<Time>,
+    search: Option<overwriting::Search>,
     /// The hashes of the spares that need a copy which this node can't write, with the log position
     /// at which that was found.
     uncopied: BTreeMap<Collection, (Position, Vec<Hash>)>,
@@ -58,27 +59,25 @@ impl<B: Base> Replica<B> {
     /// Makes the repairs that an input calls for.
     pub(super) fn carry(&mut self, now: Time) -> Result<(), B::Error> {
         self.carry_early(now)?;
-        let mut revoked = self.store.take_revoked();
-        self.shelve(mem::take(&mut revoked.entries))?;
+        let revoked = self.store.take_revoked();
+        self.keep_revoked(now, &revoked)?;
         // An author can evict its own open feeds at will, which mustn't cost a search each time.
         let is_removal = revoked.feeds.iter().any(|feed| !self.is_open(feed));
         let is_access_changed = is_removal || self.carrying.access_ops != self.access.len();
         if is_access_changed {
             self.review_shelf(now)?;
-        }
-        if is_removal && self.may_write() {
-            let overwrites = self.store.overwrites(revoked)?;
-            self.write_overwrites(now, overwrites)?;
-        }
-        if is_access_changed {
             self.carrying.access_ops = self.access.len();
             self.reissue(now)?;
+            if self.store.lacks_repairs() {
+                self.store.request_search()?;
+            }
             for document in self.carrying.uncopied.keys() {
                 self.store.set_unchecked(*document)?;
             }
         }
         let ends_offers = !self.store.has_room_for_offers()
             || self.carrying.offers_expire.is_some_and(|at| at <= now);
+        self.repair_maps(now, is_access_changed || ends_offers)?;
         let is_due = self.check_due().is_some_and(|at| at <= now);
         if self.store.take_urgent() || is_removal || is_due || ends_offers {
             for document in self.store.unchecked().clone() {
@@ -95,7 +94,8 @@ impl<B: Base> Replica<B> {
 
     /// Returns when [`carry`](Self::carry) has work to do without further input.
     pub(super) fn carry_due(&self) -> Option<Time> {
-        self.check_due().into_iter().chain(self.carrying.offers_expire).min()
+        let all = [self.check_due(), self.search_due(), self.carrying.offers_expire];
+        all.into_iter().flatten().min()
     }
 
     fn check_due(&self) -> Option<Time> {
@@ -135,14 +135,6 @@ impl<B: Base> Replica<B> {
         self.store.set_checked(&document, !is_copied)
     }
 
-    fn write_overwrites(&mut self, now: Time, overwrites: Overwrites) -> Result<(), B::Error> {
-        if self.own.feed.is_none_or(|own| !overwrites.unfit.contains(&own)) {
-            return self.write_ops(now, overwrites.ops).map(drop);
-        }
-        let feed = self.new_feed_id(now, self.own.key.public());
-        self.write_aside(now, feed, self.wall(now), overwrites.ops).map(drop)
-    }
-
     /// Appends operations to the local feed. Returns whether all were admitted.
     fn write_ops(
         &mut self,
@@ -164,7 +156,7 @@ impl<B: Base> Replica<B> {
     }
 
     /// Holds on to an entry from a member or an archive if access control bars it, in case a
-    /// document needs its changes.
+    /// remaining member has built on it.
     pub(super) fn hold_if_revoked(&mut self, now: Time, header: &[u8], payload: &[u8]) {
         if self.access.is_empty() || !self.store.has_room_for_offers() {
             return;
@@ -175,9 +167,7 @@ impl<B: Base> Replica<B> {
             return;
         }
         let Ok(payload) = Payload::decode(payload.to_vec()) else { return };
-        if payload.groups().iter().any(|group| group.collection().kind() == Kind::Document)
-            && let Some(entry) = copy::verify(&self.space, header, payload)
-        {
+        if let Some(entry) = copy::verify(&self.space, header, payload) {
             self.store.offer_spare(entry);
             self.carrying.offers_expire = Some(now + OFFER_LIFETIME);
         }

@@ -7,8 +7,6 @@
 //! existence of that feed records that the work is done. Its bytes depend only on the revoked
 //! entries and the grant, so a restored backup that writes it once more doesn't fork it.
 
-use std::collections::BTreeSet;
-
 use aether_core::Time;
 
 use super::{Replica, carrying::drafts};
@@ -17,7 +15,7 @@ use crate::log::proto::{
     change::copy,
     entry::{AccessOp, Authority, Collection, Entry, Kind},
     id::{Dot, EntryId, FeedId, Position},
-    map::{Batch, Change, Op},
+    map::{Batch, Change, MAX_OVER, Op},
     rows::Base,
     time::Wall,
 };
@@ -38,47 +36,29 @@ impl<B: Base> Replica<B> {
             if self.store.known(&new).is_some() || !self.is_in_good_standing(new)? {
                 continue;
             }
-            let removed = self.store.removed_dots_of(&old)?;
-            let mut removals = Vec::new();
             for id in self.store.set_aside(&old)? {
                 let Some(entry) = self.store.staged(&id)? else { continue };
-                removals.extend(self.reissue_entry(now, new, &entry, &removed)?);
+                self.reissue_entry(now, new, &entry)?;
             }
-            let aside = self.new_feed_id(now, old.author);
-            self.write_aside(now, aside, self.wall(now), removals)?;
         }
         Ok(())
     }
 
-    /// Writes a revoked entry anew. Its values get new dots, so this returns operations that remove
-    /// the values whose old dots others have `removed`.
-    fn reissue_entry(
-        &mut self,
-        now: Time,
-        feed: FeedId,
-        entry: &Entry,
-        removed: &BTreeSet<Dot>,
-    ) -> Result<Ops, B::Error> {
+    /// Writes a revoked entry anew.
+    fn reissue_entry(&mut self, now: Time, feed: FeedId, entry: &Entry) -> Result<(), B::Error> {
         let wall = entry.header().time().wall();
         let batch = Batch::of(entry, Position::ZERO);
-        let ops = batch.ops().iter().map(|placed| (placed.collection, placed.bytes.to_vec()));
-        let mut removals = Vec::new();
-        if let Some(id) = self.write_aside(now, feed, wall, ops.collect())? {
-            for (index, placed) in (0..).zip(batch.ops()) {
-                if removed.contains(&batch.entry().dot(placed.index))
-                    && let Ok(op) = Op::decode(placed.bytes)
-                    && let Ok(removal) = Op::new(op.key(), [id.dot(index)], Change::Remove)
-                {
-                    removals.push((placed.collection, removal.encode()));
-                }
-            }
-        }
+        let ops = batch.ops().iter().flat_map(|placed| {
+            let ops = naming_original(placed.bytes, batch.entry().dot(placed.index));
+            ops.into_iter().map(|op| (placed.collection, op))
+        });
+        self.write_aside(now, feed, wall, ops.collect())?;
         let collections = entry.payload().groups().iter().map(|group| *group.collection());
         for document in collections.filter(|collection| collection.kind() == Kind::Document) {
             let copy = copy::ops(entry).into_iter().map(|op| (document, op));
             self.write_aside(now, feed, wall, copy.collect())?;
         }
-        Ok(removals)
+        Ok(())
     }
 
     /// Whether this node may start a feed without overriding a removal.
@@ -120,4 +100,19 @@ impl<B: Base> Replica<B> {
         }
         Ok(last)
     }
+}
+
+/// Makes a value name its original dot, so that any replica can tell when it was overwritten there.
+fn naming_original(bytes: &[u8], original: Dot) -> Vec<Vec<u8>> {
+    let Some(op) = Op::decode(bytes).ok().filter(|op| *op.change() != Change::Remove) else {
+        return vec![bytes.to_vec()];
+    };
+    let mut over = [op.over(), &[original]].concat();
+    // If the dots need several operations, this author's latest ones stay with the value.
+    over.sort_by_key(|dot| (dot.feed.author == original.feed.author, *dot));
+    let (surplus, over) = over.split_at(over.len().saturating_sub(MAX_OVER));
+    let parts = [(surplus, Change::Remove), (over, op.change().clone())];
+    let parts = parts.into_iter().filter(|(dots, _)| !dots.is_empty());
+    let ops = parts.map(|(dots, change)| Op::new(op.key(), dots.to_vec(), change));
+    ops.map(|op| op.expect("the key and value were decoded").encode()).collect()
 }

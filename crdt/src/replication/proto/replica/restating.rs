@@ -64,7 +64,11 @@ impl<B: Base> Replica<B> {
 
     /// Writes removals to a feed of their own, since in the local feed they would also remove its
     /// values. That feed ends when the replica is closed.
-    fn withdraw(&mut self, now: Time, ops: Vec<(Collection, Vec<u8>)>) -> Result<(), B::Error> {
+    pub(super) fn withdraw(
+        &mut self,
+        now: Time,
+        ops: Vec<(Collection, Vec<u8>)>,
+    ) -> Result<(), B::Error> {
         let goes_on = |last: &EntryId| {
             self.store.known(&last.feed).is_some_and(|known| ends_with(known.feed(), last))
         };

@@ -281,6 +281,11 @@ pub enum Warning {
     },
     /// Three quarters or more of a limit are used up.
     NearLimit(super::Usage),
+    /// A removal revoked more entries than this node keeps in case they are needed again.
+    RevokedTooMuch {
+        /// The author of entries that weren't kept.
+        author: PublicKey,
+    },
 }
 
 /// The outcome of offering records.

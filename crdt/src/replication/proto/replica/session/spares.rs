@@ -1,4 +1,4 @@
-//! Sending the revoked entries that documents need, but that this node may not copy.
+//! Sending the revoked entries that call for a repair which this node may not write.
 //!
 //! They travel as ordinary entries, once per session, after the removal and the changes that depend
 //! on them. The peer rejects them, and [holds on to them](Replica::hold_if_revoked).
@@ -26,7 +26,7 @@ pub(super) struct SpareQueue {
 impl<B: Base> Replica<B> {
     /// Queues the spares that lack a copy, at the end of a comparison.
     pub(super) fn queue_spares(&mut self, peer: PublicKey) -> Result<(), B::Error> {
-        let uncopied = self.uncopied();
+        let uncopied = [self.uncopied(), self.unrepaired()?].concat();
         if let Some(Session { spares, .. }) = self.sessions.get_mut(&peer) {
             spares.unsent.extend(uncopied.into_iter().filter(|hash| spares.seen.insert(*hash)));
         }
