@@ -14,6 +14,7 @@
 //! Several replicas may do the same repair, which has the effect of one.
 
 mod early;
+mod expelling;
 mod overwriting;
 mod shelving;
 
@@ -33,6 +34,7 @@ use crate::log::proto::{
     id::{FeedId, Position},
     rows::Base,
     space::Role,
+    time::{Hybrid, Wall},
 };
 
 /// The minimum interval between checks that peers cause. A check reads a document's whole log.
@@ -53,12 +55,15 @@ pub(super) struct Carrying {
     access_ops: usize,
     /// The documents whose [early] entries were copied, with the local feed at the time.
     early_copied: BTreeSet<(FeedId, Collection)>,
+    /// The time of the latest own entry, and the clock, when [removals](expelling) were repeated.
+    repeated: Option<(Hybrid, Wall)>,
 }
 
 impl<B: Base> Replica<B> {
     /// Makes the repairs that an input calls for.
     pub(super) fn carry(&mut self, now: Time) -> Result<(), B::Error> {
         self.carry_early(now)?;
+        self.repeat_removals(now)?;
         let revoked = self.store.take_revoked();
         self.keep_revoked(now, &revoked)?;
         // An author can evict its own open feeds at will, which mustn't cost a search each time.
@@ -94,7 +99,12 @@ impl<B: Base> Replica<B> {
 
     /// Returns when [`carry`](Self::carry) has work to do without further input.
     pub(super) fn carry_due(&self) -> Option<Time> {
-        let all = [self.check_due(), self.search_due(), self.carrying.offers_expire];
+        let all = [
+            self.check_due(),
+            self.search_due(),
+            self.repetition_due(),
+            self.carrying.offers_expire,
+        ];
         all.into_iter().flatten().min()
     }
 

@@ -391,6 +391,20 @@ impl<B: Base> Replica<B> {
         feed: FeedId,
         operations: Vec<AccessOp>,
     ) -> Result<(), B::Error> {
+        match self.sign_access(now, feed, operations)? {
+            Ok(last) => self.batch.written.push((token, last)),
+            Err(why) => self.refuse(token, why),
+        }
+        Ok(())
+    }
+
+    /// Signs access operations, and returns the last entry.
+    pub(super) fn sign_access(
+        &mut self,
+        now: Time,
+        feed: FeedId,
+        operations: Vec<AccessOp>,
+    ) -> Result<Result<Option<EntryId>, WriteError>, B::Error> {
         let mut last = None;
         for operation in operations {
             let mut draft = Draft::new();
@@ -402,18 +416,14 @@ impl<B: Base> Replica<B> {
             };
             match written {
                 Ok(id) => last = Some(id),
-                Err(why) => {
-                    self.refuse(token, why);
-                    return Ok(());
-                }
+                Err(why) => return Ok(Err(why)),
             }
         }
-        self.batch.written.push((token, last));
-        Ok(())
+        Ok(Ok(last))
     }
 
     /// Returns the feed and the authority for signing access changes.
-    fn access_feed(&mut self, now: Time) -> Result<(FeedId, Authority), WriteError> {
+    pub(super) fn access_feed(&mut self, now: Time) -> Result<(FeedId, Authority), WriteError> {
         if self.owner.is_some() {
             return Ok((self.owners_feed(now), Authority::Genesis));
         }
@@ -431,7 +441,7 @@ impl<B: Base> Replica<B> {
     }
 
     /// Returns the retained tips of all of a member's feeds.
-    fn tips_of(&self, member: &PublicKey) -> Vec<FeedPin> {
+    pub(super) fn tips_of(&self, member: &PublicKey) -> Vec<FeedPin> {
         let feeds = self.store.catalog().of(member).filter_map(|feed| self.store.known(&feed));
         let pins = feeds.flat_map(|known| {
             let incarnation = known.id().incarnation;

@@ -249,3 +249,47 @@ fn who_is_expelled_by_an_older_release_sees_its_writes_refused() {
         );
     }
 }
+
+#[test]
+fn a_postdated_removal_is_repeated_once_when_the_clock_is_right() {
+    for by_admin in [false, true] {
+        for role in [None, Some(Role::Reader), Some(Role::Writer)] {
+            let [mut remover, mut other, mut me] = team(Mode::Granted, Role::Writer);
+            if by_admin {
+                mem::swap(&mut remover, &mut other);
+            }
+            let kept = write(&mut me).unwrap();
+            meet(&mut me, &mut remover);
+            remover.handle(NOW, Input::Wall(Wall::at((NOW, WALL), NOW + seconds(7200))));
+            change(&mut remover, ME, Access::Remove);
+            if let Some(role) = role {
+                change(&mut remover, ME, Access::Grant(role));
+            }
+            remover.handle(NOW, Input::Wall(WALL));
+            for _ in 0..2 {
+                meet(&mut remover, &mut other);
+                let removals = other.replica.access().removals_of(peer(ME)).count();
+                assert_eq!(removals, usize::from(role < Some(Role::Writer)));
+                for node in [&remover, &other] {
+                    assert_eq!(node.replica.access().role_of(&peer(ME)), role);
+                    assert!(has(node, &kept));
+                }
+                restart(&mut remover);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_node_says_when_it_cannot_keep_what_a_removal_revokes() {
+    let [mut founder, mut admin, mut me] = team(Mode::Granted, Role::Writer);
+    for token in 0..2 {
+        let edit = Edit::new(Collection::new(Kind::Map, "all"), "k", Action::Put(vec![0; 600_000]));
+        me.handle(NOW, Input::Edit { token, edits: vec![edit.unwrap()] });
+        me.sync(NOW);
+    }
+    meet(&mut me, &mut founder);
+    change(&mut admin, ME, Access::Remove);
+    meet(&mut admin, &mut founder);
+    assert_eq!(founder.replica.problems(NOW), [Warning::RevokedTooMuch { author: peer(ME) }]);
+}

@@ -1,0 +1,71 @@
+//! Repeating the removals that this node wrote while its clock was ahead.
+//!
+//! Until their time comes, peers would go on serving the member. The clock may just as well be
+//! behind now, so a removal is repeated only where that changes nothing on this replica: it
+//! preserves the same entries, and its member may not write.
+
+use std::collections::BTreeSet;
+
+use aether_core::{PublicKey, Time};
+
+use crate::{
+    log::proto::{entry::AccessOp, rows::Base, space::Role, time::MAX_LEAD},
+    replication::proto::replica::Replica,
+};
+
+impl<B: Base> Replica<B> {
+    /// Returns when [`repeat_removals`](Self::repeat_removals) has work: once each time that the
+    /// clock is found set back.
+    pub(super) fn repetition_due(&self) -> Option<Time> {
+        let (read_at, wall) = self.started_at.and(Some(self.clock))?;
+        let latest = self.latest.filter(|latest| !latest.is_due(wall))?;
+        let repeated = self.carrying.repeated;
+        let is_done = repeated.is_some_and(|(of, at)| of == latest && at.since(wall) <= MAX_LEAD);
+        (!is_done).then_some(read_at)
+    }
+
+    pub(super) fn repeat_removals(&mut self, now: Time) -> Result<(), B::Error> {
+        if self.repetition_due().is_none() {
+            return Ok(());
+        }
+        let wall = self.wall(now);
+        self.carrying.repeated = self.latest.map(|latest| (latest, self.clock.1));
+        if self.latest.is_none_or(|latest| latest.is_due(wall)) || self.expulsion.is_some() {
+            return Ok(());
+        }
+        let mut members = BTreeSet::new();
+        for header in self.store.operations() {
+            let header = header?;
+            if let Some(AccessOp::Remove { member, .. }) = header.access()
+                && self.signs_for(&header.feed())
+                && !header.time().is_due(wall)
+                && self.access.role_of(member) < Some(Role::Writer)
+            {
+                members.insert(*member);
+            }
+        }
+        members.into_iter().try_for_each(|member| self.repeat_removal(now, member))
+    }
+
+    /// Removes a member again if peers still give it a higher role. A reader stays one.
+    fn repeat_removal(&mut self, now: Time, member: PublicKey) -> Result<(), B::Error> {
+        let mut theirs = self.access.clone();
+        for id in self.access.changes_of(member) {
+            if self.store.header(&id)?.is_some_and(|header| !header.time().is_due(self.wall(now))) {
+                theirs.remove(&id);
+            }
+        }
+        let role = self.access.role_of(&member);
+        if theirs.role_of(&member) > role
+            && let Ok((feed, authority)) = self.access_feed(now)
+            && let Ok(removal) = theirs.removal(feed, authority, member, self.tips_of(&member))
+            && self.sign_access(now, feed, removal)?.is_ok()
+            && let Some(role) = role
+            && let Ok(grant) = self.access.grant(feed, authority, member, role)
+        {
+            // Only a limit can refuse this, and limits have their own warnings.
+            self.sign_access(now, feed, vec![grant])?.ok();
+        }
+        Ok(())
+    }
+}
