@@ -250,6 +250,8 @@ pub struct Replica<B: Base> {
     rebuilt: (Time, Duration),
     /// The schedule for dropping discarded payloads, if any remain.
     dropping: Option<DropSchedule>,
+    /// When a withdrawal that was refused is tried again.
+    next_withdrawal: Time,
     carrying: Carrying,
     /// The last entry of the feed that withdraws restated values.
     last_withdrawal: Option<EntryId>,
@@ -324,6 +326,7 @@ impl<B: Base> Replica<B> {
             unsynced: VecDeque::new(),
             rebuilt: (Time::ZERO, Duration::ZERO),
             dropping: store.is_dropping().then(|| DropSchedule::new(Time::ZERO)),
+            next_withdrawal: Time::ZERO,
             carrying: Carrying::default(),
             last_withdrawal: None,
             failed: false,

@@ -70,7 +70,8 @@ impl<R: Rows> EntryStore<R> {
         }
     }
 
-    fn check_after(&mut self, at: Position) -> Result<(), R::Error> {
+    /// Makes the check go on after a position.
+    pub(crate) fn check_after(&mut self, at: Position) -> Result<(), R::Error> {
         let interval = |at: Position| at.as_number() / SAVE_INTERVAL;
         if self.checked.replace(at).map(interval) == Some(interval(at)) {
             return Ok(());

@@ -10,6 +10,7 @@ use crate::{
         entry::{AccessOp, MAX_RUNS, Run, SpaceRuleError},
         id::FeedId,
         rows::Base,
+        space::Role,
         store::Dropped,
     },
     replication::proto::sync::Row,
@@ -113,7 +114,14 @@ impl<B: Base> Replica<B> {
         }
         // A removal may be all that tells that a restated value is outdated.
         while self.store.has_entries_to_check() {
-            self.withdraw_some(now)?;
+            if !self.withdraw_some(now)? {
+                let may_write = self.access.role_of(&self.own.key.public()) >= Some(Role::Writer);
+                self.refuse(
+                    token,
+                    if may_write { WriteError::Feeds } else { WriteError::NotGranted },
+                );
+                return Ok(());
+            }
         }
         let own = self.owners_feed(now);
         let mut operations = Vec::new();

@@ -1,9 +1,14 @@
 //! Restating values for a [compaction](crate::proto::compact), and withdrawing them again.
 
+use std::time::Duration;
+
 use aether_core::Time;
 
 use super::{Replica, discarding::BUDGET, ends_with};
 use crate::log::proto::{entry::Collection, id::EntryId, rows::Base};
+
+/// The pause after an owner's node has failed to write a withdrawal.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 impl<B: Base> Replica<B> {
     /// Restates the values of these entries that are still live. It is answered like a write.
@@ -43,40 +48,46 @@ impl<B: Base> Replica<B> {
 
     /// Returns when [`withdraw_some`](Self::withdraw_some) has work.
     pub(super) fn withdrawal_due(&self) -> Option<Time> {
-        self.store.has_entries_to_check().then_some(Time::ZERO)
+        self.store.has_entries_to_check().then_some(self.next_withdrawal)
     }
 
-    /// Checks a batch of entries, and removes the restated values that yield to them.
-    pub(super) fn withdraw_some(&mut self, now: Time) -> Result<(), B::Error> {
+    /// Checks a batch of entries, and removes the restated values that yield to them. Returns
+    /// `false` if a removal can't be written, and has to be tried again.
+    pub(super) fn withdraw_some(&mut self, now: Time) -> Result<bool, B::Error> {
+        self.next_withdrawal = Time::ZERO;
         let mut visited = 0;
         while visited < BUDGET && self.store.has_entries_to_check() {
             visited += 1;
+            let before = self.store.checked();
             let Some(entry) = self.store.check_next(self.owns())? else { continue };
             visited += entry.payload().ops().count();
             let ops = self.store.withdrawals(&entry)?;
-            // A node that may not write leaves this to the owner's.
-            if !ops.is_empty() && self.expulsion.is_none() {
-                self.withdraw(now, ops)?;
+            let is_done =
+                ops.is_empty() || (self.expulsion.is_none() && self.withdraw(now, ops)?);
+            // Any other node that can't write leaves this to the owner's.
+            if !is_done && self.owns() {
+                self.store.check_after(before)?;
+                self.next_withdrawal = now + RETRY_INTERVAL;
+                return Ok(false);
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Writes removals to a feed of their own, since in the local feed they would also remove its
-    /// values. That feed ends when the replica is closed.
+    /// values. That feed ends when the replica is closed. Returns whether they were admitted.
     pub(super) fn withdraw(
         &mut self,
         now: Time,
         ops: Vec<(Collection, Vec<u8>)>,
-    ) -> Result<(), B::Error> {
+    ) -> Result<bool, B::Error> {
         let goes_on = |last: &EntryId| {
             self.store.known(&last.feed).is_some_and(|known| ends_with(known.feed(), last))
         };
         let feed = self.last_withdrawal.filter(goes_on).map(|last| last.feed);
         let feed = feed.unwrap_or_else(|| self.new_feed_id(now, self.own.key.public()));
-        self.write_aside(now, feed, self.wall(now), ops)?;
-        let tip = self.store.known(&feed).and_then(|known| known.feed().tips().first().copied());
-        self.last_withdrawal = tip.map(|tip| EntryId { feed, number: tip.number, hash: tip.hash });
-        Ok(())
+        let last = self.write_aside(now, feed, self.wall(now), ops)?;
+        self.last_withdrawal = last.or(self.last_withdrawal);
+        Ok(last.is_some())
     }
 }

@@ -228,6 +228,32 @@ fn a_restored_owner_withdraws_whether_it_has_forgotten_the_restatement_or_the_re
 }
 
 #[test]
+fn a_refused_withdrawal_is_retried_and_nothing_is_discarded_until_then() {
+    for restarts in [false, true] {
+        let mut world = World::new();
+        world.write(0, &[put(1, 0), put(1, 1)]);
+        world.settle();
+        world.write(1, &[remove(0)]);
+        world.write(0, &[remove(1)]);
+        world.compact();
+        world.meet(1, 2);
+        // There is room for the remover's feed, but for none that withdraws.
+        world.nodes[0].replica.config.max_feeds = 3;
+        world.meet(2, 0);
+        assert_eq!(world.read(0, Kind::Map, 0), Some(value(1, 0)));
+        let owner = &mut world.nodes[0];
+        let outputs = owner.handle(NOW, Input::Discard { token: 7, runs: BTreeMap::new() });
+        assert_eq!(outputs, [Output::Refused { token: 7, why: WriteError::Feeds }]);
+        owner.replica.config = Config::default();
+        if restarts {
+            world.restart(0, true);
+        }
+        run_timeouts(&mut world.nodes[0], NOW + Duration::from_secs(60));
+        assert_eq!(world.read(0, Kind::Map, 0), None);
+    }
+}
+
+#[test]
 fn nothing_is_restated_in_a_feed_that_older_releases_refuse() {
     let mut world = World::new();
     world.write(0, &[put(1, 0), put(1, 1)]);
