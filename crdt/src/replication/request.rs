@@ -75,6 +75,11 @@ pub(crate) enum Request {
         change: Change,
         reply: Reply,
     },
+    /// Asks whether entries with several operations may be discarded.
+    AdmitCompaction {
+        space: SpaceId,
+        reply: oneshot::Sender<bool>,
+    },
     /// Restates the live values of entries, so that the entries can be discarded.
     Restate {
         space: SpaceId,

@@ -53,6 +53,13 @@ pub enum CompactError {
     /// The runtime is being shut down.
     #[error("the node has stopped")]
     Closed,
+    /// The data folder may be a restored copy, and the space hasn't been synced since. The next
+    /// call goes ahead regardless.
+    #[error(
+        "this node may run on a restored copy, so compacting could bring removed keys back: let it \
+         sync with another member first, or, if no other node has the space, compact again"
+    )]
+    Restored,
 }
 
 impl Space {
@@ -73,7 +80,8 @@ impl Space {
     /// lookups per operation, on a blocking thread.
     ///
     /// # Errors
-    /// This node isn't an owner, or the disk fails; nothing is discarded then.
+    /// This node isn't an owner, it was [restored](CompactError::Restored) and hasn't synced, or
+    /// the disk fails; nothing is discarded then.
     pub async fn compact(
         &self,
         progress: impl FnMut(CompactProgress) + Send + 'static,
@@ -113,6 +121,13 @@ impl Space {
             let writer = self.request(|space, reply| Request::Writer { space, reply }).await;
             let own = writer.flatten().map(|writer| writer.feed);
             let mut plan = self.plan_compaction(own, progress).await?;
+            if !is_dry_run && plan.has_shared {
+                let admitted =
+                    self.request(|space, reply| Request::AdmitCompaction { space, reply });
+                if !admitted.await.ok_or(CompactError::Closed)? {
+                    return Err(CompactError::Restored);
+                }
+            }
             if !is_dry_run && !plan.mixed.is_empty() {
                 self.restate(plan.mixed).await?;
                 // Only what is dead now may be discarded.

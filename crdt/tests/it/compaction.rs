@@ -82,6 +82,37 @@ async fn what_was_overwritten_goes_from_all_nodes_and_nobody_sees_a_difference()
     }
 }
 
+#[tokio::test]
+async fn a_restored_owner_without_peers_compacts_when_it_is_asked_again() {
+    let folder = tempdir().unwrap();
+    for run in 0..4 {
+        let owner = node_on_disk("restored", &folder.path().join("data")).await;
+        let spaces = Spaces::open(&owner).await.unwrap();
+        if run == 0 {
+            spaces.create("office").await.unwrap();
+        }
+        let space = spaces.get("office").await.unwrap();
+        let map = space.map::<u32, u32>("pins");
+        map.write(map.batch().put(&1, &run).unwrap().put(&2, &run).unwrap()).await.unwrap();
+        map.remove(&1).await.unwrap();
+        if run == 2 {
+            space.compactable(|_| {}).await.unwrap();
+            let refused = space.compact(|_| {}).await;
+            assert!(matches!(refused, Err(CompactError::Restored)), "{refused:?}");
+        }
+        assert!(space.compact(|_| {}).await.unwrap().entries > 0);
+        let marker = owner.store().path().join("spaces-marker");
+        let ending = owner.store().ending();
+        owner.shutdown().await;
+        drop((map, space, spaces, owner));
+        let ended = move || ending.wait(std::time::Duration::from_secs(60));
+        assert!(tokio::task::spawn_blocking(ended).await.unwrap());
+        if run == 1 {
+            fs::remove_dir_all(marker).unwrap();
+        }
+    }
+}
+
 /// Asserts that a watcher from before the compaction sees a rebuild, then the remaining data.
 async fn assert_notified(space: &Space, behind: &mut Watch<u32>, now: &mut Watch<u32>) {
     assert_eq!(behind.next().await.unwrap().unwrap(), Changed::Rebuilt);

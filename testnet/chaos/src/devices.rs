@@ -111,7 +111,7 @@ impl Devices {
                 Step::Save(device, saving) => self.save(device, saving)?,
                 Step::Restore { device, from, waits } => self.restore(device, from, waits)?,
                 Step::ExpelAt(device) => self.expel(device)?,
-                Step::Compact => self.must(FOUNDER, &format!("space compact {NAME}"))?,
+                Step::Compact => self.compact()?,
                 Step::Meet => self.meet()?,
             }
         }
@@ -245,6 +245,14 @@ impl Devices {
         let reply = self.machines[device].command(line, PATIENCE)?;
         ensure!(reply.is_ok(), "`aether {line}` at node {device}: {}", reply.errors);
         Ok(())
+    }
+
+    /// Compacts the space, unless the founder refuses because it was restored and hasn't synced.
+    fn compact(&self) -> Result<()> {
+        match self.must(FOUNDER, &format!("space compact {NAME}")) {
+            Err(error) if error.to_string().contains("may run on a restored copy") => Ok(()),
+            result => result,
+        }
     }
 
     fn count(&mut self, what: &'static str) {

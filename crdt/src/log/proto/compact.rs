@@ -240,6 +240,8 @@ pub(crate) struct Plan {
     pub(crate) found: Discardable,
     /// The number of entries that stay although they have dead operations.
     pub(crate) stuck: u64,
+    /// Whether a found entry has several operations. No compaction restates any other entry.
+    pub(crate) has_shared: bool,
 }
 
 /// Like [`find`], but also finds the entries that are dead once `restater` has restated them.
@@ -250,6 +252,7 @@ pub(crate) fn plan<R: Rows>(
 ) -> Result<Plan, R::Error> {
     let mut mixed = Vec::new();
     let mut stuck = 0;
+    let mut has_shared = false;
     let (mut keys, mut finding) = (DeadKeyIndex::default(), BTreeMap::<FeedId, DeadRuns>::new());
     let mut found = Discardable::default();
     let mut after = Position::ZERO;
@@ -283,6 +286,7 @@ pub(crate) fn plan<R: Rows>(
             mixed.extend(is_mixed.then_some((id, bytes)));
             if is_mixed || liveness.is_dead() {
                 finding.entry(known.id()).or_default().add(tip.number, 1);
+                has_shared |= entry.payload().ops().nth(1).is_some();
                 found.entries += 1;
                 found.bytes += bytes as u64;
             } else {
@@ -303,7 +307,7 @@ pub(crate) fn plan<R: Rows>(
             found.runs.insert(feed, runs);
         }
     }
-    Ok(Plan { mixed, found, stuck })
+    Ok(Plan { mixed, found, stuck, has_shared })
 }
 
 /// The runs found in a feed, each with its number of dead entries.

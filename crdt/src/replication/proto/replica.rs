@@ -99,6 +99,7 @@ mod members;
 mod postdated;
 mod reissuing;
 mod restating;
+mod restored;
 mod session;
 mod staging;
 mod types;
@@ -123,6 +124,7 @@ use self::{
     expulsion::Expulsion,
     ingest::IngestError,
     members::Signer,
+    restored::Doubt,
     session::{BranchLimiter, Session, SessionId},
     staging::ChainFetch,
     warnings::Warnings,
@@ -255,6 +257,7 @@ pub struct Replica<B: Base> {
     carrying: Carrying,
     /// The last entry of the feed that withdraws restated values.
     last_withdrawal: Option<EntryId>,
+    doubt: Doubt,
     failed: bool,
     outputs: VecDeque<Output>,
 }
@@ -329,6 +332,7 @@ impl<B: Base> Replica<B> {
             next_withdrawal: Time::ZERO,
             carrying: Carrying::default(),
             last_withdrawal: None,
+            doubt: Doubt::default(),
             failed: false,
             outputs: VecDeque::new(),
             config,
@@ -340,6 +344,7 @@ impl<B: Base> Replica<B> {
         replica.store.own(keys.collect::<Vec<_>>());
         replica.load_access().map_err(OpenError::Rows)?;
         replica.load_expulsion().map_err(OpenError::Rows)?;
+        replica.load_doubt().map_err(OpenError::Rows)?;
         replica.load_last_times().map_err(OpenError::Rows)?;
         Ok(replica)
     }
@@ -543,6 +548,11 @@ impl<B: Base> Replica<B> {
         Ok(())
     }
 
+    fn after_input(&mut self, now: Time) -> Result<(), B::Error> {
+        self.carry(now)?;
+        self.store_doubt()
+    }
+
     fn on_input(&mut self, now: Time, input: Input) -> Result<(), B::Error> {
         match input {
             Input::Wall(wall) => self.set_clock(now, wall),
@@ -604,7 +614,7 @@ impl<B: Base> Protocol for Replica<B> {
                 self.outputs.push_back(Output::Close { peer, fault: None });
             }
             _ if self.failed => token.into_iter().for_each(|token| self.refuse_failed(token)),
-            _ => match self.on_input(now, input).and_then(|()| self.carry(now)) {
+            _ => match self.on_input(now, input).and_then(|()| self.after_input(now)) {
                 Ok(()) => self.seal(),
                 Err(error) => {
                     self.outputs.push_back(Output::Unreadable { error: error.to_string() });

@@ -91,6 +91,7 @@ impl Driver {
                 self.write(space, reply, |token| Input::Discard { token, runs });
             }
             Request::NearLimit { space, usage } => self.on_near_limit(space, usage),
+            Request::AdmitCompaction { space, reply } => self.admit_compaction(&space, reply),
             Request::Restate { space, entries, reply } => self.restate(space, &entries, reply),
             Request::Presence { space, request } => self.on_presence_request(space, request),
             Request::Members { space, reply } => self.inspect(&space, reply, Member::all),
@@ -140,6 +141,12 @@ impl Driver {
     fn users_spaces(&self) -> Vec<SpaceShared> {
         let is_users = |open: &&OpenSpace| !open.is_leaving && open.part.is_none();
         self.spaces.values().filter(is_users).map(|open| open.opened.clone()).collect()
+    }
+
+    fn admit_compaction(&mut self, space: &SpaceId, reply: oneshot::Sender<bool>) {
+        let open = active_space(&mut self.spaces, space);
+        // If the space is closed, the compaction's first write says so.
+        let _ = reply.send(open.is_none_or(|open| open.replica.admit_compaction()));
     }
 
     fn restate(&mut self, space: SpaceId, entries: &[EntryId], reply: Reply) {

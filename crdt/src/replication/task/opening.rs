@@ -178,6 +178,9 @@ impl Driver {
         let mut replica =
             Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?;
         replica.handle(self.now(), Input::Wall(wall()));
+        if self.saved_tips.restored.remove(&space) {
+            replica.note_restored();
+        }
         let near =
             replica.warnings(self.now()).filter(|near| matches!(near, Warning::NearLimit(_)));
         near.for_each(|warning| self.on_warning(space, &warning));

@@ -51,6 +51,8 @@ pub(super) struct SavedTips {
     old_log: Option<Log>,
     /// Feeds that the next run must not continue.
     ended: BTreeSet<FeedId>,
+    /// Spaces whose saved tips no marker vouches for, until they are opened.
+    pub(super) restored: BTreeSet<SpaceId>,
     has_warned: bool,
 }
 
@@ -71,8 +73,16 @@ impl SavedTips {
             );
         }
         let old_log = (!records.is_empty()).then_some(log);
-        let mut saved =
-            Self { rows, state, marker, boot, old_log, ended: BTreeSet::new(), has_warned: false };
+        let mut saved = Self {
+            rows,
+            state,
+            marker,
+            boot,
+            old_log,
+            ended: BTreeSet::new(),
+            restored: BTreeSet::new(),
+            has_warned: false,
+        };
         // The last run may have crashed between a commit and the rename.
         saved.on_synced();
         if let Start::Continue(lineage) = saved.state
@@ -131,15 +141,23 @@ impl SavedTips {
 impl Driver {
     /// Reads the saved tips of a space, if its feeds go on.
     pub(super) fn load_tips(&mut self, space: SpaceId, number: u32) {
-        let Start::Continue(lineage) = self.saved_tips.state else { return };
+        let marker = match self.saved_tips.state {
+            Start::Continue(lineage) => Some(lineage.mark.id.to_be_bytes()),
+            Start::Anew { .. } => None,
+        };
         let rows = SpaceStore::new(self.keyspaces.clone(), number);
+        let mut has_written = false;
+        let mut goes_on = false;
         for (_, value) in rows.scan(&[ROW], None).map_while(Result::ok) {
-            if let Some(tip) = value.strip_prefix(&lineage.mark.id.to_be_bytes())
+            has_written = true;
+            if let Some(tip) = marker.and_then(|id| value.strip_prefix(&id))
                 && let Ok(tip) = EntryId::read(&mut Reader::new(tip))
             {
+                goes_on = true;
                 self.tips.entry((space, tip.feed.author)).or_insert(tip);
             }
         }
+        self.saved_tips.restored.extend((has_written && !goes_on).then_some(space));
     }
 
     /// Saves the new tips of local feeds, atomically with their entries.

@@ -63,8 +63,10 @@ impl<B: Base> Replica<B> {
         Ok(knows && self.covers(theirs.values())?)
     }
 
-    /// Ends the grace period, since no entry that supersedes a discarded one is still in transit.
+    /// Notes that this replica has all entries of a peer. That ends the grace period, since no
+    /// entry that supersedes a discarded one is still in transit.
     pub(super) fn on_caught_up(&mut self, now: Time) {
+        self.doubt.lasts = false;
         if let Some(dropping) = &mut self.dropping {
             (dropping.due, dropping.deadline) = (dropping.due.min(now), dropping.deadline.min(now));
         }

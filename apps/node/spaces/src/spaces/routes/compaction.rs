@@ -54,7 +54,7 @@ fn compact_problem(error: CompactError) -> Problem {
     let status = match error {
         CompactError::Owner => StatusCode::FORBIDDEN,
         CompactError::Closed => StatusCode::SERVICE_UNAVAILABLE,
-        CompactError::Write(WriteFailed::Left) => StatusCode::CONFLICT,
+        CompactError::Restored | CompactError::Write(WriteFailed::Left) => StatusCode::CONFLICT,
         CompactError::Write(failed) => return write_problem(failed.into()),
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };

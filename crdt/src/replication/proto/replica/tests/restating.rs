@@ -228,6 +228,35 @@ fn a_restored_owner_withdraws_whether_it_has_forgotten_the_restatement_or_the_re
 }
 
 #[test]
+fn a_restored_owner_that_has_forgotten_a_compaction_must_sync_before_the_next() {
+    let mut world = World::new();
+    world.write(0, &[put(1, 0), put(1, 1), put(1, 2)]);
+    let backup = world.nodes[0].replica.base_mut().clone();
+    world.write(0, &[remove(0)]);
+    world.compact();
+    world.settle();
+    *world.nodes[0].replica.base_mut() = backup;
+    world.restart(0, false);
+    world.nodes[0].replica.note_restored();
+    world.write(0, &[put(2, 3), put(2, 4)]);
+    world.write(0, &[remove(3)]);
+    for _ in 0..2 {
+        assert!(!world.nodes[0].replica.admit_compaction());
+        world.restart(0, true);
+    }
+    world.write(0, &[remove(1)]);
+    world.settle();
+    world.restart(0, true);
+    assert!(world.nodes[0].replica.admit_compaction());
+    world.compact();
+    world.settle();
+    for node in 0..3 {
+        let values = [0, 1, 2, 3, 4].map(|key| world.read(node, Kind::Map, key));
+        assert_eq!(values, [None, None, Some(value(1, 2)), None, Some(value(2, 4))]);
+    }
+}
+
+#[test]
 fn a_refused_withdrawal_is_retried_and_nothing_is_discarded_until_then() {
     for restarts in [false, true] {
         let mut world = World::new();
