@@ -33,6 +33,10 @@ impl Space {
     /// Returns the map with this name. As with all collections, the key and value types are a
     /// convention of the application. The first put [lists](Self::contents) the map, unless its
     /// name starts with `aether` and a space.
+    ///
+    /// Aether keeps its own records under such names, so don't choose one for new data. They
+    /// aren't refused, since existing programs may use them. Changing the rows of `aether
+    /// attachments` or `aether documents v2` can delete files or unlist documents on all nodes.
     pub fn map<K, V>(&self, name: &str) -> Map<K, V> {
         Map::new(self.clone(), name)
     }
