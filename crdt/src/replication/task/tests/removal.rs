@@ -1,6 +1,8 @@
 //! Closing and deleting, with crashes in between: the driver is dropped, and only synced data
 //! remains.
 
+use std::{fs, io::Read as _};
+
 use super::*;
 
 impl Side {
@@ -102,6 +104,55 @@ async fn a_deletion_that_is_interrupted_goes_on_and_touches_nothing_else() {
     let mut side = start(home.path());
     assert_eq!((side.number(), side.status().entries, side.rows(1)), (1, 1, own));
     assert!(!side.step().await, "nothing is left to be done");
+}
+
+/// Whether a file in the folder has this text near its start. Journals end in megabytes of zeros.
+fn is_in_files(path: &Path, text: &str) -> bool {
+    if let Ok(entries) = fs::read_dir(path) {
+        return entries.flatten().any(|entry| is_in_files(&entry.path(), text));
+    }
+    let mut bytes = Vec::new();
+    fs::File::open(path).unwrap().take(1 << 17).read_to_end(&mut bytes).unwrap();
+    String::from_utf8_lossy(&bytes).contains(text)
+}
+
+#[tokio::test]
+async fn an_erasure_resumes_after_a_kill_before_it_or_in_its_middle() {
+    // Nothing in it repeats, so compression leaves it as it is.
+    const SECRET: &str = "q7ZpX2mK9vLw4RtB8n";
+    for has_begun in [false, true] {
+        let home = tempfile::tempdir().unwrap();
+        let mut side = open(home.path(), 1, None);
+        drop(side.put(SECRET.as_bytes(), 10));
+        side.settle().await;
+        // A reader of the old rows keeps any erasure of this run from finishing.
+        let reader = side.driver.store.snapshot();
+        drop(side.leave(true));
+        while side.driver.keyspaces.committed_markers().is_empty() {
+            assert!(side.step().await);
+        }
+        if has_begun {
+            side.settle().await;
+            assert_eq!(side.unswept(), 0, "only the marker tells that work is left");
+            let erased = side.driver.store.erase(&side.driver.keyspaces.all(), &mut || false);
+            assert!(matches!(erased, Err(aether_store::EraseError::InUse { .. })), "{erased:?}");
+        }
+        drop(side);
+        drop(reader);
+        assert!(is_in_files(home.path(), SECRET));
+
+        let mut side = start(home.path());
+        assert!(side.driver.keyspaces.has_markers());
+        side.settle().await;
+        let erased = async {
+            while side.driver.keyspaces.has_markers() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(120), erased).await.unwrap();
+        drop(side);
+        assert!(!is_in_files(home.path(), SECRET));
+    }
 }
 
 #[tokio::test]
