@@ -18,7 +18,7 @@ use aether_crdt::{
 use aether_store::{Batch, Durability, Options, Store};
 use automerge::transaction::Transactable as _;
 
-use crate::spaces::{node, node_on_disk, until};
+use crate::spaces::{copy_folder, node, node_on_disk, until};
 
 fn text_of(view: &View<'_>) -> ObjId {
     view.get(ObjId::Root, TEXT).unwrap().unwrap().object().unwrap()
@@ -87,6 +87,69 @@ async fn a_file_holds_what_was_there_and_later_entries_come_on_top() {
         let history = document.history().await.unwrap();
         assert_eq!(history.len(), round);
         assert!(history.iter().all(|revision| revision.counts));
+        node.shutdown().await;
+    }
+}
+
+/// Moves the marker's file into a copy of the folder, which a disk's snapshot would have kept.
+fn make_snapshot(data: &Path, copy: &Path) {
+    let marker = |data: &Path| {
+        let files = std::fs::read_dir(data.join("store/spaces-marker")).unwrap();
+        files
+            .flatten()
+            .find(|file| file.file_name().to_string_lossy().contains('-'))
+            .unwrap()
+            .path()
+    };
+    let old_name = marker(copy);
+    std::fs::remove_dir_all(copy.join("store/spaces-marker")).unwrap();
+    std::fs::rename(data.join("store/spaces-marker"), copy.join("store/spaces-marker")).unwrap();
+    std::fs::rename(marker(copy), old_name).unwrap();
+}
+
+#[tokio::test]
+async fn edits_from_before_and_after_the_rollback_of_a_disk_all_stay() {
+    let folder = tempfile::tempdir().unwrap();
+    let [data, copy, archive] = ["data", "copy", "archive"].map(|name| folder.path().join(name));
+    for text in ["one two", "ONE"] {
+        let node = node_on_disk("rollback", &data).await;
+        let spaces = Spaces::open(&node).await.unwrap();
+        let is_first = !copy.exists();
+        if is_first {
+            spaces.create("office").await.unwrap();
+        }
+        let space = spaces.get("office").await.unwrap();
+        let document = notes(&space);
+        splice(&document, 0, if is_first { 0 } else { 3 }, text).await;
+        document.durable().await.unwrap();
+        space.export(std::fs::File::create(&archive).unwrap(), |_| {}).await.unwrap();
+        let ending = node.store().ending();
+        node.shutdown().await;
+        drop((document, space, spaces, node));
+        let ended = move || ending.wait(Duration::from_secs(60));
+        assert!(tokio::task::spawn_blocking(ended).await.unwrap());
+        if is_first {
+            copy_folder(&data, &copy);
+        }
+    }
+    make_snapshot(&data, &copy);
+    let restored = node_on_disk("rollback", &copy).await;
+    let space = Spaces::open(&restored).await.unwrap().get("office").await.unwrap();
+    let ours = notes(&space);
+    splice(&ours, 4, 3, "TWO").await;
+    ours.durable().await.unwrap();
+
+    let peer = node("rollback", Some(&restored)).await;
+    let spaces = Spaces::open(&peer).await.unwrap();
+    let (other, _) = spaces.import(std::fs::File::open(&archive).unwrap()).await.unwrap();
+    let theirs = notes(&other);
+    for document in [&ours, &theirs] {
+        until("both edits show", async || read(document).await == "ONE TWO").await;
+    }
+    assert_eq!(space.status().await.unwrap().forked, 1);
+    splice(&theirs, 7, 0, "!").await;
+    until("editing goes on", async || read(&ours).await == "ONE TWO!").await;
+    for node in [restored, peer] {
         node.shutdown().await;
     }
 }

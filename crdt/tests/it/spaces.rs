@@ -141,7 +141,7 @@ async fn after_an_end_that_was_not_orderly_a_new_feed_begins() {
     assert_eq!(ages.all(&text("ada")).unwrap(), [37]);
 }
 
-fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
+pub(crate) fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();

@@ -7,6 +7,7 @@ mod cases;
 mod device;
 mod editor;
 mod network;
+mod rollbacks;
 
 use std::collections::{BTreeMap, BTreeSet};
 

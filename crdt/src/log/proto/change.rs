@@ -57,6 +57,7 @@ pub mod copy;
 pub mod derived;
 pub mod op;
 pub(crate) mod outline;
+pub(crate) mod rewrite;
 mod rows;
 
 use std::fmt;

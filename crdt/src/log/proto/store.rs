@@ -19,6 +19,7 @@ mod discarded;
 mod document_log;
 mod documents;
 mod layout;
+mod lost;
 mod overwrites;
 mod pages;
 mod restated;
@@ -48,6 +49,7 @@ pub use self::{
 };
 pub(crate) use self::{
     document_log::{DocumentLog, Source, visit_entries},
+    lost::LosingBranch,
     overwrites::Revoked,
     spares::spare_with,
     traces::has_proof,

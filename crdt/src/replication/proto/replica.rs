@@ -72,6 +72,8 @@
 //! 18. **Edits on revoked entries** are upheld. Within the input that revokes, a replica that may
 //!     write [copies](crate::proto::document::change::copy) the entries that remaining document
 //!     changes depend on, and removes again the map values that remaining members overwrote.
+//! 19. **Own forks.** A replica writes again the document changes that a fork of its own feed has
+//!     displaced, and those that depend on them.
 //!
 //! Invariants: two replicas with equal digests retain the same entries. An entry reported as
 //! written or acknowledged survives every crash, unless a [fork](crate::proto::feed) rule evicts
@@ -98,6 +100,7 @@ mod limits;
 mod members;
 mod postdated;
 mod reissuing;
+mod rescuing;
 mod restating;
 mod restored;
 mod session;
@@ -124,6 +127,7 @@ use self::{
     expulsion::Expulsion,
     ingest::IngestError,
     members::Signer,
+    rescuing::Rescues,
     restored::Doubt,
     session::{BranchLimiter, Session, SessionId},
     staging::ChainFetch,
@@ -258,6 +262,7 @@ pub struct Replica<B: Base> {
     /// The last entry of the feed that withdraws restated values.
     last_withdrawal: Option<EntryId>,
     doubt: Doubt,
+    rescues: Rescues,
     failed: bool,
     outputs: VecDeque<Output>,
 }
@@ -333,6 +338,7 @@ impl<B: Base> Replica<B> {
             carrying: Carrying::default(),
             last_withdrawal: None,
             doubt: Doubt::default(),
+            rescues: Rescues::default(),
             failed: false,
             outputs: VecDeque::new(),
             config,
@@ -586,6 +592,7 @@ impl<B: Base> Replica<B> {
                 self.drop_some(now)?;
                 self.rebuild(now)?;
                 self.withdraw_some(now)?;
+                self.rescue(now)?;
                 for peer in self.sessions.keys().copied().collect::<Vec<_>>() {
                     self.tick(now, peer);
                 }
@@ -635,7 +642,7 @@ impl<B: Base> Protocol for Replica<B> {
         }
         let dropping = self.dropping.map(|dropping| dropping.due);
         let sessions = self.sessions.values().map(Session::deadline).filter(|at| *at < Time::MAX);
-        let sessions = sessions.chain(self.withdrawal_due());
+        let sessions = sessions.chain(self.withdrawal_due()).chain(self.rescue_due());
         sessions.chain(self.rebuild_due()).chain(dropping).chain(self.carry_due()).min()
     }
 }

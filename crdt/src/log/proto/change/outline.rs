@@ -12,14 +12,15 @@ pub(crate) struct Outline {
     pub(crate) hash: ChangeHash,
     pub(crate) actor: ActorId,
     pub(crate) seq: u64,
+    pub(crate) start_op: u64,
     pub(crate) deps: Vec<ChangeHash>,
 }
 
 impl Outline {
     /// Reads a chunk's outline, at the cost of one SHA-256.
     pub(crate) fn of(chunk: &[u8]) -> Option<Self> {
-        let Chunk { hash, actors, seq, deps, .. } = Chunk::parse(chunk).ok()?;
-        Some(Self { hash, actor: *actors.first()?, seq, deps })
+        let Chunk { hash, actors, seq, start_op, deps, .. } = Chunk::parse(chunk).ok()?;
+        Some(Self { hash, actor: *actors.first()?, seq, start_op, deps })
     }
 
     pub(crate) const fn turn(&self) -> Turn {

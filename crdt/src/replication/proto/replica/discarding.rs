@@ -67,6 +67,7 @@ impl<B: Base> Replica<B> {
     /// entry that supersedes a discarded one is still in transit.
     pub(super) fn on_caught_up(&mut self, now: Time) {
         self.doubt.lasts = false;
+        self.schedule_rescue();
         if let Some(dropping) = &mut self.dropping {
             (dropping.due, dropping.deadline) = (dropping.due.min(now), dropping.deadline.min(now));
         }

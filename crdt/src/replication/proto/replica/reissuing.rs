@@ -73,7 +73,7 @@ impl<B: Base> Replica<B> {
     }
 
     /// Writes operations to a feed of this node other than the local feed, as far as peers would
-    /// admit them. No later input continues that feed. Returns the last entry written.
+    /// admit them. Returns the last entry written.
     pub(super) fn write_aside(
         &mut self,
         now: Time,

@@ -1,0 +1,229 @@
+//! The changes that documents lose to a fork, and the operations that bring them back.
+//!
+//! A change is *lost* if it is only on the losing branch, or depends on a lost change. It is
+//! rewritten for the same actor slot of a *rescue feed*. The author of the fork has one for each
+//! feed with lost changes. All of this is a function of the entries, so the log itself shows what
+//! is left to do.
+//!
+//! A change that is lost to two forks is rewritten for one, and the result for the other. The fork
+//! whose author has begun goes first, or else the one of the smaller feed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aether_core::Domain;
+
+use super::{EntryStore, Source, changes, documents, visit_entries};
+use crate::log::proto::{
+    change::{
+        ActorId, ChangeHash, derived, op,
+        outline::{Outline, Turn, changes_in, ops_in},
+        rewrite::Rewriter,
+    },
+    entry::Collection,
+    feed::{Branch, Shape},
+    id::{FeedId, Position, SpaceId},
+    rows::Rows,
+};
+
+const RESCUE: Domain = Domain::new("aether 2026-12 rescue feed v1");
+/// Maximum number of other forks in a document that are considered. Any writer can add some.
+const MAX_RIVALS: usize = 8;
+
+/// The branch of a forked feed that documents leave out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LosingBranch {
+    feed: FeedId,
+    branch: Branch,
+}
+
+impl LosingBranch {
+    /// Returns the rescue feed for the lost changes of `source`: the forked feed, with the lowest
+    /// three bytes of its incarnation replaced by a hash of the branch's head and of `source`.
+    fn rescue_feed(&self, source: &FeedId) -> FeedId {
+        let mut hasher = RESCUE.hasher();
+        hasher.update(self.branch.head.as_bytes()).update(source.digest().as_bytes());
+        let mut incarnation = self.feed.incarnation.to_be_bytes();
+        incarnation[5..].copy_from_slice(&hasher.finish().as_bytes()[..3]);
+        FeedId { incarnation: u64::from_be_bytes(incarnation), ..self.feed }
+    }
+
+    /// Whether another feed of the same author can be one of the rescue feeds.
+    pub(crate) const fn may_rescue_in(&self, feed: &FeedId) -> bool {
+        feed.incarnation >> 24 == self.feed.incarnation >> 24
+    }
+}
+
+/// What one document has lost to one fork.
+#[derive(Debug)]
+pub(crate) struct Lost {
+    /// The lost changes, and those that others wait for.
+    pub(crate) changes: BTreeSet<ChangeHash>,
+    /// The operations that are still to be written, in order, each with its rescue feed.
+    pub(crate) ops: Vec<(FeedId, Vec<u8>)>,
+}
+
+/// A change in a document's log.
+struct Logged {
+    outline: Outline,
+    chunk: Vec<u8>,
+    feed: FeedId,
+    /// A derived change has none.
+    slot: Option<u8>,
+    /// Whether it is in any entry that isn't on a losing branch.
+    counts: bool,
+}
+
+/// The new form of a lost change, as an operation of a rescue feed.
+struct Rewritten {
+    turn: Turn,
+    feed: FeedId,
+    op: Vec<u8>,
+}
+
+impl<R: Rows> EntryStore<R> {
+    /// Returns the losing branch of a feed that is forked and open.
+    pub(crate) fn losing_branch(&self, feed: FeedId) -> Option<LosingBranch> {
+        let Shape::Open(branches) = self.known(&feed)?.feed().shape() else { return None };
+        branches.fork().map(|[_, branch]| LosingBranch { feed, branch: *branch })
+    }
+
+    /// Returns the documents that a branch changes. Reads all its entries.
+    pub(crate) fn documents_on(
+        &self,
+        losing: &LosingBranch,
+    ) -> Result<BTreeSet<Collection>, R::Error> {
+        let mut found = BTreeSet::new();
+        let Some(local) = self.local(&losing.feed) else { return Ok(found) };
+        let mut next = Some(losing.branch.tip);
+        while let Some(tip) = next
+            && let Some(entry) = self.entry(local, tip)?
+        {
+            found.extend(documents::of(&entry).copied());
+            let parent = entry.header().parent().filter(|_| tip.hash != losing.branch.head);
+            next = parent.as_ref().map(super::tip);
+        }
+        Ok(found)
+    }
+
+    /// Whether a change that was stored after a position is one of `lost`, or depends on one.
+    pub(crate) fn has_built_on(
+        &self,
+        document: Collection,
+        lost: &BTreeSet<ChangeHash>,
+        after: Position,
+    ) -> Result<bool, R::Error> {
+        for found in changes(&self.rows, &document, after) {
+            let (_, local, tip) = found?;
+            let Some(entry) = self.entry(local, tip)? else { continue };
+            let mut named = changes_in(&entry, document)
+                .flat_map(|(change, _)| change.deps.into_iter().chain([change.hash]));
+            if named.any(|hash| lost.contains(&hash)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Finds what a document has lost to a fork. Reads its whole log.
+    pub(crate) fn lost(
+        &self,
+        space: &SpaceId,
+        document: Collection,
+        losing: &LosingBranch,
+    ) -> Result<Lost, R::Error> {
+        let mut log = self.logged(document)?;
+        let counted = log.iter().filter(|change| change.counts);
+        let mut taken: BTreeSet<Turn> = counted.map(|change| change.outline.turn()).collect();
+        let mut changes = retain_complete(&mut log);
+        let mut ours = rewrite(space, document, &log, losing);
+        changes.extend(ours.keys().map(|index| log[*index].outline.hash));
+        let rivals = log.iter().filter(|change| !change.counts && change.feed != losing.feed);
+        let rivals: BTreeSet<FeedId> = rivals.map(|change| change.feed).collect();
+        let rivals = rivals.into_iter().filter_map(|feed| self.losing_branch(feed));
+        for rival in rivals.take(MAX_RIVALS) {
+            let theirs = rewrite(space, document, &log, &rival);
+            let shared = theirs
+                .keys()
+                .filter(|index| ours.contains_key(*index) && log[**index].slot.is_some());
+            let shared: BTreeSet<usize> = shared.copied().collect();
+            let [we_wait, they_wait] = [&ours, &theirs]
+                .map(|all| !shared.iter().any(|index| taken.contains(&all[index].turn)));
+            if (they_wait, rival.feed) < (we_wait, losing.feed) {
+                ours.retain(|index, _| !shared.contains(index));
+            }
+        }
+        let missing = ours.into_values().filter(|new| taken.insert(new.turn));
+        Ok(Lost { changes, ops: missing.map(|new| (new.feed, new.op)).collect() })
+    }
+
+    /// Returns a document's changes by their first operation, so each follows its dependencies.
+    fn logged(&self, document: Collection) -> Result<Vec<Logged>, R::Error> {
+        let mut log = BTreeMap::new();
+        visit_entries(&self.rows, document, |_, entry, source| {
+            for op in ops_in(entry, document) {
+                let authored = op::read_op(op);
+                let chunk = authored.map(|(_, chunk)| chunk);
+                let Some(chunk) = chunk.or_else(|| Some(derived::read_op(op)?.1)) else { continue };
+                let Some(outline) = Outline::of(chunk) else { continue };
+                let logged =
+                    log.entry((outline.start_op, outline.hash)).or_insert_with(|| Logged {
+                        outline,
+                        chunk: chunk.to_vec(),
+                        feed: entry.header().feed(),
+                        slot: authored.map(|(slot, _)| slot),
+                        counts: false,
+                    });
+                logged.counts |= source != Source::LosingBranch;
+            }
+        })?;
+        Ok(log.into_values().collect())
+    }
+}
+
+/// Leaves out the changes whose past hasn't all arrived, since their new form depends on it.
+/// Returns the dependencies that they wait for.
+fn retain_complete(log: &mut Vec<Logged>) -> BTreeSet<ChangeHash> {
+    // The template is in no entry. It is what the earliest changes depend on.
+    let first =
+        log.iter().position(|change| change.slot.is_some() && !change.outline.deps.is_empty());
+    let earliest = log.iter().take(first.map_or(log.len(), |first| first + 1));
+    let mut complete: BTreeSet<ChangeHash> =
+        earliest.flat_map(|change| &change.outline.deps).copied().collect();
+    let mut awaited = BTreeSet::new();
+    log.retain(|Logged { outline, .. }| {
+        let mut missing = outline.deps.iter().filter(|dep| !complete.contains(*dep)).peekable();
+        let is_complete = missing.peek().is_none();
+        awaited.extend(missing.copied());
+        complete.extend(is_complete.then_some(outline.hash));
+        is_complete
+    });
+    awaited
+}
+
+/// Rewrites the changes that are lost to a fork. Returns them by their index in the log.
+fn rewrite(
+    space: &SpaceId,
+    document: Collection,
+    log: &[Logged],
+    losing: &LosingBranch,
+) -> BTreeMap<usize, Rewritten> {
+    let mut rewriter = Rewriter::default();
+    let mut all = BTreeMap::new();
+    for (index, Logged { outline, chunk, feed, slot, counts }) in log.iter().enumerate() {
+        // A derived change may be on the branches of several feeds.
+        let is_on_branch = !counts && (*feed == losing.feed || slot.is_none());
+        if !is_on_branch && !outline.deps.iter().any(|dep| rewriter.has_replaced(dep)) {
+            continue;
+        }
+        let feed = losing.rescue_feed(feed);
+        let actor = slot.map(|slot| ActorId::of(space, &document, &feed, slot));
+        if let Some(chunk) = rewriter.rewrite(outline, chunk, actor)
+            && let Some(new) = Outline::of(&chunk)
+        {
+            let op =
+                slot.map_or_else(|| derived::write_op(&chunk), |slot| op::write_op(slot, &chunk));
+            all.insert(index, Rewritten { turn: new.turn(), feed, op });
+        }
+    }
+    all
+}
