@@ -4,6 +4,7 @@ mod checks;
 mod node;
 mod operation;
 mod packet;
+mod space_index;
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc, time::Duration};
 
@@ -22,8 +23,9 @@ use aether_sim::{At, Boot, Effects, Limits, NodeId, Runner, Scenario, Subject, W
 
 use self::{
     checks::{Model, check_end, is_settled, world},
-    node::{Input, Node, Output, SpaceIndex},
+    node::{Input, Node, Output},
     packet::Packet,
+    space_index::SpaceIndex,
 };
 use super::feeds::host::{Host, OWN, Rows};
 

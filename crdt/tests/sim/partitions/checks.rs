@@ -14,10 +14,7 @@ use aether_crdt::proto::{
 };
 use aether_sim::{NodeId, Run, Scenario, World};
 
-use super::{
-    Event, MapSim,
-    node::{SpaceIndex, entries},
-};
+use super::{Event, MapSim, node::entries, space_index::SpaceIndex};
 use crate::feeds::host::{OWN, Rows};
 
 /// The users' requests and their results.

@@ -15,7 +15,8 @@ use minicbor::bytes::{ByteArray, ByteVec};
 
 use super::{
     Event,
-    node::{self, Node, Requester, SpaceIndex, Waiting},
+    node::{self, Node, Requester, Waiting},
+    space_index::SpaceIndex,
 };
 
 const DEADLINE: Duration = Duration::from_secs(10);

@@ -3,7 +3,7 @@
 use aether_core::wire::{Reader, Writer};
 use aether_crdt::proto::partitions::{MapRequest, MapResponse};
 
-use super::node::SpaceIndex;
+use super::space_index::SpaceIndex;
 use crate::feeds::host;
 
 #[derive(Clone, Debug)]
