@@ -17,6 +17,7 @@ use aether_crdt::{
 };
 use aether_mesh::Node;
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 
 use crate::spaces::{node, until};
 
@@ -33,6 +34,36 @@ fn here(name: &str) -> Here {
 async fn sees(presence: &Presence<Here>, of: &Node) -> Option<Here> {
     let others = presence.others().await.unwrap();
     others.into_iter().find(|other| other.peer == of.id()).map(|other| other.value)
+}
+
+/// Two nodes in one space. Ada is on the first, and Bob on the second.
+struct Office {
+    first: Node,
+    ada: Presence<Here>,
+    bob: Presence<Here>,
+    _second: Node,
+    _spaces: [Spaces; 2],
+}
+
+impl Office {
+    /// Runs the first node on `runtime`, and returns once Bob sees Ada.
+    async fn with_ada(mesh: &'static str, runtime: &Handle) -> Self {
+        let begin = async move {
+            let first = node(mesh, None).await;
+            let spaces = Spaces::open(&first).await.unwrap();
+            let space = spaces.create("office").await.unwrap();
+            let ticket = space.ticket().await.unwrap().to_string();
+            let ada = space.presence::<Here>("notes");
+            ada.set(&here("ada")).await.unwrap();
+            (first, spaces, ada, ticket)
+        };
+        let (first, spaces, ada, ticket) = runtime.spawn(begin).await.unwrap();
+        let second = node(mesh, Some(&first)).await;
+        let other = Spaces::open(&second).await.unwrap();
+        let bob = other.join(&ticket).await.unwrap().presence::<Here>("notes");
+        until("ada is seen", async || sees(&bob, &first).await.is_some()).await;
+        Self { first, ada, bob, _second: second, _spaces: [spaces, other] }
+    }
 }
 
 #[tokio::test]
@@ -71,16 +102,9 @@ async fn who_is_there_is_seen_changes_and_goes() {
 
 #[tokio::test]
 async fn whose_node_stops_is_gone_at_once() {
-    let first = node("stopping", None).await;
-    let second = node("stopping", Some(&first)).await;
-    let (one, other) = (Spaces::open(&first).await.unwrap(), Spaces::open(&second).await.unwrap());
-    let space = one.create("office").await.unwrap();
-    let joined = other.join(&space.ticket().await.unwrap().to_string()).await.unwrap();
-    let (ada, bob) = (space.presence::<Here>("notes"), joined.presence::<Here>("notes"));
-    ada.set(&here("ada")).await.unwrap();
-    until("ada is seen", async || sees(&bob, &first).await.is_some()).await;
+    let Office { first, ada, bob, .. } = &Office::with_ada("stopping", &Handle::current()).await;
     first.shutdown().await;
-    until("ada is gone", async || sees(&bob, &first).await.is_none()).await;
+    until("ada is gone", async || sees(bob, first).await.is_none()).await;
     assert_eq!(
         ada.set(&here("ada")).await.map_err(|error| error.to_string()).err().as_deref(),
         Some("the node has stopped")
@@ -92,23 +116,10 @@ async fn whose_node_stops_is_gone_at_once() {
 async fn who_dies_is_forgotten() {
     // Dropping the runtime simulates a crash, without a leave message.
     let node_runtime = tokio::runtime::Runtime::new().unwrap();
-    let begin = async {
-        let first = node("dying", None).await;
-        let spaces = Spaces::open(&first).await.unwrap();
-        let space = spaces.create("office").await.unwrap();
-        let ticket = space.ticket().await.unwrap().to_string();
-        let ada = space.presence::<Here>("notes");
-        ada.set(&here("ada")).await.unwrap();
-        (first, spaces, ada, ticket)
-    };
-    let (first, _spaces, _ada, ticket) = node_runtime.spawn(begin).await.unwrap();
-    let second = node("dying", Some(&first)).await;
-    let other = Spaces::open(&second).await.unwrap();
-    let bob = other.join(&ticket).await.unwrap().presence::<Here>("notes");
-    until("ada is seen", async || sees(&bob, &first).await.is_some()).await;
+    let Office { first, bob, .. } = &Office::with_ada("dying", node_runtime.handle()).await;
     let mut changes = bob.changes();
     node_runtime.shutdown_background();
-    assert!(sees(&bob, &first).await.is_some());
+    assert!(sees(bob, first).await.is_some());
     let gone =
         async { while changes.next().await != Some(PresenceEvent::Gone { peer: first.id() }) {} };
     tokio::time::timeout(Duration::from_secs(120), gone).await.expect("it expires in 45 s");
@@ -120,25 +131,12 @@ async fn who_is_suspended_is_gone_and_comes_back() {
     // Blocking the only thread suspends the node, while its connections stay open.
     let node_runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let begin = async {
-        let first = node("suspended", None).await;
-        let spaces = Spaces::open(&first).await.unwrap();
-        let space = spaces.create("office").await.unwrap();
-        let ticket = space.ticket().await.unwrap().to_string();
-        let ada = space.presence::<Here>("notes");
-        ada.set(&here("ada")).await.unwrap();
-        (first, spaces, ada, ticket)
-    };
-    let (first, _spaces, _ada, ticket) = node_runtime.spawn(begin).await.unwrap();
-    let second = node("suspended", Some(&first)).await;
-    let other = Spaces::open(&second).await.unwrap();
-    let bob = other.join(&ticket).await.unwrap().presence::<Here>("notes");
-    until("ada is seen", async || sees(&bob, &first).await.is_some()).await;
+    let Office { first, bob, .. } = &Office::with_ada("suspended", node_runtime.handle()).await;
     let (resume, suspended) = std::sync::mpsc::channel::<()>();
     node_runtime.spawn(async move { suspended.recv() });
-    until("ada is gone", async || sees(&bob, &first).await.is_none()).await;
+    until("ada is gone", async || sees(bob, first).await.is_none()).await;
     drop(resume);
-    until("ada is back", async || sees(&bob, &first).await.is_some()).await;
+    until("ada is back", async || sees(bob, first).await.is_some()).await;
     node_runtime.shutdown_background();
 }
 
