@@ -17,6 +17,8 @@ mod archive;
 #[cfg(feature = "net")]
 mod content;
 #[cfg(feature = "net")]
+mod deleted;
+#[cfg(feature = "net")]
 mod disk;
 #[cfg(feature = "net")]
 mod error;

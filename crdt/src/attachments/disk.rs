@@ -292,7 +292,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Deletes a file if `judge` says so. Returns false if that has to be tried again.
+    /// Deletes or releases a file if `judge` says so. Returns false if that has to be tried again.
     pub(super) fn remove_if(
         &self,
         space: &SpaceShared,
@@ -301,10 +301,13 @@ impl Disk {
     ) -> Result<bool> {
         let mut folders = self.lock_for(space)?;
         let verdict = judge(&self.ledger());
-        if verdict != Verdict::Delete {
+        if matches!(verdict, Verdict::Leave | Verdict::LookAgain) {
             return Ok(verdict == Verdict::Leave);
         }
         let folder = self.open(&mut folders, space.genesis.space_id())?;
+        if verdict == Verdict::Release {
+            return self.set_kept(&folder, id, None).map(|()| true);
+        }
         self.remove(&folder, id)
     }
 }

@@ -11,15 +11,20 @@ use aether_mesh::{Blobs, GetError, Node, PeerId, blobs::PrivateBlobs};
 use tokio::sync::{Notify, broadcast};
 
 use super::{
-    disk::{Disk, Folder, Lease},
+    deleted::Namings,
+    disk::{Disk, Folder, Lease, lock},
     error::{AttachmentError, Result},
     members::Members,
-    proto::Holding,
+    proto::{Holding, ledger::Ledger},
     record::{self, Attachment},
     service::{STREAM, Service},
 };
 use crate::{
-    log::proto::{id::SpaceId, store},
+    log::proto::{
+        id::SpaceId,
+        rows::Overlay,
+        store::{self, EntryStore},
+    },
     replication::{SpaceEvent, SpaceShared, SpaceSnapshot, WriteFailed},
 };
 
@@ -49,6 +54,7 @@ pub(super) struct Followed {
     pub(super) fetch: Notify,
     pub(super) sweep_warning: Mutex<Option<String>>,
     pub(super) fetch_warning: Mutex<Option<String>>,
+    namings: Mutex<Namings>,
 }
 
 impl Followed {
@@ -59,6 +65,7 @@ impl Followed {
             fetch: Notify::new(),
             sweep_warning: Mutex::default(),
             fetch_warning: Mutex::default(),
+            namings: Mutex::default(),
         }
     }
 }
@@ -192,19 +199,35 @@ impl Files {
         if !unnamed.is_empty() && !record::is_whole(&rows, &self.space().feeds)? {
             unnamed.clear();
         }
-        let position = store::last(&rows)?.as_number();
-        if !unnamed.is_empty() {
-            for id in record::set_aside(rows, self.node.secret_key().public())? {
-                unnamed.remove(&id);
-            }
+        let is_done = unnamed.is_empty() || self.free(rows, unnamed, read_at)?;
+        Ok(Swept { wanted: wanted.map(|hasher| hasher.finish()), is_done })
+    }
+
+    /// Frees the files that have no name in these rows. Returns false if one was in use.
+    fn free(
+        &self,
+        rows: SpaceSnapshot,
+        mut unnamed: BTreeSet<BlobId>,
+        read_at: u64,
+    ) -> Result<bool> {
+        let mut store = EntryStore::open(Overlay::new(rows))?;
+        for id in record::set_aside(&mut store, self.node.secret_key().public())? {
+            unnamed.remove(&id);
         }
+        let mut namings = lock(&self.followed.namings);
+        if self.service.keep_deleted {
+            namings.update(&store)?;
+        }
+        let position = store.last().as_number();
         let mut is_done = true;
         for id in unnamed {
-            is_done &= disk.remove_if(self.space(), id, |ledger| {
-                ledger.judge(self.id(), id, read_at, position)
+            let may_return = namings.may_return(&store, id)?;
+            let judge = if may_return { Ledger::judge_deleted } else { Ledger::judge };
+            is_done &= self.disk().remove_if(self.space(), id, |ledger| {
+                judge(ledger, self.id(), id, read_at, position)
             })?;
         }
-        Ok(Swept { wanted: wanted.map(|hasher| hasher.finish()), is_done })
+        Ok(is_done)
     }
 
     pub(super) fn transfers<'a>(&self, folder: &'a Folder) -> &'a PrivateBlobs {

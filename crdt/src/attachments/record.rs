@@ -13,10 +13,10 @@ use super::{
 };
 use crate::{
     log::proto::{
-        entry::{Collection, Kind},
+        entry::{Collection, Entry, Kind},
         id::FeedId,
         map::{self, Action, Change, Edit, Element, Keys, Op},
-        rows::{Base, Overlay},
+        rows::{Base, Rows},
         store::EntryStore,
     },
     maps,
@@ -104,8 +104,10 @@ pub(super) fn is_whole(rows: &impl Base<Error = ReadError>, feeds: &FeedTable) -
 
 /// Returns the files in this node's revoked entries. It may yet restore or reissue those, and
 /// other nodes have deleted the content.
-pub(super) fn set_aside(rows: impl Base<Error = ReadError>, me: PublicKey) -> Result<Vec<BlobId>> {
-    let mut store = EntryStore::open(Overlay::new(rows))?;
+pub(super) fn set_aside(
+    store: &mut EntryStore<impl Rows<Error = ReadError>>,
+    me: PublicKey,
+) -> Result<Vec<BlobId>> {
     store.own([me]);
     let has_entries =
         |feed: &FeedId| store.known(feed).is_some_and(|known| !known.feed().tips().is_empty());
@@ -113,20 +115,24 @@ pub(super) fn set_aside(rows: impl Base<Error = ReadError>, me: PublicKey) -> Re
         let next = FeedId { incarnation: feed.incarnation.wrapping_add(1), ..*feed };
         !has_entries(feed) && has_entries(&next)
     };
-    let names = collection();
     let mut ids = Vec::new();
     for feed in store.catalog().of(&me).filter(|feed| !is_reissued(feed)) {
         for id in store.set_aside(&feed)? {
             let Some(entry) = store.staged(&id)? else { continue };
-            let ops = entry.payload().ops().filter(|(of, _)| **of == names);
-            for op in ops.filter_map(|(_, bytes)| Op::decode(bytes).ok()) {
-                if let Change::Put(value) = op.change() {
-                    ids.extend(Attachment::decode(op.key(), value).map(|file| file.id));
-                }
-            }
+            ids.extend(named_in(&entry));
         }
     }
     Ok(ids)
+}
+
+/// Returns the files to which an entry gives names.
+pub(super) fn named_in(entry: &Entry) -> impl Iterator<Item = BlobId> {
+    let names = collection();
+    entry.payload().ops().filter(move |(of, _)| **of == names).filter_map(|(_, bytes)| {
+        let op = Op::decode(bytes).ok()?;
+        let Change::Put(value) = op.change() else { return None };
+        Attachment::decode(op.key(), value).map(|file| file.id)
+    })
 }
 
 /// Like [`get`], for each name from `from` on.

@@ -39,11 +39,14 @@ pub struct AttachmentConfig {
     /// Whether others' files are fetched only when they are read, and evicted when room is needed.
     /// By default a node fetches and keeps all files.
     pub on_demand: bool,
+    /// Whether a deleted file stays until a compaction discards its name or its room is needed, so
+    /// that it returns if a removal revokes the deletion. By default it is freed at once.
+    pub keep_deleted: bool,
 }
 
 impl Default for AttachmentConfig {
     fn default() -> Self {
-        Self { quota: 16 << 30, space_quota: u64::MAX, on_demand: false }
+        Self { quota: 16 << 30, space_quota: u64::MAX, on_demand: false, keep_deleted: false }
     }
 }
 
@@ -51,6 +54,7 @@ impl Default for AttachmentConfig {
 #[derive(Debug)]
 pub(crate) struct Service {
     pub(super) on_demand: bool,
+    pub(super) keep_deleted: bool,
     pub(super) disk: Arc<Disk>,
     pub(super) driver: mpsc::WeakSender<Request>,
     /// Limits on the background work of all spaces together.
@@ -89,6 +93,7 @@ impl Service {
         let disk = Arc::new(Disk::new(data.join("attachments"), ledger));
         let service = Arc::new(Self {
             on_demand: config.on_demand,
+            keep_deleted: config.keep_deleted,
             disk: disk.clone(),
             driver: driver.requests.downgrade(),
             scans: Semaphore::new(2),

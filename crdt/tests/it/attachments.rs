@@ -376,3 +376,34 @@ async fn an_archive_carries_the_files() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_server_can_hold_a_deleted_file_while_its_deletion_may_be_revoked() {
+    let owner = Device::new("files of a laptop").await;
+    let phone = Device::new("files of a thief").await;
+    let holding = |config: &mut AttachmentConfig| config.keep_deleted = true;
+    let server = Device::start("files of a server", TempDir::new().unwrap(), holding).await;
+    let space = owner.spaces.create_as("album", Mode::Granted).await.unwrap();
+    space.grant(&phone.node.id(), Role::Writer).await.unwrap();
+    space.grant(&server.node.id(), Role::Reader).await.unwrap();
+    let file = space.attachments().put("rome", JPEG, vec![1]).await.unwrap();
+    server.import(&space).await;
+    let stolen = phone.import(&space).await;
+    stolen.attachments().remove("rome").await.unwrap();
+    let files = server.import(&stolen).await.attachments();
+    until("the name goes", || files.get("rome").unwrap().is_none()).await;
+    files.sweep().await.unwrap();
+
+    // The server has the last copy.
+    fs::remove_file(owner.path(&space, file.id)).unwrap();
+    space.remove(&phone.node.id()).await.unwrap();
+    server.import(&space).await;
+    named(&files, "rome").await;
+    assert_eq!(files.read("rome").await.unwrap(), vec![1]);
+
+    space.attachments().remove("rome").await.unwrap();
+    server.import(&space).await;
+    space.compact(|_| {}).await.unwrap();
+    server.import(&space).await;
+    until("the file goes", || !server.path(&space, file.id).exists()).await;
+}

@@ -82,6 +82,8 @@ pub(crate) struct Full {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Delete,
+    /// Let it stay until its room is needed.
+    Release,
     LookAgain,
     Leave,
 }
@@ -94,7 +96,7 @@ pub(crate) struct Ledger {
     total: Usage,
     /// Counts the uses of files.
     clock: u64,
-    /// Counts the complete files that were removed.
+    /// Counts the complete files that were removed, and the files that ceased to be kept.
     freed: u64,
 }
 
@@ -146,6 +148,8 @@ impl Ledger {
             None => files.remove(&id),
         };
         self.freed += u64::from(file.is_none() && before.is_some_and(|file| file.is_complete));
+        let is_kept = |file: Option<File>| file.is_some_and(|file| file.kept_since.is_some());
+        self.freed += u64::from(is_kept(before) && !is_kept(file));
         let usage = |file: Option<File>| file.as_ref().map(Usage::of).unwrap_or_default();
         self.count(space, usage(before), usage(file));
     }
@@ -261,6 +265,21 @@ impl Ledger {
             Some(file) if file.is_in_use() || file.last_used > read_at => Verdict::LookAgain,
             Some(file) if !file.was_named && file.kept_since > Some(position) => Verdict::Leave,
             Some(_) => Verdict::Delete,
+        }
+    }
+
+    /// Like [`judge`](Self::judge), for a file that is to stay in case its deletion is revoked.
+    pub(crate) fn judge_deleted(
+        &self,
+        space: SpaceId,
+        id: BlobId,
+        read_at: u64,
+        position: u64,
+    ) -> Verdict {
+        match (self.judge(space, id, read_at, position), self.file(space, id)) {
+            (Verdict::Delete, Some(File { kept_since: None, .. })) => Verdict::Leave,
+            (Verdict::Delete, _) => Verdict::Release,
+            (verdict, _) => verdict,
         }
     }
 }

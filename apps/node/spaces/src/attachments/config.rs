@@ -13,6 +13,8 @@ pub struct AttachmentsSettings {
     space_quota: Option<u64>,
     #[serde(deserialize_with = "values::word")]
     on_demand: bool,
+    #[serde(deserialize_with = "values::word")]
+    keep_deleted: bool,
 }
 
 impl AttachmentsSettings {
@@ -21,6 +23,7 @@ impl AttachmentsSettings {
         config.quota = self.quota.unwrap_or(config.quota);
         config.space_quota = self.space_quota.unwrap_or(config.space_quota);
         config.on_demand = self.on_demand;
+        config.keep_deleted = self.keep_deleted;
         config
     }
 }
@@ -42,6 +45,12 @@ impl Section for AttachmentsSettings {
             "attachments.on_demand",
             "Fetch other nodes' files only when they are read, and evict them when room is \
              needed. Otherwise the node fetches and keeps all files of its spaces.",
+            "false",
+        ),
+        key(
+            "attachments.keep_deleted",
+            "Hold deleted files until a compaction, or until room is needed, so that they return \
+             if an expulsion revokes their deletion.",
             "false",
         ),
     ];

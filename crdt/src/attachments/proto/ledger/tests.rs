@@ -91,3 +91,15 @@ fn a_file_is_not_deleted_while_its_name_may_be_on_its_way() {
     ledger.update(space(1), id(1), |file| file.was_named = true);
     assert_eq!(judge(&ledger, ledger.clock(), 9), Verdict::Delete);
 }
+
+#[test]
+fn a_deleted_file_that_may_return_stays_until_its_room_is_needed() {
+    let mut ledger = Ledger::new(BLOCK, u64::MAX);
+    store(&mut ledger, space(1), id(1), 5).unwrap();
+    for (since, verdict) in [(Some(0), Verdict::Release), (None, Verdict::Leave)] {
+        ledger.update(space(1), id(1), |file| file.kept_since = since);
+        assert_eq!(ledger.judge_deleted(space(1), id(1), ledger.clock(), 0), verdict);
+    }
+    assert_eq!(ledger.freed(), 1);
+    assert_eq!(store(&mut ledger, space(1), id(2), 5), Ok(vec![id(1)]));
+}
