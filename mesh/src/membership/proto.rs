@@ -138,6 +138,7 @@ impl Roster {
     ///
     /// A member that disconnects is normally probed at once. In a mesh with more members than this
     /// it isn't: nodes then close connections to make room, and the probe would reopen them.
+    /// Indirect probes then go through connected members.
     #[must_use]
     pub fn with_max_connected(mut self, members: usize) -> Self {
         self.max_connected = members;
@@ -157,6 +158,10 @@ impl Roster {
     /// Returns Lifeguard's local health multiplier, from 0 (healthy) to 8 (least healthy).
     pub fn doubt(&self) -> u32 {
         self.local_health
+    }
+
+    fn is_crowded(&self) -> bool {
+        self.members.len() > self.max_connected
     }
 
     fn me(&self) -> PublicKey {
@@ -276,8 +281,8 @@ impl Protocol for Roster {
             }
             Input::Disconnected { peer } => {
                 self.connected.remove(&peer);
-                let is_routine = self.members.len() > self.max_connected;
-                if !is_routine && self.members.contains_key(&peer) && !self.urgent.contains(&peer) {
+                let is_news = !self.is_crowded() && self.members.contains_key(&peer);
+                if is_news && !self.urgent.contains(&peer) {
                     self.urgent.push_back(peer);
                 }
             }

@@ -137,7 +137,7 @@ pub(crate) struct Network {
     next_tick: Time,
     next_discovery: Time,
     next_bootstrap: Time,
-    /// The end of the rest from bootstraps that follows trimming.
+    /// The end of the rest from bootstraps after connections were scarce.
     crowded_until: Time,
     draining: Option<(Time, oneshot::Sender<()>)>,
     /// Swarm events received before this driver started.

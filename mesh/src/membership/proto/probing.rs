@@ -132,7 +132,8 @@ impl Roster {
 
     fn helpers(&mut self, target: PublicKey) -> Vec<PublicKey> {
         let healthy = |(key, member): (&PublicKey, &Member)| {
-            (*key != target && member.suspect_since.is_none()).then_some(*key)
+            let is_near = !self.is_crowded() || self.connected.contains(key);
+            (*key != target && is_near && member.suspect_since.is_none()).then_some(*key)
         };
         let mut others: Vec<PublicKey> = self.members.iter().filter_map(healthy).collect();
         let mut helpers = Vec::new();

@@ -59,6 +59,7 @@ impl Network {
         self.close_duplicates(now);
         self.reset_unsubscribed(now);
         self.upgrade_relayed(now);
+        self.rest_if_crowded(now);
         self.trim(now);
         self.swarm.behaviour_mut().streams.on_tick();
         self.expire_tests(now);
@@ -147,7 +148,7 @@ impl Network {
     /// Starts a Kademlia bootstrap to find nearby peers, at most once a second.
     pub(super) fn bootstrap(&mut self) {
         let now = self.clock.now();
-        if now >= self.next_bootstrap && !self.peers.is_empty() && !self.is_crowded(now) {
+        if now >= self.next_bootstrap && !self.peers.is_empty() && self.may_bootstrap(now) {
             self.next_bootstrap = now + Duration::from_secs(1);
             let _ = self.swarm.behaviour_mut().kad.bootstrap();
         }

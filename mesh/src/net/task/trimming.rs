@@ -5,6 +5,8 @@
 
 use std::cmp::Reverse;
 
+use libp2p::kad::QueryInfo;
+
 use super::*;
 use crate::config::Limits;
 
@@ -18,7 +20,6 @@ impl Network {
         if self.peers.len() <= self.config.limits.max_kept_peers() {
             return;
         }
-        self.crowded_until = now + REST;
         let behaviour = self.swarm.behaviour();
         let needed: BTreeSet<&PeerId> = behaviour.gossip.all_mesh_peers().collect();
         let idle = self.peers.iter().filter_map(|(peer, state)| {
@@ -32,10 +33,30 @@ impl Network {
         }
     }
 
-    /// Whether this node had too many peers lately, and still has enough.
-    pub(super) fn is_crowded(&self, now: Time) -> bool {
-        now < self.crowded_until && self.peers.len() >= self.config.limits.target_peers
+    /// If connections are scarce, cuts the current step of each bootstrap short and begins a rest.
+    pub(super) fn rest_if_crowded(&mut self, now: Time) {
+        let connections: usize = self.peers.values().map(|peer| peer.connections.len()).sum();
+        if connections <= self.config.limits.max_kept_peers() {
+            return;
+        }
+        self.crowded_until = now + REST;
+        for mut query in self.swarm.behaviour_mut().kad.iter_queries_mut() {
+            if is_bootstrap(query.info()) {
+                query.finish();
+            }
+        }
     }
+
+    /// Whether to start a bootstrap. A node with enough peers runs one at a time, or rests.
+    pub(super) fn may_bootstrap(&self, now: Time) -> bool {
+        let mut queries = self.swarm.behaviour().kad.iter_queries();
+        self.peers.len() < self.config.limits.target_peers
+            || (now >= self.crowded_until && !queries.any(|query| is_bootstrap(query.info())))
+    }
+}
+
+const fn is_bootstrap(query: &QueryInfo) -> bool {
+    matches!(query, QueryInfo::Bootstrap { .. })
 }
 
 /// Chooses which of the `idle` peers to drop, by the age of their connections.

@@ -250,3 +250,14 @@ fn a_closed_connection_is_probed_only_if_all_members_can_stay_connected() {
         assert_eq!(fixture.pings.len(), probes);
     }
 }
+
+#[test]
+fn in_a_crowd_only_connected_members_are_asked_to_probe() {
+    let mut fixture = Fixture::with_members(Config::default(), 2..10);
+    fixture.roster = fixture.roster.with_max_connected(7);
+    fixture.handle(Input::Connected { peer: peer(2) });
+    fixture.answering.remove(&peer(5));
+    fixture.pass_ms(9000);
+    let asked: BTreeSet<_> = fixture.ping_requests().iter().map(|(to, _, _)| *to).collect();
+    assert_eq!(asked, BTreeSet::from([peer(2)]));
+}
