@@ -121,6 +121,9 @@ impl DeadKeyIndex {
         let local = feeds.local(&feed).expect("a stored entry's feed is in the catalog");
         let is_plain =
             |feed: &FeedId| store.known(feed).is_some_and(|known| is_linear(known.feed()));
+        // A reissued value names its original, which is void for good.
+        let is_gone =
+            |other: &FeedId, number| is_gone(other, number) || store.is_reissued_as(other, &feed);
         let mut judged = Liveness { is_free: is_plain(&feed), ..Liveness::default() };
         for (index, (collection, bytes)) in (0..).zip(entry.payload().ops()) {
             let is_document = collection.kind() == Kind::Document;

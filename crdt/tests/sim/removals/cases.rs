@@ -1,6 +1,7 @@
 //! Scripted histories, each for one rule.
 
 use aether_crdt::proto::{
+    compact,
     directory::DELETED,
     entry::{Collection, Kind},
     map::{Action, Edit},
@@ -10,7 +11,7 @@ use aether_crdt::proto::{
 };
 
 use super::{
-    device::{Device, WALL, counter, map},
+    device::{Device, KEYS, WALL, counter, map},
     editor::NOTE,
     network::{ADMIN, FRIEND, GUEST, Network, OWNER, PHONE, SERVER},
 };
@@ -305,5 +306,7 @@ fn a_reissued_value_yields_to_a_write_that_its_author_never_sees() {
         network.meet(OWNER, GUEST);
         assert_eq!(network.devices[OWNER].values(), [1].into());
         assert_eq!(healed(&mut network, &[OWNER, FRIEND]).values(), expected);
+        let Ok(dead) = compact::find(network.devices[OWNER].replica.book(), |_, _| {});
+        assert!(dead.runs.keys().any(|feed| feed.author == KEYS[GUEST].public()));
     }
 }

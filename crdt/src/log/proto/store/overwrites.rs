@@ -186,6 +186,14 @@ impl<R: Rows> EntryStore<R> {
         Ok(false)
     }
 
+    /// Whether `new` has taken the place of the revoked feed `old`.
+    pub(in crate::log) fn is_reissued_as(&self, old: &FeedId, new: &FeedId) -> bool {
+        let reissues = new.incarnation.wrapping_sub(old.incarnation);
+        old.author == new.author
+            && (1..=MAX_REISSUES).contains(&reissues)
+            && self.holds_none_of(old)
+    }
+
     fn holds_none_of(&self, feed: &FeedId) -> bool {
         self.known(feed).is_none_or(|known| known.feed().tips().is_empty())
     }
