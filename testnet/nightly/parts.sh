@@ -53,6 +53,7 @@ part_spaces() {
     check histories AETHER_SEEDS="$(setting AETHER_SEEDS 10000 100)" "${crdt[@]}" --test sim -- \
         no_remaining_members_edit_is_lost
     check compactions AETHER_SEEDS="$(size 2000 100)" "${crdt[@]}" --lib -- restating
+    check rollbacks AETHER_ROLLBACKS="$(size 500 20)" "${crdt[@]}" --test sim -- rollbacks::
     check presence AETHER_SPACES="$(size 2000 200)" "${crdt[@]}" --test it -- presence_in_many
     full devices AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/devices.sh 0..200
 }
