@@ -346,13 +346,18 @@ impl<B: Base> Replica<B> {
             store,
             rows,
         };
-        let keys = replica.owner.iter().chain([&replica.own]).map(|signer| signer.key.public());
-        replica.store.own(keys.collect::<Vec<_>>());
-        replica.load_access().map_err(OpenError::Rows)?;
-        replica.load_expulsion().map_err(OpenError::Rows)?;
-        replica.load_doubt().map_err(OpenError::Rows)?;
-        replica.load_last_times().map_err(OpenError::Rows)?;
+        replica.load().map_err(OpenError::Rows)?;
         Ok(replica)
+    }
+
+    /// Reads what a replica keeps in memory.
+    fn load(&mut self) -> Result<(), B::Error> {
+        let keys = self.owner.iter().chain([&self.own]).map(|signer| signer.key.public());
+        self.store.own(keys.collect::<Vec<_>>());
+        self.load_access()?;
+        self.load_expulsion()?;
+        self.load_doubt()?;
+        self.load_last_times()
     }
 
     /// Returns the entry store, including unsynced changes.
