@@ -6,6 +6,7 @@
 //! - **Transfers** of ether and of a token, beside two baselines in the same run. The *unavoidable*
 //!   one runs four threads that each only recover the senders and run revm in memory. *anvil*, if
 //!   it is on the `PATH`, gets the same requests; it is one node and stores nothing.
+//! - **The same transfers** of ether with generous gas limits, and through a follower.
 //! - **A lone receipt**: the time from sending one transaction to holding its receipt.
 //! - **Views lost** to blocks that are full of the slowest precompiles, and to calls that keep all
 //!   reading threads busy.
@@ -14,6 +15,7 @@ mod client;
 pub(crate) mod growth;
 mod heavy;
 mod load;
+mod members;
 pub mod trial;
 
 use std::time::Duration;
@@ -48,6 +50,11 @@ const RATES: [Rates; 2] = [
         [|run| run.token.aether, |run| run.token.unavoidable, |run| run.token.anvil],
     ),
 ];
+/// Other ways to send the transfers of ether.
+const VARIANTS: [Figure<Sample>; 2] = [
+    ("generous-gas-limits", RATE, |sample| sample.generous),
+    ("through-a-follower", RATE, |sample| sample.through_follower),
+];
 const RECEIPT: Figure<Sample> = ("receipt", "ms, median", |sample| sample.receipt * 1e3);
 const SLOWEST: Figure<Sample> = ("slowest-block", "s", |sample| sample.slowest_block);
 const LOST: Figure<Sample> = ("views-lost", "views", |sample| sample.views_lost as f64);
@@ -80,6 +87,10 @@ pub async fn measure(effort: Effort, report: &mut Report) {
         }
     }
     let row = |figure: Figure<Sample>| [runs.row(AETHER, figure.0, &conditions, figure)];
+    for variant in VARIANTS {
+        let plain: Figure<Sample> = (variant.0, RATE, |sample| sample.ether.aether);
+        compare(report, runs.row("plain transfers", variant.0, &conditions, plain), row(variant));
+    }
     compare(report, asked(RECEIPT.0, RECEIPT.1, 20.0), row(RECEIPT));
     compare(report, None, row(SLOWEST));
     compare(report, None, row(LOST));

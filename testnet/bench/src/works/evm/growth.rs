@@ -15,7 +15,8 @@ use tokio::{task::JoinSet, time::sleep};
 use super::{
     client::Client,
     load::{ACCOUNTS, Phase, Senders, input},
-    trial::{now, play, start},
+    members::start,
+    trial::{now, play},
 };
 use crate::{
     process::memory,
@@ -95,7 +96,7 @@ pub(crate) async fn measure(size: Size, report: &mut Report) -> anyhow::Result<(
     };
     let folder = tempfile::tempdir_in(".")?;
     let mut servers = JoinSet::new();
-    let (_chains, addresses) = start(folder.path(), 1, &mut servers).await?;
+    let addresses = start(folder.path(), 1, 0, &mut servers).await?.addresses;
     let mut senders = Senders::new(0);
     let (token, funding) = senders.fund()?;
     for phase in &funding {

@@ -110,6 +110,15 @@ impl Senders {
         self.sign(sender, token.into(), gas_limit, 0, input);
     }
 
+    /// Returns a phase that moves ether with web3j's default gas limit.
+    pub(super) fn generous(&mut self, count: u64) -> Phase {
+        for (sender, _) in (0..ACCOUNTS).cycle().zip(0..count) {
+            let payee = self.addresses[self.rng.random_range(0..ACCOUNTS)];
+            self.sign(sender, payee.into(), 9_000_000, 1, Bytes::new());
+        }
+        self.phase()
+    }
+
     /// Returns phases that fund all accounts, give them tokens, and move ether and then tokens.
     pub(super) fn phases(&mut self, count: u64) -> anyhow::Result<[Phase; 4]> {
         let (token, [fund, mint]) = self.fund()?;

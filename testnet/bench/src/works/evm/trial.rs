@@ -1,17 +1,13 @@
 //! A single run of the chain's benchmark.
 
 use std::{
-    future::pending,
     io,
     net::SocketAddr,
-    path::Path,
     process::Stdio,
     time::{Duration, Instant},
 };
 
-use aether_consensus::{Genesis, Options, Validator, Validators};
-use aether_evm::{Address, Bytes, Chain, ChainConfig, Rpc, Server, U256, dev};
-use aether_mesh::{Node, Preset};
+use aether_evm::{Address, Bytes, Chain};
 use anyhow::Context as _;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
@@ -21,7 +17,8 @@ use tokio::{net::TcpListener, process::Command, task::JoinSet, time::sleep};
 use super::{
     client::Client,
     heavy,
-    load::{self, ETHER, Phase, Senders},
+    load::{self, Phase, Senders},
+    members::{Members, start},
 };
 use crate::{report::median, works::runs};
 
@@ -58,6 +55,10 @@ pub struct Sample {
     pub ether: Rates,
     /// Transfers of a token.
     pub token: Rates,
+    /// Transfers of ether per second, each with a gas limit of nine million.
+    pub generous: f64,
+    /// Transfers of ether per second, all sent to one follower.
+    pub through_follower: f64,
     /// The median seconds until a lone transaction's receipt.
     pub receipt: f64,
     /// The seconds that the slowest full block took.
@@ -80,8 +81,11 @@ impl runs::Sample for Sample {
     fn summary(&self) -> String {
         let Self { ether, token, slowest_block, slowest_operation, views_lost, .. } = self;
         format!(
-            "ether {ether:.0?}, token {token:.0?}, receipt {:.1} ms, a block of \
-             {slowest_operation} {slowest_block:.1} s, {views_lost} views lost",
+            "ether {ether:.0?}, token {token:.0?}, generous limits {:.0}, through a follower \
+             {:.0}, receipt {:.1} ms, a block of {slowest_operation} {slowest_block:.1} s, \
+             {views_lost} views lost",
+            self.generous,
+            self.through_follower,
             self.receipt * 1e3
         )
     }
@@ -98,9 +102,11 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     let phases = senders.phases(trial.transactions)?;
     let unavoidable = unavoidable(&phases)?;
     let anvil = anvil(&phases).await?;
+    let through_follower = through_follower(&phases[..3]).await?;
     let folder = tempfile::tempdir_in(".")?;
     let mut servers = JoinSet::new();
-    let (chains, addresses) = start(folder.path(), VALIDATORS, &mut servers).await?;
+    let Members { chains, addresses, .. } =
+        start(folder.path(), VALIDATORS, 0, &mut servers).await?;
     let aether = time_phases(&addresses, &phases).await?;
     let rate = |seconds: f64| if seconds > 0.0 { trial.transactions as f64 / seconds } else { 0.0 };
     let rates = |phase: usize| Rates {
@@ -108,6 +114,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
         unavoidable: rate(unavoidable[phase]),
         anvil: rate(anvil[phase]),
     };
+    let generous = play(&addresses, &senders.generous(trial.transactions)).await?;
     let receipt = lone_receipts(addresses[0], &mut senders).await?;
 
     let repeater = senders.deploy(heavy::REPEATER)?;
@@ -118,6 +125,8 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     Ok(Sample {
         ether: rates(2),
         token: rates(3),
+        generous: rate(generous),
+        through_follower: rate(through_follower[2]),
         receipt,
         slowest_block,
         slowest_operation: operation.to_owned(),
@@ -126,48 +135,17 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     })
 }
 
-/// Starts the validators, and returns them with the addresses of their listeners.
-pub(super) async fn start(
-    folder: &Path,
-    validators: usize,
-    servers: &mut JoinSet<()>,
-) -> anyhow::Result<(Vec<Chain>, Vec<SocketAddr>)> {
-    let mut nodes = Vec::new();
-    let mut seeds = Vec::new();
-    for index in 0..validators {
-        let data = folder.join(index.to_string());
-        let builder = Node::builder(Preset::Local).mesh("bench").data(data).seeds(seeds.clone());
-        let node = builder.spawn().await?;
-        seeds.extend(node.addresses().await?);
-        nodes.push(node);
+/// Returns the seconds that each phase takes if a follower gets all requests. The chain is another
+/// one, so that the follower takes no processor from the other measurements.
+async fn through_follower(phases: &[Phase]) -> anyhow::Result<Vec<f64>> {
+    let folder = tempfile::tempdir_in(".")?;
+    let mut servers = JoinSet::new();
+    let members = start(folder.path(), VALIDATORS, 1, &mut servers).await?;
+    let seconds = time_phases(&members.addresses[VALIDATORS..], phases).await;
+    for node in members.nodes {
+        node.shutdown().await;
     }
-    let mut config = ChainConfig::new(dev::CHAIN_ID);
-    config.accounts.insert(dev::Key::test(0).address(), U256::from(10_000 * ETHER));
-    let validator = |node: &Node| Validator { key: node.secret_key().public(), stake: 1 };
-    let genesis = Genesis {
-        mesh: nodes[0].mesh(),
-        name: "bench".to_owned(),
-        time: 0,
-        validators: Validators::new(nodes.iter().map(validator))?,
-        application: config.encode(),
-    };
-    let mut chains = Vec::new();
-    let mut addresses = Vec::new();
-    for node in &nodes {
-        let chain = Chain::open(node, &genesis, Options::default()).await?;
-        let socket = TcpListener::bind("127.0.0.1:0").await?;
-        addresses.push(socket.local_addr()?);
-        servers.spawn(Server::single(Rpc::new(chain.clone())).run_until(socket, pending()));
-        chains.push(chain);
-    }
-    for chain in &chains {
-        while chain.block_number().is_none()
-            || chain.group().status().await?.linked.len() < validators - 1
-        {
-            sleep(Duration::from_millis(20)).await;
-        }
-    }
-    Ok((chains, addresses))
+    seconds
 }
 
 /// Sends a phase's transactions, and returns the seconds until every node has executed all.
