@@ -1,5 +1,7 @@
 //! A client at each node, which writes, reads, and tells the judge what it has seen.
 
+mod roaming;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},
@@ -31,6 +33,8 @@ pub(crate) struct Record {
     /// The names that stand for peer ids in the history.
     pub(crate) names: BTreeMap<String, String>,
     pub(crate) acknowledged: u64,
+    /// The payments of the client that changes nodes.
+    pub(crate) balanced: u64,
     /// When the latest visit began whose write and read were answered.
     pub(crate) worked: Duration,
     /// For each node, when the latest such visit began during which it was ready too.
@@ -39,6 +43,7 @@ pub(crate) struct Record {
     pub(crate) visited: BTreeMap<usize, Duration>,
     /// The number of each node's present client. Any other client ends.
     present: BTreeMap<usize, u64>,
+    apis: BTreeMap<usize, Api>,
     /// The last number that was given to a client or a write.
     number: u64,
 }
@@ -80,6 +85,7 @@ impl Clients {
     /// Gives a node a new client.
     pub(crate) fn attach(&self, node: usize, api: Api) {
         let id = self.record().next_number();
+        self.record().apis.insert(node, api);
         self.record().present.insert(node, id);
         let client = Client { clients: self.clone(), id, node, api, last_outcome: None };
         thread::spawn(move || client.run());

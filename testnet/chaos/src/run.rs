@@ -91,6 +91,7 @@ impl Run {
     /// Carries out the plan. Prints it, then the history as it happens, and last the verdict.
     pub(crate) fn perform(mut self) -> Outcome {
         println!("{}", self.plan);
+        self.clients.roam(self.plan.seed);
         if let Err(error) = self.take_steps()
             && !self.is_over()
         {
@@ -115,6 +116,7 @@ impl Run {
             println!("{title}: ok, {} writes in {:.0?}", record.acknowledged, now());
         }
         self.tally.insert("writes acknowledged", record.acknowledged);
+        self.tally.insert("payments through a balancer", record.balanced);
         Outcome { has_passed, tally: self.tally }
     }
 

@@ -62,6 +62,11 @@ pub(crate) trait Workload: Sync {
         Ok(writes)
     }
 
+    /// Returns the requests of a client that changes nodes, if all nodes promise to act as one.
+    fn payments(&self) -> Option<&dyn Payments> {
+        None
+    }
+
     /// Has the governor schedule a version of the rules, a few blocks ahead.
     fn schedule_rules(&self, _api: Api, version: u8) -> Result<()> {
         bail!("a {} has no rules of version {version}", self.name())
@@ -71,4 +76,18 @@ pub(crate) trait Workload: Sync {
     fn time(&self, _api: Api) -> Option<u64> {
         None
     }
+}
+
+/// The steps of a payment, from an account that nobody else uses. Each may go to another node.
+pub(crate) trait Payments: Sync {
+    /// Returns the number of the account's final transactions.
+    fn nonce(&self, api: Api) -> Result<u64>;
+
+    /// Makes a write, and returns the id of its transaction once that is final.
+    fn pay(&self, api: Api, nonce: u64, write: u64) -> Result<String>;
+
+    fn has_receipt(&self, api: Api, id: &str) -> Result<bool>;
+
+    /// Returns the number of the latest block.
+    fn height(&self, api: Api) -> Result<u64>;
 }

@@ -33,6 +33,7 @@ impl Rule {
     const FORGOTTEN: Self = Self(Law::Kept, "a node has forgotten what it showed");
     const REWRITTEN: Self = Self(Law::Kept, "a final block has changed");
     const FORK: Self = Self(Law::Same, "two nodes have different blocks");
+    const BACKWARDS: Self = Self(Law::Same, "a client that changes nodes sees an earlier state");
     pub(crate) const DIFFERENT: Self = Self(Law::Same, "two members of a space stay different");
     pub(crate) const FORKED_FEED: Self = Self(Law::Same, "a device has signed two histories");
     pub(crate) const UNTOLD: Self = Self(Law::Honest, "an expelled device doesn't say so");
@@ -86,6 +87,8 @@ pub(crate) struct Judge {
     /// The writes that each node has shown from its present disk.
     held: BTreeMap<usize, BTreeSet<u64>>,
     started: BTreeMap<usize, Duration>,
+    /// The greatest value of each counter that the client which changes nodes has seen, and where.
+    counters: BTreeMap<&'static str, (u64, usize)>,
     /// When each suspicion arose, and how many answers have confirmed it.
     suspicions: BTreeMap<(usize, Rule), (Duration, usize)>,
     /// Requests that began earlier may come from a history that was given up.
@@ -152,6 +155,7 @@ impl Judge {
 
     pub(crate) fn suspend(&mut self) {
         self.suspicions.clear();
+        self.counters.clear();
         self.valid_from = Duration::MAX;
     }
 
@@ -179,6 +183,23 @@ impl Judge {
                 );
                 self.convict(now, rule, detail);
             }
+        }
+    }
+
+    /// Records a number that must never fall, whichever ready node is asked for it.
+    pub(crate) fn on_counter(
+        &mut self,
+        now: Duration,
+        node: usize,
+        began: Duration,
+        (name, value): (&'static str, u64),
+    ) {
+        if began >= self.valid_from
+            && let Some((before, witness)) = self.counters.insert(name, (value, node))
+            && value < before
+        {
+            let detail = format!("{name} was {before} at node {witness}, and is {value} at {node}");
+            self.convict(now, Rule::BACKWARDS, detail);
         }
     }
 
@@ -279,6 +300,20 @@ mod tests {
             verdict(&mut judge, node, &Visit::default(), &[40]);
             assert_eq!(verdict(&mut judge, node, &visit, &[41]), []);
         }
+    }
+
+    #[test]
+    fn a_counter_falls_only_with_an_accepted_loss() {
+        let mut judge = judge();
+        judge.on_counter(at(1), 0, at(1), ("the nonce", 5));
+        judge.accept_loss();
+        judge.resume(at(2));
+        judge.on_counter(at(2), 0, at(1), ("the nonce", 6));
+        judge.on_counter(at(3), 1, at(3), ("the nonce", 4));
+        judge.on_counter(at(4), 2, at(4), ("the height", 1));
+        assert!(judge.breaches.is_empty());
+        judge.on_counter(at(5), 2, at(5), ("the nonce", 3));
+        assert!(judge.breaches.contains_key(&Rule::BACKWARDS));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use secp256k1::{Message, SECP256K1, SecretKey};
 use serde_json::{Value, json};
 use sha3::{Digest as _, Keccak256};
 
-use super::{NAME, Workload};
+use super::{NAME, Payments, Workload};
 use crate::{
     http::{Api, text},
     proto::{laws::View, plan::Family},
@@ -25,6 +25,8 @@ const GOVERNANCE: &str = "000000000000000000000000000000000000ae00";
 /// Accounts pay in turn, so that a payment of unknown outcome holds up no other.
 const PAYERS: u8 = 128;
 const GOVERNOR: u8 = PAYERS;
+/// The account of the client that changes nodes.
+const ROAMER: u8 = GOVERNOR + 1;
 static TURN: AtomicU8 = AtomicU8::new(0);
 
 pub(super) struct Chain;
@@ -63,7 +65,7 @@ impl Workload for Chain {
         // A node without the chain uses up no turn.
         call(api, "eth_blockNumber", &json!([]))?;
         let payer = TURN.fetch_add(1, Ordering::Relaxed) % PAYERS;
-        let receipt = submit(api, payer, &payee(write), 1, &[])?;
+        let receipt = submit(api, payer, nonce(api, payer)?, &payee(write), 1, &[])?;
         let hash = text(&receipt["blockHash"])?.to_owned();
         let blocks = [(quantity(&receipt["blockNumber"])?, hash)].into();
         Ok(View { writes: [write].into(), blocks, is_own: true, is_linearizable: false })
@@ -91,15 +93,38 @@ impl Workload for Chain {
         Ok(view)
     }
 
+    fn payments(&self) -> Option<&dyn Payments> {
+        Some(self)
+    }
+
     fn schedule_rules(&self, api: Api, version: u8) -> Result<()> {
         let height = quantity(&head(api)?["number"])? + 8;
         let mut input = Keccak256::digest("schedule(uint256,uint256)")[..4].to_vec();
         input.extend(HEXLOWER.decode(format!("{version:064x}{height:064x}").as_bytes())?);
-        submit(api, GOVERNOR, GOVERNANCE, 0, &input).map(drop)
+        submit(api, GOVERNOR, nonce(api, GOVERNOR)?, GOVERNANCE, 0, &input).map(drop)
     }
 
     fn time(&self, api: Api) -> Option<u64> {
         quantity(&head(api).ok()?["timestamp"]).ok()
+    }
+}
+
+impl Payments for Chain {
+    fn nonce(&self, api: Api) -> Result<u64> {
+        nonce(api, ROAMER)
+    }
+
+    fn pay(&self, api: Api, nonce: u64, write: u64) -> Result<String> {
+        let receipt = submit(api, ROAMER, nonce, &payee(write), 1, &[])?;
+        Ok(text(&receipt["transactionHash"])?.to_owned())
+    }
+
+    fn has_receipt(&self, api: Api, id: &str) -> Result<bool> {
+        Ok(!call(api, "eth_getTransactionReceipt", &json!([id]))?.is_null())
+    }
+
+    fn height(&self, api: Api) -> Result<u64> {
+        quantity(&call(api, "eth_blockNumber", &json!([]))?)
     }
 }
 
@@ -117,7 +142,7 @@ fn payee(write: u64) -> String {
 }
 
 fn funds(ether: u64) -> Vec<String> {
-    (0..=GOVERNOR).map(|account| format!("{}={ether}", address(account))).collect()
+    (0..=ROAMER).map(|account| format!("{}={ether}", address(account))).collect()
 }
 
 fn quantity(value: &Value) -> Result<u64> {
@@ -138,10 +163,12 @@ fn head(api: Api) -> Result<Value> {
     call(api, "eth_getBlockByNumber", &json!(["latest", false]))
 }
 
+fn nonce(api: Api, account: u8) -> Result<u64> {
+    quantity(&call(api, "eth_getTransactionCount", &json!([address(account), "latest"]))?)
+}
+
 /// Sends a transaction that is signed by EIP-155, and returns its receipt.
-fn submit(api: Api, account: u8, to: &str, wei: u64, input: &[u8]) -> Result<Value> {
-    let nonce = call(api, "eth_getTransactionCount", &json!([address(account), "latest"]))?;
-    let nonce = quantity(&nonce)?;
+fn submit(api: Api, account: u8, nonce: u64, to: &str, wei: u64, input: &[u8]) -> Result<Value> {
     let to = HEXLOWER.decode(to.as_bytes())?;
     let encode = |v: u64, r: &[u8], s: &[u8]| {
         let fields: [&dyn Encodable; 9] =

@@ -13,15 +13,17 @@ use ciborium::{Value, cbor};
 use data_encoding::HEXLOWER;
 use ed25519_dalek::{Signer as _, SigningKey};
 
-use super::{NAME, Workload};
+use super::{NAME, Payments, Workload};
 use crate::{
-    http::{Api, list, number, text},
+    http::{Api, list, number, status_of, text},
     proto::{laws::View, plan::Family},
 };
 
 /// Accounts pay in turn, so that a payment of unknown outcome holds up no other.
 const PAYERS: u8 = 128;
 const GOVERNOR: u8 = PAYERS;
+/// The account of the client that changes nodes.
+const ROAMER: u8 = GOVERNOR + 1;
 static TURN: AtomicU8 = AtomicU8::new(0);
 
 pub(super) struct Ledger;
@@ -51,9 +53,8 @@ impl Workload for Ledger {
 
     fn write(&self, api: Api, write: u64) -> Result<View> {
         let id = ledger_id(api)?;
-        let payee = Value::Bytes(payee(write));
-        let call = cbor!({ "pay" => { "token" => null, "to" => [[payee, 1]] } })?;
-        submit(api, &id, TURN.fetch_add(1, Ordering::Relaxed) % PAYERS, &call)?;
+        let payer = TURN.fetch_add(1, Ordering::Relaxed) % PAYERS;
+        submit(api, &id, payer, local_nonce(api, payer)?, &payment(write)?)?;
         Ok(View { writes: [write].into(), is_own: true, ..View::default() })
     }
 
@@ -69,15 +70,44 @@ impl Workload for Ledger {
         Ok(view)
     }
 
+    fn payments(&self) -> Option<&dyn Payments> {
+        Some(self)
+    }
+
     fn schedule_rules(&self, api: Api, version: u8) -> Result<()> {
         let height = number(&api.get(&format!("/v1/ledgers/{NAME}"))?["height"])? + 20;
         let call = cbor!({ "upgrade" => { "rules" => version, "height" => height } })?;
-        submit(api, &ledger_id(api)?, GOVERNOR, &call)
+        submit(api, &ledger_id(api)?, GOVERNOR, local_nonce(api, GOVERNOR)?, &call).map(drop)
     }
 
     fn time(&self, api: Api) -> Option<u64> {
         let page = api.get(&format!("/v1/ledgers/{NAME}/blocks?limit=1")).ok()?;
         Some(page["blocks"][0]["time_ms"].as_u64()? / 1000)
+    }
+}
+
+impl Payments for Ledger {
+    fn nonce(&self, api: Api) -> Result<u64> {
+        number(&api.get(&format!("/v1/ledgers/{NAME}/accounts/{}", address(ROAMER)))?["nonce"])
+    }
+
+    fn pay(&self, api: Api, nonce: u64, write: u64) -> Result<String> {
+        submit(api, &ledger_id(api)?, ROAMER, nonce, &payment(write)?)
+    }
+
+    fn has_receipt(&self, api: Api, id: &str) -> Result<bool> {
+        match api.get(&format!("/v1/ledgers/{NAME}/transactions/{id}")) {
+            Ok(answer) => Ok(answer["standing"] == "final"),
+            // A node that hasn't joined yet lacks the whole ledger, and says so with 404 too.
+            Err(error) if status_of(&error) == Some(404) && error.to_string().contains(id) => {
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn height(&self, api: Api) -> Result<u64> {
+        number(&api.get(&format!("/v1/ledgers/{NAME}/blocks?limit=1"))?["blocks"][0]["height"])
     }
 }
 
@@ -104,20 +134,30 @@ fn payee(write: u64) -> Vec<u8> {
 }
 
 fn funds(coins: u64) -> Vec<String> {
-    (0..=GOVERNOR).map(|account| format!("{}={coins}", address(account))).collect()
+    (0..=ROAMER).map(|account| format!("{}={coins}", address(account))).collect()
 }
 
 fn ledger_id(api: Api) -> Result<Vec<u8>> {
     Ok(HEXLOWER.decode(text(&api.get(&format!("/v1/ledgers/{NAME}"))?["id"])?.as_bytes())?)
 }
 
-fn submit(api: Api, ledger: &[u8], account: u8, call: &Value) -> Result<()> {
+fn payment(write: u64) -> Result<Value> {
+    let payee = Value::Bytes(payee(write));
+    Ok(cbor!({ "pay" => { "token" => null, "to" => [[payee, 1]] } })?)
+}
+
+fn local_nonce(api: Api, account: u8) -> Result<u64> {
     let state = api.get(&format!("/v1/ledgers/{NAME}/accounts/{}?local=true", address(account)))?;
+    number(&state["nonce"])
+}
+
+/// Sends a transaction, and returns its id once it is final.
+fn submit(api: Api, ledger: &[u8], account: u8, nonce: u64, call: &Value) -> Result<String> {
     let mut encoded = Vec::new();
     ciborium::into_writer(call, &mut encoded)?;
     let mut bytes = signers(account);
     bytes.extend(ledger.iter().take(4));
-    bytes.extend(number(&state["nonce"])?.to_be_bytes());
+    bytes.extend(nonce.to_be_bytes());
     // There is no fee and no expiry.
     bytes.extend([0; 16]);
     bytes.extend(u16::try_from(encoded.len())?.to_be_bytes());
@@ -128,7 +168,7 @@ fn submit(api: Api, ledger: &[u8], account: u8, call: &Value) -> Result<()> {
     let path = format!("/v1/ledgers/{NAME}/transactions?deadline_seconds=5");
     let answer = api.send("POST", &path, &bytes)?;
     ensure!(answer["standing"] == "final", "{answer}");
-    Ok(())
+    Ok(HEXLOWER.encode(&id))
 }
 
 /// Returns the writes whose payee has exactly one coin.
