@@ -93,6 +93,7 @@ part_jobs() {
 
 part_evm() {
     full judges apps/evm/tests/judges/run.sh all
+    full balanced apps/evm/tests/judges/run.sh --balanced
     check blocks AETHER_SEEDS="$(size 1000 30)" ${short:+PROPTEST_RNG_SEED=1} \
         tests --workspace --test it -- no_proposal
     brief calls lab --stages evm

@@ -6,10 +6,12 @@ import { mkdtempSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 
+import { balance } from "./balancer.mjs";
 import { accounts, rpc, run, start, until } from "./support.mjs";
 
 export class Consortium {
   nodes = [];
+  #balancer;
 
   constructor(aether) {
     this.aether = aether;
@@ -21,6 +23,11 @@ export class Consortium {
 
   running() {
     return this.nodes.filter((node) => node.child);
+  }
+
+  /** Returns the URL of a balancer over the nodes that answer. */
+  balancer() {
+    return (this.#balancer ??= balance(() => this.running().filter((node) => !node.isHung)));
   }
 
   /** Starts a node, or restarts it on its old port. */
@@ -45,10 +52,13 @@ export class Consortium {
     return JSON.parse(await this.on(node, "evm", "show", "shop", "-o", "json"));
   }
 
+  async isHealthy(node) {
+    return (await this.show(node)).health?.state === "healthy";
+  }
+
   async untilHealthy() {
-    const isHealthy = async (node) =>
-      (await this.show(node).catch(() => ({}))).health?.state === "healthy";
-    for (const node of this.running()) await until("a healthy chain", () => isHealthy(node));
+    for (const node of this.running())
+      await until("a healthy chain", () => this.isHealthy(node).catch(() => false));
   }
 
   async found() {

@@ -1,4 +1,4 @@
-// Runs judges against a consortium: judges.mjs AETHER SOURCE-TREE [all | JUDGE...]
+// Runs judges against a consortium: judges.mjs AETHER SOURCE-TREE [--balanced] [all | JUDGE...]
 
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,26 +7,30 @@ import { anvil } from "./anvil.mjs";
 import { page } from "./browser.mjs";
 import { Consortium } from "./consortium.mjs";
 import { safe, uniswap } from "./contracts.mjs";
+import { DistantConsortium } from "./distant.mjs";
+import { endpoint } from "./endpoint.mjs";
 import { ethers, viem, web3py } from "./libraries.mjs";
 import { commands, hang, sources, tls } from "./own.mjs";
 import { accounts } from "./support.mjs";
 import { forge, hardhat, ponder } from "./tools.mjs";
 
-const [aether, root, ...asked] = process.argv.slice(2);
+const [aether, root, ...words] = process.argv.slice(2);
+const isBalanced = words.includes("--balanced");
+const asked = words.filter((word) => word !== "--balanced");
 const isAll = asked.includes("all");
 // The comparison with anvil needs a chain that nobody has used.
-const once = { sources, anvil, commands, tls, hang };
+const once = { sources, anvil, commands, tls, hang, endpoint };
 const repeated = { forge, hardhat, viem, ethers, web3py, ponder, uniswap, safe, page };
 if (parseInt(process.versions.node) < 22) {
   console.log("hardhat: skipped, Node.js 22 is needed");
   delete repeated.hardhat;
 }
 const judges = { ...once, ...repeated };
-const usual = [...Object.keys(judges), ...(isAll ? ["faults"] : [])];
+const usual = [...Object.keys(judges), ...(isAll && !isBalanced ? ["faults"] : [])];
 const names = isAll || asked.length === 0 ? usual : asked;
 for (const name of names) assert(name in judges || name === "faults", `there is no judge ${name}`);
 
-const consortium = new Consortium(aether);
+const consortium = isBalanced ? new DistantConsortium(aether) : new Consortium(aether);
 await consortium.found();
 
 const failed = [];
@@ -35,6 +39,7 @@ async function hear(name, node, condition = "") {
   const account = accounts[Object.keys(judges).indexOf(name) % accounts.length];
   const target = {
     ...(await consortium.target(node)),
+    ...(isBalanced && { url: await consortium.balancer() }),
     root,
     account,
     transactions: isAll ? 10_000 : 300,

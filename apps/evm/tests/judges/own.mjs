@@ -12,6 +12,7 @@ import { WebSocketProvider } from "ethers";
 import { accounts, compile, contracts, payee, rpc, run, start, until, wallet } from "./support.mjs";
 
 const COMPILED = [
+  "apps/evm/src/contracts/Consortium",
   "apps/evm/src/contracts/Governance",
   "apps/evm/src/contracts/Multicall",
   "testnet/bench/src/works/evm/Token",
@@ -19,8 +20,10 @@ const COMPILED = [
 
 export function sources({ root }) {
   const settings = { optimizer: { enabled: true, runs: 200 }, metadata: { appendCBOR: false } };
+  const files = COMPILED.map((path) => `${root}/${path}.sol`);
+  const all = compile(files, settings);
   for (const path of COMPILED) {
-    const { runtime } = compile([`${root}/${path}.sol`], settings)[basename(path)];
+    const { runtime } = all[basename(path)];
     assert.equal(readFileSync(`${root}/${path}.hex`, "utf8").trim(), runtime, path);
   }
 }
@@ -93,6 +96,7 @@ export async function hang(target) {
   const { client, done } = wallet(target, target.account);
   const pay = () => done(client.sendTransaction({ to: payee, value: 1n }));
   await until("a subscription", async () => (await pay()) && numbers.length > 0);
+  hung.isHung = true;
   hung.child.kill("SIGSTOP");
   let last;
   for (let count = 0; count < 12; count++) last = Number((await pay()).blockNumber);
@@ -102,6 +106,7 @@ export async function hang(target) {
     numbers,
     numbers.map((_, at) => numbers[0] + at),
   );
+  hung.isHung = false;
   await socket.destroy();
   await target.consortium.untilHealthy();
 }

@@ -5,6 +5,8 @@
 #   run.sh            all of them, with 300 transactions beside anvil
 #   run.sh all        with 10,000 transactions, and then again under faults
 #   run.sh JUDGE...   some of them: see judges.mjs
+#   run.sh --balanced through a balancer that picks a random node for each request, among four
+#                     validators and two followers 25 ms apart, one with a wrong clock (by faketime)
 #
 # Needs Node.js 20 with npm, Python 3 with venv, `chromium`, `openssl` and cargo. Hardhat needs
 # Node.js 22, or micromamba to install it, and is skipped without. Exits with 0 on success, and with

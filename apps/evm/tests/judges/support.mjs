@@ -40,8 +40,10 @@ const children = new Set();
 process.on("exit", () => children.forEach((child) => child.kill("SIGKILL")));
 
 /** Starts a program, and returns it once it has printed a match, with that match. */
-export async function start(program, words, ready, options = {}) {
-  const child = spawn(program, words, { stdio: ["ignore", "pipe", "pipe"], ...options });
+export async function start(program, words, ready, { input, ...options } = {}) {
+  const stdio = [input ? "pipe" : "ignore", "pipe", "pipe"];
+  const child = spawn(program, words, { stdio, ...options });
+  child.stdin?.write(input);
   children.add(child);
   let printed = "";
   for (const stream of [child.stdout, child.stderr])
