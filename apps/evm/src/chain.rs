@@ -57,6 +57,8 @@ pub struct Chain {
     pub(crate) vm: Arc<Vm>,
     pub(crate) publisher: Publisher,
     pub(crate) mempool: Arc<Mempool>,
+    /// Held while a vote is cast, so that no two get the same number.
+    pub(crate) voting: Arc<tokio::sync::Mutex<()>>,
     _tasks: Arc<JoinSet<()>>,
 }
 
@@ -84,7 +86,8 @@ impl Chain {
             let machine = Machine::new(ChainConfig::decode(&genesis.application)?);
             let vm = Arc::clone(&machine.vm);
             options.pacing.least = options.pacing.least.max(MIN_VIEW_TIMEOUT);
-            let publisher = Publisher::new(Group::open(node, genesis, machine, options).await?);
+            let group = Group::open(node, genesis, machine, options).await?;
+            let publisher = Publisher::new(group, Arc::clone(&vm));
             match publisher.publish(0).await {
                 // A halted member opens too, so that it can say why it serves nothing.
                 Ok(_) | Err(SubmitError::Halted { .. }) => {}
@@ -93,11 +96,11 @@ impl Chain {
             let mempool = Arc::new(Mempool::new(Arc::clone(&vm)));
             let mut tasks = JoinSet::new();
             tasks.spawn(run(publisher.clone(), Arc::clone(&mempool)));
-            Ok(Self { vm, publisher, mempool, _tasks: Arc::new(tasks) })
+            Ok(Self { vm, publisher, mempool, voting: Arc::default(), _tasks: Arc::new(tasks) })
         })
     }
 
-    /// Returns the chain's parameters.
+    /// Returns the parameters with which the chain started.
     pub fn config(&self) -> &ChainConfig {
         &self.vm.config
     }
@@ -163,7 +166,7 @@ async fn tick(publisher: &Publisher) {
     let mut heads = publisher.watch();
     loop {
         heads.mark_unchanged();
-        let due = publisher.latest().map_or(0, |snapshot| next_tick(&snapshot.head));
+        let due = publisher.latest().map_or(0, |last| next_tick(&last.head, last.settings.rules));
         let turn = async {
             sleep(Duration::from_millis(due.saturating_sub(wall()))).await;
             let place = publisher.group.status().await.ok().and_then(|status| status.place);

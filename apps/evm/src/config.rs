@@ -2,40 +2,52 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use alloy_primitives::{Address, U256};
-use alloy_rlp::{RlpDecodable, RlpEncodable};
+use alloy_primitives::{Address, B256, U256};
+use alloy_rlp::{Decodable as _, RlpDecodable, RlpEncodable};
+
+use crate::decision::{Decision, MAX_GAS_LIMIT, MIN_GAS_LIMIT};
+
+/// The latest version of the rules that this release can execute.
+pub const RULES: u64 = 2;
 
 const MAGIC: &[u8] = b"aether evm\n";
-const VERSION: u8 = 1;
 
 /// The largest chain id that MetaMask accepts.
 const MAX_CHAIN_ID: u64 = 4_503_599_627_370_476;
-const MIN_GAS_LIMIT: u64 = 1_000_000;
-const MAX_GAS_LIMIT: u64 = 1_000_000_000;
 /// The number of balances that fit in a charter.
 const MAX_ACCOUNTS: usize = 256;
+/// The number of bytes that fit in a charter.
+const MAX_BYTES: usize = 16 << 10;
 
-/// The parameters of a chain, fixed at its genesis.
+/// The parameters with which a chain starts. [`Chain::governance`](crate::Chain::governance) tells
+/// what has been decided since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChainConfig {
     /// The id that transactions are signed for.
     pub chain_id: u64,
-    /// The base fee per gas in wei, which is burned. Default: 1 gwei. With 0, whoever reaches a
-    /// listener computes for free.
+    /// The base fee per gas in wei. Default: 1 gwei. With 0, whoever may send computes for free.
     pub gas_price: u64,
     /// The gas limit of a block. Default: 30 million.
     pub gas_limit: u64,
-    /// The account that may schedule new rules at [`GOVERNANCE`](crate::GOVERNANCE).
+    /// The account that may decide alone, by calling [`GOVERNANCE`](crate::GOVERNANCE).
     pub governor: Option<Address>,
     /// How long past state stays readable, in whole seconds. Default: 7 days. Blocks, transactions
     /// and logs stay for ever.
     pub history: Duration,
     /// The initial balances in wei, at most 256.
     pub accounts: BTreeMap<Address, U256>,
+    /// The version of the rules to start with. The fields below need version 2.
+    pub rules: u64,
+    /// What holds from the start, of the things that have no field above.
+    pub decisions: Vec<Decision>,
+    /// Whether this is a developer's chain, on which anyone can change anything.
+    pub is_dev: bool,
+    /// The hash that names an imported state.
+    pub import: Option<B256>,
 }
 
-/// The encoding, in RLP after the magic and the version. A zero governor stands for none.
+/// The encoding, in RLP after the magic and a byte for the rules. A zero governor stands for none.
 #[derive(RlpEncodable, RlpDecodable)]
 struct Stored {
     chain_id: u64,
@@ -44,6 +56,14 @@ struct Stored {
     governor: Address,
     history: u64,
     accounts: Vec<Balance>,
+}
+
+/// What follows from rules version 2 on. A zero hash stands for no import.
+#[derive(Default, PartialEq, RlpEncodable, RlpDecodable)]
+struct Extension {
+    decisions: Vec<Decision>,
+    is_dev: bool,
+    import: B256,
 }
 
 #[derive(RlpEncodable, RlpDecodable)]
@@ -77,10 +97,28 @@ pub enum ConfigError {
     /// Nobody could ever send a transaction.
     #[error("no account could pay for gas: fund one, or set the gas price to 0")]
     Unfunded,
+    /// This release lacks the version of the rules.
+    #[error("invalid rules version {0}: expected 1 to {RULES}")]
+    Rules(u64),
+    /// Something was set that rules version 1 lack.
+    #[error(
+        "rules version 1 have only balances, a gas price, a gas limit, a governor and a history: \
+         use version 2"
+    )]
+    NeedsRules,
+    /// An initial decision is invalid.
+    #[error("{0}")]
+    Decision(String),
+    /// The encoding doesn't fit in a charter.
+    #[error("balances and lists take {0} bytes, the limit is {MAX_BYTES}: add the others later")]
+    Size(usize),
 }
 
 impl ChainConfig {
     /// Returns the defaults, with no funded account.
+    ///
+    /// They have rules version 1 in every release, since the encoding is part of a chain's id. For
+    /// a new chain, add [`with_rules(2)`](Self::with_rules).
     pub fn new(chain_id: u64) -> Self {
         Self {
             chain_id,
@@ -89,7 +127,18 @@ impl ChainConfig {
             governor: None,
             history: Duration::from_secs(7 * 24 * 3600),
             accounts: BTreeMap::new(),
+            rules: 1,
+            decisions: Vec::new(),
+            is_dev: false,
+            import: None,
         }
+    }
+
+    /// Sets the version of the rules to start with.
+    #[must_use]
+    pub const fn with_rules(mut self, version: u64) -> Self {
+        self.rules = version;
+        self
     }
 
     /// Checks that a chain can run with these parameters.
@@ -106,11 +155,37 @@ impl ChainConfig {
         if self.accounts.len() > MAX_ACCOUNTS {
             return Err(ConfigError::Accounts(self.accounts.len()));
         }
+        self.check_extension()?;
+        let needs_funds = self.gas_price > 0 && self.import.is_none();
         match self.accounts.values().try_fold(U256::ZERO, |sum, wei| sum.checked_add(*wei)) {
             None => Err(ConfigError::Supply),
-            Some(supply) if supply.is_zero() && self.gas_price > 0 => Err(ConfigError::Unfunded),
+            Some(supply) if supply.is_zero() && needs_funds => Err(ConfigError::Unfunded),
             Some(_) => Ok(()),
         }
+    }
+
+    fn check_extension(&self) -> Result<(), ConfigError> {
+        use Decision::{GasLimit, GasPrice, Governor, Mint, Rules};
+        if !(1..=RULES).contains(&self.rules) {
+            return Err(ConfigError::Rules(self.rules));
+        }
+        if self.rules == 1 && self.extension() != Extension::default() {
+            return Err(ConfigError::NeedsRules);
+        }
+        for decision in &self.decisions {
+            decision.check().map_err(ConfigError::Decision)?;
+            if matches!(decision, GasPrice(_) | GasLimit(_) | Mint(..) | Governor(_) | Rules(_)) {
+                let reason = format!("{decision} can't be an initial decision: set its own field");
+                return Err(ConfigError::Decision(reason));
+            }
+        }
+        let size = self.encode().len();
+        if size > MAX_BYTES { Err(ConfigError::Size(size)) } else { Ok(()) }
+    }
+
+    fn extension(&self) -> Extension {
+        let import = self.import.unwrap_or_default();
+        Extension { decisions: self.decisions.clone(), is_dev: self.is_dev, import }
     }
 
     /// Returns the bytes for the `application` field of a charter or genesis.
@@ -124,7 +199,13 @@ impl ChainConfig {
             history: self.history.as_secs(),
             accounts: accounts.collect(),
         };
-        [MAGIC, &[VERSION], &alloy_rlp::encode(stored)].concat()
+        let rules = u8::try_from(self.rules).unwrap_or(u8::MAX);
+        let mut bytes = [MAGIC, &[rules], &alloy_rlp::encode(stored)].concat();
+        // With version 1, `decode` then refuses it: a list must never be dropped unnoticed.
+        if self.rules >= 2 || self.extension() != Extension::default() {
+            bytes.extend(alloy_rlp::encode(self.extension()));
+        }
+        bytes
     }
 
     /// Decodes the output of [`encode`](Self::encode).
@@ -133,8 +214,14 @@ impl ChainConfig {
     /// The bytes are something else, or fail the [check](Self::check).
     pub fn decode(bytes: &[u8]) -> Result<Self, ConfigError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(ConfigError::NotEvm)?;
-        let rest = rest.strip_prefix(&[VERSION]).ok_or(ConfigError::Unsupported)?;
-        let stored: Stored = alloy_rlp::decode_exact(rest).map_err(|_| ConfigError::Unsupported)?;
+        let (&rules, mut rest) = rest.split_first().ok_or(ConfigError::Unsupported)?;
+        let stored = Stored::decode(&mut rest).map_err(|_| ConfigError::Unsupported)?;
+        let extension = match rules {
+            1 if rest.is_empty() => Extension::default(),
+            1 => return Err(ConfigError::NeedsRules),
+            2 => alloy_rlp::decode_exact(rest).map_err(|_| ConfigError::Unsupported)?,
+            _ => return Err(ConfigError::Unsupported),
+        };
         let config = Self {
             chain_id: stored.chain_id,
             gas_price: stored.gas_price,
@@ -142,6 +229,10 @@ impl ChainConfig {
             governor: Some(stored.governor).filter(|governor| !governor.is_zero()),
             history: Duration::from_secs(stored.history),
             accounts: stored.accounts.iter().map(|funded| (funded.address, funded.wei)).collect(),
+            rules: rules.into(),
+            decisions: extension.decisions,
+            is_dev: extension.is_dev,
+            import: Some(extension.import).filter(|hash| !hash.is_zero()),
         };
         config.check().map(|()| config)
     }
@@ -149,6 +240,8 @@ impl ChainConfig {
 
 #[cfg(test)]
 mod tests {
+    use alloy_primitives::hex;
+
     use super::*;
 
     #[test]
@@ -161,6 +254,35 @@ mod tests {
         assert_eq!(ChainConfig::decode(&bytes), Ok(config));
         assert_eq!(ChainConfig::decode(&bytes[..100]), Err(ConfigError::Unsupported));
         assert_eq!(ChainConfig::decode(b"other"), Err(ConfigError::NotEvm));
+    }
+
+    #[test]
+    fn each_version_keeps_its_bytes() {
+        let mut config = ChainConfig::new(7);
+        config.gas_price = 0;
+        let text = |config: &ChainConfig| hex::encode(&config.encode()[MAGIC.len()..]);
+        let nobody = format!("94{}", "00".repeat(20));
+        let stored = format!("e107808401c9c380{nobody}83093a80c0");
+        assert_eq!(text(&config), format!("01{stored}"));
+        config.decisions.push(Decision::ContractSize(0x8000));
+        assert_eq!(ChainConfig::decode(&config.encode()), Err(ConfigError::NeedsRules));
+        config.rules = 2;
+        let extension = format!("f83ddad903{nobody}82800080a0{}", "00".repeat(32));
+        assert_eq!(text(&config), format!("02{stored}{extension}"));
+        assert_eq!(ChainConfig::decode(&config.encode()).as_ref(), Ok(&config));
+        config.rules = RULES + 1;
+        assert_eq!(ChainConfig::decode(&config.encode()), Err(ConfigError::Unsupported));
+    }
+
+    #[test]
+    fn initial_decisions_are_checked() {
+        let mut config = ChainConfig::new(7).with_rules(2);
+        for decision in [Decision::ContractSize(0), Decision::Rules(3), Decision::GasPrice(0)] {
+            config.decisions = vec![decision];
+            assert!(matches!(config.check(), Err(ConfigError::Decision(_))), "{decision}");
+        }
+        config.decisions = vec![Decision::FeeRecipient(None); 700];
+        assert!(matches!(config.check(), Err(ConfigError::Size(_))));
     }
 
     #[test]

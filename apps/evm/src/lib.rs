@@ -10,7 +10,7 @@
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Node::spawn(Preset::Local).await?;
-//! let mut config = ChainConfig::new(31_337);
+//! let mut config = ChainConfig::new(31_337).with_rules(2);
 //! config.accounts.insert(dev::Key::test(0).address(), U256::from(10_u128.pow(21)));
 //! let mut charter = Charter::new("shop", 1);
 //! charter.application = config.encode();
@@ -26,7 +26,7 @@
 //!
 //! In reading order: [`ChainConfig`] describes a chain, [`Machine`] executes it, [`Chain`] is a
 //! running member with its mempool, [`Rpc`] answers JSON-RPC, and [`Server`] listens for it.
-//! [`proofs`] convince somebody who runs no node.
+//! [`proofs`] convince somebody who runs no node. Validators [vote](Chain::vote) on [`Decision`]s.
 //!
 //! # Source layout
 //!
@@ -36,17 +36,21 @@
 //! |---|---|
 //! | `env` | the clock |
 //! | `text` | amounts and addresses as people type them |
+//! | `decision` | what a consortium can decide |
 //! | `config` | what a genesis says about a chain |
 //! | `refusal` | why a transaction is not executed, in geth's words |
 //! | `transaction` | decoding transactions, and recovering their senders |
 //! | `dev` | test keys, and signing |
 //! | `rows` | the keys and values of all rows |
 //! | `contracts` | the contracts in the genesis |
+//! | `settings` | what has been decided so far |
+//! | `votes` | signing and counting the validators' votes |
 //! | `vm` | revm, over the state after any block |
 //! | `machine` | the state machine: executing transactions and sealing blocks |
 //! | `snapshot` | the chain as of one block, for other threads |
 //! | `mempool` | transactions that wait for their turn |
 //! | `chain` | a running member |
+//! | `governance` | reading what has been decided, and voting |
 //! | `proofs` | proofs of balances, slots and receipts |
 //! | `rpc` | the methods of JSON-RPC |
 //! | `server` | HTTP and WebSocket |
@@ -54,8 +58,10 @@
 mod chain;
 mod config;
 mod contracts;
+mod decision;
 pub mod dev;
 mod env;
+mod governance;
 mod machine;
 mod mempool;
 pub mod proofs;
@@ -63,20 +69,26 @@ mod refusal;
 mod rows;
 mod rpc;
 mod server;
+mod settings;
 mod snapshot;
 pub mod text;
 mod transaction;
 mod vm;
+mod votes;
 
 pub use alloy_primitives::{Address, B256, Bytes, U256};
 
 pub use self::{
     chain::{Chain, ChainError},
-    config::{ChainConfig, ConfigError},
+    config::{ChainConfig, ConfigError, RULES},
     contracts::{GOVERNANCE, MULTICALL3},
+    decision::{Decision, Right},
+    governance::{Governance, Voted},
     machine::{Command, Machine},
     mempool::Pending,
     refusal::Refusal,
     rpc::Rpc,
     server::Server,
+    settings::Settings,
+    votes::proto::OpenVote,
 };

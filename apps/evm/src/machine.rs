@@ -5,13 +5,16 @@
 //! block of the chain is then valid by Ethereum's rules.
 //!
 //! The chain numbers its own blocks. A block of the group seals one only if a transaction was
-//! executed, a tick was due, or an upgrade had to be moved.
+//! executed, a tick was due, a vote has passed, or an upgrade had to be moved.
 
 mod block;
 mod changes;
 mod history;
 mod logs;
 mod rules;
+mod seal;
+mod settle;
+mod voting;
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -19,22 +22,25 @@ use aether_consensus::{Context, Elective, Prepare, State, StateMachine, View};
 use alloy_primitives::{Bytes, U256};
 use serde::{Deserialize, Serialize};
 
-use self::{block::OpenBlock, rules::Schedule};
+use self::block::OpenBlock;
+pub(crate) use self::rules::Schedule;
 use crate::{
-    config::ChainConfig,
+    config::{ChainConfig, RULES},
+    decision::Decision,
     refusal::Refusal,
     rows::{self, Head},
     transaction::MAX_TRANSACTION,
     vm::Vm,
+    votes::{
+        self,
+        proto::{Petition, UPGRADE},
+    },
 };
 
-/// The latest version of the rules that this release can execute.
-const RULES: u64 = 1;
-
-/// The number of empty blocks that quickly follow a transaction, for tools that wait for
-/// confirmations, and the milliseconds between them.
+/// The number of empty blocks that quickly follow a transaction under rules version 1.
 const CONFIRMATIONS: u64 = 8;
-const CONFIRMATION_INTERVAL: u64 = 250;
+/// The least milliseconds between a block and one that a tick seals.
+const TICK_INTERVAL: u64 = 250;
 /// The milliseconds between the blocks of an idle chain, so that contracts see time pass.
 const IDLE_INTERVAL: u64 = 60_000;
 
@@ -48,7 +54,7 @@ pub enum Command {
     /// Seals an empty block, if one is due.
     #[serde(rename = "k")]
     Tick,
-    /// Counts a ballot in an election of validators.
+    /// Counts a ballot in an election of validators, or their votes on decisions.
     #[serde(rename = "b")]
     Ballot(Bytes),
 }
@@ -59,19 +65,46 @@ pub struct Machine {
     pub(crate) vm: Arc<Vm>,
     /// The block that is being built, from `begin` to `end`.
     open: RefCell<Option<OpenBlock>>,
+    /// The votes to leave rules version 1. No result depends on them.
+    pub(crate) petition: RefCell<Petition>,
 }
 
 impl Machine {
     /// Creates the state machine of a chain.
     pub fn new(config: ChainConfig) -> Self {
-        Self { vm: Arc::new(Vm::new(config)), open: RefCell::new(None) }
+        Self {
+            vm: Arc::new(Vm::new(config)),
+            open: RefCell::new(None),
+            petition: RefCell::default(),
+        }
+    }
+
+    /// Opens the next block. A step of an upgrade gets an empty block before it, since traces
+    /// replay only a block's transactions.
+    fn open_block(&self, head: Head, context: &Context<'_>, state: &mut State<'_>) -> OpenBlock {
+        let mut block = OpenBlock::after(&self.vm, state, head, context);
+        let Some(schedule) = Schedule::read(&self.vm, state) else { return block };
+        if schedule.installs_version_2() {
+            block.decisions.extend(UPGRADE);
+        } else if let Some(from) = schedule.moved() {
+            block.move_upgrade(from);
+        } else {
+            return block;
+        }
+        let head = block.seal(&self.vm, context, state);
+        OpenBlock::after(&self.vm, state, head, context)
     }
 }
 
+/// Returns the time at which validators tick unasked, in milliseconds since 1970.
+pub(crate) const fn next_tick(head: &Head, rules: u64) -> u64 {
+    let is_confirming = rules < 2 && head.empty_blocks < CONFIRMATIONS;
+    head.time + if is_confirming { TICK_INTERVAL } else { IDLE_INTERVAL }
+}
+
 /// Returns the time from which a tick seals a block, in milliseconds since 1970.
-pub(crate) const fn next_tick(head: &Head) -> u64 {
-    let is_confirming = head.empty_blocks < CONFIRMATIONS;
-    head.time + if is_confirming { CONFIRMATION_INTERVAL } else { IDLE_INTERVAL }
+pub(crate) const fn earliest_tick(head: &Head, rules: u64) -> u64 {
+    if rules < 2 { next_tick(head, rules) } else { head.time + TICK_INTERVAL }
 }
 
 impl StateMachine for Machine {
@@ -142,19 +175,13 @@ impl StateMachine for Machine {
 
     fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
         let head = rows::read(state, rows::HEAD);
-        let mut head = head.unwrap_or_else(|| OpenBlock::genesis(&self.vm, context, state));
-        if let Some(from) = Schedule::read(&self.vm, state).and_then(|schedule| schedule.moved()) {
-            // The change gets an empty block, since traces replay only a block's transactions.
-            let mut block = OpenBlock::after(&self.vm, head, context);
-            block.move_upgrade(from);
-            head = block.seal(&self.vm, context, state);
-        }
-        self.open.replace(Some(OpenBlock::after(&self.vm, head, context)));
+        let head = head.unwrap_or_else(|| OpenBlock::genesis(&self.vm, context, state));
+        self.open.replace(Some(self.open_block(head, context, state)));
     }
 
     fn apply(&self, context: &Context<'_>, command: Command, state: &mut State<'_>) -> Self::Reply {
         let mut open = self.open.borrow_mut();
-        let block = open.as_mut().expect("`begin` has opened a block");
+        let block = open.as_mut().ok_or_else(|| Refusal::invalid("the chain has no block yet"))?;
         match command {
             Command::Transaction(raw) => {
                 let transaction = self.vm.transactions.open(raw)?;
@@ -163,18 +190,29 @@ impl StateMachine for Machine {
                 Ok(())
             }
             Command::Tick => {
-                block.is_due |= context.time >= next_tick(&block.parent);
+                block.is_due |=
+                    context.time >= earliest_tick(&block.parent, block.env.settings.rules);
                 Ok(())
             }
-            Command::Ballot(ballot) => {
-                Self::count_ballot(state.group(), context, &ballot, state).map_err(Refusal::invalid)
-            }
+            Command::Ballot(ballot) => match votes::proto::decode(&ballot) {
+                Some(cast) => {
+                    self.count_votes(context, &cast, block, state).map_err(Refusal::Invalid)
+                }
+                None => Self::count_ballot(state.group(), context, &ballot, state)
+                    .map_err(Refusal::invalid),
+            },
         }
     }
 
     fn end(&self, context: &Context<'_>, state: &mut State<'_>) {
-        if let Some(block) = self.open.take().filter(|block| block.is_due) {
-            block.seal(&self.vm, context, state);
+        let Some(block) = self.open.take().filter(|block| block.is_due) else { return };
+        let is_in_header =
+            |one: &Decision| matches!(one, Decision::GasPrice(_) | Decision::GasLimit(_));
+        let outdates_header = block.decisions.iter().any(is_in_header);
+        let head = block.seal(&self.vm, context, state);
+        // Clients take the price and the limit from the latest block, so one must show the new.
+        if outdates_header && !Schedule::read(&self.vm, state).is_some_and(|one| one.is_at_hand()) {
+            OpenBlock::after(&self.vm, state, head, context).seal(&self.vm, context, state);
         }
     }
 }

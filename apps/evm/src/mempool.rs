@@ -117,7 +117,8 @@ impl Mempool {
         loop {
             heads.mark_unchanged();
             self.close_gaps(publisher).await;
-            let wave = self.queue().wave(self.vm.config.gas_limit);
+            let gas_limit = publisher.latest().map_or(0, |latest| latest.settings.gas_limit);
+            let wave = self.queue().wave(gas_limit);
             if wave.is_empty() {
                 tokio::select! {
                     () = self.arrived.notified() => {}

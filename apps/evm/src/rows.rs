@@ -17,6 +17,7 @@
 //! | `q`, number | the keys that have such a row for that block | |
 //! | `H` | the [`Head`] | |
 //! | `v` | the election of validators | |
+//! | `d`, key of a validator | the number of its last vote on decisions, and its open votes | |
 //! | `u` | the newest rules that a quorum was stated to have; no row for 1 | |
 //!
 //! Structured values are RLP.
@@ -85,6 +86,10 @@ pub(crate) fn blocks_involving(address: &Address) -> Vec<u8> {
 
 pub(crate) fn creation_key(address: &Address) -> Vec<u8> {
     [b"r", address.as_slice()].concat()
+}
+
+pub(crate) fn votes_key(validator: &[u8]) -> Vec<u8> {
+    [b"d", validator].concat()
 }
 
 pub(crate) fn past_values(key: &[u8]) -> Vec<u8> {

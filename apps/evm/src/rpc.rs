@@ -276,7 +276,7 @@ impl Rpc {
             "eth_accounts" => answer([(); 0]),
             "eth_syncing" => self.syncing().await,
             "eth_blockNumber" => answer(U64::from(self.chain.snapshot().await?.head.number)),
-            "eth_gasPrice" => answer(U64::from(config.gas_price)),
+            "eth_gasPrice" => answer(U64::from(self.chain.snapshot().await?.settings.gas_price)),
             "eth_maxPriorityFeePerGas" => answer(U64::ZERO),
             "eth_blobBaseFee" => answer(U64::ONE),
             "eth_getUncleByBlockHashAndIndex" | "eth_getUncleByBlockNumberAndIndex" => answer(()),

@@ -8,6 +8,8 @@ use tokio::sync::watch;
 use crate::{
     machine::Machine,
     rows::{self, Head},
+    settings::Settings,
+    vm::Vm,
 };
 
 /// How often a member whose state is disputed asks whether it may serve again.
@@ -17,6 +19,8 @@ const DISPUTE_POLL: Duration = Duration::from_millis(500);
 pub(crate) struct Snapshot {
     reader: Reader,
     pub(crate) head: Head,
+    /// The settings of the next block.
+    pub(crate) settings: Settings,
 }
 
 impl Snapshot {
@@ -55,12 +59,13 @@ impl Known {
 #[derive(Clone, Debug)]
 pub(crate) struct Publisher {
     pub(crate) group: Group<Machine>,
+    vm: Arc<Vm>,
     known: Arc<watch::Sender<Known>>,
 }
 
 impl Publisher {
-    pub(crate) fn new(group: Group<Machine>) -> Self {
-        Self { group, known: Arc::new(watch::Sender::new(Known::Nothing)) }
+    pub(crate) fn new(group: Group<Machine>, vm: Arc<Vm>) -> Self {
+        Self { group, vm, known: Arc::new(watch::Sender::new(Known::Nothing)) }
     }
 
     /// Returns a receiver that is woken by each new head.
@@ -83,6 +88,7 @@ impl Publisher {
         let Some(head) = reader.read(|view| rows::read::<Head>(view, rows::HEAD))? else {
             return Ok(height);
         };
+        let settings = reader.read(|view| self.vm.settings(view))?;
         self.known.send_if_modified(|known| {
             let is_newer = match known {
                 Known::Nothing => true,
@@ -90,7 +96,7 @@ impl Publisher {
                 Known::Stopped(_) => false,
             };
             if is_newer {
-                *known = Known::Latest(Snapshot { reader, head });
+                *known = Known::Latest(Snapshot { reader, head, settings });
             }
             is_newer
         });

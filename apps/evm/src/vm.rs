@@ -1,43 +1,36 @@
 //! revm, over the state after any block.
 
-use std::{convert::Infallible, fmt, sync::Arc};
+mod execution;
+mod state;
+
+use std::{fmt, sync::Arc};
 
 use aether_consensus::ReadRows;
-use alloy_consensus::{Header, Transaction as _};
-use alloy_eips::eip2935::{HISTORY_SERVE_WINDOW, HISTORY_STORAGE_ADDRESS};
-use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
+use alloy_consensus::{Header, Transaction as _, TxEnvelope};
+use alloy_primitives::{B256, Bytes, U256, keccak256};
 use quick_cache::sync::Cache;
 use revm::{
-    DatabaseRef, ExecuteEvm as _,
     bytecode::Bytecode,
-    context::{
-        BlockEnv, CfgEnv, Evm, FrameStack, TxEnv,
-        result::{EVMError, ResultAndState},
-    },
-    database::WrapDatabaseRef,
-    handler::{
-        EthPrecompiles, MainnetContext, MainnetEvm,
-        instructions::EthInstructions,
-        validation::{validate_initial_tx_gas, validate_tx_env},
-    },
+    context::{BlockEnv, CfgEnv},
     primitives::hardfork::SpecId,
-    state::AccountInfo,
 };
 
+pub(crate) use self::{
+    execution::Env,
+    state::{StateAt, account_info, block_hash_slot, bytecode},
+};
 use crate::{
     config::ChainConfig,
     refusal::Refusal,
-    rows::{self, Account, Head},
+    rows::{Account, Head},
+    settings::{Database, Settings},
     transaction::{Transaction, TransactionCache},
 };
 
-/// The fork of rules version 1.
+/// The fork of rules versions 1 and 2.
 const SPEC: SpecId = SpecId::OSAKA;
 
-/// The gas limit of one transaction (EIP-7825).
-pub(crate) const MAX_TRANSACTION_GAS: u64 = 1 << 24;
-
-/// The number of analysed contracts in memory, each of at most 27 KiB.
+/// The number of analysed contracts in memory. Each takes an eighth more than its code.
 const CACHED_CONTRACTS: usize = 1024;
 
 /// A chain's parameters, and the caches that all its threads share. The caches are keyed by hash,
@@ -45,7 +38,7 @@ const CACHED_CONTRACTS: usize = 1024;
 pub(crate) struct Vm {
     pub(crate) config: ChainConfig,
     pub(crate) transactions: TransactionCache,
-    pub(crate) cfg: CfgEnv,
+    cfg: CfgEnv,
     contracts: Cache<B256, Bytecode>,
 }
 
@@ -68,28 +61,64 @@ impl Vm {
 
     /// Returns the latest state in `rows`.
     pub(crate) const fn state<'a>(&'a self, rows: &'a dyn ReadRows) -> StateAt<'a> {
-        StateAt { rows, past: None, parent: None, contracts: &self.contracts }
+        StateAt::latest(rows, &self.contracts)
+    }
+
+    /// Returns the settings of the block after the latest in `rows`.
+    pub(crate) fn settings(&self, rows: &dyn ReadRows) -> Settings {
+        Settings::read(&self.config, &self.state(rows))
     }
 
     /// Returns the environment of the block after `head`, made at `time` in milliseconds.
-    pub(crate) fn next_block(&self, head: &Head, time: u64) -> BlockEnv {
-        self.block(head.number + 1, time.max(head.time) / 1000, keccak256(head.hash))
+    pub(crate) fn next_env(&self, state: Database<'_>, head: &Head, time: u64) -> Env {
+        let mut env = self.env(Settings::read(&self.config, state));
+        env.block.number = U256::from(head.number + 1);
+        env.block.timestamp = U256::from(time.max(head.time) / 1000);
+        env.block.prevrandao = Some(keccak256(head.hash));
+        env
     }
 
-    /// Returns the environment in which a block was executed.
-    pub(crate) fn past_block(&self, header: &Header) -> BlockEnv {
-        self.block(header.number, header.timestamp, header.mix_hash)
+    /// Returns the environment of a sealed block. What its header lacks is read from `state`.
+    pub(crate) fn past_env(&self, state: Database<'_>, header: &Header) -> Env {
+        let mut env = self.env(Settings {
+            gas_price: header.base_fee_per_gas.unwrap_or_default(),
+            gas_limit: header.gas_limit,
+            ..Settings::read(&self.config, state)
+        });
+        env.block.number = U256::from(header.number);
+        env.block.timestamp = U256::from(header.timestamp);
+        env.block.beneficiary = header.beneficiary;
+        env.block.prevrandao = Some(header.mix_hash);
+        env
     }
 
-    fn block(&self, number: u64, timestamp: u64, mix_hash: B256) -> BlockEnv {
-        BlockEnv {
-            number: U256::from(number),
-            timestamp: U256::from(timestamp),
-            gas_limit: self.config.gas_limit,
-            basefee: self.config.gas_price,
-            prevrandao: Some(mix_hash),
+    fn env(&self, settings: Settings) -> Env {
+        let mut cfg = self.cfg.clone();
+        cfg.tx_gas_limit_cap = Some(settings.transaction_gas);
+        cfg.limit_contract_code_size = usize::try_from(settings.contract_size).ok();
+        let block = BlockEnv {
+            beneficiary: settings.fee_recipient.unwrap_or_default(),
+            gas_limit: settings.gas_limit,
+            basefee: settings.gas_price,
             ..BlockEnv::default()
+        };
+        Env { cfg, block, settings }
+    }
+
+    /// Returns the wei per gas that a transaction has paid in its block. This needs no past state.
+    pub(crate) fn paid_price(
+        &self,
+        rows: &dyn ReadRows,
+        header: &Header,
+        transaction: &TxEnvelope,
+    ) -> u128 {
+        if header.base_fee_per_gas == Some(0) {
+            let Settings { rules, since, .. } = self.settings(rows);
+            if rules >= 2 && header.number >= since {
+                return 0;
+            }
         }
+        transaction.effective_gas_price(header.base_fee_per_gas)
     }
 
     /// Decodes a transaction, and checks that it could be executed in this state, or after earlier
@@ -107,13 +136,11 @@ impl Vm {
             )));
         }
         let state = self.state(rows);
-        let env = transaction.env();
-        validate_initial_tx_gas(&env, SPEC, false, false, MAX_TRANSACTION_GAS, None)?;
-        let context = context(&self.cfg, &self.block(0, 0, B256::ZERO), &state);
-        validate_tx_env(context.with_tx(env), SPEC)?;
+        let settings = self.settings(rows);
+        self.env(settings).validate(&state, transaction.env())?;
         let Account { nonce: next, balance, .. } = state.account(&transaction.sender);
         let nonce = transaction.envelope.nonce();
-        let cost = transaction.cost();
+        let cost = settings.cost(&transaction);
         if nonce < next {
             return Err(Refusal::NonceTooLow { next, nonce });
         }
@@ -121,146 +148,5 @@ impl Vm {
             return Err(Refusal::InsufficientFunds { balance, cost });
         }
         Ok((transaction, next))
-    }
-}
-
-/// A state that revm can read. Its type is erased so that revm is compiled once.
-pub(crate) type Database<'a> = &'a dyn DatabaseRef<Error = Infallible>;
-
-pub(crate) fn context<'a>(
-    cfg: &CfgEnv,
-    block: &BlockEnv,
-    state: Database<'a>,
-) -> MainnetContext<WrapDatabaseRef<Database<'a>>> {
-    let mut context = MainnetContext::new(WrapDatabaseRef(state), SPEC);
-    context.cfg.clone_from(cfg);
-    context.block.clone_from(block);
-    context
-}
-
-/// Executes a transaction, and returns its changes without applying them.
-pub(crate) fn execute(
-    cfg: &CfgEnv,
-    block: &BlockEnv,
-    state: Database<'_>,
-    transaction: TxEnv,
-) -> Result<ResultAndState, Refusal> {
-    // `build_mainnet` would allocate eight frames, which costs more than executing a transfer.
-    let mut evm: MainnetEvm<_> = Evm {
-        ctx: context(cfg, block, state),
-        inspector: (),
-        instruction: EthInstructions::new_mainnet_with_spec(SPEC),
-        precompiles: EthPrecompiles::new(SPEC),
-        frame_stack: FrameStack::new(),
-    };
-    evm.transact(transaction).map_err(refusal)
-}
-
-pub(crate) fn refusal(error: EVMError<Infallible>) -> Refusal {
-    match error {
-        EVMError::Transaction(invalid) => invalid.into(),
-        other => Refusal::invalid(other),
-    }
-}
-
-/// Returns the contract and slot in which the next block records the hash of this one (EIP-2935).
-pub(crate) fn block_hash_slot(number: u64) -> (Address, U256) {
-    (HISTORY_STORAGE_ADDRESS, U256::from(number) % U256::from(HISTORY_SERVE_WINDOW))
-}
-
-/// Returns an account as revm takes it, if it exists.
-pub(crate) fn account_info(account: Account) -> Option<AccountInfo> {
-    let Account { nonce, balance, code_hash } = account;
-    let info = || AccountInfo { nonce, balance, code_hash, code: None, ..Default::default() };
-    (account != Account::EMPTY).then(info)
-}
-
-/// Analyses code, which may be a delegation (EIP-7702).
-pub(crate) fn bytecode(code: Bytes) -> Bytecode {
-    Bytecode::new_raw_checked(code.clone()).unwrap_or_else(|_| Bytecode::new_legacy(code))
-}
-
-/// The accounts and their storage after one block.
-#[derive(Clone, Copy)]
-pub(crate) struct StateAt<'a> {
-    rows: &'a dyn ReadRows,
-    /// The block, unless it is the latest.
-    past: Option<u64>,
-    /// The block whose child is being executed.
-    parent: Option<u64>,
-    contracts: &'a Cache<B256, Bytecode>,
-}
-
-impl StateAt<'_> {
-    /// Returns the state after an earlier block, which must not be pruned.
-    pub(crate) const fn after(self, number: u64) -> Self {
-        Self { past: Some(number), ..self }
-    }
-
-    /// Returns the state that the child of a block starts from: the contract of EIP-2935 has that
-    /// block's hash, which is written only when the child is sealed.
-    pub(crate) const fn building_on(self, number: u64) -> Self {
-        Self { parent: Some(number), ..self }
-    }
-
-    /// Returns a row's value before its first later change, or else its current value.
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        let changed = self.past.and_then(|number| {
-            let prefix = rows::past_values(key);
-            let start = rows::numbered(&prefix, number + 1);
-            let end = rows::numbered(&prefix, u64::MAX);
-            self.rows.range(&start..&end).next()
-        });
-        match changed {
-            Some((_, before)) => Some(before).filter(|value| !value.is_empty()),
-            None => self.rows.get(key),
-        }
-    }
-
-    pub(crate) fn account(&self, address: &Address) -> Account {
-        let value = self.get(&rows::account_key(address));
-        value.and_then(|value| alloy_rlp::decode_exact(value).ok()).unwrap_or(Account::EMPTY)
-    }
-
-    pub(crate) fn slot(&self, address: &Address, slot: U256) -> U256 {
-        if let Some(parent) = self.parent
-            && *address == HISTORY_STORAGE_ADDRESS
-            && slot == block_hash_slot(parent).1
-        {
-            return rows::block_hash(self.rows, parent).unwrap_or_default().into();
-        }
-        let value = self.get(&rows::slot_key(address, slot));
-        value.and_then(|value| U256::try_from_be_slice(&value)).unwrap_or_default()
-    }
-
-    pub(crate) fn code(&self, hash: B256) -> Bytecode {
-        if let Some(code) = self.contracts.get(&hash) {
-            return code;
-        }
-        // A miss isn't cached, since it may be a failed read.
-        let Some(code) = self.rows.get(&rows::code_key(&hash)) else { return Bytecode::new() };
-        let code = bytecode(code.into());
-        self.contracts.insert(hash, code.clone());
-        code
-    }
-}
-
-impl DatabaseRef for StateAt<'_> {
-    type Error = Infallible;
-
-    fn basic_ref(&self, address: Address) -> Result<Option<AccountInfo>, Infallible> {
-        Ok(account_info(self.account(&address)))
-    }
-
-    fn code_by_hash_ref(&self, hash: B256) -> Result<Bytecode, Infallible> {
-        Ok(self.code(hash))
-    }
-
-    fn storage_ref(&self, address: Address, slot: U256) -> Result<U256, Infallible> {
-        Ok(self.slot(&address, slot))
-    }
-
-    fn block_hash_ref(&self, number: u64) -> Result<B256, Infallible> {
-        Ok(rows::block_hash(self.rows, number).unwrap_or_default())
     }
 }

@@ -54,12 +54,18 @@ pub(super) struct Overlay<'a> {
     before: StateAt<'a>,
 }
 
+impl Overlay<'_> {
+    pub(super) fn account(&self, address: &Address) -> Account {
+        let changed = self.changes.accounts.get(address).copied();
+        changed.unwrap_or_else(|| self.before.account(address))
+    }
+}
+
 impl DatabaseRef for Overlay<'_> {
     type Error = Infallible;
 
     fn basic_ref(&self, address: Address) -> Result<Option<AccountInfo>, Infallible> {
-        let changed = self.changes.accounts.get(&address).copied();
-        Ok(vm::account_info(changed.unwrap_or_else(|| self.before.account(&address))))
+        Ok(vm::account_info(self.account(&address)))
     }
 
     fn storage_ref(&self, address: Address, slot: U256) -> Result<U256, Infallible> {

@@ -1,9 +1,12 @@
-//! When the rules that the governor has scheduled begin.
+//! When scheduled rules begin.
 //!
 //! They begin only after a block has [stated](aether_consensus::proto::quorum_rules) that a quorum
-//! has them. The governance contract knows nothing of that, and its code never changes. So if their
+//! has them. The governance contract knows nothing of that. So if their
 //! block comes first, [`HELD`] is added to the contract's `nextBlock`. The contract then goes on
 //! reporting the old version, and lets the governor cancel.
+//!
+//! An upgrade from version 1 is always held first. The first release ignores statements, so storing
+//! one earlier would split its members off, perhaps years before the block at which they stop.
 
 use aether_consensus::ReadRows;
 use alloy_primitives::U256;
@@ -17,9 +20,9 @@ use crate::{
 /// 2²⁵⁵, which puts a block out of reach.
 const HELD: U256 = U256::from_limbs([0, 0, 0, 1 << 63]);
 
-/// The governor's latest decision, as of the chain's head.
+/// The latest decision on the rules, as of the chain's head.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     /// The number of the block after the head.
     pub(super) coming: U256,
     earlier: U256,
@@ -31,7 +34,7 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// Returns `None` if the chain has version 1, and nothing else is scheduled.
-    pub(super) fn read(vm: &Vm, state: &dyn ReadRows) -> Option<Self> {
+    pub(crate) fn read(vm: &Vm, state: &dyn ReadRows) -> Option<Self> {
         let slot = |slot| vm.state(state).slot(&GOVERNANCE, slot);
         let version = Some(slot(NEXT_RULES_SLOT)).filter(|version| *version > U256::ONE)?;
         Some(Self {
@@ -50,7 +53,30 @@ impl Schedule {
 
     /// Whether stating that a quorum has this version would hold or release the upgrade.
     pub(super) fn is_changed_by(&self, quorum: u64) -> bool {
-        self.waits_with(quorum) != self.waits_with(self.quorum)
+        let may_count = self.earlier > U256::ONE || self.is_overdue();
+        may_count && self.waits_with(quorum) != self.waits_with(self.quorum)
+    }
+
+    /// Whether the upgrade was held when its block came.
+    fn is_overdue(&self) -> bool {
+        self.from.checked_sub(HELD).is_some_and(|named| named < self.coming)
+    }
+
+    /// Whether the coming block is the one that was named for other rules.
+    pub(super) fn is_at_hand(&self) -> bool {
+        self.version > self.earlier && self.from == self.coming
+    }
+
+    /// Whether the coming block must take the chain from version 1 to version 2.
+    pub(super) fn installs_version_2(&self) -> bool {
+        let is_wanted = self.earlier <= U256::ONE && self.version == U256::from(2);
+        is_wanted && self.quorum >= 2 && (self.is_overdue() || self.is_at_hand())
+    }
+
+    /// Returns the version that has yet to begin, and the block that was named for it.
+    pub(crate) fn pending(&self) -> Option<(U256, U256)> {
+        let named = if self.is_overdue() { self.from - HELD } else { self.from };
+        (self.version > self.rules()).then_some((self.version, named))
     }
 
     /// Returns the version of the coming block.
@@ -64,8 +90,7 @@ impl Schedule {
         if self.waits_with(self.quorum) {
             return (self.from == self.coming).then(|| self.from + HELD);
         }
-        let is_overdue = self.from.checked_sub(HELD)? < self.coming;
         // The same block of the group may seal one more block, which still has the old rules.
-        is_overdue.then(|| self.coming + U256::from(2))
+        self.is_overdue().then(|| self.coming + U256::from(2))
     }
 }

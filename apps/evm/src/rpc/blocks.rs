@@ -36,6 +36,7 @@ pub(super) fn unexecuted(transaction: &Transaction) -> json::Transaction {
 }
 
 pub(super) fn in_block(
+    reading: &Reading<'_>,
     header: &SealedHeader,
     index: u64,
     transaction: &Transaction,
@@ -45,9 +46,7 @@ pub(super) fn in_block(
         block_number: Some(header.number),
         block_timestamp: Some(header.timestamp),
         transaction_index: Some(index),
-        effective_gas_price: Some(
-            transaction.envelope.effective_gas_price(header.base_fee_per_gas),
-        ),
+        effective_gas_price: Some(reading.paid_price(header, &transaction.envelope)),
         ..unexecuted(transaction)
     }
 }
@@ -69,6 +68,7 @@ pub(super) fn logs_of(header: &SealedHeader, index: u64, executed: &Executed) ->
 }
 
 pub(super) fn receipt_of(
+    reading: &Reading<'_>,
     header: &SealedHeader,
     index: u64,
     executed: &Executed,
@@ -82,7 +82,7 @@ pub(super) fn receipt_of(
         block_hash: Some(header.hash()),
         block_number: Some(header.number),
         gas_used: executed.gas_used,
-        effective_gas_price: envelope.effective_gas_price(header.base_fee_per_gas),
+        effective_gas_price: reading.paid_price(header, &envelope),
         blob_gas_used: None,
         blob_gas_price: None,
         from: sender,
@@ -100,11 +100,12 @@ pub(super) fn locate(reading: &Reading<'_>, hash: &B256) -> Option<(SealedHeader
 
 pub(super) fn transaction(reading: &Reading<'_>, hash: &B256) -> Option<json::Transaction> {
     let (header, index, executed) = locate(reading, hash)?;
-    Some(in_block(&header, index, &executed.transaction()))
+    Some(in_block(reading, &header, index, &executed.transaction()))
 }
 
 pub(super) fn find_receipt(reading: &Reading<'_>, hash: &B256) -> Option<json::TransactionReceipt> {
-    locate(reading, hash).map(|(header, index, executed)| receipt_of(&header, index, &executed))
+    locate(reading, hash)
+        .map(|(header, index, executed)| receipt_of(reading, &header, index, &executed))
 }
 
 pub(super) fn receipt(reading: &Reading<'_>, params: &Params) -> Answer {
@@ -115,16 +116,21 @@ pub(super) fn block(reading: &Reading<'_>, params: &Params) -> Answer {
     let is_full = params.optional(1)?.unwrap_or(false);
     answer(named(reading, params)?.map(|header| {
         let all = rows::transactions(reading.rows, header.number);
-        block_of(header, &all, is_full)
+        block_of(reading, header, &all, is_full)
     }))
 }
 
 /// Returns a block with its transactions, or with their hashes.
-pub(super) fn block_of(header: SealedHeader, all: &[Executed], is_full: bool) -> json::Block {
+pub(super) fn block_of(
+    reading: &Reading<'_>,
+    header: SealedHeader,
+    all: &[Executed],
+    is_full: bool,
+) -> json::Block {
     let all: Vec<Transaction> = all.iter().map(Executed::transaction).collect();
     let transactions = match is_full {
         true => {
-            let full = (0..).zip(&all).map(|(index, one)| in_block(&header, index, one));
+            let full = (0..).zip(&all).map(|(index, one)| in_block(reading, &header, index, one));
             json::BlockTransactions::Full(full.collect())
         }
         false => json::BlockTransactions::Hashes(all.iter().map(|one| one.hash).collect()),
@@ -143,7 +149,8 @@ pub(super) fn block_of(header: SealedHeader, all: &[Executed], is_full: bool) ->
 pub(super) fn receipts(reading: &Reading<'_>, params: &Params) -> Answer {
     answer(named(reading, params)?.map(|header| {
         let all = (0..).zip(rows::transactions(reading.rows, header.number));
-        all.map(|(index, executed)| receipt_of(&header, index, &executed)).collect::<Vec<_>>()
+        all.map(|(index, executed)| receipt_of(reading, &header, index, &executed))
+            .collect::<Vec<_>>()
     }))
 }
 
@@ -156,7 +163,7 @@ pub(super) fn transaction_at(reading: &Reading<'_>, params: &Params) -> Answer {
     let index = params.required::<U64>(1)?.to();
     answer(named(reading, params)?.and_then(|header| {
         let executed = rows::transaction(reading.rows, Position { number: header.number, index })?;
-        Some(in_block(&header, index, &executed.transaction()))
+        Some(in_block(reading, &header, index, &executed.transaction()))
     }))
 }
 

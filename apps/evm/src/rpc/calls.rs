@@ -4,9 +4,9 @@ use alloy_eips::{BlockId, eip2930::AccessListResult};
 use alloy_primitives::{Address, Bytes, TxKind, U64, U256, keccak256};
 use alloy_rpc_types_eth::{BlockOverrides, TransactionRequest, state::StateOverride};
 use revm::{
-    DatabaseRef as _, InspectEvm as _, MainBuilder as _,
+    DatabaseRef as _,
     context::{
-        BlockEnv, CfgEnv, TxEnv,
+        TxEnv,
         result::{ExecutionResult, HaltReason},
     },
     context_interface::either::Either,
@@ -18,18 +18,17 @@ use super::{Answer, answer, error::Error, params::Params, reading::Reading};
 use crate::{
     env::wall,
     refusal::Refusal,
-    vm::{self, MAX_TRANSACTION_GAS, StateAt},
+    vm::{self, Env, StateAt},
 };
 
-/// The gas limit of a call.
+/// The gas limit of a call, unless a transaction may have more.
 const MAX_CALL_GAS: u64 = 50_000_000;
 /// The most runs that finding an access list may take.
 const MAX_ACCESS_RUNS: usize = 8;
 
 /// A call, with the state and the block that it runs in.
 pub(super) struct Call<'a> {
-    pub(super) cfg: CfgEnv,
-    pub(super) block: BlockEnv,
+    pub(super) env: Env,
     pub(super) state: CacheDB<StateAt<'a>>,
     pub(super) transaction: TxEnv,
 }
@@ -43,25 +42,37 @@ impl<'a> Call<'a> {
     ) -> Result<Self, Error> {
         let vm = reading.vm;
         let head = &reading.head;
-        let (mut block, state) = match at.is_pending() {
+        let mut state = reading.state(at)?;
+        let mut env = match at.is_pending() {
             // A contract may need time to have passed since the last block.
             true => {
-                let block = vm.next_block(head, wall().max(head.time + 1000));
-                (block, reading.state(at)?.building_on(head.number))
+                state = state.building_on(head.number);
+                vm.next_env(&state, head, wall().max(head.time + 1000))
             }
-            false => (vm.past_block(&reading.header(at)?), reading.state(at)?),
+            false => vm.past_env(&state, &reading.header(at)?),
         };
-        let transaction = transaction(request, &state, vm.config.chain_id)?;
+        let mut transaction = transaction(request, &state, vm.config.chain_id)?;
+        let most_gas = env.settings.transaction_gas.min(env.block.gas_limit).max(MAX_CALL_GAS);
+        transaction.gas_limit = transaction.gas_limit.min(most_gas);
         // As in geth, a call that names no price pays none.
         if transaction.gas_price == 0 {
-            block.basefee = 0;
+            env.block.basefee = 0;
         }
-        let mut cfg = vm.cfg.clone();
-        cfg.disable_nonce_check = true;
-        cfg.disable_eip3607 = true;
-        cfg.disable_block_gas_limit = true;
-        cfg.tx_gas_limit_cap = Some(MAX_CALL_GAS);
-        Ok(Self { cfg, block, state: CacheDB::new(state), transaction })
+        // A call without a sender only reads, even if it does so by creating a contract.
+        if transaction.caller.is_zero() {
+            env.settings.restricts_senders = false;
+            env.settings.restricts_deployers = false;
+        }
+        env.cfg.disable_nonce_check = true;
+        env.cfg.disable_eip3607 = true;
+        env.cfg.disable_block_gas_limit = true;
+        env.cfg.tx_gas_limit_cap = Some(most_gas);
+        Ok(Self { env, state: CacheDB::new(state), transaction })
+    }
+
+    /// Lets an account call that may not send: anyone may read.
+    pub(super) const fn allow_any_sender(&mut self) {
+        self.env.settings.restricts_senders = false;
     }
 
     /// Prepares the call in the parameters `[call, block, state overrides, block overrides]`.
@@ -116,7 +127,7 @@ impl<'a> Call<'a> {
                  prevRandao, baseFeePerGas",
             ));
         }
-        let block = &mut self.block;
+        let block = &mut self.env.block;
         block.number = number.map_or(block.number, |number| number.min(U256::from(u64::MAX)));
         block.timestamp = time.map_or(block.timestamp, U256::from);
         block.gas_limit = gas_limit.unwrap_or(block.gas_limit);
@@ -128,6 +139,9 @@ impl<'a> Call<'a> {
 
     /// Lowers the gas limit to what the sender can pay for.
     pub(super) fn afford(&mut self) {
+        if self.env.settings.is_free() {
+            return;
+        }
         let TxEnv { caller, value, gas_price, gas_limit, .. } = &mut self.transaction;
         let Ok(sender) = self.state.basic_ref(*caller);
         let left = sender.unwrap_or_default().balance.saturating_sub(*value);
@@ -139,7 +153,7 @@ impl<'a> Call<'a> {
 
     fn run(&self, gas_limit: u64) -> Result<ExecutionResult, Refusal> {
         let transaction = TxEnv { gas_limit, ..self.transaction.clone() };
-        Ok(vm::execute(&self.cfg, &self.block, &self.state, transaction)?.result)
+        Ok(self.env.execute(&self.state, transaction)?.result)
     }
 }
 
@@ -169,7 +183,7 @@ fn transaction(
     Ok(TxEnv {
         tx_type: if authorizations.is_empty() { 2 } else { 4 },
         caller,
-        gas_limit: request.gas.filter(|gas| *gas > 0).unwrap_or(u64::MAX).min(MAX_CALL_GAS),
+        gas_limit: request.gas.filter(|gas| *gas > 0).unwrap_or(u64::MAX),
         gas_price,
         gas_priority_fee: request.gas_price.or(tip).or(Some(0)),
         kind: request.to.unwrap_or(TxKind::Create),
@@ -207,6 +221,7 @@ fn output(result: ExecutionResult) -> Result<Bytes, Error> {
 
 pub(super) fn call(reading: &Reading<'_>, params: &Params) -> Answer {
     let mut call = Call::of(reading, params, params.block(1)?)?;
+    call.allow_any_sender();
     call.afford();
     answer(output(call.run(call.transaction.gas_limit)?)?)
 }
@@ -221,7 +236,7 @@ pub(super) fn estimate(reading: &Reading<'_>, params: &Params) -> Answer {
     let mut call = Call::of(reading, params, next_unless_named(params)?)?;
     call.afford();
     let asked = Some(call.transaction.gas_limit).filter(|gas| *gas >= 21_000).unwrap_or(u64::MAX);
-    let mut enough = asked.min(MAX_TRANSACTION_GAS).min(call.block.gas_limit);
+    let mut enough = asked.min(call.env.settings.transaction_gas).min(call.env.block.gas_limit);
     let result = call.run(enough)?;
     if matches!(result, ExecutionResult::Halt { reason: HaltReason::OutOfGas(_), .. }) {
         return Err(Error::failed(format_args!("gas required exceeds allowance ({enough})")));
@@ -250,11 +265,8 @@ pub(super) fn access_list(reading: &Reading<'_>, params: &Params) -> Answer {
     // The list changes the gas that is left, and so it may change what the call touches.
     for _ in 0..MAX_ACCESS_RUNS {
         let mut inspector = AccessListInspector::new(call.transaction.access_list.clone());
-        let context = vm::context(&call.cfg, &call.block, &call.state);
-        let run = context
-            .build_mainnet_with_inspector(&mut inspector)
-            .inspect_tx(call.transaction.clone());
-        let result = run.map_err(vm::refusal)?.result;
+        let result =
+            call.env.inspect(&call.state, call.transaction.clone(), &mut inspector)?.result;
         let mut access_list = inspector.into_access_list();
         access_list.0.sort_by_key(|item| item.address);
         if access_list == call.transaction.access_list {

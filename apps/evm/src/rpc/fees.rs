@@ -1,6 +1,6 @@
 //! `eth_feeHistory`.
 
-use alloy_consensus::Transaction as _;
+use alloy_consensus::Header;
 use alloy_primitives::U64;
 use alloy_rpc_types_eth::FeeHistory;
 
@@ -28,11 +28,16 @@ pub(super) fn history(reading: &Reading<'_>, params: &Params) -> Answer {
     let count = params.required::<U64>(0)?.to::<u64>().min(most).min(newest + 1);
     let oldest_block = newest + 1 - count;
     let headers = (oldest_block..=newest).filter_map(|number| rows::header(reading.rows, number));
+    let headers: Vec<Header> = headers.collect();
     let ratios: Vec<f64> =
-        headers.map(|block| block.gas_used as f64 / block.gas_limit as f64).collect();
-    let rewards = (oldest_block..=newest).map(|number| rewards(reading, number, &percentiles));
+        headers.iter().map(|block| block.gas_used as f64 / block.gas_limit as f64).collect();
+    let rewards = headers.iter().map(|header| rewards(reading, header, &percentiles));
+    let next_fee = match rows::header(reading.rows, newest + 1) {
+        Some(next) => base_fee(&next),
+        None => reading.vm.settings(reading.rows).gas_price.into(),
+    };
     answer(FeeHistory {
-        base_fee_per_gas: vec![reading.vm.config.gas_price.into(); ratios.len() + 1],
+        base_fee_per_gas: headers.iter().map(base_fee).chain([next_fee]).collect(),
         base_fee_per_blob_gas: vec![1; ratios.len() + 1],
         blob_gas_used_ratio: vec![0.0; ratios.len()],
         gas_used_ratio: ratios,
@@ -41,15 +46,18 @@ pub(super) fn history(reading: &Reading<'_>, params: &Params) -> Answer {
     })
 }
 
+fn base_fee(header: &Header) -> u128 {
+    header.base_fee_per_gas.unwrap_or_default().into()
+}
+
 /// Returns the tip that was paid at each percentile of a block's gas.
-fn rewards(reading: &Reading<'_>, number: u64, percentiles: &[f64]) -> Vec<u128> {
+fn rewards(reading: &Reading<'_>, header: &Header, percentiles: &[f64]) -> Vec<u128> {
     let tip_and_gas = |executed: &rows::Executed| {
-        let tip =
-            executed.transaction().envelope.effective_tip_per_gas(reading.vm.config.gas_price);
-        (tip.unwrap_or(0), executed.gas_used)
+        let price = reading.paid_price(header, &executed.transaction().envelope);
+        (price.saturating_sub(base_fee(header)), executed.gas_used)
     };
     let mut tips: Vec<_> =
-        rows::transactions(reading.rows, number).iter().map(tip_and_gas).collect();
+        rows::transactions(reading.rows, header.number).iter().map(tip_and_gas).collect();
     tips.sort_unstable();
     let total: u64 = tips.iter().map(|(_, gas)| gas).sum();
     let at = |percentile: &f64| {

@@ -48,11 +48,11 @@ pub(super) fn block(reading: &Reading<'_>, params: &Params) -> Answer {
     let Some(header) = named(reading, params)? else { return answer(()) };
     let all = rows::transactions(reading.rows, header.number);
     let fee = |executed: &Executed| {
-        let price = executed.transaction().envelope.effective_gas_price(header.base_fee_per_gas);
+        let price = reading.paid_price(&header, &executed.transaction().envelope);
         U256::from(price) * U256::from(executed.gas_used)
     };
     let fees = all.iter().map(fee).sum();
-    let block = blocks::block_of(header, &all, false);
+    let block = blocks::block_of(reading, header, &all, false);
     answer(BlockDetails::new(block, InternalIssuance::default(), fees))
 }
 
@@ -66,13 +66,13 @@ pub(super) fn block_transactions(reading: &Reading<'_>, params: &Params) -> Answ
     let mut transactions = Vec::new();
     let mut receipts = Vec::new();
     for (index, executed) in (0..).zip(&all[..end]).skip(end.saturating_sub(size)) {
-        transactions.push(blocks::in_block(&header, index, &executed.transaction()));
-        let mut receipt = json!(blocks::receipt_of(&header, index, executed));
+        transactions.push(blocks::in_block(reading, &header, index, &executed.transaction()));
+        let mut receipt = json!(blocks::receipt_of(reading, &header, index, executed));
         receipt["logs"].take();
         receipt["logsBloom"].take();
         receipts.push(receipt);
     }
-    let mut block = OtsBlock::from(blocks::block_of(header, &all, false));
+    let mut block = OtsBlock::from(blocks::block_of(reading, header, &all, false));
     block.block.transactions = transactions.into();
     answer(json!({ "fullblock": block, "receipts": receipts }))
 }

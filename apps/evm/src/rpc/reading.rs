@@ -1,7 +1,7 @@
 //! Finding the block and the state that a request names, and the methods that read one account.
 
 use aether_consensus::View;
-use alloy_consensus::Header;
+use alloy_consensus::{Header, TxEnvelope};
 use alloy_eips::{BlockId, BlockNumberOrTag};
 use alloy_primitives::{Address, B256, U256};
 
@@ -39,6 +39,11 @@ impl Reading<'_> {
     pub(super) fn header(&self, block: BlockId) -> Result<Header, Error> {
         let header = self.find(block).and_then(|number| rows::header(self.rows, number));
         header.ok_or_else(|| Error::failed("header not found"))
+    }
+
+    /// Returns the wei per gas that a transaction has paid in its block.
+    pub(super) fn paid_price(&self, header: &Header, transaction: &TxEnvelope) -> u128 {
+        self.vm.paid_price(self.rows, header, transaction)
     }
 
     /// Returns the state after a block.

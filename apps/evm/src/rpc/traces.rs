@@ -8,8 +8,8 @@ use alloy_rpc_types_trace::geth::{
     CallConfig, CallFrame, GethDebugTracingCallOptions, GethDebugTracingOptions, GethTrace,
 };
 use revm::{
-    DatabaseCommit as _, InspectEvm as _, MainBuilder as _,
-    context::{BlockEnv, CfgEnv, TxEnv, result::ResultAndState},
+    DatabaseCommit as _,
+    context::{TxEnv, result::ResultAndState},
     database::CacheDB,
 };
 use revm_inspectors::tracing::{DebugInspector, TraceLimits, TracingInspector, TransactionContext};
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     rows,
-    vm::{self, StateAt},
+    vm::{Env, StateAt},
 };
 
 type State<'a> = CacheDB<StateAt<'a>>;
@@ -41,7 +41,7 @@ fn too_large() -> Error {
 
 /// Executes a transaction with a tracer, and returns the trace and the changes.
 fn trace(
-    (cfg, block): (&CfgEnv, &BlockEnv),
+    env: &Env,
     state: &mut State<'_>,
     transaction: &TxEnv,
     place: Option<TransactionContext>,
@@ -50,8 +50,7 @@ fn trace(
     let mut inspector = DebugInspector::new(options).map_err(Error::params)?;
     if let DebugInspector::Default(_, options) = &inspector {
         let mut gauge = Gauge::new(*options);
-        let context = vm::context(cfg, block, state);
-        let run = context.build_mainnet_with_inspector(&mut gauge).inspect_tx(transaction.clone());
+        let run = env.inspect(state, transaction.clone(), &mut gauge);
         if run.is_ok() && gauge.words > MAX_RESPONSE / 32 {
             return Err(too_large());
         }
@@ -60,13 +59,11 @@ fn trace(
     if let Some(recorder) = recorder(&mut inspector)? {
         *recorder = std::mem::take(recorder).with_limits(limits);
     }
-    let context = vm::context(cfg, block, state);
-    let run = context.build_mainnet_with_inspector(&mut inspector).inspect_tx(transaction.clone());
-    let done = run.map_err(vm::refusal)?;
+    let done = env.inspect(state, transaction.clone(), &mut inspector)?;
     if recorder(&mut inspector)?.is_some_and(|recorder| recorder.limit_exceeded()) {
         return Err(too_large());
     }
-    let trace = inspector.get_result(place, transaction, block, &done, state);
+    let trace = inspector.get_result(place, transaction, &env.block, &done, state);
     Ok((trace.map_err(Error::failed)?, done))
 }
 
@@ -102,13 +99,12 @@ fn replay(
     let parent = header.number.checked_sub(1);
     let parent = parent.ok_or_else(|| Error::failed("genesis is not traceable"))?;
     let mut state = CacheDB::new(reading.state(BlockId::number(parent))?.building_on(parent));
-    let cfg = &reading.vm.cfg;
-    let block = &reading.vm.past_block(header);
+    let env = reading.vm.past_env(&state, header);
     let all = (0..).zip(rows::transactions(reading.rows, header.number));
     for (index, executed) in all.take_while(|(index, _)| only.is_none_or(|only| *index <= only)) {
         let transaction = executed.transaction();
         if only.is_some_and(|only| index < only) {
-            state.commit(vm::execute(cfg, block, &state, transaction.env())?.state);
+            state.commit(env.execute(&state, transaction.env())?.state);
             continue;
         }
         let place = TransactionContext {
@@ -116,8 +112,8 @@ fn replay(
             tx_index: usize::try_from(index).ok(),
             tx_hash: Some(transaction.hash),
         };
-        let env = transaction.env();
-        let (trace, done) = trace((cfg, block), &mut state, &env, Some(place), options.clone())?;
+        let (trace, done) =
+            trace(&env, &mut state, &transaction.env(), Some(place), options.clone())?;
         state.commit(done.state);
         keep(transaction.hash, trace)?;
     }
@@ -179,7 +175,8 @@ pub(super) fn call(reading: &Reading<'_>, params: &Params) -> Answer {
     let mut call = Call::new(reading, params.required(0)?, params.block(1)?)?;
     call.override_state(options.state_overrides.unwrap_or_default())?;
     call.override_block(options.block_overrides.unwrap_or_default())?;
+    call.allow_any_sender();
     call.afford();
-    let Call { cfg, block, mut state, transaction } = call;
-    answer(trace((&cfg, &block), &mut state, &transaction, None, options.tracing_options)?.0)
+    let Call { env, mut state, transaction } = call;
+    answer(trace(&env, &mut state, &transaction, None, options.tracing_options)?.0)
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use aether_consensus::{Context, State, StateMachine, View, conformance};
-use aether_evm::{Address, Bytes, ChainConfig, Command, Machine, Refusal, U256, dev::Key};
+use aether_evm::{Address, Bytes, ChainConfig, Command, Machine, RULES, Refusal, U256, dev::Key};
 use alloy_consensus::{Header, TxEip1559, TxEnvelope, TxLegacy};
 use alloy_eips::eip2718::{Decodable2718 as _, Encodable2718 as _};
 use alloy_primitives::{Signature, b256, keccak256};
@@ -108,7 +108,7 @@ fn the_hashes_of_blocks_never_change() {
         vec![Command::Tick],
         vec![by(0, call(3, address(0).create(1), &[])), by(0, call(4, recorder, &[]))],
     ];
-    let outcome = run(&config(), 1000, blocks);
+    let outcome = run(&config().with_rules(1), 1000, blocks);
     assert!(outcome.replies.iter().all(Result::is_ok), "{:?}", outcome.replies);
     let headers = outcome.headers();
     assert_eq!(headers.len(), 5);
@@ -156,15 +156,21 @@ fn a_block_takes_no_more_than_its_gas() {
         |nonce| by(0, TxEip1559 { gas_limit: 600_000, ..call(nonce, address(0).create(0), &[]) });
     let blocks =
         vec![vec![by(0, deploy(0, SPINNER)), spin(1), spin(2), by(1, pay(0))], vec![spin(2)]];
-    let outcome = run(&config, 1000, blocks);
-    assert_eq!(outcome.replies, [Ok(()), Ok(()), Err(Refusal::BlockFull), Ok(()), Ok(())]);
-    assert_eq!(outcome.headers()[2].gas_used, 600_000);
+    for rules in 1..=RULES {
+        let outcome = run(&config.clone().with_rules(rules), 1000, blocks.clone());
+        assert_eq!(outcome.replies, [Ok(()), Ok(()), Err(Refusal::BlockFull), Ok(()), Ok(())]);
+        assert_eq!(outcome.headers()[2].gas_used, 600_000);
+    }
 }
 
 #[test]
 fn eight_quick_blocks_follow_a_transaction_and_then_one_a_minute() {
     let ticks = std::iter::repeat_n(vec![Command::Tick, Command::Tick], 22);
-    let outcome = run(&config(), 5000, [vec![by(0, pay(0))]].into_iter().chain(ticks).collect());
+    let outcome = run(
+        &config().with_rules(1),
+        5000,
+        [vec![by(0, pay(0))]].into_iter().chain(ticks).collect(),
+    );
     let headers = outcome.headers();
     let pauses: Vec<_> =
         headers.windows(2).map(|pair| pair[1].timestamp - pair[0].timestamp).collect();
@@ -173,7 +179,7 @@ fn eight_quick_blocks_follow_a_transaction_and_then_one_a_minute() {
 
 #[test]
 fn past_state_expires() {
-    let mut config = config();
+    let mut config = config().with_rules(1);
     config.history = Duration::from_secs(3);
     let kept = |blocks: u64| {
         let outcome =

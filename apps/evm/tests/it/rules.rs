@@ -1,7 +1,7 @@
 //! Scheduling new rules.
 
 use aether_consensus::{Context, Group, Options, State, StateMachine, View};
-use aether_evm::{Bytes, Chain, Command, GOVERNANCE, Machine, Rpc, U256};
+use aether_evm::{Bytes, Chain, Command, GOVERNANCE, Machine, RULES, Rpc, U256};
 use alloy_consensus::TxEip1559;
 use alloy_primitives::keccak256;
 use serde_json::json;
@@ -33,14 +33,14 @@ async fn rules_that_no_quorum_has_never_begin_and_can_be_cancelled() {
     assert_eq!(by_other["status"], "0x0", "only the governor may");
     let data = Bytes::copy_from_slice(&keccak256("rules()")[..4]);
     let mut nonce = 0;
-    for version in [U256::MAX, U256::from(2), U256::ONE] {
+    for version in [U256::MAX, U256::from(RULES + 1), U256::from(RULES)] {
         nonce = pass_upgrade(&member, nonce, version).await;
         let rules = member.ask("eth_call", json!([{ "to": GOVERNANCE, "data": data }])).await;
-        assert_eq!(rules, json!(word(1)));
+        assert_eq!(rules, json!(word(RULES)));
     }
 }
 
-/// A later release, whose version 2 executes as version 1 does.
+/// A later release, whose next version executes as the latest does.
 struct Later(Machine);
 
 impl StateMachine for Later {
@@ -48,7 +48,7 @@ impl StateMachine for Later {
     type Reply = <Machine as StateMachine>::Reply;
 
     fn rules(&self) -> u64 {
-        2
+        RULES + 1
     }
 
     fn is_proved(&self, key: &[u8]) -> bool {
@@ -85,7 +85,7 @@ impl StateMachine for Later {
 async fn a_member_stops_before_rules_that_it_lacks() {
     let nodes = nodes("upgrade", 2).await;
     let first = Member::start_on(&nodes[..1], "upgrade", &config()).await.remove(0);
-    pass_upgrade(&first, 0, U256::from(2)).await;
+    pass_upgrade(&first, 0, U256::from(RULES + 1)).await;
     let group = first.0.chain().group().clone();
     let genesis = group.genesis().clone();
     let chain = Chain::open(&nodes[1], &genesis, Options::default()).await.unwrap();

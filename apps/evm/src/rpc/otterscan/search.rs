@@ -93,9 +93,12 @@ fn search(reading: &Reading<'_>, params: &Params, order: Order) -> Answer {
         for (index, executed) in (0..).zip(rows::transactions(reading.rows, number)) {
             if executed.sender == address || executed.involved.contains(&address) {
                 bytes += alloy_rlp::Encodable::length(&executed);
-                let mut receipt = json!(blocks::receipt_of(&header, index, &executed));
+                let mut receipt = json!(blocks::receipt_of(reading, &header, index, &executed));
                 receipt["timestamp"] = json!(header.timestamp);
-                found.push((blocks::in_block(&header, index, &executed.transaction()), receipt));
+                found.push((
+                    blocks::in_block(reading, &header, index, &executed.transaction()),
+                    receipt,
+                ));
             }
         }
     };
