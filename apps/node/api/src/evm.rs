@@ -1,6 +1,7 @@
 //! API types for EVM chains. Addresses are hexadecimal, and amounts are decimal strings of wei.
 
 mod client;
+mod governance;
 
 use std::collections::BTreeMap;
 
@@ -8,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+pub use self::governance::{
+    ChainGovernance, ChainProposal, ChainUpgrade, ChainVote, ChainVoteOutcome, ChainVoted,
+};
 use crate::groups::NewGroup;
 
 /// A request to found a chain.
@@ -16,7 +20,7 @@ use crate::groups::NewGroup;
 pub struct NewChain {
     /// The group that runs the chain.
     pub group: NewGroup,
-    /// Initial balances in wei, by address. No further ether is ever created.
+    /// Initial balances in wei, by address.
     #[serde(default)]
     pub accounts: BTreeMap<String, String>,
     /// The id that transactions are signed for. Default: random, of 31 bits.
@@ -25,10 +29,17 @@ pub struct NewChain {
     pub gas_price: Option<u64>,
     /// The gas limit of a block. Default: 30 million.
     pub gas_limit: Option<u64>,
-    /// The account that may schedule new rules. Default: none.
+    /// The account that may decide alone. Default: none.
     pub governor: Option<String>,
     /// How long past state stays readable. Default: 7 days.
     pub history_seconds: Option<u64>,
+    /// The version of the rules. Default: the node's latest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<u64>,
+    /// What else holds from the start, written as in a vote. A list counts only with
+    /// `senders=listed` or `deployers=listed`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub decisions: Vec<String>,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),
@@ -45,6 +56,8 @@ impl NewChain {
             gas_limit: None,
             governor: None,
             history_seconds: None,
+            rules: None,
+            decisions: Vec::new(),
             _non_exhaustive: (),
         }
     }
@@ -65,8 +78,11 @@ pub struct Chain {
     pub gas_price: u64,
     /// The gas limit of a block.
     pub gas_limit: u64,
-    /// The account that may schedule new rules.
+    /// The account that may decide alone.
     pub governor: Option<String>,
+    /// The other settings and the open votes. A node that has no block or has stopped lacks them,
+    /// and gives the initial values of the three fields above.
+    pub governance: Option<ChainGovernance>,
     /// How long past state stays readable.
     pub history_seconds: u64,
     /// The URL of its JSON-RPC at this node, if the node listens for that.

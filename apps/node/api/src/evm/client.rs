@@ -1,6 +1,6 @@
 //! Client methods for EVM chains.
 
-use super::{Chain, ChainProof, NewChain};
+use super::{Chain, ChainProof, ChainVote, ChainVoted, NewChain};
 use crate::{
     client::{Client, ClientError, TIMEOUT},
     groups::{
@@ -23,6 +23,18 @@ impl Client {
     /// Returns an EVM chain's parameters, and the node's latest block.
     pub async fn chain(&self, chain: &str) -> Result<Chain, ClientError> {
         self.json(self.http.get(self.path(["v1", "chains", chain])?).timeout(TIMEOUT)).await
+    }
+
+    /// Casts or withdraws the node's vote on an EVM chain's settings.
+    pub async fn vote_in_chain(
+        &self,
+        chain: &str,
+        vote: &ChainVote,
+        call: GroupCall,
+    ) -> Result<ChainVoted, ClientError> {
+        let mut url = self.path(["v1", "chains", chain, "votes"])?;
+        call.add_deadline(&mut url);
+        self.json(with_timeout(self.http.post(url).json(vote), call)).await
     }
 
     /// Returns a proof of the account or the transaction `of`, or of one of that account's slots.

@@ -1,9 +1,11 @@
 //! Arguments of `aether evm`.
 
+mod decisions;
+
 use std::{path::PathBuf, time::Duration};
 
 use aether_evm::{
-    Address, U256, dev,
+    Address, ChainConfig, RULES, U256, dev,
     text::{parse_address, parse_amount},
 };
 use aether_node_frame::{
@@ -12,6 +14,8 @@ use aether_node_frame::{
 };
 use clap::{Args, Subcommand};
 
+use self::decisions::Policy;
+pub use self::decisions::Vote;
 use super::config::parse_balance;
 use crate::groups::cli::{
     ExpelArgs, GroupArgs, GroupCallArgs, JoinArgs, LeaveArgs, NewGroupArgs, Recovery, TrustArgs,
@@ -34,11 +38,13 @@ pub enum EvmCommand {
     Join(JoinArgs),
     /// List the node's chains that have started
     List(Remote),
-    /// Show what to enter in a wallet, and the chain for viem
+    /// Show what to enter in a wallet, the settings, open votes, and the chain for viem
     #[command(visible_alias = "status")]
     Show(GroupArgs),
     /// Print a ticket to join a chain, or to verify its proofs
     Ticket(GroupArgs),
+    /// Vote to change who may send or deploy, fees, limits, the governor or the rules
+    Vote(Box<Vote>),
     /// Vote to remove a validator; `aether group elect` adds or replaces one
     Expel(ExpelArgs),
     /// Leave a chain
@@ -72,18 +78,35 @@ pub(crate) struct Parameters {
     /// Give an account ether at the start; may be repeated
     #[arg(long, value_name = "ADDRESS=ETHER", value_parser = parse_balance)]
     pub(super) fund: Vec<(Address, U256)>,
-    /// The fixed price of gas, which is burned; in wei, or with a unit
+    /// The price of gas; in wei, or with a unit
     #[arg(long, value_name = "PRICE", default_value = "1gwei", value_parser = price)]
     pub(super) gas_price: u64,
     /// The gas limit of a block
     #[arg(long, value_name = "GAS", default_value_t = 30_000_000)]
     pub(super) gas_limit: u64,
-    /// The account or contract that may schedule new rules. Default: nobody can
+    /// The account or contract that may decide alone. Default: only the validators decide
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     pub(super) governor: Option<Address>,
     /// How long past state stays readable
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time)]
     pub(super) history: Duration,
+    #[command(flatten)]
+    pub(super) policy: Box<Policy>,
+    /// The version of the rules; 1 lets nodes join that lack 2. Default: the latest
+    #[arg(long, value_name = "VERSION")]
+    pub(super) rules: Option<u64>,
+}
+
+impl Parameters {
+    /// Sets all but the balances.
+    pub(super) fn configure(&self, config: &mut ChainConfig) {
+        config.gas_price = self.gas_price;
+        config.gas_limit = self.gas_limit;
+        config.governor = self.governor;
+        config.history = self.history;
+        config.rules = self.rules.unwrap_or(RULES);
+        config.decisions = self.policy.initial();
+    }
 }
 
 fn price(text: &str) -> Result<u64, String> {

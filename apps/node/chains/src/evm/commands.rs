@@ -2,6 +2,7 @@
 
 pub mod dev;
 mod proofs;
+mod votes;
 
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ async fn run(common: &Common, command: EvmCommand) -> anyhow::Result<()> {
         EvmCommand::List(remote) => list(common, &remote).await,
         EvmCommand::Show(target) => show(common, &target).await,
         EvmCommand::Ticket(target) => groups::run(common, Group::Ticket(target)).await,
+        EvmCommand::Vote(vote) => votes::vote(common, &vote).await,
         EvmCommand::Expel(args) => groups::run(common, Group::Expel(args)).await,
         EvmCommand::Recovery(args) => {
             if matches!(args, Recovery::Recover { .. }) {
@@ -60,6 +62,8 @@ async fn init(common: &Common, Init { new, chain_id, parameters }: Init) -> anyh
         gas_limit: Some(parameters.gas_limit),
         governor: parameters.governor.map(|governor| governor.to_string()),
         history_seconds: Some(parameters.history.as_secs()),
+        rules: parameters.rules,
+        decisions: parameters.policy.initial().iter().map(ToString::to_string).collect(),
         _non_exhaustive: (),
     };
     let group = node.explain(node.client.create_chain(&request).await)?;
@@ -133,5 +137,6 @@ async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     ] {
         table.add_row([name, &value]);
     }
+    table.add_rows(chain.governance.iter().flat_map(votes::rows));
     Ok(output::line(&format!("{}\n\nFor viem:\ndefineChain({})", table.trim_fmt(), chain.viem))?)
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
 use aether_evm::{
-    Address, ChainConfig, ConfigError, U256,
+    Address, ChainConfig, ConfigError, RULES, U256,
     text::{format_amount, parse_address, parse_amount},
 };
 use aether_node_frame::{
@@ -123,7 +123,8 @@ pub(super) fn sum_balances(
     Ok(accounts)
 }
 
-/// Returns the settings of a cluster that would found a chain with this configuration.
+/// Returns the settings of a cluster that would found a chain with this configuration. The version
+/// of the rules is none of them: a chain that an earlier release has founded stays the cluster's.
 pub(super) fn terms(application: &[u8]) -> Option<Terms> {
     let config = ChainConfig::decode(application).ok()?;
     let mut terms = Terms::from([("chain id".to_owned(), config.chain_id.to_string())]);
@@ -141,7 +142,7 @@ pub(super) fn founded(sources: &Sources) -> Result<Vec<(String, ChainConfig)>, S
     let chain = |entry: &String| {
         let invalid = || format!("invalid chain {entry:?}: expected NAME=CHAIN_ID");
         let (name, id) = entry.split_once('=').ok_or_else(invalid)?;
-        let mut config = ChainConfig::new(id.parse().map_err(|_| invalid())?);
+        let mut config = ChainConfig::new(id.parse().map_err(|_| invalid())?).with_rules(RULES);
         config.accounts.clone_from(&accounts);
         config.check().map_err(|error| match error {
             ConfigError::Unfunded => "requires cluster.chain_accounts, to pay for gas".to_owned(),

@@ -1,10 +1,12 @@
 //! Routes for EVM chains. They are joined like any other group.
 
+mod votes;
+
 use std::time::Duration;
 
 use aether_consensus::SubmitError;
 use aether_evm::{
-    ChainConfig, ChainError, MULTICALL3, Rpc,
+    ChainConfig, ChainError, MULTICALL3, RULES, Rpc,
     proofs::Subject,
     text::{parse_address, parse_amount},
 };
@@ -44,6 +46,7 @@ pub(super) fn table() -> Routes {
         .with(Role::Writer, Input::LARGE, routes!(rpc))
         .reader(routes!(prove))
         .with(Role::Admin, Input::LARGE, routes!(create))
+        .with(Role::Admin, Input::LARGE, routes!(votes::vote))
         .pages("/explorer/evm", explorer::pages())
 }
 
@@ -63,7 +66,8 @@ async fn create(
     Json(new): Json<NewChain>,
 ) -> Result<(StatusCode, Json<Group>), Problem> {
     let chain_id = new.chain_id.map_or_else(random_chain_id, Ok).map_err(invalid)?;
-    let mut config = ChainConfig::new(chain_id);
+    let mut config = ChainConfig::new(chain_id).with_rules(new.rules.unwrap_or(RULES));
+    config.decisions = votes::parse(&new.decisions)?;
     let balance = |(address, wei): (&String, &String)| {
         Ok((parse_address(address)?, parse_amount(wei, "wei")?))
     };
@@ -82,7 +86,7 @@ pub(super) fn random_chain_id() -> anyhow::Result<u64> {
     Ok(u64::from(u32::from_be_bytes([a, b, c, d]) >> 2 | 1 << 30))
 }
 
-fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain, Problem> {
+async fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain, Problem> {
     let rpc = rpc_of(entry)?;
     let config = rpc.chain().config();
     let name = entry.name();
@@ -91,6 +95,11 @@ fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain, Probl
     let path = if is_plain { name } else { &id };
     let url = |url: &String| if is_only { url.clone() } else { format!("{url}/{path}") };
     let url = api.url.as_ref().map(url);
+    // A member without a block knows only how the chain started.
+    let decided = rpc.chain().governance().await.ok();
+    let decided = decided.as_ref();
+    let open = rpc.chain().open_votes().await.unwrap_or_default();
+    let governor = decided.map_or(config.governor, |now| now.governor);
     Ok(Chain {
         viem: viem(name, config.chain_id, url.as_deref()),
         rpc: url,
@@ -98,9 +107,10 @@ fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain, Probl
         name: name.to_owned(),
         chain_id: config.chain_id,
         block: rpc.chain().block_number(),
-        gas_price: config.gas_price,
-        gas_limit: config.gas_limit,
-        governor: config.governor.map(|governor| governor.to_string()),
+        gas_price: decided.map_or(config.gas_price, |now| now.settings.gas_price),
+        gas_limit: decided.map_or(config.gas_limit, |now| now.settings.gas_limit),
+        governor: governor.map(|governor| governor.to_string()),
+        governance: decided.map(|now| votes::describe(now, &open)),
         history_seconds: config.history.as_secs(),
         _non_exhaustive: (),
     })
@@ -123,7 +133,11 @@ fn viem(name: &str, chain_id: u64, url: Option<&str>) -> serde_json::Value {
 #[utoipa::path(get, path = "/v1/chains", responses((status = 200, body = Vec<Chain>)))]
 async fn list(State(api): State<Api>) -> Json<Vec<Chain>> {
     let all = chains(&api.groups).await;
-    Json(all.iter().filter_map(|entry| describe(&api, entry, all.len() == 1).ok()).collect())
+    let mut described = Vec::new();
+    for entry in &all {
+        described.extend(describe(&api, entry, all.len() == 1).await.ok());
+    }
+    Json(described)
 }
 
 /// Returns a chain's parameters, and this node's latest block.
@@ -132,7 +146,7 @@ async fn list(State(api): State<Api>) -> Json<Vec<Chain>> {
     responses((status = 200, body = Chain)))]
 async fn show(State(api): State<Api>, Path(chain): Path<String>) -> Result<Json<Chain>, Problem> {
     let entry = find(&api.groups, Some(&chain)).await?;
-    describe(&api, &entry, chains(&api.groups).await.len() == 1).map(Json)
+    describe(&api, &entry, chains(&api.groups).await.len() == 1).await.map(Json)
 }
 
 /// Calls a method of Ethereum's JSON-RPC that only reads, and returns its `result` or `error`. It

@@ -67,12 +67,9 @@ impl DevChain {
         let Dev { evm, api, chain_id, parameters } = dev;
         let funded = keys().map(|key| (key.address(), U256::from(ETHER * 10_u128.pow(18))));
         let mut config = ChainConfig::new(chain_id);
+        parameters.configure(&mut config);
         let accounts = sum_balances(funded.chain(parameters.fund).map(Ok));
         config.accounts = accounts.map_err(anyhow::Error::msg)?;
-        config.gas_price = parameters.gas_price;
-        config.gas_limit = parameters.gas_limit;
-        config.governor = parameters.governor;
-        config.history = parameters.history;
         config.check()?;
         let key = aether_core::SecretKey::from_bytes(*b"the public key of aether evm dev");
         let folder = DevFolder::new(common, &key, "another node")?;
