@@ -224,3 +224,6 @@ impl Elective for Machine {
         Command::Ballot(ballot.into())
     }
 }
+
+#[cfg(test)]
+mod tests;

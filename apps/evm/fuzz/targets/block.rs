@@ -4,7 +4,7 @@
 #![no_main]
 
 use aether_consensus::conformance;
-use aether_evm::{Address, Bytes, ChainConfig, Command, Machine, U256, dev::Key};
+use aether_evm::{Address, Bytes, ChainConfig, Command, GOVERNANCE, Machine, U256, dev::Key};
 use alloy_consensus::{TxEip1559, TxLegacy};
 use libfuzzer_sys::fuzz_target;
 
@@ -21,7 +21,8 @@ fn command(kind: u8, choice: u8, bytes: &[u8], nonce: &mut u64) -> Command {
     let contract = key.address().create(u64::from(choice) % (*nonce + 1));
     let (to, input) = match kind % 10 {
         0 => return Command::Tick,
-        1 => return Command::Ballot(input),
+        1 if choice < 128 => return Command::Ballot(input),
+        1 => return Command::Ballot([b"aether evm votes\n", bytes].concat().into()),
         2 => return Command::Transaction(input),
         3 => {
             // Any nonce, price and value, which mostly can't be paid.
@@ -39,6 +40,7 @@ fn command(kind: u8, choice: u8, bytes: &[u8], nonce: &mut u64) -> Command {
         4 => (None, input),
         5 | 6 => (None, deployer(bytes)),
         7 => (Some(Address::with_last_byte(choice % 18)), input),
+        8 if choice >= 128 => (Some(GOVERNANCE), input),
         _ => (Some(contract), input),
     };
     *nonce += 1;
@@ -55,7 +57,8 @@ fn command(kind: u8, choice: u8, bytes: &[u8], nonce: &mut u64) -> Command {
 }
 
 fuzz_target!(|proposals: [Vec<(u8, u8, &[u8])>; 3]| {
-    let mut config = ChainConfig::new(1);
+    let mut config = ChainConfig::new(1).with_rules(1 + proposals[0].len() as u64 % 2);
+    config.governor = Some(Key::test(0).address());
     config.accounts = [0, 1].map(|key| (Key::test(key).address(), U256::MAX >> 1)).into();
     let mut nonce = 0;
     let blocks = proposals.map(|proposal| {

@@ -1,4 +1,4 @@
-//! Decodes a transaction from a peer, and recovers its sender.
+//! Decodes a transaction from a peer, and recovers its sender. Also decodes a genesis.
 
 #![no_main]
 
@@ -12,6 +12,7 @@ static PREPARE: LazyLock<Prepare<Command>> =
     LazyLock::new(|| Machine::new(ChainConfig::new(1)).prepare().expect("it recovers senders"));
 
 fuzz_target!(|data: &[u8]| {
+    drop(ChainConfig::decode(&[b"aether evm\n", data].concat()));
     let command = Command::Transaction(Bytes::copy_from_slice(data));
     // The second time, the sender is in the cache.
     PREPARE(&[command.clone(), command]);
