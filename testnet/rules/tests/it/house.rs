@@ -170,6 +170,26 @@ fn every_version_stands_once_in_the_workspace() {
     }
 }
 
+/// A lock file doesn't bind the users of a published crate, whose validators must execute alike.
+#[test]
+fn the_chain_pins_every_crate_of_revm() {
+    let metadata = workspace();
+    let chain = metadata.packages.iter().find(|package| *package.name == "aether-evm").unwrap();
+    let always = |one: &&Dependency| {
+        one.kind == DependencyKind::Normal && !one.optional && one.target.is_none()
+    };
+    let required = chain.dependencies.iter().filter(always);
+    let required: Vec<_> = required.map(|one| format!("{} {}", one.name, one.req)).collect();
+    let lock = fs::read_to_string(root().join("Cargo.lock")).unwrap();
+    let entries: Vec<_> = lock.split("\nname = \"").filter(|one| one.starts_with("revm")).collect();
+    assert!(entries.len() > 1, "revm is not in the lock file");
+    for entry in entries {
+        let words: Vec<_> = entry.split('"').collect();
+        let pin = format!("{} ={}", words[0], words[2]);
+        assert!(required.contains(&pin), "aether-evm must depend on {pin}");
+    }
+}
+
 #[test]
 fn a_version_of_its_own_is_found() {
     let manifest = r#"
