@@ -1,5 +1,6 @@
 //! A running member of a group: its handle, and the task that drives it.
 
+pub(crate) mod barrier;
 pub(crate) mod elections;
 mod exit;
 pub(crate) mod handle;

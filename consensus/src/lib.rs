@@ -53,6 +53,7 @@
 //!   abstracts over `State` and `View`.
 //! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::commands`].
 //! - [`Group::health`], [`Health`], [`Condition`]: whether the group works, and why not.
+//! - [`Group::barrier`], [`Freshness`]: current reads at any member, without a block.
 //! - [`Group::reader`], [`Reader`]: long reads, off the thread that votes.
 //! - [`Group::changes`], [`RowChanges`]: subscribing to changes of a key range, from a given
 //!   height.
@@ -79,6 +80,7 @@
 //! | `clocks` | the voters' median clock, and jumps of time |
 //! | `simplex` | agreement on the order of blocks |
 //! | `comparison` | reports between members, and what follows from them |
+//! | `barriers` | confirming that a member's state is current |
 //! | `error` | errors of opening and using a group |
 //! | `storage` | finalized blocks and state rows on disk |
 //! | `elections` | changes of the validator set |
@@ -94,6 +96,8 @@
 //! | `conformance` | the determinism check |
 //! | `proto` | the public paths of the pure protocols |
 
+#[cfg_attr(not(feature = "net"), allow(dead_code, reason = "only the driver opens rounds"))]
+mod barriers;
 mod clocks;
 mod comparison;
 mod elections;
@@ -132,6 +136,7 @@ pub use self::repaired::{RepairedGroup, mark_repaired};
 pub use self::restored::{Restored, mark_restored};
 #[cfg(feature = "net")]
 pub use self::{
+    barriers::proto::Freshness,
     comparison::proto::{Activity, Concern, Halt, Report},
     error::{OpenError, SubmitError},
     execution::{
@@ -150,6 +155,7 @@ pub use self::{
         ticket::{Ticket, TicketError, TicketTarget},
     },
     group::{
+        barrier::Barrier,
         elections::Elective,
         handle::{Group, Sent},
         health::{Condition, Health},

@@ -8,9 +8,10 @@
 //! validator set, and [`ballots`] let validators vote on changing it. The first validators agree on
 //! a genesis through the [`founding`] protocol. [`absences`] decide which leaders to skip, and
 //! [`uncommitted`] when records are written. A block may state the [`quorum_rules`]. Members check
-//! themselves by [`comparison`].
+//! themselves by [`comparison`], and their reads by [`barriers`].
 
 pub use crate::{
+    barriers::proto as barriers,
     comparison::proto as comparison,
     elections::proto::{ballots, epochs as elections},
     execution::{parts::proto as parts, proto as sessions, quorum_rules::proto as quorum_rules},

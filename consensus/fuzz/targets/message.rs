@@ -3,7 +3,7 @@
 #![no_main]
 
 use aether_consensus::proto::{
-    compact::Compact, comparison::Report, elections::Elections, message::Message,
+    barriers, compact::Compact, comparison::Report, elections::Elections, message::Message,
 };
 use aether_core::Hash;
 use aether_light::GroupId;
@@ -20,6 +20,9 @@ fuzz_target!(|data: &[u8]| {
     }
     if let Ok(report) = Report::decode(data) {
         assert_eq!(Report::decode(&report.encode()), Ok(report));
+    }
+    if let Ok(Some(message)) = barriers::Message::decode(data) {
+        assert_eq!(message.encode(), data);
     }
     let _ = Elections::decode(data);
 });

@@ -22,7 +22,7 @@ use super::{
     options::Options,
     recovery::Surveyor,
     status::{Progress, Status},
-    task::{self, requests::Request},
+    task::{self, barriers::LoneHeight, requests::Request},
 };
 use crate::{
     comparison::proto::Report,
@@ -73,6 +73,7 @@ pub struct Group<S: StateMachine> {
     pub(super) key: Arc<SecretKey>,
     pub(super) requests: mpsc::Sender<Request<S>>,
     pub(super) changes: ChangeReader,
+    pub(super) lone_height: LoneHeight,
     pub(super) split: watch::Receiver<Split>,
     /// The id that members link by: see [`Anchor::link_id`].
     pub(super) link_id: GroupId,
@@ -90,6 +91,7 @@ impl<S: StateMachine> Clone for Group<S> {
             key: self.key.clone(),
             requests: self.requests.clone(),
             changes: self.changes.clone(),
+            lone_height: self.lone_height.clone(),
             split: self.split.clone(),
             link_id: self.link_id,
             exit: self.exit.clone(),
@@ -149,7 +151,7 @@ impl<S: StateMachine> Group<S> {
         let anchor = Anchor::load(node.store(), &id)?;
         let link_id = anchor.link_id(&id);
         let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
-        let (exit, changes) =
+        let (exit, changes, lone_height) =
             task::start(node, genesis.clone(), machine, options, anchor, receiver).await?;
         let surveyor = Surveyor::new(node, id, &requests);
         let split = surveyor.split.subscribe();
@@ -163,6 +165,7 @@ impl<S: StateMachine> Group<S> {
             key,
             requests,
             changes,
+            lone_height,
             split,
             link_id,
             exit,
@@ -221,7 +224,8 @@ impl<S: StateMachine> Group<S> {
     /// Queries a state that includes everything finalized before the call.
     ///
     /// **Consistency.** Linearizable: the query sees every command acknowledged anywhere before the
-    /// call. It costs as much as an empty command, and concurrent queries share that cost.
+    /// call. It costs as much as an empty command, and concurrent queries share that cost. A
+    /// [`barrier`](Self::barrier) is cheaper.
     ///
     /// # Errors
     /// The group couldn't agree in time, or the member stopped.

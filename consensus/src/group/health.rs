@@ -49,7 +49,7 @@ pub enum Condition {
     /// Only this many validators are linked to this follower or alive in the mesh's roster, and
     /// they are no quorum.
     TooFewUp(usize),
-    /// The linked validators that vote are no quorum.
+    /// The linked validators that vote, or that [answer](Progress::is_unanswered), are no quorum.
     #[default]
     NoQuorum,
     /// This validator has lost its votes, and the other linked validators are no quorum.
@@ -124,7 +124,9 @@ impl Health {
         alive: Option<&BTreeSet<PeerId>>,
     ) -> Self {
         let health = Self::by_voters(status, progress, concerns);
-        match out_of_step(progress).or_else(|| too_few_up(status, alive?)) {
+        let unanswered =
+            (progress.is_unanswered && health.is_available()).then_some(Condition::NoQuorum);
+        match out_of_step(progress).or_else(|| too_few_up(status, alive?)).or(unanswered) {
             Some(condition) => Self { condition, spare: 0, has_joined: false, ..health },
             None => health,
         }

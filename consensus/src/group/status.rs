@@ -73,6 +73,8 @@ pub struct Progress {
     pub is_disputed: bool,
     /// Whether this member's disk is full, or has left a write unanswered for ten seconds.
     pub is_waiting_for_disk: bool,
+    /// Whether [barriers](crate::Group::barrier) find this member cut off, although it has links.
+    pub is_unanswered: bool,
 }
 
 impl Status {

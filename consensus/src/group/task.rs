@@ -6,6 +6,7 @@
 mod admission;
 mod anchoring;
 mod archive;
+pub(super) mod barriers;
 mod catch_up;
 mod dissemination;
 mod finalized;
@@ -41,6 +42,7 @@ use tokio_util::sync::DropGuard;
 pub(super) use self::opening::start;
 use self::{
     archive::Search,
+    barriers::Reads,
     finalized::Unlogged,
     memory::Companions,
     persistence::{ChainWriter, Unsynced, next_commit},
@@ -116,6 +118,7 @@ struct Driver<S: StateMachine> {
     unlogged: Unlogged,
     writer: ChainWriter,
     readers: Readers,
+    reads: Reads,
     genesis: Genesis,
     /// This node's public key.
     key: PublicKey,
@@ -216,6 +219,7 @@ impl<S: StateMachine> Driver<S> {
                 () = tokio::time::sleep_until(deadline) => self.on_timeout(),
             }
             self.drain_outputs();
+            self.serve_barriers();
             self.serve_readers();
             self.offer_report();
         }
@@ -242,7 +246,8 @@ impl<S: StateMachine> Driver<S> {
             return self.next_tick;
         }
         let due = self.simplex.poll_timeout();
-        let due = due.into_iter().chain(self.log.uncommitted.poll_timeout()).min();
+        let due = [due, self.log.uncommitted.poll_timeout(), self.reads.barriers.poll_timeout()];
+        let due = due.into_iter().flatten().min();
         let due = due.map(|due| self.clock.instant(due).into());
         let sync = self.writer.unsynced.map(|unsynced| unsynced.at);
         let others = [self.proposals.due(), self.pacing.due(), self.gather_until];

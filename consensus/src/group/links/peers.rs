@@ -131,6 +131,10 @@ impl Peers {
         self.links.get(&peer).is_some_and(|(_, link)| link.has_greeted)
     }
 
+    pub(crate) fn has_any_greeted(&self) -> bool {
+        self.links.values().any(|(_, link)| link.has_greeted)
+    }
+
     /// Whether a link is so new that the peer's first frames may be on their way.
     pub(crate) fn is_new(&self, peer: Peer) -> bool {
         self.links.get(&peer).is_some_and(|(_, link)| link.opened.elapsed() < FIRST_FRAMES)

@@ -236,6 +236,7 @@ impl<S: StateMachine> Driver<S> {
             self.peers.set_validators(&validators);
             self.comparison.set_validators(validators.clone());
             self.proposals.clear();
+            self.reads.barriers.ask_again();
             self.absences = Absences::default();
             let dialed = self.anchor.dialed(number, &validators);
             self.targets.send_modify(|wanted| wanted.validators.clone_from(dialed));

@@ -27,6 +27,9 @@ impl<S: StateMachine> Driver<S> {
         match event {
             Event::Up { peer, link } => {
                 let Some(key) = public_key(&peer) else { return };
+                self.reads.barriers.retain_links(|other| {
+                    *other != key && self.peers.linked_number(other).is_some()
+                });
                 if let Some(peer) = self.peers.on_up(key, link) {
                     self.step(Input::Connected(peer));
                     self.ask_for_anchor(To::Peer(peer));
@@ -59,12 +62,14 @@ impl<S: StateMachine> Driver<S> {
         match bytes.split_first() {
             _ if bytes == links::GREETING => {
                 self.peers.on_greeting(from);
+                self.reads.barriers.ask_again();
                 self.send_report(To::Peer(from));
             }
             Some((&links::REPORT, bytes)) => match Report::decode(bytes) {
                 Ok(report) => self.on_report(from, report),
                 Err(error) => self.penalize(from, &error.to_string()),
             },
+            Some((&links::BARRIER, bytes)) => self.on_barrier_frame(from, bytes),
             _ if self.is_behind() || self.halt.is_some() => {}
             Some((&links::MESSAGE, bytes)) => match Message::decode(&self.config.group, bytes) {
                 Ok(message) => self.on_message(from, message),

@@ -15,7 +15,9 @@ use tracing::Instrument as _;
 
 use super::{
     ChainWriter, Companions, Driver, MAX_EVENTS, Probe, ProposalPacing, Proposals, Readers,
-    Reporting, Request, Signer, TICK, Timekeeper, Unlogged, VoteLog, admission, frames::preparer,
+    Reporting, Request, Signer, TICK, Timekeeper, Unlogged, VoteLog, admission,
+    barriers::{LoneHeight, Reads},
+    frames::preparer,
     replay::open_state,
 };
 use crate::{
@@ -48,7 +50,7 @@ pub(crate) async fn start<S: StateMachine>(
     options: Options,
     anchor: Anchor,
     requests: mpsc::Receiver<Request<S>>,
-) -> Result<(Arc<Exit>, ChangeReader), OpenError> {
+) -> Result<(Arc<Exit>, ChangeReader, LoneHeight), OpenError> {
     let has_joined_late = admission::has_joined_late(node, genesis.id()?).await;
     let name = links::stream_name(&anchor.link_id(&genesis.id()?));
     let node = node.beside();
@@ -86,7 +88,8 @@ pub(crate) async fn start<S: StateMachine>(
         };
         match runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => {
-                let _ = started.send(Ok(driver.execution.changes.reader()));
+                let lone_height = driver.reads.lone_height.clone();
+                let _ = started.send(Ok((driver.execution.changes.reader(), lone_height)));
                 let task = Box::pin(driver.run(requests, events_rx, guard, &own));
                 runtime.block_on(supervisor.run(task));
             }
@@ -95,10 +98,10 @@ pub(crate) async fn start<S: StateMachine>(
     };
     let thread = thread::Builder::new().name("aether-group".to_owned()).spawn(run);
     thread.map_err(OpenError::Thread)?;
-    let changes = opened.await.map_err(|_| OpenError::Closed)??;
+    let (changes, lone_height) = opened.await.map_err(|_| OpenError::Closed)??;
     let links = links::Links::new(node.clone(), name, wanted, links::EventSink { events, prepare });
     node.runtime().spawn(links.run(incoming, ended).instrument(links_span));
-    Ok((exit, changes))
+    Ok((exit, changes, lone_height))
 }
 
 fn epoch_config(
@@ -156,6 +159,7 @@ impl<S: StateMachine> Driver<S> {
         let metrics = Metrics::new(node, &group);
         Ok(Self {
             key: key.public(),
+            reads: Reads::new(key.public()),
             comparison: Comparison::new(key.public(), config.validators.clone()),
             simplex: create(config.clone(), Signer(key), memory, chain.newest(), random_nonce()),
             writer: ChainWriter::new(chain.height()),

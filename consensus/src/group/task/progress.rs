@@ -32,6 +32,7 @@ impl<S: StateMachine> Driver<S> {
             is_unadmitted: self.is_unadmitted(),
             is_disputed: self.is_disputed,
             is_waiting_for_disk: self.is_waiting_for_disk,
+            is_unanswered: self.reads.barriers.is_unanswered(self.clock.now()),
         }
     }
 

@@ -127,6 +127,12 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
+    /// Whether a linked peer is of a release that sends no greeting.
+    pub(super) fn is_older(&self, peer: Peer) -> bool {
+        let is_overdue = |key| self.comparison.has_heard(&key) || !self.peers.is_new(peer);
+        !self.peers.has_greeted(peer) && self.peers.key(peer).is_some_and(is_overdue)
+    }
+
     /// Compares this member with the latest reports, and acts on the result.
     pub(super) fn compare(&mut self) {
         self.comparison.retain_links(|key| self.peers.linked_number(key).is_some());

@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{
     Driver,
     admission::AdmitReply,
+    barriers::BarrierReply,
     readers::{ReaderReply, RowReply},
 };
 use crate::{
@@ -39,6 +40,7 @@ pub(crate) enum Request<S: StateMachine> {
     Submit { bytes: Vec<u8>, reply: Reply<S> },
     SubmitLarge { bytes: Vec<u8>, reply: oneshot::Sender<Parts<S::Reply>> },
     Query { is_local: bool, run: QueryFn<S> },
+    Barrier(BarrierReply),
     Reader { height: u64, reply: ReaderReply },
     Blocks { after: u64, reply: oneshot::Sender<Vec<Arc<Block>>> },
     Commands { subscriber: Subscriber<S::Reply>, reply: oneshot::Sender<Result<u64, SubmitError>> },
@@ -65,6 +67,7 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
             Self::Submit { .. } => "Submit",
             Self::SubmitLarge { .. } => "SubmitLarge",
             Self::Query { .. } => "Query",
+            Self::Barrier(_) => "Barrier",
             Self::Reader { .. } => "Reader",
             Self::Blocks { .. } => "Blocks",
             Self::Commands { .. } => "Commands",
@@ -120,6 +123,7 @@ impl<S: StateMachine> Driver<S> {
                 Err(error) => run(Err(error)),
                 Ok(()) => self.pool.barrier(self.expiry(), run),
             },
+            Request::Barrier(reply) => self.reads.barriers.enter(reply),
             Request::Reader { height, reply } => self.readers.states.push((height, reply)),
             // Dropping the reply ends the subscription.
             Request::Blocks { .. } if self.halt.is_some() && self.check_state().is_err() => {}

@@ -75,6 +75,7 @@ impl<S: StateMachine> Driver<S> {
 
     /// Carries out actions. Blocks are applied last, so that no vote waits for their execution.
     fn release(&mut self, actions: impl IntoIterator<Item = Held>) {
+        self.reads.lone_height.set(None);
         let mut durable = None;
         for action in actions {
             match action {

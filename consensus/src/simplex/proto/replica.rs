@@ -312,6 +312,18 @@ impl<S: Scheme> Simplex<S> {
         self.config.me.is_some() && self.log.abstains_in(self.view)
     }
 
+    /// Returns a height above which this validator has voted to finalize no block that can be
+    /// final, or `None` unless it knows all its votes.
+    pub fn voted_height(&self) -> Option<u64> {
+        if !self.is_voting() || self.log.abstains_in(self.view) {
+            return None;
+        }
+        let open = self.log.views().rev().take_while(|(view, _)| *view > self.tip.view);
+        let blocks = open.filter_map(|(_, voted)| self.blocks.get(&voted.finalized?));
+        let heights = blocks.map(|candidate| candidate.block.header().height);
+        Some(heights.fold(self.tip.height, u64::max))
+    }
+
     /// Returns the state of the log, including records about to be written.
     pub const fn memory(&self) -> &LogState {
         &self.log

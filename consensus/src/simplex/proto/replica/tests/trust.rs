@@ -102,3 +102,20 @@ fn an_outage_does_not_count_as_the_usual_pace() {
     script.certify(1, Choice::Notarize(*block(1, b"item").hash()));
     assert_eq!(script.simplex.timeout, 4 * Pacing::default().least);
 }
+
+#[test]
+fn the_voted_height_covers_a_block_that_only_others_may_know_to_be_final() {
+    let mut script = Script::new();
+    script.certify(1, Choice::Nullify);
+    let block = block(2, b"item");
+    script.propose(&block);
+    script.judge(&block, true);
+    assert_eq!(script.simplex.voted_height(), Some(0));
+    script.certify(2, Choice::Notarize(*block.hash()));
+    assert_eq!(script.simplex.voted_height(), Some(1));
+    let restarted = Script::from(&script.simplex.memory().records(), begin());
+    assert_eq!(restarted.simplex.voted_height(), None, "its log may be an old copy");
+    assert_eq!(restarted.welcomed().simplex.voted_height(), Some(1));
+    let forgetful = Script::from(&[Record::Abstain { through: (0, 9) }], begin());
+    assert_eq!(forgetful.welcomed().simplex.voted_height(), None);
+}

@@ -1,0 +1,163 @@
+//! The driver's side of [read barriers](crate::proto::barriers).
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::SeqCst},
+};
+
+use aether_core::PublicKey;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::Driver;
+use crate::{
+    barriers::proto::{Barriers, Freshness, Message, Output, Reach, Standing},
+    error::SubmitError,
+    execution::machine::StateMachine,
+    group::{barrier::Barrier, links},
+    simplex::proto::replica::{Peer, To},
+};
+
+/// The reply channel of a barrier.
+pub(crate) type BarrierReply = oneshot::Sender<Result<Barrier, SubmitError>>;
+
+/// The height of a group's only validator, while nobody can have seen a later one. Handles read it
+/// without waking the driver.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LoneHeight(Arc<AtomicU64>);
+
+impl LoneHeight {
+    pub(crate) fn get(&self) -> Option<u64> {
+        self.0.load(SeqCst).checked_sub(1)
+    }
+
+    pub(super) fn set(&self, height: Option<u64>) {
+        self.0.store(height.map_or(0, |height| height + 1), SeqCst);
+    }
+}
+
+pub(super) struct Reads {
+    pub(super) barriers: Barriers<BarrierReply>,
+    pub(super) lone_height: LoneHeight,
+    /// Tells whether the requested block was applied.
+    block: Option<oneshot::Receiver<bool>>,
+}
+
+impl Reads {
+    pub(super) fn new(me: PublicKey) -> Self {
+        Self { barriers: Barriers::new(me), lone_height: LoneHeight::default(), block: None }
+    }
+}
+
+impl Drop for Reads {
+    fn drop(&mut self) {
+        self.lone_height.set(None);
+    }
+}
+
+impl<S: StateMachine> Driver<S> {
+    pub(super) fn on_barrier_frame(&mut self, from: Peer, bytes: &[u8]) {
+        match (Message::decode(bytes), self.peers.key(from)) {
+            (Ok(Some(Message::Passed { .. })), Some(key)) if !self.may_vouch(&key) => {}
+            (Ok(Some(message)), Some(key)) if self.halt.is_none() => {
+                self.reads.barriers.on_message(key, message);
+            }
+            (Ok(_), _) => {}
+            (Err(error), _) => self.penalize(from, &error.to_string()),
+        }
+    }
+
+    /// Any node can link as a follower, so its word counts only while no validator is linked.
+    fn may_vouch(&self, peer: &PublicKey) -> bool {
+        let is_validator = |key: &PublicKey| self.config.validators.index(key).is_some();
+        is_validator(peer) || !self.peers.keys().any(|key| is_validator(&key))
+    }
+
+    /// Answers the callers and peers whose barriers are due.
+    pub(super) fn serve_barriers(&mut self) {
+        let height = self.execution.state().0;
+        let is_serving = self.check_serving().is_ok();
+        if !is_serving {
+            let result =
+                self.check_state().map(|()| Barrier { height, freshness: Freshness::CutOff });
+            self.reads.barriers.take_callers().for_each(|reply| drop(reply.send(result.clone())));
+        }
+        let now = self.clock.now();
+        if let Some(result) = self.reads.block.as_mut().map(oneshot::Receiver::try_recv)
+            && result != Err(TryRecvError::Empty)
+        {
+            self.reads.block = None;
+            self.reads.barriers.on_block(now, result == Ok(true));
+        }
+        let standing = Standing {
+            applied: height,
+            validators: self.execution.elections().validators(),
+            voted: self.voted_height().filter(|_| is_serving),
+            reach: if is_serving { self.reach() } else { Reach::Nobody },
+        };
+        let is_alone =
+            standing.validators.len() == 1 && standing.validators.index(&self.key).is_some();
+        self.reads.lone_height.set(standing.voted.filter(|voted| is_alone && *voted == height));
+        for output in self.reads.barriers.poll(now, &standing) {
+            match output {
+                Output::ToValidators(message) => self.send_barrier(To::Validators, message),
+                Output::ToEverybody(message) => self.send_barrier(To::Everybody, message),
+                Output::ToPeer(key, message) => {
+                    if let Some(peer) = self.peers.linked_number(&key) {
+                        self.send_barrier(To::Peer(peer), message);
+                    }
+                }
+                Output::RequestBlock => self.request_block(),
+                Output::Done(reply, freshness) => {
+                    // The caller may have dropped the receiver.
+                    let _ = reply.send(Ok(Barrier { height, freshness }));
+                }
+            }
+        }
+    }
+
+    fn send_barrier(&mut self, to: To, message: Message) {
+        self.send(to, links::frame(links::BARRIER, &message.encode()));
+    }
+
+    fn voted_height(&self) -> Option<u64> {
+        let voted = self.simplex.voted_height()?;
+        // An only validator's votes for a block leave it in the step in which it applies the block.
+        let is_alone = self.config.validators.len() == 1 && !self.chain.has_unapplied();
+        Some(if is_alone { self.execution.state().0 } else { voted })
+    }
+
+    fn reach(&self) -> Reach {
+        let set = &self.config.validators;
+        let answering = (0..).zip(set.iter()).filter(|(index, _)| {
+            let peer = Peer::validator(*index);
+            self.config.me == Some(*index) || (self.peers.is_linked(peer) && !self.is_older(peer))
+        });
+        if answering.map(|(_, validator)| validator.stake).sum::<u64>() >= set.quorum() {
+            Reach::Quorum
+        } else if self.is_linked_to_quorum() {
+            Reach::OlderQuorum
+        } else if self.config.me.is_none() && self.peers.has_any_greeted() {
+            Reach::Few
+        } else {
+            Reach::Nobody
+        }
+    }
+
+    fn request_block(&mut self) {
+        let (done, block) = oneshot::channel();
+        self.reads.block = Some(block);
+        self.pool.barrier(
+            self.expiry(),
+            Box::new(move |result| {
+                let _ = done.send(result.is_ok());
+            }),
+        );
+        self.offer_commands();
+        // The peer that has announced the latest block may have died, or withhold it.
+        let is_close = self.progress().behind_by.is_none();
+        if self.simplex.is_behind() && is_close && self.reach() == Reach::Quorum {
+            self.ask_for_blocks(To::Validators);
+        }
+        self.drain_outputs();
+    }
+}
