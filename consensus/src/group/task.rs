@@ -10,6 +10,7 @@ pub(super) mod barriers;
 mod catch_up;
 mod dissemination;
 mod finalized;
+mod followers;
 mod frames;
 mod halts;
 mod memory;

@@ -106,32 +106,54 @@ async fn an_archive_finds_its_blocks_at_a_peer_that_signs_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_snapshot_has_applied_leaves_the_pool() {
-    let mesh = Mesh::new("overtaken", 2).await;
-    let genesis = mesh.genesis(1);
+    let mesh = Mesh::new("overtaken", 3).await;
+    let genesis = mesh.genesis(2);
     let options = Options { archives: false, ..Options::default() };
-    let validator = Group::open(mesh.node(0), &genesis, TextStore, options).await.unwrap();
+    let open_validator = |index| Group::open(mesh.node(index), &genesis, TextStore, options);
+    let first_run = [open_validator(0).await.unwrap(), open_validator(1).await.unwrap()];
     let hour = Options { expiry: Duration::from_secs(3600), ..Options::default() };
-    let follower = Group::open(mesh.node(1), &genesis, TextStore, hour).await.unwrap();
+    let follower = Group::open(mesh.node(2), &genesis, TextStore, hour).await.unwrap();
     fill(&follower, 0..1).await;
+    for validator in first_run {
+        validator.shutdown().await;
+    }
 
-    // The follower sends the command, and is then blocked until long after the command's block is
-    // pruned.
-    let release_validator = block(&validator).await;
+    // The follower sends the command to a validator that can't propose alone, and is then blocked
+    // until long after the command's block is pruned. A silent follower gets no proposal.
+    let validator = open_validator(0).await.unwrap();
     let sent = follower.send(&(99, "sent".to_owned())).await.unwrap();
-    until(&follower, "sending", |status| status.waiting == 1).await;
+    until(&validator, "sending", |status| status.waiting == 1).await;
+    until_reports(&validator, 2).await;
     let release_follower = block(&follower).await;
-    drop(release_validator);
+    until_reports(&validator, 1).await;
+    let other = open_validator(1).await.unwrap();
     let has_it = || validator.query(|_, view| view.get(&99_u64.to_be_bytes()).is_some());
     soon("the command", async { while !has_it().await.unwrap() {} }).await;
+    let height = validator.status().await.unwrap().height;
     pass_checkpoints(&validator).await;
+    for group in [&validator, &other] {
+        until(group, "pruning", |status| status.begins_after >= height).await;
+    }
     drop(release_follower);
 
     // Even an archive node installs a snapshot if no peer has the blocks that it is missing.
     let lost = soon("an answer", sent.wait()).await;
     assert!(matches!(lost, Err(SubmitError::ReplyLost)), "{lost:?}");
     let status = follower.status().await.unwrap();
-    assert!(status.waiting == 0 && status.begins_after > 0, "{status:?}");
+    assert!(status.begins_after > 0, "{status:?}");
+    // Later items leave with their blocks. The command has no block to come, and lasts an hour.
+    until(&follower, "an empty pool", |status| status.waiting == 0).await;
     catch_up(&follower, &validator).await;
+}
+
+/// Waits until a member has this many reports, including its own.
+async fn until_reports(group: &Group<TextStore>, count: usize) {
+    soon("reports", async {
+        while group.reports().await.unwrap().len() != count {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
 }
 
 /// Blocks a member's thread until the returned guard is dropped.

@@ -504,7 +504,11 @@ impl Member {
             }
             _ => {}
         }
+        // A driver sends some of its proposals to followers too.
+        let is_pushed =
+            matches!(&message, Message::Proposal { vote, .. } if vote.vote.view % 3 > 0);
         let is_meant = |node: &usize| match to {
+            To::Validators if is_pushed => true,
             To::Peer(peer) => self.node(peer) == *node,
             To::Validators => self.config.validators.index(&key(*node)).is_some(),
             To::Followers => self.config.validators.index(&key(*node)).is_none(),

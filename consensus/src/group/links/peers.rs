@@ -1,6 +1,6 @@
 //! The driver's table of open links.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use aether_core::PublicKey;
 use aether_light::Validators;
@@ -97,6 +97,10 @@ impl Peers {
             tracing::debug!(?peer, "disconnecting a slow or unreachable member");
             self.disconnect(peer);
         }
+    }
+
+    pub(crate) fn queued_bytes(&self, peer: Peer) -> usize {
+        self.links.get(&peer).map_or(0, |(_, link)| link.unsent.load(Relaxed))
     }
 
     /// Whether there is no link although other validators exist.

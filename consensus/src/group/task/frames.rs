@@ -127,6 +127,9 @@ impl<S: StateMachine> Driver<S> {
             Message::Chunk(chunk) if chunk.finalization.is_unsigned() => {
                 return self.simplex.follow_recovery(&self.anchor.checkpoint, chunk);
             }
+            Message::Proposal { vote, block } if self.is_far(block.header().height) => {
+                message = Message::Vote(vote);
+            }
             Message::Block(block) => message = self.proposals.on_block(from, block),
             Message::Vote(signed) => self.absences.on_vote(&self.simplex, from, &signed.vote),
             _ => {}
@@ -147,17 +150,19 @@ impl<S: StateMachine> Driver<S> {
         // in another epoch.
         let is_own = from == Peer::validator(vote.signer)
             && self.config.validators.get(vote.signer).is_some();
-        // Don't buffer proposals that are far ahead: a member that is catching up would have to
-        // keep every new block until it reached them.
-        let is_far = self.simplex.is_behind()
-            && compact.header.height > self.simplex.tip().height.saturating_add(WINDOW);
-        let message = match is_own && !is_far {
+        let message = match is_own && !self.is_far(compact.header.height) {
             true => self.proposals.on_compact(from, compact, &self.pool),
             false => Some(Message::Vote(vote)),
         };
         if let Some(message) = message {
             self.step(Input::Message { from, message });
         }
+    }
+
+    /// Whether a proposal is too far ahead to buffer: a member that is catching up would have to
+    /// keep every new block until it reached them.
+    fn is_far(&self, height: u64) -> bool {
+        self.simplex.is_behind() && height > self.simplex.tip().height.saturating_add(WINDOW)
     }
 
     /// Closes the link to a peer that violated the protocol. The peer may reconnect.

@@ -57,6 +57,7 @@ impl<S: StateMachine> Driver<S> {
             Output::Send { to: To::Validators, message: Message::Proposal { vote, block } } => {
                 let compact = Compact::new(vote, &block).encode();
                 self.send_logged(To::Validators, links::frame(links::COMPACT, &compact));
+                self.push_to_followers(vote, block);
             }
             Output::Send { to, message } => {
                 self.send_logged(to, links::frame(links::MESSAGE, &message.encode()));

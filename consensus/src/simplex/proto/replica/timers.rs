@@ -40,10 +40,12 @@ impl<S: Scheme> Simplex<S> {
         let starts = self.awaits_permit();
         let open = || self.rounds.values().any(|round| round.notarized().is_some());
         // The other validators may have finalized a block without this node noticing, because a
-        // Byzantine validator can withhold its vote from this node.
+        // Byzantine validator can withhold its vote from this node. A follower sees proposals,
+        // but not how their views end.
         let others = || {
             let mut rounds = self.rounds.range(self.view..);
-            rounds.any(|(_, round)| round.voted_stake(set) > set.faulty())
+            self.config.me.is_some()
+                && rounds.any(|(_, round)| round.voted_stake(set) > set.faulty())
         };
         let waits = self.has_work || starts || self.ahead.is_some() || open() || others();
         waits && !self.is_epoch_over

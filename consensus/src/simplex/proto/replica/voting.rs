@@ -154,7 +154,12 @@ impl<S: Scheme> Simplex<S> {
         if is_first || round.notarized() == Some(block.hash()) {
             round.proposal = round.proposal.or(Some(*block.hash()));
             self.insert_block(block);
+            let height = self.tip.height;
             self.make_progress();
+            // The chunk that a follower waits for may now be outdated, and lead to no next request.
+            if self.config.me.is_none() && self.tip.height > height && self.is_behind() {
+                self.fetch_announced();
+            }
         }
     }
 

@@ -119,3 +119,27 @@ fn the_voted_height_covers_a_block_that_only_others_may_know_to_be_final() {
     let forgetful = Script::from(&[Record::Abstain { through: (0, 9) }], begin());
     assert_eq!(forgetful.welcomed().simplex.voted_height(), None);
 }
+
+#[test]
+fn a_follower_needs_no_request_for_a_block_whose_proposal_it_has() {
+    let mut script = unadmitted(None, LogState::replay(0, []));
+    let block_that_fails = block(2, b"one");
+    let block = block(3, b"other");
+    assert_eq!(script.propose(&block_that_fails), []);
+    script.vote(2, 2, Choice::Nullify);
+    assert_eq!(script.simplex.poll_timeout(), None, "nobody will tell it how the view ends");
+    assert_eq!(script.propose(&block), []);
+    assert_eq!(finals(&script.certify(3, Choice::Finalize(*block.hash()))), [1]);
+}
+
+#[test]
+fn a_follower_keeps_fetching_when_a_late_proposal_overtakes_its_request() {
+    let mut script = unadmitted(None, LogState::replay(0, []));
+    let first = block(2, b"one");
+    script.certify(2, Choice::Finalize(*first.hash()));
+    script.certify(3, Choice::Finalize(*child(3, 2, &first, b"next").hash()));
+    let outputs = script.propose(&first);
+    assert_eq!(finals(&outputs), [1]);
+    let request = Output::Send { to: To::Peer(Peer(1)), message: Message::Range { after: 1 } };
+    assert!(outputs.contains(&request), "{outputs:?}");
+}
