@@ -265,8 +265,12 @@ impl Dialer {
             match self.node.open_stream(self.peer, &self.name).await {
                 Ok(stream) => {
                     number += 2;
-                    wait = BACKOFF.0;
-                    run_link(stream, number, self.inbound.clone()).await;
+                    let opened = now();
+                    let has_spoken = run_link(stream, number, self.inbound.clone()).await;
+                    // A member with too many followers takes the stream, and closes it at once.
+                    if has_spoken || opened.elapsed() > BACKOFF.1 {
+                        wait = BACKOFF.0;
+                    }
                 }
                 Err(error) => {
                     tracing::debug!(peer = %self.peer, %error, "failed to connect to a member");
@@ -329,8 +333,9 @@ impl Dialer {
     }
 }
 
-/// Forwards frames both ways until the peer disconnects or the driver drops its sender.
-async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: EventSink) {
+/// Forwards frames both ways until the peer disconnects or the driver drops its sender. Returns
+/// whether the peer has sent more than its greeting.
+async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: EventSink) -> bool {
     let peer = stream.peer();
     let (writer, mut reader) = stream.into_frames(MAX_FRAME);
     let (frames, unsent) = mpsc::channel::<Bytes>(MAX_UNSENT.0);
@@ -339,7 +344,7 @@ async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: Ev
         Link { number, frames, unsent: Arc::clone(&waiting), has_greeted: false, opened: now() };
     link.send(&Bytes::from_static(GREETING));
     if events.send(Event::Up { peer, link }).await.is_err() {
-        return;
+        return false;
     }
     let writing = writer.forward(unsent, |bytes| {
         waiting.fetch_sub(bytes.len(), Relaxed);
@@ -348,8 +353,10 @@ async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: Ev
     let capacity = Arc::new(Semaphore::new(MAX_INBOUND));
     // Commands have their own queue, so that preparing them does not delay votes.
     let (slow, mut commands) = mpsc::channel(MAX_UNPREPARED);
+    let mut has_spoken = false;
     let reading = async {
         while let Ok(Some(bytes)) = reader.next().await {
+            has_spoken |= bytes != GREETING;
             let len = u32::try_from(bytes.len()).expect("a frame is under 4 GiB");
             let Ok(_permit) = Arc::clone(&capacity).acquire_many_owned(len).await else { return };
             let is_slow = prepare.is_some() && matches!(bytes[..], [COMMANDS, _, ..]);
@@ -389,4 +396,5 @@ async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: Ev
         () = preparing => {}
     }
     let _ = events.send(Event::Down { peer, number }).await;
+    has_spoken
 }
