@@ -533,6 +533,24 @@ mod tests {
     }
 
     #[test]
+    fn a_stale_batch_is_refused_only_once_its_withdrawal_is_final() {
+        let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
+        let (reply, mut answer) = oneshot::channel();
+        pool.submit(&[1], reply);
+        pool.take_unsent(10);
+        assert!(pool.overdue(Duration::MAX).is_empty());
+        let id = pool.overdue(Duration::ZERO)[0];
+        for (reason, frames) in [(None, 0), (Some("stale"), 1), (Some("again"), 0)] {
+            pool.recheck(id, |_| reason.map(str::to_owned));
+            assert_eq!(pool.take_unsent(10).len(), frames);
+            assert!(answer.try_recv().is_err());
+        }
+        pool.finish_withdrawal(&id);
+        let answer = answer.try_recv();
+        assert!(matches!(answer, Ok(Err(SubmitError::Refused { reason })) if reason == "stale"));
+    }
+
+    #[test]
     fn no_query_joins_a_barrier_that_was_resent() {
         let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
         pool.barrier(10, Box::new(|_| ()));

@@ -289,6 +289,7 @@ impl<S: StateMachine> Driver<S> {
                 // would soon block this session.
                 self.pool.start_session(random_nonce());
             }
+            self.withdraw_stale_commands();
             let overdue = self.pool.resend_frames(RESEND_AFTER);
             self.send_commands(To::Validators, overdue);
             self.verify_pending();

@@ -4,8 +4,11 @@
 //! can't pass that on yet, since another validator may have taken the batch. So it withdraws the
 //! batch by sending a barrier with the same id. An id is applied once: if the barrier is final
 //! first, the commands never will be, and their submitters are told why.
+//!
+//! The sender withdraws once an honest member must have refused. That may be the sender itself, by
+//! checking the batch again.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use aether_core::{
     PublicKey,
@@ -17,16 +20,18 @@ use super::{Pool, Source};
 use crate::{
     error::SubmitError,
     execution::machine::StateMachine,
-    simplex::proto::item::{CommandBatchId, Item},
+    simplex::proto::item::{CommandBatchId, Commands, Item},
 };
 
 /// The maximum number of characters in a reason.
 const MAX_REASON: usize = 256;
+/// The maximum number of batches that are checked again at once.
+const MAX_RECHECKED: usize = 64;
 
 /// A validator's refusal of a batch: session (16 bytes), number (8), height (8), and the reason.
 #[derive(Debug)]
 pub(crate) struct Refusal {
-    id: CommandBatchId,
+    pub(crate) id: CommandBatchId,
     /// The height of the state against which the commands were checked.
     pub(crate) height: u64,
     reason: String,
@@ -63,8 +68,9 @@ impl<S: StateMachine> Pool<S> {
     pub(crate) fn on_refusal(&mut self, from: PublicKey, set: &Validators, refusal: Refusal) {
         let Refusal { id, reason, .. } = refusal;
         let is_relevant = self.replies.contains_key(&id) && set.index(&from).is_some();
-        let Some(entry) = self.entries.get(&id).filter(|_| is_relevant) else { return };
-        let expires = entry.expires;
+        if !is_relevant || !self.entries.contains_key(&id) {
+            return;
+        }
         let Refused::By(keys) = self.refused.entry(id).or_insert(Refused::By(BTreeSet::new()))
         else {
             return;
@@ -72,11 +78,39 @@ impl<S: StateMachine> Pool<S> {
         keys.insert(from);
         let stake: u64 = keys.iter().filter_map(|key| Some(set.stake(set.index(key)?))).sum();
         if stake > set.faulty() {
-            self.remove(&id);
-            self.insert(Source::Local, id, expires, &Item::Barrier { id, expires }.encode());
-            self.unsent.push_back(id);
-            self.refused.insert(id, Refused::Withdrawn { reason });
+            self.withdraw(id, reason);
         }
+    }
+
+    /// Returns the oldest local batches that have waited for `least`.
+    pub(crate) fn overdue(&self, least: Duration) -> Vec<CommandBatchId> {
+        let is_overdue = |id: &CommandBatchId| {
+            self.entries.get(id).is_some_and(|entry| entry.since.elapsed() >= least)
+        };
+        self.replies.keys().copied().filter(is_overdue).take(MAX_RECHECKED).collect()
+    }
+
+    /// Withdraws a local batch if this member's own check now has a reason to refuse it.
+    pub(crate) fn recheck(
+        &mut self,
+        id: CommandBatchId,
+        refusal_of: impl FnOnce(Commands<'_>) -> Option<String>,
+    ) {
+        if self.replies.contains_key(&id)
+            && let Some(entry) = self.entries.get(&id)
+            && let Ok(Item::Lot { commands, .. }) = Item::decode(&entry.bytes)
+            && let Some(reason) = refusal_of(commands)
+        {
+            self.withdraw(id, reason);
+        }
+    }
+
+    fn withdraw(&mut self, id: CommandBatchId, reason: String) {
+        let Some(expires) = self.entries.get(&id).map(|entry| entry.expires) else { return };
+        self.remove(&id);
+        self.insert(Source::Local, id, expires, &Item::Barrier { id, expires }.encode());
+        self.unsent.push_back(id);
+        self.refused.insert(id, Refused::Withdrawn { reason });
     }
 
     /// Answers the commands whose place a final barrier has taken.

@@ -6,8 +6,12 @@
 
 use std::time::Duration;
 
-use super::Driver;
-use crate::{env::now, execution::machine::StateMachine, simplex::proto::replica::To};
+use super::{Driver, TICK};
+use crate::{
+    env::now,
+    execution::machine::StateMachine,
+    simplex::proto::replica::{Peer, To},
+};
 
 /// The longest time that commands wait to be sent together with a vote.
 const MAX_GATHER: Duration = Duration::from_millis(10);
@@ -20,6 +24,17 @@ impl<S: StateMachine> Driver<S> {
             self.gather_until.get_or_insert_with(|| now() + MAX_GATHER);
         } else {
             self.broadcast_commands();
+        }
+    }
+
+    /// Withdraws stale commands, which validators of release 0.1.0 drop without a refusal.
+    pub(super) fn withdraw_stale_commands(&mut self) {
+        let (validators, _) = self.peers.linked();
+        if validators.into_iter().any(|index| self.is_older(Peer::validator(index))) {
+            for id in self.pool.overdue(TICK) {
+                self.pool.recheck(id, |commands| self.execution.refusal_of(commands));
+            }
+            self.offer_commands();
         }
     }
 

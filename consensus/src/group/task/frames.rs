@@ -111,11 +111,15 @@ impl<S: StateMachine> Driver<S> {
     }
 
     fn on_refusal(&mut self, from: Peer, refusal: Refusal) {
-        // A validator that lags may only lack what the commands build on.
-        if let Some(key) = self.peers.key(from).filter(|_| refusal.height >= self.chain.height()) {
-            self.pool.on_refusal(key, &self.config.validators, refusal);
-            self.offer_commands();
+        let set = &self.config.validators;
+        let Some(key) = self.peers.key(from).filter(|key| set.index(key).is_some()) else { return };
+        if refusal.height >= self.chain.height() {
+            self.pool.on_refusal(key, set, refusal);
+        } else {
+            // A validator that lags may only lack what the commands build on.
+            self.pool.recheck(refusal.id, |commands| self.execution.refusal_of(commands));
         }
+        self.offer_commands();
     }
 
     fn on_message(&mut self, from: Peer, mut message: Message) {
