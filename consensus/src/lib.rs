@@ -159,7 +159,7 @@ pub use self::{
         elections::Elective,
         handle::{Group, Sent},
         health::{Condition, Health},
-        joining::PendingGroup,
+        joining::{FoundedGroup, PendingGroup},
         options::Options,
         status::{Progress, Status},
         subscriptions::{AppliedCommands, Blocks},

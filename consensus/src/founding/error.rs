@@ -101,4 +101,7 @@ pub enum FoundingError {
     /// The group has started, but can't be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
+    /// The group has started, but the state machine doesn't accept its genesis.
+    #[error("failed to build the state machine from the group's genesis")]
+    Machine(#[source] Box<dyn std::error::Error + Send + Sync>),
 }

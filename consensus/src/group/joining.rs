@@ -1,6 +1,9 @@
 //! Opening a group by founding or joining it.
 
+use std::{convert::Infallible, error::Error};
+
 use aether_core::Hash;
+use aether_light::Genesis;
 use aether_mesh::{Closed, Node};
 
 use super::{handle::Group, options::Options};
@@ -38,8 +41,41 @@ impl<S: StateMachine> PendingGroup<S> {
     /// # Errors
     /// The founding was aborted, or the group can't be opened.
     pub async fn started(self) -> Result<Group<S>, FoundingError> {
-        Group::open_listed(&self.node, self.key, self.machine, self.options).await
+        Group::open_listed(&self.node, self.key, given(self.machine), self.options).await
     }
+}
+
+/// Like [`PendingGroup`], where `B` [builds](Group::found_with) the state machine.
+#[derive(Debug)]
+#[must_use = "call `started` to open the group"]
+pub struct FoundedGroup<B>(PendingGroup<B>);
+
+impl<B> FoundedGroup<B> {
+    /// Returns the [ticket](PendingGroup::ticket) with which other nodes join.
+    pub const fn ticket(&self) -> &Ticket {
+        &self.0.ticket
+    }
+
+    /// Waits, without a timeout, until all validators have joined and signed, and opens the group.
+    ///
+    /// # Errors
+    /// The founding was aborted, the state machine can't be built, or the group can't be opened.
+    pub async fn started<S, E>(self) -> Result<Group<S>, FoundingError>
+    where
+        B: FnOnce(&Genesis) -> Result<S, E>,
+        S: StateMachine,
+        E: Into<BuildError>,
+    {
+        let PendingGroup { node, key, machine: build, options, .. } = self.0;
+        Group::open_listed(&node, key, build, options).await
+    }
+}
+
+type BuildError = Box<dyn Error + Send + Sync>;
+
+/// Returns the builder of a state machine that doesn't depend on the genesis.
+fn given<S>(machine: S) -> impl FnOnce(&Genesis) -> Result<S, Infallible> {
+    move |_| Ok(machine)
 }
 
 impl<S: StateMachine> Group<S> {
@@ -57,6 +93,32 @@ impl<S: StateMachine> Group<S> {
         machine: S,
         options: Options,
     ) -> Result<PendingGroup<S>, FoundingError> {
+        Self::begin_founding(node, charter, machine, options).await
+    }
+
+    /// Like [`found`](Self::found), but builds the state machine from the genesis, once all
+    /// validators have signed it.
+    ///
+    /// # Errors
+    /// As for [`found`](Self::found).
+    pub async fn found_with<B, E>(
+        node: &Node,
+        charter: Charter,
+        build: B,
+        options: Options,
+    ) -> Result<FoundedGroup<B>, FoundingError>
+    where
+        B: FnOnce(&Genesis) -> Result<S, E>,
+    {
+        Self::begin_founding(node, charter, build, options).await.map(FoundedGroup)
+    }
+
+    async fn begin_founding<M>(
+        node: &Node,
+        charter: Charter,
+        machine: M,
+        options: Options,
+    ) -> Result<PendingGroup<M>, FoundingError> {
         let memberships = Memberships::open(node).await?;
         let mut stored = None;
         for record in memberships.list().into_iter().filter(|it| it.name() == charter.name) {
@@ -95,8 +157,21 @@ impl<S: StateMachine> Group<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, FoundingError> {
+        Self::join_with(node, ticket, given(machine), options).await
+    }
+
+    /// Like [`join`](Self::join), but builds the state machine from the genesis.
+    ///
+    /// # Errors
+    /// As for [`join`](Self::join), or `build` fails.
+    pub async fn join_with<E: Into<BuildError>>(
+        node: &Node,
+        ticket: &Ticket,
+        build: impl FnOnce(&Genesis) -> Result<S, E>,
+        options: Options,
+    ) -> Result<Self, FoundingError> {
         let record = Memberships::open(node).await?.join(ticket, true).await?;
-        let group = Self::open_listed(node, record.key(), machine, options).await?;
+        let group = Self::open_listed(node, record.key(), build, options).await?;
         if matches!(ticket.target, TicketTarget::Genesis(_)) {
             group.start_if_new(node, &ticket.seeds).await;
         }
@@ -113,8 +188,21 @@ impl<S: StateMachine> Group<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, FoundingError> {
+        Self::follow_with(node, ticket, given(machine), options).await
+    }
+
+    /// Like [`follow`](Self::follow), but builds the state machine from the genesis.
+    ///
+    /// # Errors
+    /// As for [`follow`](Self::follow), or `build` fails.
+    pub async fn follow_with<E: Into<BuildError>>(
+        node: &Node,
+        ticket: &Ticket,
+        build: impl FnOnce(&Genesis) -> Result<S, E>,
+        options: Options,
+    ) -> Result<Self, FoundingError> {
         let record = Memberships::open(node).await?.join(ticket, false).await?;
-        Self::open_listed(node, record.key(), machine, options).await
+        Self::open_listed(node, record.key(), build, options).await
     }
 
     /// Opens a group that this node founded or joined earlier, by name or id. Waits until the
@@ -128,17 +216,31 @@ impl<S: StateMachine> Group<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, FoundingError> {
-        let record = Memberships::open(node).await?.find(name)?;
-        Self::open_listed(node, record.key(), machine, options).await
+        Self::reopen_with(node, name, given(machine), options).await
     }
 
-    async fn open_listed(
+    /// Like [`reopen`](Self::reopen), but builds the state machine from the genesis.
+    ///
+    /// # Errors
+    /// As for [`reopen`](Self::reopen), or `build` fails.
+    pub async fn reopen_with<E: Into<BuildError>>(
+        node: &Node,
+        name: &str,
+        build: impl FnOnce(&Genesis) -> Result<S, E>,
+        options: Options,
+    ) -> Result<Self, FoundingError> {
+        let record = Memberships::open(node).await?.find(name)?;
+        Self::open_listed(node, record.key(), build, options).await
+    }
+
+    async fn open_listed<E: Into<BuildError>>(
         node: &Node,
         key: Hash,
-        machine: S,
+        build: impl FnOnce(&Genesis) -> Result<S, E>,
         options: Options,
     ) -> Result<Self, FoundingError> {
         let genesis = Memberships::open(node).await?.started(key).await?;
+        let machine = build(&genesis).map_err(|error| FoundingError::Machine(error.into()))?;
         Ok(Self::open(node, &genesis, machine, options).await?)
     }
 

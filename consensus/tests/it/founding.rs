@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aether_consensus::{
-    Charter, Context, Elective, FoundingError, Group, Memberships, Options, PendingGroup, State,
-    StateMachine, Ticket, TicketTarget, Validator,
+    Charter, Context, Elective, FoundingError, Genesis, Group, Memberships, Options, PendingGroup,
+    State, StateMachine, Ticket, TicketTarget, Validator,
     proto::ballots::{BallotError, Motion},
 };
 use aether_mesh::Node;
@@ -94,6 +94,22 @@ async fn joining_fails_when_the_founder_leaves() {
     let (joined, ()) = tokio::join!(join(mesh.node(1), pending.ticket()), leaving);
     assert!(matches!(joined, Err(FoundingError::Aborted)));
     assert!(matches!(pending.started().await, Err(FoundingError::Missing)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_state_machine_is_built_from_the_genesis_or_refuses_it() {
+    let mesh = Mesh::new("built", 2).await;
+    let options = Options::default();
+    let named = |name: &'static str| {
+        move |genesis: &Genesis| (genesis.name == name).then_some(Counter).ok_or("another group")
+    };
+    let founded = Group::found_with(mesh.node(0), Charter::new("sum", 1), named("sum"), options);
+    let first = soon("the start", founded.await.unwrap().started()).await.unwrap();
+    let ticket = first.ticket(mesh.node(0)).await.unwrap();
+    let refused = Group::follow_with(mesh.node(1), &ticket, named("product"), options).await;
+    assert!(matches!(refused, Err(FoundingError::Machine(_))));
+    let second = Group::reopen_with(mesh.node(1), "sum", named("sum"), options).await.unwrap();
+    assert_eq!(soon("a command", second.submit(&2)).await.unwrap().reply, 2);
 }
 
 /// A state machine whose only commands are ballots.
