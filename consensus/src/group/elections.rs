@@ -90,13 +90,19 @@ impl<S: Elective> Group<S> {
         Ok(election)
     }
 
-    /// Casts this node's ballot for a motion, and returns the state machine's reply.
+    /// Casts this node's ballot for a motion, and returns the state machine's reply. A node has one
+    /// ballot, so this withdraws its vote for [another motion](Election::motion_of).
     ///
     /// # Errors
     /// The motion [would halt the group](crate::Status::check_motion), or submitting fails.
     pub async fn vote(&self, motion: Motion) -> Result<S::Reply, SubmitError> {
         let status = self.status().await?;
         status.check_motion(&motion)?;
+        let earlier = self.election().await?.motion_of(&self.key.public());
+        if let Some(earlier) = earlier.filter(|earlier| *earlier != motion) {
+            tracing::warn!(group = %self.id(), ?earlier,
+                "replacing this node's earlier vote: cast it again after this election");
+        }
         self.cast(status.epoch, motion).await
     }
 

@@ -145,6 +145,8 @@ async fn a_late_joiner_is_elected_once_it_consents() {
     assert_eq!(soon("a ballot", second.vote(motion)).await.unwrap(), Err(BallotError::Voter));
     assert_eq!(soon("a ballot", first.vote(motion)).await.unwrap(), Ok(()));
     assert_eq!(first.election().await.unwrap().motions(), [motion]);
+    let voter = mesh.node(0).secret_key().public();
+    assert_eq!(first.election().await.unwrap().motion_of(&voter), Some(motion));
     soon("the election", second.become_validator()).await.unwrap();
     assert_eq!(second.status().await.unwrap().validators.len(), 2);
 }

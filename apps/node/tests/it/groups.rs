@@ -251,6 +251,11 @@ async fn one_validator_becomes_four_and_a_dead_one_is_replaced() {
                 let members: GroupMembers = serde_json::from_str(&members).unwrap();
                 assert_eq!((members.epoch, members.quorum, members.motions.len()), (2, 3, 1));
                 assert_eq!(members.motions[0].voters[0].to_string(), peers[0]);
+                for (earlier, later) in [(&peers[3], &peers[4]), (&peers[4], &peers[3])] {
+                    let warning = stderr(&vote(voter, &["elect", later]));
+                    let way_back = format!("run `aether group elect club {earlier}` again");
+                    assert!(warning.contains(&way_back), "{warning}");
+                }
             }
         }
         for node in &nodes[..=next] {

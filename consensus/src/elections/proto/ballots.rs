@@ -308,6 +308,11 @@ impl Election {
         self.ballots.get(voter).map_or(1, |last| last.number.saturating_add(1))
     }
 
+    /// Returns the motion that a voter supports. Its next ballot withdraws that support.
+    pub fn motion_of(&self, voter: &PublicKey) -> Option<Motion> {
+        self.ballots.get(voter).map(|ballot| ballot.motion)
+    }
+
     /// Returns the distinct motions that have a ballot.
     pub fn motions(&self) -> Vec<Motion> {
         let mut motions = Vec::new();

@@ -17,8 +17,43 @@ pub(super) async fn vote(
     motion: &GroupMotion,
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.target.remote)?;
-    let voted = node.client.vote_group(&args.target.group, motion, args.call(false)).await;
-    show(common, &node.explain(voted)?, None)
+    let group = &args.target.group;
+    let before = node.explain(node.client.group_members(group).await)?;
+    let after = node.explain(node.client.vote_group(group, motion, args.call(false)).await)?;
+    show(common, &after, None)?;
+    let me = before.members.iter().find(|member| member.is_self).map(|member| member.peer);
+    for other in before.motions.iter().filter(|other| other.motion != *motion) {
+        output::note(&rival_warning(group, other, me));
+    }
+    if let Some(peer) = motion.expel {
+        output::note(&format!(
+            "an expelled validator can still read and submit, as a follower; to shut it out of a \
+             closed mesh, run `aether mesh revoke {peer}` after the election"
+        ));
+    }
+    Ok(())
+}
+
+/// Says what a vote of the validator `me` means for another open motion.
+fn rival_warning(group: &str, other: &GroupSupport, me: Option<PeerId>) -> String {
+    let GroupMotion { elect, stake, expel } = other.motion;
+    let verb = if elect.is_some() { "elect" } else { "expel" };
+    let mut words = vec![format!("aether group {verb} {group}")];
+    words.extend(elect.or(expel).map(|peer| peer.to_string()));
+    words.extend((stake != 1).then(|| format!("--stake {stake}")));
+    words.extend(elect.and(expel).map(|peer| format!("--replace {peer}")));
+    let command = words.join(" ");
+    if me.is_some_and(|me| other.voters.contains(&me)) {
+        format!(
+            "warning: this vote replaces this node's earlier vote, since a group makes one change \
+             at a time; to make both, run `{command}` again after this election"
+        )
+    } else {
+        format!(
+            "warning: other validators have voted for `{command}`; the change that passes first \
+             drops the votes for the other, which must then be cast again"
+        )
+    }
 }
 
 pub(super) fn show(
