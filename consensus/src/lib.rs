@@ -141,7 +141,9 @@ pub use self::{
     error::{OpenError, SubmitError},
     execution::{
         changes::{ChangeSet, ChangesError, RowChanges},
-        machine::{Applied, Context, Prepare, State, StateMachine, View},
+        machine::{
+            Applied, Context, LocalRows, Prepare, RowError, State, StateMachine, View, decode_row,
+        },
         offence::Offence,
         read_rows::{KeyValues, ReadRows},
         reader::Reader,

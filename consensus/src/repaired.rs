@@ -15,7 +15,7 @@ use crate::{
     recovery::anchor::Anchor,
     simplex::proto::record::Record,
     storage::{
-        chain::{HALT, RESTORING, row},
+        chain::{HALT, LOCAL, RESTORING, remove_rows, row},
         is_vote_log, log_name,
     },
 };
@@ -88,6 +88,10 @@ fn repair(damaged: &DamagedStore, copy: &Store, id: GroupId) -> Result<RepairedG
     let mut repaired = RepairedGroup { id, kept, reached: height, may_lack_more: false, pruned: 0 };
     if is_whole && damaged.journals() == 0 && damaged.store().is_some() {
         return Ok(repaired);
+    }
+    // Local rows with holes would pass for complete.
+    if !is_whole && !damaged.is_whole(copy, STATE, &row(&id, LOCAL, &[])) {
+        remove_rows(copy, &copy.keyspace(STATE)?, &id, &[LOCAL])?;
     }
     let later = damaged.with_later_writes().unwrap_or(copy);
     let mut anchor = Anchor::load(later, &id).or_else(|_| Anchor::load(copy, &id))?;

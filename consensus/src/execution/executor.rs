@@ -8,6 +8,7 @@ mod rules;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use aether_light::{Evidence, Genesis, GroupId, StateRoot, sparse::SparseProof};
@@ -39,8 +40,8 @@ use crate::{
     snapshots::proto::checkpoints::Checkpoints,
     storage::{
         chain::{
-            APP, CHECKPOINTS, Chain, ELECTIONS, OFFENDERS, PAGES, PARTS, PREIMAGES, ROWS, SESSIONS,
-            row,
+            APP, CHECKPOINTS, Chain, ELECTIONS, LOCAL, OFFENDERS, PAGES, PARTS, PREIMAGES, ROWS,
+            SESSIONS, row,
         },
         rows::Rows,
         source::{RowSource as _, Span},
@@ -64,6 +65,7 @@ pub(crate) struct Execution<S: StateMachine> {
     pub(crate) subscribers: Vec<Subscriber<S::Reply>>,
     pub(crate) changes: ChangeLog,
     rows: Rows,
+    local: Rows,
     tree: StateTree,
     assembler: Assembler,
     /// The stored rows of `assembler`, which hold the parts of incomplete commands.
@@ -105,6 +107,7 @@ impl<S: StateMachine> Execution<S> {
             machine,
             subscribers: Vec::new(),
             rows: Rows::new(chain.rows.clone(), row(&group, ROWS, &[APP])),
+            local: Rows::new(chain.rows.clone(), row(&group, LOCAL, &[])),
             tree: StateTree::new(Rows::new(chain.rows.clone(), row(&group, ROWS, &[PAGES]))),
             assembler: Assembler::default(),
             parts: Rows::new(chain.rows.clone(), row(&group, ROWS, &[PARTS])),
@@ -161,6 +164,7 @@ impl<S: StateMachine> Execution<S> {
         let kept = chain.rows.prefix(&prefix).map(|item| Ok(item?.0[prefix.len()..].to_vec()));
         self.preimages = kept.collect::<Result<_, ReadError>>()?;
         self.rows = Rows::new(chain.rows.clone(), row(&group, ROWS, &[APP]));
+        self.local = Rows::new(chain.rows.clone(), row(&group, LOCAL, &[]));
         self.tree = StateTree::new(Rows::new(chain.rows.clone(), row(&group, ROWS, &[PAGES])));
         self.parts = Rows::new(chain.rows.clone(), row(&group, ROWS, &[PARTS]));
         self.assembler = Assembler::default();
@@ -303,7 +307,14 @@ impl<S: StateMachine> Execution<S> {
 
     /// Returns the current state, for another thread.
     pub(crate) fn reader(&mut self, store: &Store) -> Reader {
-        Reader { rows: Arc::new(self.rows.freeze(self.height, store)), height: self.height }
+        let mut rows = self.rows.freeze(self.height, store);
+        rows.local = self.local_history().map(|_| Box::new(self.local.freeze(self.height, store)));
+        Reader { rows: Arc::new(rows), height: self.height }
+    }
+
+    /// Returns for how long the state machine keeps local rows, if it has any.
+    pub(crate) fn local_history(&self) -> Option<Duration> {
+        self.machine.local_history()
     }
 
     /// Returns the state root after a block.
@@ -321,6 +332,7 @@ impl<S: StateMachine> Execution<S> {
     /// Adds the rows changed since the last write to `batch`.
     pub(crate) fn write(&mut self, batch: &mut Batch) {
         self.rows.write(self.height, batch);
+        self.local.write(self.height, batch);
         self.tree.pages_mut().write(self.height, batch);
         self.parts.write(self.height, batch);
     }
@@ -328,6 +340,7 @@ impl<S: StateMachine> Execution<S> {
     /// Records that everything up to `height` can be read from the store.
     pub(crate) fn on_written(&mut self, height: u64) {
         self.rows.on_written(height);
+        self.local.on_written(height);
         self.tree.pages_mut().on_written(height);
         self.parts.on_written(height);
     }

@@ -1,12 +1,20 @@
 //! The replicated state machine and its rows.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+mod decoding;
+mod local;
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use aether_core::{Hash, PublicKey};
 use aether_light::{Evidence, GroupId, Validators};
 use aether_store::{MAX_VALUE, ReadError};
 use serde::{Serialize, de::DeserializeOwned};
 
+use self::decoding::or_missing;
+pub use self::{
+    decoding::{RowError, decode_row},
+    local::LocalRows,
+};
 use crate::{
     simplex::proto::item::MAX_COMMAND,
     storage::source::{Changes, RowIter, RowSource, Span},
@@ -24,19 +32,19 @@ const MAX_KEY: usize = 1024;
 /// [`conformance`](crate::conformance) tests for this.
 ///
 /// ```
-/// use aether_consensus::{Context, State, StateMachine};
+/// use aether_consensus::{Context, RowError, State, StateMachine};
 ///
 /// /// Adds numbers up.
 /// struct Counter;
 ///
 /// impl StateMachine for Counter {
 ///     type Command = u64;
-///     type Reply = u64;
+///     type Reply = Result<u64, RowError>;
 ///
-///     fn apply(&self, _: &Context<'_>, add: u64, state: &mut State<'_>) -> u64 {
-///         let total = state.read::<u64>(b"total").unwrap_or(0) + add;
+///     fn apply(&self, _: &Context<'_>, add: u64, state: &mut State<'_>) -> Self::Reply {
+///         let total = state.try_read::<u64>(b"total")?.unwrap_or(0) + add;
 ///         state.write(b"total", &total);
-///         total
+///         Ok(total)
 ///     }
 /// }
 /// ```
@@ -105,6 +113,17 @@ pub trait StateMachine: Send + 'static {
     /// the group opens or installs a snapshot.
     fn change_history(&self) -> usize {
         0
+    }
+
+    /// Returns for how long this member keeps [local rows](State::local) about past blocks:
+    /// [`Duration::MAX`] for ever, and `None`, the default, if the state machine writes none. The
+    /// time may differ between members.
+    ///
+    /// Snapshots lack those rows. So a member that is less than this time behind executes the
+    /// blocks that it has missed, if a peer has them. A limited time also delays the
+    /// [pruning](crate::Options::archives) of its own blocks, so that others can do the same.
+    fn local_history(&self) -> Option<Duration> {
+        None
     }
 
     /// Checks that this program can apply the next block. Use it to refuse a block if the members
@@ -227,9 +246,18 @@ impl<'a> View<'a> {
         self.ok_or_record(self.rows.get(key)).flatten()
     }
 
-    /// Decodes a row stored by [`State::write`]; `None` if it is missing or not a `T`.
+    /// Decodes a row stored by [`State::write`]; `None` if it is missing.
+    ///
+    /// # Errors
+    /// The row exists, but is not a `T`.
+    pub fn try_read<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, RowError> {
+        self.get(key).map(|value| decode_row(key, &value)).transpose()
+    }
+
+    /// Like [`try_read`](Self::try_read), but logs an error and returns `None` for it. Use it only
+    /// for a row whose type never changes.
     pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
-        ciborium::from_reader(&self.get(key)?[..]).ok()
+        or_missing(self.try_read(key))
     }
 
     /// Collects all rows with this key prefix into memory, in ascending order.
@@ -286,6 +314,8 @@ pub struct State<'a> {
     group: GroupId,
     view: View<'a>,
     changes: Changes,
+    pub(crate) local_rows: Option<&'a dyn RowSource>,
+    pub(crate) local_changes: Changes,
     validators: &'a Validators,
     elected: Option<Validators>,
     pub(crate) max_key: usize,
@@ -299,7 +329,16 @@ impl<'a> State<'a> {
         validators: &'a Validators,
     ) -> Self {
         let view = View::new(rows, height);
-        Self { group, view, changes: Changes::new(), validators, elected: None, max_key: MAX_KEY }
+        Self {
+            group,
+            view,
+            changes: Changes::new(),
+            local_rows: None,
+            local_changes: Changes::new(),
+            validators,
+            elected: None,
+            max_key: MAX_KEY,
+        }
     }
 
     /// Returns the group's id, which signed commands should cover to prevent replay elsewhere.
@@ -334,9 +373,18 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Decodes a row stored by [`write`](Self::write); `None` if it is missing or not a `T`.
+    /// Decodes a row stored by [`write`](Self::write); `None` if it is missing.
+    ///
+    /// # Errors
+    /// The row exists, but is not a `T`.
+    pub fn try_read<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, RowError> {
+        self.get(key).map(|value| decode_row(key, &value)).transpose()
+    }
+
+    /// Like [`try_read`](Self::try_read), but logs an error and returns `None` for it. Use it only
+    /// for a row whose type never changes.
     pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
-        ciborium::from_reader(&self.get(key)?[..]).ok()
+        or_missing(self.try_read(key))
     }
 
     /// Collects all rows with this key prefix into memory, in ascending order.
@@ -359,14 +407,19 @@ impl<'a> State<'a> {
     /// If the key is longer, or the value exceeds 256 MiB. This is an application bug, and affects
     /// all members alike.
     pub fn put(&mut self, key: &[u8], value: Vec<u8>) {
-        let (len, max) = (key.len(), self.max_key);
+        self.check_size(key, &value);
+        self.changes.insert(key.to_vec(), Some(value));
+    }
+
+    fn check_size(&self, key: &[u8], value: &[u8]) {
+        let len = key.len();
+        let max = self.max_key;
         assert!(len <= max, "row key too long: {len} bytes, the limit is {max}");
         assert!(
             value.len() <= MAX_VALUE,
             "row too large: {} bytes, the limit is 256 MiB",
             value.len()
         );
-        self.changes.insert(key.to_vec(), Some(value));
     }
 
     /// Sets a row to the CBOR encoding of `value`.

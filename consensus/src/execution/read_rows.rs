@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use super::machine::{State, View};
+use super::machine::{LocalRows, State, View};
 
 /// An iterator over keys and values, in ascending order of keys.
 pub type KeyValues<'a> = Box<dyn Iterator<Item = (Vec<u8>, Vec<u8>)> + 'a>;
@@ -36,6 +36,20 @@ impl ReadRows for View<'_> {
 }
 
 impl ReadRows for State<'_> {
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.get(key)
+    }
+
+    fn range(&self, range: Range<&[u8]>) -> KeyValues<'_> {
+        Box::new(self.range(range))
+    }
+
+    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        self.scan(prefix)
+    }
+}
+
+impl ReadRows for LocalRows<'_, '_> {
     fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
         self.get(key)
     }

@@ -23,6 +23,7 @@
 //! | 16 | the checkpoint of a ticket that this member has accepted; it is never wiped |
 //! | 14 | empty: this validator has lost its disk, and joined again by the first ticket |
 //! | 15 | the keys of the members that a validator which decides alone hears before it votes |
+//! | 20, key | a [local row](crate::LocalRows) of the application |
 //!
 //! Integers are big endian. The blocks finalized by one certificate are written together with all
 //! rows that they change.
@@ -72,6 +73,7 @@ const TIME: u8 = 13;
 pub(crate) const ANCHOR: u8 = 16;
 const REJOINED: u8 = 14;
 const COMPANIONS: u8 = 15;
+pub(crate) const LOCAL: u8 = 20;
 
 /// The target number of blocks per chunk. A chunk extends to the next certificate.
 const CHUNK_BLOCKS: usize = 64;
@@ -148,6 +150,26 @@ pub(crate) fn row(group: &GroupId, kind: u8, rest: &[u8]) -> Vec<u8> {
     [group.as_hash().as_ref(), &[kind], rest].concat()
 }
 
+/// Removes a group's rows of some kinds.
+pub(crate) fn remove_rows(
+    store: &Store,
+    keyspace: &Keyspace,
+    group: &GroupId,
+    kinds: &[u8],
+) -> Result<(), OpenError> {
+    for &kind in kinds {
+        let mut batch = Batch::new();
+        for (at, item) in keyspace.prefix(&row(group, kind, &[])).enumerate() {
+            batch.remove(keyspace, item?.0.to_vec());
+            if at % WIPE_BATCH == WIPE_BATCH - 1 {
+                store.commit(std::mem::take(&mut batch), Durability::Buffered).wait()?;
+            }
+        }
+        store.commit(batch, Durability::Buffered).wait()?;
+    }
+    Ok(())
+}
+
 /// Removes the log's segments below a number. A failure only costs space.
 pub(crate) fn remove_segments(segments: &Segments, below: u64) {
     if let Err(error) = segments.remove_below(below) {
@@ -188,6 +210,7 @@ impl Chain {
         if chain.rows.get(&mark)?.is_some() {
             tracing::warn!(%group, "incomplete local state: wiping it and resyncing");
             chain.wipe(store)?;
+            remove_rows(store, &chain.rows, &group, &[LOCAL])?;
             let mut batch = Batch::new();
             batch.remove(&chain.rows, mark);
             store.commit(batch, Durability::Synced).wait()?;
@@ -208,12 +231,17 @@ impl Chain {
         self.newest.as_ref().map_or(self.base.height, |newest| newest.header.height)
     }
 
-    /// Prunes a batch of the oldest blocks up to `through`, and advances the chain's base.
-    pub(crate) fn prune(&mut self, through: u64, batch: &mut Batch) -> Result<(), OpenError> {
+    /// Prunes a batch of the oldest blocks up to a height and a time, and advances the base.
+    pub(crate) fn prune(
+        &mut self,
+        through: u64,
+        time: u64,
+        batch: &mut Batch,
+    ) -> Result<(), OpenError> {
         let (mut last, mut segment) = (None, self.pruned_segment);
         for item in self.above(self.base.height).take(PRUNE_BATCH) {
             let block = item?;
-            if block.height() > through {
+            if block.height() > through || block.head.header.time > time {
                 break;
             }
             segment = block.position().map(|position| position.segment).or(segment);
@@ -244,11 +272,11 @@ impl Chain {
         self.base.height
     }
 
-    /// Removes all of the group's stored data, except the restore marker.
+    /// Removes all of the group's stored data, except the restore marker and the local rows.
     pub(crate) fn wipe(&self, store: &Store) -> Result<(), OpenError> {
         self.wipe_state(store)?;
-        self.remove_rows(store, &self.rows, &[BASE, HANDOVERS, HALT])?;
-        self.remove_rows(store, &self.blocks, &[BLOCKS])?;
+        remove_rows(store, &self.rows, &self.group, &[BASE, HANDOVERS, HALT])?;
+        remove_rows(store, &self.blocks, &self.group, &[BLOCKS])?;
         remove_segments(&self.segments, u64::MAX);
         Ok(())
     }
@@ -256,26 +284,11 @@ impl Chain {
     /// Removes the rows that a snapshot replaces.
     pub(crate) fn wipe_state(&self, store: &Store) -> Result<(), OpenError> {
         let kinds = [SESSIONS, OFFENDERS, ROWS, CHECKPOINTS, HEAD, PREIMAGES, ELECTIONS];
-        self.remove_rows(store, &self.rows, &kinds)
+        remove_rows(store, &self.rows, &self.group, &kinds)
     }
 
-    fn remove_rows(
-        &self,
-        store: &Store,
-        keyspace: &Keyspace,
-        kinds: &[u8],
-    ) -> Result<(), OpenError> {
-        for &kind in kinds {
-            let mut batch = Batch::new();
-            for (at, item) in keyspace.prefix(&row(&self.group, kind, &[])).enumerate() {
-                batch.remove(keyspace, item?.0.to_vec());
-                if at % WIPE_BATCH == WIPE_BATCH - 1 {
-                    store.commit(std::mem::take(&mut batch), Durability::Buffered).wait()?;
-                }
-            }
-            store.commit(batch, Durability::Buffered).wait()?;
-        }
-        Ok(())
+    pub(crate) fn has_local_rows(&self) -> bool {
+        self.rows.prefix(&row(&self.group, LOCAL, &[])).next().is_some()
     }
 
     /// Returns the latest block that is or is about to be on disk, and its certificate.

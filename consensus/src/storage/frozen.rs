@@ -48,10 +48,28 @@ pub(crate) struct FrozenRows {
     pub(super) keyspace: Keyspace,
     pub(super) prefix: Vec<u8>,
     pub(super) unwritten: Layers,
+    /// The rows that show where these have none.
+    pub(crate) local: Option<Box<Self>>,
 }
 
 impl RowSource for FrozenRows {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+        match (self.own_row(key)?, &self.local) {
+            (None, Some(local)) => local.own_row(key),
+            (value, _) => Ok(value),
+        }
+    }
+
+    fn iter(&self, span: Span<'_>) -> RowIter<'_> {
+        match &self.local {
+            Some(local) => span.merge(self.own_rows(span), local.own_rows(span)),
+            None => self.own_rows(span),
+        }
+    }
+}
+
+impl FrozenRows {
+    fn own_row(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
         let mut layers = self.unwritten.layers.iter().rev();
         if let Some(value) = layers.find_map(|(_, layer)| layer.get(key)) {
             return Ok(value.clone());
@@ -60,7 +78,7 @@ impl RowSource for FrozenRows {
         Ok(stored.map(|value| value.to_vec()))
     }
 
-    fn iter(&self, span: Span<'_>) -> RowIter<'_> {
+    fn own_rows(&self, span: Span<'_>) -> RowIter<'_> {
         let stored = self.stored.range(&self.keyspace, span.under(&self.prefix));
         let stored = span.of_scan(stored, self.prefix.len());
         self.unwritten.layers.iter().fold(stored, |below, (_, layer)| {

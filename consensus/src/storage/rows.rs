@@ -97,6 +97,7 @@ impl Rows {
             keyspace: self.keyspace.clone(),
             prefix: self.prefix.clone(),
             unwritten: shared.clone(),
+            local: None,
         }
     }
 

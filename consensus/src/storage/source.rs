@@ -75,6 +75,25 @@ impl<'a> Span<'a> {
         }))
     }
 
+    /// Merges rows that are sorted in this span's direction. `above` wins where both have a key.
+    pub(crate) fn merge<'r>(&self, above: RowIter<'r>, below: RowIter<'r>) -> RowIter<'r> {
+        let is_reversed = self.is_reversed;
+        let mut above = above.peekable();
+        let mut below = below.peekable();
+        Box::new(std::iter::from_fn(move || {
+            let order = match (above.peek(), below.peek()) {
+                (Some(Err(_)), _) | (_, None) => Ordering::Less,
+                (None, _) | (_, Some(Err(_))) => Ordering::Greater,
+                (Some(Ok((upper, _))), Some(Ok((lower, _)))) if is_reversed => lower.cmp(upper),
+                (Some(Ok((upper, _))), Some(Ok((lower, _)))) => upper.cmp(lower),
+            };
+            if order.is_eq() {
+                below.next();
+            }
+            if order.is_gt() { below.next() } else { above.next() }
+        }))
+    }
+
     /// Merges `changes`, which are in ascending order, over rows that are sorted in this span's
     /// direction.
     pub(crate) fn overlay<'r>(

@@ -11,6 +11,7 @@ mod founding;
 mod groups;
 mod histories;
 mod large;
+mod local_rows;
 mod outages;
 mod proofs;
 mod raft;

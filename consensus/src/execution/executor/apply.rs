@@ -92,6 +92,7 @@ impl<S: StateMachine> Execution<S> {
         let known = self.machine.knows(&context, &View::new(&self.rows, self.height));
         known.map_err(|reason| ApplyError::Unknown { reason })?;
         let mut state = State::new(self.group, &self.rows, self.height, elections.wanted());
+        state.local_rows = Some(&self.local);
         self.machine.begin(&context, &mut state);
         if is_recovery {
             self.machine.recovered(&context, &mut state);
@@ -139,9 +140,11 @@ impl<S: StateMachine> Execution<S> {
         if let Some(stated) = block.items().next().and_then(QuorumRules::decode) {
             self.machine.on_quorum_rules(&context, stated.version(), &mut state);
         }
+        let local = std::mem::take(&mut state.local_changes);
         let changes = state.finish()?;
         self.write_sessions(header.time, &changed, batch);
         self.apply_changes(stored, changes, batch)?;
+        self.local.push(height, local);
         waiting.extend(self.changes.is_enabled().then_some(Completion::Changes(height)));
         Ok(waiting)
     }

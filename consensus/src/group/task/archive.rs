@@ -5,6 +5,10 @@
 //! validators that signed the latest block. The node accepts the snapshot only if no peer supplies
 //! the block within a timeout. The timeout runs only while a quorum is connected, so that no single
 //! peer can make an archive node lose its blocks.
+//!
+//! A member with a [local history](StateMachine::local_history) does the same, also when it joins.
+
+use std::time::Duration;
 
 use super::Driver;
 use crate::{
@@ -29,9 +33,9 @@ pub(super) struct Search {
     ticks: u32,
     /// Whether the protocol's own requests have gone unanswered.
     is_asking: bool,
-    /// Whether the validator set has changed, so that the validators known here may be gone
-    /// permanently. Any link then counts as a quorum.
-    has_new_validators: bool,
+    /// Whether any link counts as a quorum: the validators known here may be gone permanently, or
+    /// this member has no block to lose.
+    needs_no_quorum: bool,
 }
 
 impl Search {
@@ -56,11 +60,16 @@ impl<S: StateMachine> Driver<S> {
     /// Whether to decline a snapshot, because a peer may have the blocks.
     pub(super) fn waits_for_blocks(&mut self, offer: &Offer) -> bool {
         let height = self.chain.height();
-        if !self.options.archives || height == self.chain.base_height() {
+        let has_blocks = height > self.chain.base_height();
+        let offered = offer.finality.headers.first().map_or(0, |header| header.time);
+        let behind = Duration::from_millis(offered.saturating_sub(self.chain.newest().0.time));
+        let wants_blocks = (self.options.archives && has_blocks)
+            || self.execution.local_history().is_some_and(|kept| behind <= kept);
+        if !wants_blocks {
             return false;
         }
         let search = self.search.get_or_insert_default();
-        search.has_new_validators |= !offer.handovers.is_empty();
+        search.needs_no_quorum |= !offer.handovers.is_empty() || !has_blocks;
         search.on_offer(height)
     }
 
@@ -70,7 +79,7 @@ impl<S: StateMachine> Driver<S> {
         let Some(search) = self.search.as_mut().filter(|_| !is_deaf) else { return };
         let linked = self.peers.linked().0.into_iter().chain(self.config.me);
         let has_quorum = linked.map(|index| set.stake(index)).sum::<u64>() >= set.quorum()
-            || (search.has_new_validators && self.peers.first().is_some());
+            || (search.needs_no_quorum && self.peers.first().is_some());
         if has_quorum && search.ticks == MAX_IDLE_TICKS {
             tracing::warn!(group = %self.config.group, height = search.height,
                 "no peer has the next block: a snapshot will replace the local blocks");

@@ -34,13 +34,20 @@ const MAX_PRUNING: Duration = Duration::from_millis(50);
 
 impl<S: StateMachine> Driver<S> {
     /// Answers a peer at height `after` with the next blocks, and with a snapshot offer if it is
-    /// behind the second-latest checkpoint. A peer without any block gets only the offer.
+    /// behind the second-latest checkpoint. A peer without any block gets only the offer, unless
+    /// it may want the blocks for its local history.
     pub(super) fn serve(&mut self, to: Peer, after: u64) -> Result<(), OpenError> {
         if self.log.unsent_bytes() > MAX_UNSENT {
             return Ok(());
         }
-        let offer = self.offer(after)?;
-        let chunk = if after == 0 && offer.is_some() { Ok(None) } else { self.chain.chunk(after) };
+        let mut offer = self.offer(after)?;
+        if let Some(offer) = offer.take_if(|_| after == 0) {
+            self.send_logged(To::Peer(to), offer);
+            if self.execution.local_history().is_none() {
+                return Ok(());
+            }
+        }
+        let chunk = self.chain.chunk(after);
         if let Ok(Some(chunk)) = &chunk {
             let chunk = Message::Chunk(chunk.clone()).encode();
             self.send_logged(To::Peer(to), links::frame(links::MESSAGE, &chunk));
@@ -77,7 +84,10 @@ impl<S: StateMachine> Driver<S> {
         if self.options.archives || agreed.before <= base || !self.snapshots.has(&agreed.snapshot) {
             return false;
         }
-        if let Err(error) = self.chain.prune(agreed.before, &mut self.writer.batch) {
+        // Only an archive keeps its blocks for ever.
+        let kept = self.execution.local_history().and_then(|kept| kept.as_millis().try_into().ok());
+        let expired = kept.map_or(u64::MAX, |kept| self.chain.newest().0.time.saturating_sub(kept));
+        if let Err(error) = self.chain.prune(agreed.before, expired, &mut self.writer.batch) {
             tracing::error!(%error, group = %self.config.group, "failed to prune old blocks");
         }
         self.chain.base_height() > base

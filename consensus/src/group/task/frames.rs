@@ -131,6 +131,14 @@ impl<S: StateMachine> Driver<S> {
             Message::Chunk(chunk) if chunk.finalization.is_unsigned() => {
                 return self.simplex.follow_recovery(&self.anchor.checkpoint, chunk);
             }
+            // It was offered both the first blocks and a snapshot, and has chosen.
+            Message::Chunk(_)
+                if height == 0
+                    && self.snapshots.is_fetching()
+                    && self.execution.local_history().is_some() =>
+            {
+                return;
+            }
             Message::Proposal { vote, block } if self.is_far(block.header().height) => {
                 message = Message::Vote(vote);
             }

@@ -8,6 +8,7 @@ use std::error::Error;
 use aether_light::Genesis;
 use aether_mesh::Node;
 use aether_store::{Batch, Durability};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     comparison::proto::Halt,
@@ -53,7 +54,10 @@ fn replay<S: StateMachine>(
 ) -> Result<(), Box<dyn Error>> {
     let store = node.store();
     let last = chain.height();
+    let lacks_local_rows = execution.local_history().is_some() && !chain.has_local_rows();
     let snapshot = match chain.newest_snapshot() {
+        // A repair has removed them, and only the blocks can bring them back.
+        _ if lacks_local_rows && chain.base_height() == 0 => None,
         Some(named) if chain.base_snapshot()? != Some(named) => Some(named),
         // No block names the snapshot yet from which this member has started.
         _ if chain.base_height() > 0 => {
@@ -74,6 +78,17 @@ fn replay<S: StateMachine>(
     let mut batch = Batch::new();
     for height in chain.height() + 1..=last {
         let (stored, position) = chain.stored_at(height)?;
+        if execution.checkpoints().waits(stored.block.header())
+            && let Some(at) = execution.checkpoints().wanted()
+        {
+            execution.write(&mut batch);
+            store.commit(std::mem::take(&mut batch), Durability::Buffered).wait()?;
+            let blobs = node.blobs();
+            let stop = CancellationToken::new();
+            let meta = snapshots::build(&genesis.id()?, store, blobs.store(), &chain.rows, &stop)?;
+            execution.on_snapshot_built(at, meta, &mut batch);
+            store.commit(std::mem::take(&mut batch), Durability::Buffered).wait()?;
+        }
         execution.check_root(stored.block.header(), &chain)?;
         execution.apply(&stored, &mut batch, &mut pool)?;
         chain.on_applied(stored, execution.state().1);

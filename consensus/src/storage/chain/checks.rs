@@ -7,8 +7,8 @@ use aether_light::{Finality, Genesis, GroupId, Handover, Header, StateRoot};
 use aether_store::{Batch, Position, Store};
 
 use super::{
-    BASE, BLOCKS, COMPANIONS, Chain, HALT, HANDOVERS, REJOINED, StoredBlock, TIME, first_tip, row,
-    tip_of,
+    BASE, BLOCKS, COMPANIONS, Chain, HALT, HANDOVERS, LOCAL, REJOINED, StoredBlock, TIME,
+    first_tip, remove_rows, row, tip_of,
 };
 use crate::{comparison::proto::Halt, error::OpenError, storage::block_row::BlockRow};
 
@@ -154,6 +154,7 @@ impl Chain {
         self.base = first_tip(&self.group, genesis);
         self.newest = None;
         self.root = StateRoot::first(&self.group);
+        remove_rows(store, &self.rows, &self.group, &[LOCAL])?;
         self.wipe_state(store)
     }
 }

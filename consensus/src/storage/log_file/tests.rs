@@ -223,7 +223,7 @@ fn pruning_frees_a_segment_once_no_row_refers_to_it() {
     let second = 2 * (BUSY + 2) - 1;
     for (through, left) in [(second - 1, &all[..]), (second, &all[1..])] {
         let mut batch = Batch::new();
-        member.chain.prune(through, &mut batch).unwrap();
+        member.chain.prune(through, u64::MAX, &mut batch).unwrap();
         member.store.commit(batch, Durability::Synced).wait().unwrap();
         remove_segments(&member.chain.segments(), member.chain.take_pruned_segment().unwrap());
         assert_eq!(member.segments(), left);
