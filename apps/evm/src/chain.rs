@@ -17,7 +17,9 @@ use crate::{
     machine::{Command, Machine, next_tick},
     mempool::{Mempool, Pending},
     refusal::Refusal,
+    retention::{Kept, NotKept, Retention},
     snapshot::{Known, Publisher, Snapshot},
+    staging::Staged,
     vm::Vm,
 };
 
@@ -45,9 +47,12 @@ pub enum ChainError {
     /// The member has no block yet.
     #[error(
         "the chain has no block yet: more than two thirds of its validators must be connected, and \
-         this node must catch up with them"
+         this node must catch up with them; a genesis file must have come from the founder"
     )]
     NotStarted,
+    /// The member doesn't keep that history.
+    #[error(transparent)]
+    NotKept(#[from] NotKept),
 }
 
 /// A handle to a member of a chain. Cloning is cheap, and dropping the last handle stops the
@@ -73,7 +78,21 @@ impl Chain {
         genesis: &Genesis,
         options: Options,
     ) -> Result<Self, ChainError> {
-        Self::open_boxed(node, genesis, options).await
+        Self::open_boxed(node, genesis, options, Retention::default()).await
+    }
+
+    /// Like [`open`](Self::open), for a member that keeps more or less history. One that prunes the
+    /// chain's blocks also prunes the group's, whatever [`Options::archives`] says.
+    ///
+    /// # Errors
+    /// As for `open`.
+    pub async fn open_keeping(
+        node: &Node,
+        genesis: &Genesis,
+        options: Options,
+        retention: Retention,
+    ) -> Result<Self, ChainError> {
+        Self::open_boxed(node, genesis, options, retention).await
     }
 
     /// Boxed, so that the group's driver and the mempool are compiled in this crate.
@@ -81,9 +100,11 @@ impl Chain {
         node: &'a Node,
         genesis: &'a Genesis,
         mut options: Options,
+        retention: Retention,
     ) -> BoxFuture<'a, Result<Self, ChainError>> {
         Box::pin(async move {
-            let machine = Machine::new(ChainConfig::decode(&genesis.application)?);
+            let machine = Machine::keeping(ChainConfig::decode(&genesis.application)?, retention);
+            options.archives &= retention.of_blocks() == Duration::MAX;
             let vm = Arc::clone(&machine.vm);
             options.pacing.least = options.pacing.least.max(MIN_VIEW_TIMEOUT);
             let group = Group::open(node, genesis, machine, options).await?;
@@ -95,6 +116,10 @@ impl Chain {
             }
             let mempool = Arc::new(Mempool::new(Arc::clone(&vm)));
             let mut tasks = JoinSet::new();
+            if let Some(first) = vm.config.import {
+                let staged = Staged::open(node.store(), &genesis.name, first)?;
+                tasks.spawn(staged.feed(publisher.group.clone()));
+            }
             tasks.spawn(run(publisher.clone(), Arc::clone(&mempool)));
             Ok(Self { vm, publisher, mempool, voting: Arc::default(), _tasks: Arc::new(tasks) })
         })
@@ -114,6 +139,17 @@ impl Chain {
     /// the member has stopped.
     pub fn block_number(&self) -> Option<u64> {
         self.publisher.latest().map(|snapshot| snapshot.head.number)
+    }
+
+    /// Returns the block from which this member has all blocks, and the first whose state it has.
+    ///
+    /// # Errors
+    /// The chain has not started, or the member has stopped.
+    pub async fn oldest_block_and_state(&self) -> Result<(u64, u64), ChainError> {
+        let snapshot = self.publisher.latest().ok_or(ChainError::NotStarted)?;
+        let head = snapshot.head;
+        let kept = snapshot.read(move |rows| Kept::read(rows, &head)).await?;
+        Ok((kept.first_block(), kept.first_state))
     }
 
     /// Adds signed transactions to this node's mempool, and returns a result for each.

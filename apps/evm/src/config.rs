@@ -32,8 +32,8 @@ pub struct ChainConfig {
     pub gas_limit: u64,
     /// The account that may decide alone, by calling [`GOVERNANCE`](crate::GOVERNANCE).
     pub governor: Option<Address>,
-    /// How long past state stays readable, in whole seconds. Default: 7 days. Blocks, transactions
-    /// and logs stay for ever.
+    /// How long past state stays readable on a member that doesn't [choose](crate::Retention), in
+    /// whole seconds. Default: 7 days.
     pub history: Duration,
     /// The initial balances in wei, at most 256.
     pub accounts: BTreeMap<Address, U256>,
@@ -43,7 +43,7 @@ pub struct ChainConfig {
     pub decisions: Vec<Decision>,
     /// Whether this is a developer's chain, on which anyone can change anything.
     pub is_dev: bool,
-    /// The hash that names an imported state.
+    /// The hash that names the state of a [`GenesisFile`](crate::GenesisFile).
     pub import: Option<B256>,
 }
 

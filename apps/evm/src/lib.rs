@@ -42,15 +42,19 @@
 //! | `transaction` | decoding transactions, and recovering their senders |
 //! | `dev` | test keys, and signing |
 //! | `rows` | the keys and values of all rows |
+//! | `retention` | how much history a member wants to keep, and has |
 //! | `contracts` | the contracts in the genesis |
 //! | `settings` | what has been decided so far |
+//! | `import` | an imported state, in parts that name each other |
 //! | `votes` | signing and counting the validators' votes |
 //! | `vm` | revm, over the state after any block |
 //! | `machine` | the state machine: executing transactions and sealing blocks |
+//! | `staging` | the parts on the founder's disk, and sending them |
 //! | `snapshot` | the chain as of one block, for other threads |
 //! | `mempool` | transactions that wait for their turn |
 //! | `chain` | a running member |
 //! | `governance` | reading what has been decided, and voting |
+//! | `genesis` | the genesis files of geth and Besu |
 //! | `proofs` | proofs of balances, slots and receipts |
 //! | `rpc` | the methods of JSON-RPC |
 //! | `server` | HTTP and WebSocket |
@@ -61,16 +65,20 @@ mod contracts;
 mod decision;
 pub mod dev;
 mod env;
+mod genesis;
 mod governance;
+mod import;
 mod machine;
 mod mempool;
 pub mod proofs;
 mod refusal;
+mod retention;
 mod rows;
 mod rpc;
 mod server;
 mod settings;
 mod snapshot;
+mod staging;
 pub mod text;
 mod transaction;
 mod vm;
@@ -83,10 +91,12 @@ pub use self::{
     config::{ChainConfig, ConfigError, RULES},
     contracts::{GOVERNANCE, MULTICALL3},
     decision::{Decision, Right},
+    genesis::{GenesisError, GenesisFile},
     governance::{Governance, Voted},
     machine::{Command, Machine},
     mempool::Pending,
     refusal::Refusal,
+    retention::{NotKept, Retention},
     rpc::Rpc,
     server::Server,
     settings::Settings,

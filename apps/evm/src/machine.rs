@@ -16,7 +16,7 @@ mod seal;
 mod settle;
 mod voting;
 
-use std::{cell::RefCell, sync::Arc};
+use std::{cell::RefCell, sync::Arc, time::Duration};
 
 use aether_consensus::{Context, Elective, Prepare, State, StateMachine, View};
 use alloy_primitives::{Bytes, U256};
@@ -27,7 +27,9 @@ pub(crate) use self::rules::Schedule;
 use crate::{
     config::{ChainConfig, RULES},
     decision::Decision,
+    import,
     refusal::Refusal,
+    retention::Retention,
     rows::{self, Head},
     transaction::MAX_TRANSACTION,
     vm::Vm,
@@ -57,6 +59,9 @@ pub enum Command {
     /// Counts a ballot in an election of validators, or their votes on decisions.
     #[serde(rename = "b")]
     Ballot(Bytes),
+    /// Writes the next [part](crate::GenesisFile::parts) of the state that the chain starts from.
+    #[serde(rename = "i")]
+    Import(Bytes),
 }
 
 /// The state machine of a chain. [`Chain`](crate::Chain) runs it with a mempool and ticks.
@@ -72,11 +77,14 @@ pub struct Machine {
 impl Machine {
     /// Creates the state machine of a chain.
     pub fn new(config: ChainConfig) -> Self {
-        Self {
-            vm: Arc::new(Vm::new(config)),
-            open: RefCell::new(None),
-            petition: RefCell::default(),
-        }
+        Self::keeping(config, Retention::default())
+    }
+
+    /// Like [`new`](Self::new), for a member that keeps more or less history.
+    pub fn keeping(config: ChainConfig, retention: Retention) -> Self {
+        let mut vm = Vm::new(config);
+        vm.retention = retention;
+        Self { vm: Arc::new(vm), open: RefCell::new(None), petition: RefCell::default() }
     }
 
     /// Opens the next block. A step of an upgrade gets an empty block before it, since traces
@@ -112,7 +120,12 @@ impl StateMachine for Machine {
     type Reply = Result<(), Refusal>;
 
     fn check(&self, command: &Command, state: &View<'_>) -> Result<(), String> {
+        let is_importing = import::wanted(&self.vm.config, state).is_some();
         match command {
+            // This member may not have applied the part before it yet.
+            Command::Import(_) if is_importing => Ok(()),
+            Command::Import(_) => Err("the chain is not importing a genesis file".to_owned()),
+            Command::Tick if is_importing => Err("the genesis file is incomplete".to_owned()),
             // Before the genesis is written, nobody seems to have funds.
             Command::Transaction(raw) if state.height() > 0 => {
                 self.vm.admit(state, raw.clone()).map(drop).map_err(|refusal| refusal.to_string())
@@ -138,7 +151,11 @@ impl StateMachine for Machine {
     }
 
     fn is_proved(&self, key: &[u8]) -> bool {
-        matches!(key.first(), Some(&(rows::ACCOUNT | rows::SLOT | rows::HEADER)))
+        matches!(key.first(), Some(&(rows::ACCOUNT | rows::SLOT | rows::HEADER | rows::OLD_HASH)))
+    }
+
+    fn local_history(&self) -> Option<Duration> {
+        Some(self.vm.retention.of_blocks())
     }
 
     fn rules(&self) -> u64 {
@@ -174,6 +191,9 @@ impl StateMachine for Machine {
     }
 
     fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
+        if import::wanted(&self.vm.config, state).is_some() {
+            return;
+        }
         let head = rows::read(state, rows::HEAD);
         let head = head.unwrap_or_else(|| OpenBlock::genesis(&self.vm, context, state));
         self.open.replace(Some(self.open_block(head, context, state)));
@@ -181,6 +201,9 @@ impl StateMachine for Machine {
 
     fn apply(&self, context: &Context<'_>, command: Command, state: &mut State<'_>) -> Self::Reply {
         let mut open = self.open.borrow_mut();
+        if let (None, Command::Import(part)) = (&*open, &command) {
+            return import::apply(&self.vm.config, part, state).map_err(Refusal::invalid);
+        }
         let block = open.as_mut().ok_or_else(|| Refusal::invalid("the chain has no block yet"))?;
         match command {
             Command::Transaction(raw) => {
@@ -189,6 +212,7 @@ impl StateMachine for Machine {
                 self.vm.transactions.forget(&transaction);
                 Ok(())
             }
+            Command::Import(_) => Err(Refusal::invalid("the chain has started")),
             Command::Tick => {
                 block.is_due |=
                     context.time >= earliest_tick(&block.parent, block.env.settings.rules);

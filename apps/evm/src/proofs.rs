@@ -3,6 +3,7 @@
 //! The group proves rows to a [light client](aether_light::LightClient::check_row): accounts, slots
 //! and headers. A transaction and its receipt follow from a header by Ethereum's own tries.
 
+use aether_consensus::ReadRows;
 use aether_light::RowProof;
 use alloy_consensus::{Header, ReceiptEnvelope};
 use alloy_eips::eip2718::{Decodable2718 as _, Encodable2718 as _};
@@ -15,7 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     chain::{Chain, ChainError},
-    rows::{self, Account, Position},
+    retention::{Kept, NotKept},
+    rows::{self, Account, Head, Position},
 };
 
 /// What to prove.
@@ -48,6 +50,24 @@ pub struct Inclusion {
     index: u64,
     transaction: Branch,
     receipt: Branch,
+    /// The header of an old block, of which the group proves only the hash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    header: Option<Bytes>,
+}
+
+impl Inclusion {
+    /// Returns the number of a transaction's block, and the proof that it is there.
+    fn find(rows: &dyn ReadRows, head: &Head, hash: &B256) -> Result<Option<(u64, Self)>, NotKept> {
+        let position = rows::read(rows, &rows::transaction_hash_key(hash));
+        let Some(Position { number, index }) = position else { return Ok(None) };
+        Kept::read(rows, head).check_blocks(number..=number)?;
+        let all = rows::transactions(rows, number);
+        let receipts = all.iter().map(|executed| executed.receipt().encoded_2718().into());
+        let receipt = Branch::new(receipts, index);
+        let transaction = Branch::new(all.into_iter().map(|executed| executed.raw), index);
+        let header = rows.get(&rows::header_key(number)).map(Bytes::from);
+        Ok(Some((number, Self { index, transaction, receipt, header })))
+    }
 }
 
 /// A value in a trie, and the nodes from the root to it.
@@ -136,7 +156,12 @@ impl Fact {
                 let value = U256::try_from_be_slice(value.unwrap_or_default())?.into();
                 Some(Self::Slot { address: address.into(), slot: slot.try_into().ok()?, value })
             }
-            ((&rows::HEADER, _), Some(Inclusion { index, transaction, receipt })) => {
+            ((&rows::OLD_HASH, _), Some(Inclusion { header: Some(header), .. }))
+                if value == Some(keccak256(header).as_slice()) =>
+            {
+                Self::read(&[rows::HEADER], Some(header), inclusion)
+            }
+            ((&rows::HEADER, _), Some(Inclusion { index, transaction, receipt, .. })) => {
                 let header: Header = alloy_rlp::decode_exact(value?).ok()?;
                 let transaction = keccak256(transaction.verify(header.transactions_root, *index)?);
                 let receipt = receipt.verify(header.receipts_root, *index)?;
@@ -157,23 +182,36 @@ impl Chain {
     /// for the group's next block, which needs a quorum.
     ///
     /// # Errors
-    /// The chain has not started, or the member has stopped.
+    /// The chain has not started, or the member has stopped or doesn't keep the receipt.
     pub async fn prove(&self, subject: Subject) -> Result<Option<Proof>, ChainError> {
         let snapshot = self.snapshot().await?;
-        let found = snapshot.read(move |rows| match subject {
-            Subject::Account(address) => Some((rows::account_key(&address), None)),
-            Subject::Slot(address, slot) => Some((rows::slot_key(&address, slot), None)),
+        let key = match subject {
+            Subject::Account(address) => rows::account_key(&address),
+            Subject::Slot(address, slot) => rows::slot_key(&address, slot),
             Subject::Receipt(hash) => {
-                let Position { number, index } =
-                    rows::read(rows, &rows::transaction_hash_key(&hash))?;
-                let all = rows::transactions(rows, number);
-                let receipts = all.iter().map(|executed| executed.receipt().encoded_2718().into());
-                let receipt = Branch::new(receipts, index);
-                let transaction = Branch::new(all.into_iter().map(|executed| executed.raw), index);
-                Some((rows::header_key(number), Some(Inclusion { index, transaction, receipt })))
+                let head = snapshot.head;
+                let found =
+                    snapshot.read(move |rows| Inclusion::find(rows, &head, &hash)).await??;
+                let Some((number, inclusion)) = found else { return Ok(None) };
+                return self.prove_block(number, inclusion).await.map(Some);
             }
-        });
-        let Some((key, inclusion)) = found.await? else { return Ok(None) };
-        Ok(Some(Proof { row: self.group().prove_row(&key).await?, key, inclusion }))
+        };
+        Ok(Some(Proof { row: self.group().prove_row(&key).await?, key, inclusion: None }))
+    }
+
+    async fn prove_block(
+        &self,
+        number: u64,
+        mut inclusion: Inclusion,
+    ) -> Result<Proof, ChainError> {
+        let mut key = rows::header_key(number);
+        let mut row = self.group().prove_row(&key).await?;
+        if row.value.is_some() {
+            inclusion.header = None;
+        } else {
+            key = rows::old_hash_key(number);
+            row = self.group().prove_row(&key).await?;
+        }
+        Ok(Proof { key, row, inclusion: Some(inclusion) })
     }
 }

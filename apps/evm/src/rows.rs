@@ -5,6 +5,7 @@
 //! | `a`, address | an [`Account`] | yes |
 //! | `s`, address, slot | the word, without leading zeros; no row for zero | yes |
 //! | `h`, number | the block's header | yes |
+//! | `g`, number | the hash of a block with transactions whose header is no longer agreed | yes |
 //! | `c`, code hash | the code | |
 //! | `t`, number, index / 16 | up to 16 [`Executed`] transactions | by the header |
 //! | `n`, hash | the number of the block with this hash | |
@@ -19,10 +20,14 @@
 //! | `v` | the election of validators | |
 //! | `d`, key of a validator | the number of its last vote on decisions, and its open votes | |
 //! | `u` | the newest rules that a quorum was stated to have; no row for 1 | |
+//! | `I` | the hash of the next part of an import; zero after the last | |
+//! | `W` | the oldest agreed header after block 0, and the first block of rules 2 | |
+//! | `K` | what this member has [kept](crate::retention::Kept); a local row | |
 //!
-//! Structured values are RLP.
+//! Structured values are RLP. From rules 2 on, `t`, `l`, `o`, `i`, `p`, `q` and old headers are
+//! [local rows](aether_consensus::LocalRows), which execution must not read.
 
-use aether_consensus::{ReadRows, State};
+use aether_consensus::ReadRows;
 use alloy_consensus::{Header, Receipt, ReceiptEnvelope, ReceiptWithBloom, TxEnvelope, TxType};
 use alloy_eips::eip2718::Decodable2718 as _;
 use alloy_primitives::{
@@ -35,6 +40,10 @@ use crate::transaction::Transaction;
 pub(crate) const ACCOUNT: u8 = b'a';
 pub(crate) const SLOT: u8 = b's';
 pub(crate) const HEADER: u8 = b'h';
+pub(crate) const OLD_HASH: u8 = b'g';
+pub(crate) const IMPORT: &[u8] = b"I";
+pub(crate) const SHARED: &[u8] = b"W";
+pub(crate) const KEPT: &[u8] = b"K";
 pub(crate) const HEAD: &[u8] = b"H";
 pub(crate) const ELECTION: &[u8] = b"v";
 pub(crate) const QUORUM_RULES: &[u8] = b"u";
@@ -58,6 +67,10 @@ pub(crate) fn slot_key(address: &Address, slot: U256) -> Vec<u8> {
 
 pub(crate) fn header_key(number: u64) -> Vec<u8> {
     numbered(&[HEADER], number)
+}
+
+pub(crate) fn old_hash_key(number: u64) -> Vec<u8> {
+    numbered(&[OLD_HASH], number)
 }
 
 pub(crate) fn code_key(hash: &B256) -> Vec<u8> {
@@ -102,7 +115,15 @@ pub(crate) fn changed_keys_key(number: u64) -> Vec<u8> {
 
 /// Decodes a row. A failed disk read looks like a missing row, and its result is discarded.
 pub(crate) fn read<T: Decodable>(rows: &dyn ReadRows, key: &[u8]) -> Option<T> {
-    alloy_rlp::decode_exact(rows.get(key)?).ok()
+    rows.get(key).map(|value| decode(key, &value))
+}
+
+/// Decodes a row's value. Panics on one that this crate can't have written, which fails the request
+/// or stops the member: taking it for missing would give wrong results.
+pub(crate) fn decode<T: Decodable>(key: &[u8], value: &[u8]) -> T {
+    alloy_rlp::decode_exact(value).unwrap_or_else(|error| {
+        panic!("row \"{}\" does not decode: {error}; resync this node", key.escape_ascii())
+    })
 }
 
 pub(crate) fn header(rows: &dyn ReadRows, number: u64) -> Option<Header> {
@@ -116,8 +137,7 @@ pub(crate) fn block_hash(rows: &dyn ReadRows, number: u64) -> Option<B256> {
 /// Returns the transactions of a block, in order.
 pub(crate) fn transactions(rows: &dyn ReadRows, number: u64) -> Vec<Executed> {
     let found = rows.scan(&numbered(TRANSACTIONS, number));
-    let decode = |value| alloy_rlp::decode_exact::<Vec<Executed>>(value).unwrap_or_default();
-    found.into_values().flat_map(decode).collect()
+    found.iter().flat_map(|(key, value)| decode::<Vec<Executed>>(key, value)).collect()
 }
 
 pub(crate) fn transaction(rows: &dyn ReadRows, at: Position) -> Option<Executed> {
@@ -126,12 +146,20 @@ pub(crate) fn transaction(rows: &dyn ReadRows, at: Position) -> Option<Executed>
     row.into_iter().nth(index % PER_ROW)
 }
 
-pub(crate) fn write_transactions(state: &mut State<'_>, number: u64, all: &[Executed]) {
-    for (row, some) in all.chunks(PER_ROW).enumerate() {
+/// Returns the rows that hold a block's transactions.
+pub(crate) fn transaction_rows(
+    number: u64,
+    all: &[Executed],
+) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+    transaction_keys(number, all.len()).zip(all.chunks(PER_ROW).map(|some| {
         let mut value = Vec::new();
         alloy_rlp::encode_list::<_, Executed>(some, &mut value);
-        state.put(&transactions_key(number, row), value);
-    }
+        value
+    }))
+}
+
+pub(crate) fn transaction_keys(number: u64, count: usize) -> impl Iterator<Item = Vec<u8>> {
+    (0..count.div_ceil(PER_ROW)).map(move |row| transactions_key(number, row))
 }
 
 fn transactions_key(number: u64, row: usize) -> Vec<u8> {
@@ -161,7 +189,7 @@ pub(crate) struct Head {
     pub(crate) time: u64,
     /// The number of blocks since the last that had a transaction.
     pub(crate) empty_blocks: u64,
-    /// The first block whose state is still readable.
+    /// The first block whose state every member has. Only rules 1 use it.
     pub(crate) oldest_state: u64,
 }
 

@@ -346,7 +346,7 @@ impl Rpc {
         let head = snapshot.head;
         let read = snapshot.read(move |rows| {
             let _permit = permit;
-            ask(&Reading { rows, vm: &vm, head })
+            Reading::run(rows, &vm, head, ask)
         });
         read.await.map_err(ChainError::from)?
     }

@@ -22,6 +22,7 @@ pub(crate) use self::{
 use crate::{
     config::ChainConfig,
     refusal::Refusal,
+    retention::Retention,
     rows::{Account, Head},
     settings::{Database, Settings},
     transaction::{Transaction, TransactionCache},
@@ -37,6 +38,7 @@ const CACHED_CONTRACTS: usize = 1024;
 /// so they can't change a result.
 pub(crate) struct Vm {
     pub(crate) config: ChainConfig,
+    pub(crate) retention: Retention,
     pub(crate) transactions: TransactionCache,
     cfg: CfgEnv,
     contracts: Cache<B256, Bytecode>,
@@ -53,6 +55,7 @@ impl Vm {
         let cfg = CfgEnv::new_with_spec(SPEC).with_chain_id(config.chain_id);
         Self {
             config,
+            retention: Retention::default(),
             transactions: TransactionCache::new(),
             cfg,
             contracts: Cache::new(CACHED_CONTRACTS),

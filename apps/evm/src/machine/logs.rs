@@ -2,7 +2,6 @@
 //!
 //! Addresses and topics repeat within a block, so each is hashed and indexed once.
 
-use aether_consensus::State;
 use alloy_primitives::{
     B256, Bloom, BloomInput, Log, keccak256,
     map::{AddressMap, B256Map, B256Set},
@@ -38,10 +37,10 @@ impl Logs {
         bloom
     }
 
-    pub(super) fn write_index(&self, state: &mut State<'_>, number: u64) {
+    /// Returns the rows of the index.
+    pub(super) fn index(&self, number: u64) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         let by_address = self.addresses.keys().map(rows::logs_by_address);
-        for prefix in by_address.chain(self.first_topics.iter().map(rows::logs_by_topic)) {
-            state.put(&rows::numbered(&prefix, number), Vec::new());
-        }
+        let prefixes = by_address.chain(self.first_topics.iter().map(rows::logs_by_topic));
+        prefixes.map(move |prefix| (rows::numbered(&prefix, number), Vec::new()))
     }
 }

@@ -6,10 +6,11 @@ use alloy_eips::eip7685::EMPTY_REQUESTS_HASH;
 use alloy_primitives::{B256, U256, keccak256};
 use alloy_trie::root::ordered_trie_root_encoded;
 
-use super::{block::OpenBlock, history};
+use super::{block::OpenBlock, history::History};
 use crate::{
     contracts,
     decision::Decision,
+    import,
     rows::{self, Account, Head},
     vm::{self, Vm},
 };
@@ -22,13 +23,15 @@ impl OpenBlock {
         let mut block = Self::after(vm, state, Head { state_root, ..Head::default() }, context);
         block.env.block.number = U256::ZERO;
         for (&address, &balance) in &vm.config.accounts {
-            block.changes.set_account(address, Account { balance, ..Account::EMPTY });
+            let account = import::merged(state, &address, Account { balance, ..Account::EMPTY });
+            block.changes.set_account(address, account);
         }
         for (address, code) in contracts::all() {
             let balance = vm.config.accounts.get(&address).copied().unwrap_or_default();
             let code_hash = keccak256(&code);
             state.put(&rows::code_key(&code_hash), code.into());
-            block.changes.set_account(address, Account { nonce: 1, balance, code_hash });
+            let account = import::merged(state, &address, Account { nonce: 1, balance, code_hash });
+            block.changes.set_account(address, account);
         }
         let governor = vm.config.governor.unwrap_or_default().into_word().into();
         block.changes.set_slot(contracts::GOVERNANCE, contracts::GOVERNOR_SLOT, governor);
@@ -45,20 +48,20 @@ impl OpenBlock {
         let number = self.number();
         let (contract, slot) = vm::block_hash_slot(self.parent.number);
         self.changes.set_slot(contract, slot, self.parent.hash.into());
-        let (written, state_root) =
-            history::write(state, number, &self.parent.state_root, self.changes.rows());
-        rows::write_transactions(state, number, &self.transactions);
-        self.logs.write_index(state, number);
+        let mut history = History::new(number, self.env.block.timestamp.to());
+        let state_root = history.overwrite(state, &self.parent.state_root, self.changes.rows());
+        history.rows.extend(rows::transaction_rows(number, &self.transactions));
+        history.rows.extend(self.logs.index(number));
         let header = alloy_rlp::encode(self.header(state_root, context.height));
         let hash = keccak256(&header);
         state.put(&rows::header_key(number), header);
         state.put(&rows::block_hash_key(&hash), alloy_rlp::encode(number));
         for (address, nonce) in &self.nonces {
             let key = rows::numbered(&rows::blocks_involving(address), number);
-            state.put(&key, alloy_rlp::encode(nonce));
+            history.rows.push((key, alloy_rlp::encode(nonce)));
         }
-        let expired =
-            self.env.block.timestamp.to::<u64>().saturating_sub(vm.config.history.as_secs());
+        // A developer's chain goes back to earlier blocks, so execution needs its history.
+        let is_local = self.env.settings.rules >= 2 && !vm.config.is_dev;
         let is_empty = self.transactions.is_empty();
         let head = Head {
             number,
@@ -66,7 +69,7 @@ impl OpenBlock {
             state_root,
             time: context.time.max(self.parent.time),
             empty_blocks: if is_empty { self.parent.empty_blocks + 1 } else { 0 },
-            oldest_state: history::prune(state, self.parent.oldest_state, expired, written),
+            oldest_state: history.store(vm, state, &self.parent, is_local),
         };
         state.put(rows::HEAD, alloy_rlp::encode(head));
         head

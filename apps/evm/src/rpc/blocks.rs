@@ -14,12 +14,16 @@ use crate::{
 /// A block's header with its hash.
 pub(super) type SealedHeader = Sealed<Header>;
 
+/// Returns a block's header. The request fails if this member doesn't keep the block.
 pub(super) fn sealed(reading: &Reading<'_>, number: u64) -> Option<SealedHeader> {
-    rows::header(reading.rows, number).map(Sealed::new)
+    reading.need(number..=number).then(|| rows::header(reading.rows, number))?.map(Sealed::new)
 }
 
 /// Returns the block in the first parameter, or `None` if there is no such block.
-fn named(reading: &Reading<'_>, params: &Params) -> Result<Option<SealedHeader>, super::Error> {
+pub(super) fn named(
+    reading: &Reading<'_>,
+    params: &Params,
+) -> Result<Option<SealedHeader>, super::Error> {
     Ok(reading.find(params.required(0)?).and_then(|number| sealed(reading, number)))
 }
 
@@ -94,8 +98,8 @@ pub(super) fn receipt_of(
 /// Returns the block of a transaction, its index there, and the transaction.
 pub(super) fn locate(reading: &Reading<'_>, hash: &B256) -> Option<(SealedHeader, u64, Executed)> {
     let position: Position = rows::read(reading.rows, &rows::transaction_hash_key(hash))?;
-    let executed = rows::transaction(reading.rows, position)?;
-    Some((sealed(reading, position.number)?, position.index, executed))
+    let header = sealed(reading, position.number)?;
+    Some((header, position.index, rows::transaction(reading.rows, position)?))
 }
 
 pub(super) fn transaction(reading: &Reading<'_>, hash: &B256) -> Option<json::Transaction> {
@@ -156,7 +160,7 @@ pub(super) fn receipts(reading: &Reading<'_>, params: &Params) -> Answer {
 
 pub(super) fn transaction_count(reading: &Reading<'_>, params: &Params) -> Answer {
     let count = |number| U64::from(rows::transactions(reading.rows, number).len());
-    answer(reading.find(params.required(0)?).map(count))
+    answer(named(reading, params)?.map(|header| count(header.number)))
 }
 
 pub(super) fn transaction_at(reading: &Reading<'_>, params: &Params) -> Answer {

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use alloy_primitives::Bytes;
 use serde::Serialize;
 
-use crate::{chain::ChainError, refusal::Refusal};
+use crate::{chain::ChainError, refusal::Refusal, retention::NotKept};
 
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Error {
@@ -95,6 +95,15 @@ fn revert_reason(output: &[u8]) -> Option<String> {
             code => format!("unknown panic code: {code:#x}"),
         }),
         _ => None,
+    }
+}
+
+impl From<NotKept> for Error {
+    fn from(lacking: NotKept) -> Self {
+        match lacking {
+            NotKept::Blocks { .. } => Self::new(4444, lacking),
+            NotKept::State { .. } => Self::failed(lacking),
+        }
     }
 }
 

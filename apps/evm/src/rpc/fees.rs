@@ -26,7 +26,11 @@ pub(super) fn history(reading: &Reading<'_>, params: &Params) -> Answer {
     }
     let most = if percentiles.is_empty() { MAX_BLOCKS } else { MAX_BLOCKS_WITH_REWARDS };
     let count = params.required::<U64>(0)?.to::<u64>().min(most).min(newest + 1);
-    let oldest_block = newest + 1 - count;
+    // The answer may start later than was asked, and says where.
+    let is_kept = |number: &u64| reading.kept().check_blocks(*number..=*number).is_ok();
+    let kept = (newest + 1 - count..=newest).rev().take_while(is_kept);
+    let oldest_block = kept.last().unwrap_or(newest + 1);
+    reading.need(newest..=newest);
     let headers = (oldest_block..=newest).filter_map(|number| rows::header(reading.rows, number));
     let headers: Vec<Header> = headers.collect();
     let ratios: Vec<f64> =

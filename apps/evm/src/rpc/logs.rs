@@ -67,6 +67,9 @@ pub(super) fn search(
     range: RangeInclusive<u64>,
 ) -> (Vec<Log>, u64) {
     let mut found = Vec::new();
+    if !reading.need(range.clone()) {
+        return (found, *range.end());
+    }
     let mut data = 0;
     let deadline = now() + MAX_SEARCH;
     for number in Candidates::new(reading, filter, &range) {

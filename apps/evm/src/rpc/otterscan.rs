@@ -120,6 +120,7 @@ pub(super) fn revert_data(reading: &Reading<'_>, params: &Params) -> Answer {
 pub(super) fn creator(reading: &Reading<'_>, params: &Params) -> Answer {
     let contract: Address = params.required(0)?;
     let position = rows::read::<Position>(reading.rows, &rows::creation_key(&contract));
+    let position = position.filter(|at| reading.need(at.number..=at.number));
     let executed = position.and_then(|at| rows::transaction(reading.rows, at));
     let Some(executed) = executed else { return answer(()) };
     let hash = keccak256(&executed.raw);

@@ -1,5 +1,7 @@
 //! Finding the block and the state that a request names, and the methods that read one account.
 
+use std::{cell::OnceCell, ops::RangeInclusive};
+
 use aether_consensus::View;
 use alloy_consensus::{Header, TxEnvelope};
 use alloy_eips::{BlockId, BlockNumberOrTag};
@@ -7,6 +9,7 @@ use alloy_primitives::{Address, B256, U256};
 
 use super::{Answer, answer, error::Error, params::Params};
 use crate::{
+    retention::{Kept, NotKept},
     rows::{self, Head},
     vm::{StateAt, Vm},
 };
@@ -16,9 +19,34 @@ pub(super) struct Reading<'a> {
     pub(super) rows: &'a View<'a>,
     pub(super) vm: &'a Vm,
     pub(super) head: Head,
+    kept: OnceCell<Kept>,
+    /// The first history that the request needed, and this member lacks.
+    lacking: OnceCell<NotKept>,
 }
 
-impl Reading<'_> {
+impl<'a> Reading<'a> {
+    /// Runs a request. It fails if it [needs](Self::need) blocks that this member lacks.
+    pub(super) fn run<T>(
+        rows: &'a View<'a>,
+        vm: &'a Vm,
+        head: Head,
+        ask: impl FnOnce(&Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let reading = Self { rows, vm, head, kept: OnceCell::new(), lacking: OnceCell::new() };
+        let answer = ask(&reading);
+        reading.lacking.into_inner().map_or(answer, |lacking| Err(lacking.into()))
+    }
+
+    pub(super) fn kept(&self) -> &Kept {
+        self.kept.get_or_init(|| Kept::read(self.rows, &self.head))
+    }
+
+    /// Notes that the answer depends on these blocks, and returns whether this member has them.
+    pub(super) fn need(&self, blocks: RangeInclusive<u64>) -> bool {
+        let lacking = self.kept().check_blocks(blocks).err();
+        lacking.map(|lacking| self.lacking.get_or_init(|| lacking)).is_none()
+    }
+
     /// Returns the number that a tag stands for. Every block is final.
     pub(super) const fn resolve(&self, block: BlockNumberOrTag) -> u64 {
         match block {
@@ -49,11 +77,8 @@ impl Reading<'_> {
     /// Returns the state after a block.
     pub(super) fn state(&self, block: BlockId) -> Result<StateAt<'_>, Error> {
         let number = self.find(block).ok_or_else(|| Error::failed("header not found"))?;
-        let oldest = self.head.oldest_state;
-        if number < oldest {
-            return Err(Error::failed(format_args!(
-                "historical state of block {number} is not available: the oldest is {oldest}"
-            )));
+        if number < self.head.number {
+            self.kept().check_state(number)?;
         }
         let latest = self.vm.state(self.rows);
         Ok(if number == self.head.number { latest } else { latest.after(number) })

@@ -155,7 +155,8 @@ pub(super) fn transaction(reading: &Reading<'_>, params: &Params) -> Answer {
 }
 
 pub(super) fn block(reading: &Reading<'_>, params: &Params) -> Answer {
-    let header = SealedHeader::new(reading.header(params.required(0)?)?);
+    let header =
+        blocks::named(reading, params)?.ok_or_else(|| Error::failed("header not found"))?;
     let mut traces = Vec::new();
     let mut size = 0;
     replay(reading, &header, None, &params.optional(1)?.unwrap_or_default(), |tx_hash, trace| {

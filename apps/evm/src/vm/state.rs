@@ -72,8 +72,8 @@ impl<'a> StateAt<'a> {
     }
 
     pub(crate) fn account(&self, address: &Address) -> Account {
-        let value = self.get(&rows::account_key(address));
-        value.and_then(|value| alloy_rlp::decode_exact(value).ok()).unwrap_or(Account::EMPTY)
+        let key = rows::account_key(address);
+        self.get(&key).map_or(Account::EMPTY, |value| rows::decode(&key, &value))
     }
 
     pub(crate) fn slot(&self, address: &Address, slot: U256) -> U256 {
@@ -115,6 +115,11 @@ impl DatabaseRef for StateAt<'_> {
     }
 
     fn block_hash_ref(&self, number: u64) -> Result<B256, Infallible> {
-        Ok(rows::block_hash(self.rows, number).unwrap_or_default())
+        // The oldest state that a member keeps reaches further back than its headers.
+        let recorded = || {
+            let (contract, slot) = block_hash_slot(number);
+            self.past.map(|_| self.slot(&contract, slot).into())
+        };
+        Ok(rows::block_hash(self.rows, number).or_else(recorded).unwrap_or_default())
     }
 }

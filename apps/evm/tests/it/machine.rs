@@ -69,7 +69,7 @@ impl StateMachine for Recorded {
 
     fn end(&self, context: &Context<'_>, state: &mut State<'_>) {
         self.machine.end(&self.timed(context), state);
-        self.outcome.lock().expect("no panic holds it").rows = state.scan(&[]);
+        self.outcome.lock().expect("no panic holds it").rows = state.local().scan(&[]);
     }
 }
 

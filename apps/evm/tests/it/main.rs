@@ -1,7 +1,9 @@
 //! Tests of the chain: its state machine alone, and on real nodes over loopback.
 
 mod chain;
+mod genesis;
 mod governance;
+mod history;
 mod machine;
 mod otterscan;
 mod rpc;

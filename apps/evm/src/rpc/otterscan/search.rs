@@ -58,7 +58,11 @@ pub(in crate::rpc) fn by_nonce(reading: &Reading<'_>, params: &Params) -> Answer
     }
     let all = found.into_iter().flat_map(|number| rows::transactions(reading.rows, number));
     let mut sent = all.filter(|one| one.sender == sender).map(|one| one.transaction());
-    answer(sent.find(|one| one.envelope.nonce() == nonce).map(|one| one.hash))
+    let hash = sent.find(|one| one.envelope.nonce() == nonce).map(|one| one.hash);
+    if hash.is_none() && nonce < reading.vm.state(reading.rows).account(&sender).nonce {
+        reading.need(0..=reading.head.number);
+    }
+    answer(hash)
 }
 
 pub(in crate::rpc) fn search_before(reading: &Reading<'_>, params: &Params) -> Answer {
@@ -84,7 +88,17 @@ fn search(reading: &Reading<'_>, params: &Params, order: Order) -> Answer {
     let mut found = Vec::new();
     let mut bytes = 0;
     let is_exhausted = loop {
-        let Some((number, _)) = first(reading, &address, &left, order) else { break true };
+        let next = first(reading, &address, &left, order).map(|(number, _)| number);
+        let searched = match order {
+            Order::OldestFirst => left.start..=next.unwrap_or(u64::MAX),
+            Order::NewestFirst => next.unwrap_or(0)..=left.end.saturating_sub(1),
+        };
+        match reading.kept().check_blocks(searched) {
+            Err(lacking) if found.is_empty() => return Err(lacking.into()),
+            Err(_) => break false,
+            Ok(()) => {}
+        }
+        let Some(number) = next else { break true };
         if found.len() >= size || bytes > MAX_RESPONSE / 4 {
             break false;
         }
