@@ -63,6 +63,24 @@ impl NewChain {
     }
 }
 
+/// A request to found a chain from a genesis file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ChainImport {
+    /// The chain. Its parameters override the file's, and its balances add to them.
+    pub chain: NewChain,
+    /// The text of the file.
+    pub genesis: String,
+}
+
+impl ChainImport {
+    /// Returns a request.
+    pub const fn new(chain: NewChain, genesis: String) -> Self {
+        Self { chain, genesis }
+    }
+}
+
 /// A chain, as this node has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Chain {
@@ -85,6 +103,10 @@ pub struct Chain {
     pub governance: Option<ChainGovernance>,
     /// How long past state stays readable.
     pub history_seconds: u64,
+    /// The block from which this node has all blocks, receipts and logs.
+    pub oldest_block: Option<u64>,
+    /// The first block whose state this node has.
+    pub oldest_state: Option<u64>,
     /// The URL of its JSON-RPC at this node, if the node listens for that.
     pub rpc: Option<String>,
     /// The argument of viem's `defineChain`.

@@ -18,6 +18,8 @@ pub mod recovered;
 mod registry;
 mod routes;
 
+use std::sync::Arc;
+
 use aether_consensus::Options;
 use aether_node_frame::{
     feature::{Feature, Report, Startup, StopStage},
@@ -50,7 +52,7 @@ impl GroupsFeature {
     /// Reopens the node's groups, each with the first of `applications` that recognizes it.
     pub async fn open(
         start: &mut Startup<'_>,
-        applications: &'static [&'static dyn Application],
+        applications: Vec<Arc<dyn Application>>,
     ) -> anyhow::Result<Self> {
         let settings: config::Groups = start.settings.section()?;
         let options = Options { archives: settings.archive, ..Options::default() };

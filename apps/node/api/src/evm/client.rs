@@ -1,6 +1,10 @@
 //! Client methods for EVM chains.
 
-use super::{Chain, ChainProof, ChainVote, ChainVoted, NewChain};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{Chain, ChainImport, ChainProof, ChainVote, ChainVoted, NewChain};
 use crate::{
     client::{Client, ClientError, TIMEOUT},
     groups::{
@@ -9,10 +13,26 @@ use crate::{
     },
 };
 
+/// The time allowed for a request that carries a chain's whole state.
+const STATE_TIMEOUT: Duration = Duration::from_secs(1800);
+
 impl Client {
     /// Founds an EVM chain.
     pub async fn create_chain(&self, new: &NewChain) -> Result<Group, ClientError> {
         self.json(self.http.post(self.path(["v1", "chains"])?).json(new).timeout(TIMEOUT)).await
+    }
+
+    /// Founds an EVM chain from a genesis file.
+    pub async fn import_chain(&self, import: &ChainImport) -> Result<Group, ClientError> {
+        let request = self.http.post(self.path(["v1", "chain-imports"])?);
+        self.json(request.json(import).timeout(STATE_TIMEOUT)).await
+    }
+
+    /// Returns a genesis file with the state of an EVM chain.
+    pub async fn export_chain(&self, chain: &str, call: GroupCall) -> Result<Bytes, ClientError> {
+        let mut url = self.path(["v1", "chains", chain, "export"])?;
+        call.add_read_query(&mut url);
+        self.bytes(self.http.get(url).timeout(call.deadline + STATE_TIMEOUT)).await
     }
 
     /// Lists the node's EVM chains that have started.

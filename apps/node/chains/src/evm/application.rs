@@ -3,21 +3,29 @@
 use std::sync::Arc;
 
 use aether_consensus::{Group, Options};
-use aether_evm::{Chain, ChainConfig, ConfigError, Machine, Refusal, Rpc};
+use aether_evm::{Chain, ChainConfig, ConfigError, Machine, Refusal, Retention, Rpc};
 use aether_light::Genesis;
 use aether_mesh::Node;
 use aether_node_api::{
     errors::error_chain,
     replication::{ReplicationKind, kind::Kind},
 };
+use aether_node_frame::settings::{SettingsError, Sources};
 use futures::future::{BoxFuture, FutureExt as _};
 
+use super::config::EvmSettings;
 use crate::groups::{Application, ElectiveMember, GROUP, Member};
 
 pub(super) const CHAIN: Kind =
     Kind { id: ReplicationKind::Chain, command: "aether evm", path: "chains", ..GROUP };
 
-pub(crate) struct ChainApplication;
+pub(crate) struct ChainApplication(Retention);
+
+impl ChainApplication {
+    pub(crate) fn new(sources: &Sources) -> Result<Self, SettingsError> {
+        sources.section::<EvmSettings>()?.retention(sources).map(Self)
+    }
+}
 
 impl Application for ChainApplication {
     fn kind(&self) -> &'static Kind {
@@ -38,8 +46,9 @@ impl Application for ChainApplication {
         genesis: &'a Genesis,
         options: Options,
     ) -> BoxFuture<'a, Result<Arc<dyn Member>, String>> {
+        let retention = self.0;
         async move {
-            let chain = Chain::open(node, genesis, options).await;
+            let chain = Chain::open_keeping(node, genesis, options, retention).await;
             let chain = chain.map_err(|error| error_chain(&error))?;
             Ok(Arc::new(ChainMember(Rpc::new(chain))) as Arc<dyn Member>)
         }

@@ -12,7 +12,7 @@ use aether_node_frame::{
     settings::Flags,
     terminal::{Remote, time},
 };
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::ArgPredicate};
 
 use self::decisions::Policy;
 pub use self::decisions::Vote;
@@ -51,6 +51,16 @@ pub enum EvmCommand {
     Leave(LeaveArgs),
     #[command(flatten)]
     Recovery(Recovery),
+    /// Write all accounts, code, storage and settings to a genesis file
+    Export {
+        #[command(flatten)]
+        args: GroupCallArgs,
+        /// The file to write
+        file: PathBuf,
+        /// Write this node's state without asking the validators, if the chain has stopped
+        #[arg(long)]
+        local: bool,
+    },
     /// Write a proof of a balance, a slot or a receipt, which anyone with the ticket can verify
     Prove {
         #[command(flatten)]
@@ -80,14 +90,16 @@ pub(crate) struct Parameters {
     pub(super) fund: Vec<(Address, U256)>,
     /// The price of gas; in wei, or with a unit
     #[arg(long, value_name = "PRICE", default_value = "1gwei", value_parser = price)]
-    pub(super) gas_price: u64,
+    #[arg(default_value_if("genesis", ArgPredicate::IsPresent, None))]
+    pub(super) gas_price: Option<u64>,
     /// The gas limit of a block
-    #[arg(long, value_name = "GAS", default_value_t = 30_000_000)]
-    pub(super) gas_limit: u64,
+    #[arg(long, value_name = "GAS", default_value = "30000000")]
+    #[arg(default_value_if("genesis", ArgPredicate::IsPresent, None))]
+    pub(super) gas_limit: Option<u64>,
     /// The account or contract that may decide alone. Default: only the validators decide
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     pub(super) governor: Option<Address>,
-    /// How long past state stays readable
+    /// How long past state stays readable on nodes that don't set evm.keep_state
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time)]
     pub(super) history: Duration,
     #[command(flatten)]
@@ -100,8 +112,8 @@ pub(crate) struct Parameters {
 impl Parameters {
     /// Sets all but the balances.
     pub(super) fn configure(&self, config: &mut ChainConfig) {
-        config.gas_price = self.gas_price;
-        config.gas_limit = self.gas_limit;
+        config.gas_price = self.gas_price.unwrap_or(config.gas_price);
+        config.gas_limit = self.gas_limit.unwrap_or(config.gas_limit);
         config.governor = self.governor;
         config.history = self.history;
         config.rules = self.rules.unwrap_or(RULES);
@@ -120,6 +132,9 @@ pub struct Init {
     /// The id that transactions are signed for. Default: random
     #[arg(long, value_name = "ID")]
     pub(super) chain_id: Option<u64>,
+    /// Start from a genesis file of geth, Besu or `aether evm export`; flags override its settings
+    #[arg(long, value_name = "FILE")]
+    pub(super) genesis: Option<PathBuf>,
     #[command(flatten)]
     pub(super) parameters: Parameters,
 }

@@ -1,13 +1,14 @@
 //! `aether evm`.
 
 pub mod dev;
+mod genesis;
 mod proofs;
 mod votes;
 
 use std::time::Duration;
 
 use aether_evm::{U256, text::format_amount};
-use aether_node_api::evm::{Chain, NewChain};
+use aether_node_api::evm::{Chain, ChainImport, NewChain};
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, until_stopped};
 use serde_json::json;
 
@@ -43,6 +44,9 @@ async fn run(common: &Common, command: EvmCommand) -> anyhow::Result<()> {
             groups::run(common, Group::Recovery(args)).await
         }
         EvmCommand::Leave(args) => groups::run(common, Group::Leave(args)).await,
+        EvmCommand::Export { args, file, local } => {
+            genesis::export(common, &args, &file, local).await
+        }
         EvmCommand::Prove { args, of, file, slot } => {
             proofs::prove(common, &args, &of, slot.as_deref(), &file).await
         }
@@ -50,7 +54,10 @@ async fn run(common: &Common, command: EvmCommand) -> anyhow::Result<()> {
     }
 }
 
-async fn init(common: &Common, Init { new, chain_id, parameters }: Init) -> anyhow::Result<()> {
+async fn init(common: &Common, args: Init) -> anyhow::Result<()> {
+    let Init { new, chain_id, genesis, parameters } = args;
+    let file = genesis.as_deref().map(genesis::read).transpose()?;
+    let chain_id = chain_id.or_else(|| file.as_ref()?.chain_id());
     let node = Connected::new(common, &new.remote)?;
     let chain_id = chain_id.map_or_else(random_chain_id, Ok)?;
     let accounts = sum_balances(parameters.fund.into_iter().map(Ok)).map_err(anyhow::Error::msg)?;
@@ -58,15 +65,18 @@ async fn init(common: &Common, Init { new, chain_id, parameters }: Init) -> anyh
         group: new.group(),
         accounts: accounts.iter().map(|(who, wei)| (who.to_string(), wei.to_string())).collect(),
         chain_id: Some(chain_id),
-        gas_price: Some(parameters.gas_price),
-        gas_limit: Some(parameters.gas_limit),
+        gas_price: parameters.gas_price,
+        gas_limit: parameters.gas_limit,
         governor: parameters.governor.map(|governor| governor.to_string()),
         history_seconds: Some(parameters.history.as_secs()),
         rules: parameters.rules,
         decisions: parameters.policy.initial().iter().map(ToString::to_string).collect(),
         _non_exhaustive: (),
     };
-    let group = node.explain(node.client.create_chain(&request).await)?;
+    let group = node.explain(match file {
+        Some(file) => node.client.import_chain(&ChainImport::new(request, file.to_json())).await,
+        None => node.client.create_chain(&request).await,
+    })?;
     output::note(&format!("the chain id is {chain_id}"));
     print_ticket(common, &node, &group).await
 }
@@ -136,6 +146,9 @@ async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         ("governor", chain.governor.clone().unwrap_or("-".to_owned())),
     ] {
         table.add_row([name, &value]);
+    }
+    if let Some((block, state)) = chain.oldest_block.zip(chain.oldest_state) {
+        table.add_row(["this node has", &format!("blocks from {block}, state from {state}")]);
     }
     table.add_rows(chain.governance.iter().flat_map(votes::rows));
     Ok(output::line(&format!("{}\n\nFor viem:\ndefineChain({})", table.trim_fmt(), chain.viem))?)

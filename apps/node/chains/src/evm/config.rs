@@ -1,9 +1,9 @@
 //! Section `evm`, and the chains of section `cluster`.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
 use aether_evm::{
-    Address, ChainConfig, ConfigError, RULES, U256,
+    Address, ChainConfig, ConfigError, RULES, Retention, U256,
     text::{format_amount, parse_address, parse_amount},
 };
 use aether_node_frame::{
@@ -25,6 +25,8 @@ pub struct EvmSettings {
     pub(super) key: Option<PathBuf>,
     #[serde(deserialize_with = "values::word")]
     pub(super) hold_answers: bool,
+    keep_state: Option<String>,
+    keep_blocks: Option<String>,
 }
 
 impl Default for EvmSettings {
@@ -36,11 +38,30 @@ impl Default for EvmSettings {
             certificate: None,
             key: None,
             hold_answers: true,
+            keep_state: None,
+            keep_blocks: None,
         }
     }
 }
 
 impl EvmSettings {
+    pub(super) fn retention(&self, sources: &Sources) -> Result<Retention, SettingsError> {
+        let parse = |key, text: &Option<String>| match text.as_deref().map(str::trim) {
+            None => Ok(None),
+            Some(text) if text.eq_ignore_ascii_case("all") => Ok(Some(Duration::MAX)),
+            Some(text) => humantime::parse_duration(text).map(Some).map_err(|_| {
+                sources.invalid(key, format!("expected \"all\" or a time such as 30d: {text:?}"))
+            }),
+        };
+        let mut retention = Retention::default();
+        retention.state = parse("evm.keep_state", &self.keep_state)?;
+        retention.blocks = parse("evm.keep_blocks", &self.keep_blocks)?;
+        if retention.state.zip(retention.blocks).is_some_and(|(state, blocks)| state > blocks) {
+            return Err(sources.invalid("evm.keep_state", "must not exceed evm.keep_blocks"));
+        }
+        Ok(retention)
+    }
+
     pub(super) fn address(&self) -> Result<Option<SocketAddr>, String> {
         let parse = |text: &String| {
             let invalid = |_| format!("invalid address {text:?}: expected IP:PORT");
@@ -83,6 +104,18 @@ impl Section for EvmSettings {
              nonce. ethers reuses a nonce for that long.",
             "true",
         ),
+        key(
+            "evm.keep_state",
+            "How long this node keeps its chains' past state, for calls and traces; `all` for an \
+             archive. Default: each chain's `--history`.",
+            "\"7d\"",
+        ),
+        key(
+            "evm.keep_blocks",
+            "How long it keeps their blocks, transactions, receipts and logs: `all`, or a time \
+             such as `30d`. What no node keeps is lost.",
+            "\"all\"",
+        ),
     ];
 
     fn check(&self, sources: &Sources) -> Result<(), SettingsError> {
@@ -98,6 +131,7 @@ impl Section for EvmSettings {
                 format!("invalid origin {origin:?}: expected one such as https://app.example");
             return Err(sources.invalid("evm.origins", why));
         }
+        self.retention(sources)?;
         founded(sources).map(drop)
     }
 }

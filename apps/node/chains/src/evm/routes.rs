@@ -1,12 +1,13 @@
 //! Routes for EVM chains. They are joined like any other group.
 
+mod genesis;
 mod votes;
 
 use std::time::Duration;
 
 use aether_consensus::SubmitError;
 use aether_evm::{
-    ChainConfig, ChainError, MULTICALL3, RULES, Rpc,
+    ChainConfig, ChainError, GenesisFile, MULTICALL3, RULES, Rpc,
     proofs::Subject,
     text::{parse_address, parse_amount},
 };
@@ -47,6 +48,8 @@ pub(super) fn table() -> Routes {
         .reader(routes!(prove))
         .with(Role::Admin, Input::LARGE, routes!(create))
         .with(Role::Admin, Input::LARGE, routes!(votes::vote))
+        .with(Role::Admin, Input::up_to(genesis::MAX_IMPORT), routes!(genesis::import))
+        .reader(routes!(genesis::export))
         .pages("/explorer/evm", explorer::pages())
 }
 
@@ -65,19 +68,27 @@ async fn create(
     State(api): State<Api>,
     Json(new): Json<NewChain>,
 ) -> Result<(StatusCode, Json<Group>), Problem> {
-    let chain_id = new.chain_id.map_or_else(random_chain_id, Ok).map_err(invalid)?;
-    let mut config = ChainConfig::new(chain_id).with_rules(new.rules.unwrap_or(RULES));
-    config.decisions = votes::parse(&new.decisions)?;
+    found(&api.groups, &new.group, configure(&new, None)?.encode(), None).await
+}
+
+/// Returns a new chain's parameters: those of the request, or else of its file.
+fn configure(new: &NewChain, file: Option<&GenesisFile>) -> Result<ChainConfig, Problem> {
+    let chain_id = new.chain_id.or_else(|| file?.chain_id());
+    let chain_id = chain_id.map_or_else(random_chain_id, Ok).map_err(invalid)?;
+    let mut config = file.map_or_else(|| ChainConfig::new(chain_id), |file| file.config(chain_id));
+    config.rules = new.rules.unwrap_or(RULES);
+    config.decisions.extend(votes::parse(&new.decisions)?);
     let balance = |(address, wei): (&String, &String)| {
         Ok((parse_address(address)?, parse_amount(wei, "wei")?))
     };
     config.accounts = sum_balances(new.accounts.iter().map(balance)).map_err(invalid)?;
     config.gas_price = new.gas_price.unwrap_or(config.gas_price);
     config.gas_limit = new.gas_limit.unwrap_or(config.gas_limit);
-    config.governor = new.governor.as_deref().map(parse_address).transpose().map_err(invalid)?;
+    let governor = new.governor.as_deref().map(parse_address).transpose().map_err(invalid)?;
+    config.governor = governor.or(config.governor);
     config.history = new.history_seconds.map_or(config.history, Duration::from_secs);
     config.check().map_err(invalid)?;
-    found(&api.groups, &new.group, config.encode(), None).await
+    Ok(config)
 }
 
 /// Returns an id of 31 bits, which all tools take. It is above those of the well-known chains.
@@ -100,6 +111,7 @@ async fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain,
     let decided = decided.as_ref();
     let open = rpc.chain().open_votes().await.unwrap_or_default();
     let governor = decided.map_or(config.governor, |now| now.governor);
+    let (oldest_block, oldest_state) = rpc.chain().oldest_block_and_state().await.ok().unzip();
     Ok(Chain {
         viem: viem(name, config.chain_id, url.as_deref()),
         rpc: url,
@@ -112,6 +124,8 @@ async fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain,
         governor: governor.map(|governor| governor.to_string()),
         governance: decided.map(|now| votes::describe(now, &open)),
         history_seconds: config.history.as_secs(),
+        oldest_block,
+        oldest_state,
         _non_exhaustive: (),
     })
 }
@@ -200,6 +214,7 @@ struct ProofQuery {
     ),
     responses(
         (status = 200, body = ChainProof),
+        (status = 410, description = "This node doesn't keep the receipt.", body = Problem),
         (status = 422, description = "Invalid address, hash or slot.", body = Problem),
         (status = 504, description = "The validators didn't agree in time.", body = Problem),
     ))]
@@ -218,16 +233,18 @@ async fn prove(
     };
     let rpc = rpc_of(&find(&api.groups, Some(&chain)).await?)?;
     let proved = with_deadline(deadline_seconds, async {
-        let proof = rpc.chain().prove(subject).await.map_err(|error| match error {
-            ChainError::Member(error) => error,
-            _ => SubmitError::Expired,
-        });
-        Ok((proof?, rpc.chain().group().handovers().await?))
+        let proof = match rpc.chain().prove(subject).await {
+            Ok(proof) => Ok(proof),
+            Err(ChainError::NotKept(why)) => Err(Problem::new(StatusCode::GONE, why.to_string())),
+            Err(ChainError::Member(error)) => return Err(error),
+            Err(_) => return Err(SubmitError::Expired),
+        };
+        Ok((proof, rpc.chain().group().handovers().await?))
     });
     let (proof, handovers) = proved.await?;
     let missing =
         || Problem::new(StatusCode::NOT_FOUND, format!("transaction {of} is in no block"));
-    let proof = proof.ok_or_else(missing)?;
+    let proof = proof?.ok_or_else(missing)?;
     let row = ProofFile::new(Proved::Row { key: proof.key, proof: proof.row }, handovers);
     let inclusion = proof.inclusion.map(|inclusion| json!(inclusion));
     Ok(Json(ChainProof { row: BASE64.encode(&row.encode()), inclusion, _non_exhaustive: () }))

@@ -17,7 +17,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use super::Recoverable;
 
 /// A state machine that a group can run.
-pub trait Application: Sync {
+pub trait Application: Send + Sync {
     /// Returns the kind under which this application's groups appear in status reports.
     fn kind(&self) -> &'static Kind;
 

@@ -26,7 +26,7 @@ pub(super) enum State {
     /// The group has not started.
     Waiting,
     Open {
-        application: &'static dyn Application,
+        application: Arc<dyn Application>,
         member: Arc<dyn Member>,
         node: Node,
     },

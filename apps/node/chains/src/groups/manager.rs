@@ -43,7 +43,7 @@ struct Inner {
     /// The data folder.
     data: PathBuf,
     options: Options,
-    applications: &'static [&'static dyn Application],
+    applications: Vec<Arc<dyn Application>>,
     memberships: Memberships,
     /// The groups that have started, by [key](Membership::key).
     states: Arc<Mutex<BTreeMap<Hash, State>>>,
@@ -62,7 +62,7 @@ impl Groups {
         node: &Node,
         data: PathBuf,
         options: Options,
-        applications: &'static [&'static dyn Application],
+        applications: Vec<Arc<dyn Application>>,
     ) -> Result<Self, GroupsError> {
         let memberships = Memberships::open(node).await?;
         let groups = Self(Arc::new(Inner {
@@ -252,8 +252,8 @@ impl Groups {
     }
 
     /// Returns the application that the `application` field of a genesis identifies.
-    fn application(&self, bytes: &[u8]) -> Option<&'static dyn Application> {
-        self.0.applications.iter().copied().find(|application| application.recognizes(bytes))
+    fn application(&self, bytes: &[u8]) -> Option<Arc<dyn Application>> {
+        self.0.applications.iter().find(|application| application.recognizes(bytes)).cloned()
     }
 
     /// Advances the validator elections of all open groups.
