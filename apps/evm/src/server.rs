@@ -1,11 +1,10 @@
 //! JSON-RPC over HTTP and WebSocket, on one port.
 
-mod guard;
 mod socket;
 
 use std::{convert::Infallible, fmt, sync::Arc, time::Duration};
 
-use aether_listener::{Accepted, Listener, Stop, Tls};
+use aether_listener::{Accepted, Listener, Stop, Tls, http::Guard};
 use axum::{
     body::{Body, to_bytes},
     extract::{FromRequestParts as _, Request, WebSocketUpgrade, ws::WebSocket},
@@ -22,7 +21,6 @@ use tokio::{
     time::timeout,
 };
 
-use self::guard::Guard;
 use crate::rpc::{self, Rpc};
 
 /// The maximum size of a request or a batch, as in geth.
@@ -146,7 +144,7 @@ impl Server {
         request: Request<Incoming>,
         upgrades: mpsc::Sender<(WebSocket, Rpc)>,
     ) -> Response {
-        if let Err(why) = self.guard.check(request.headers(), request.uri()) {
+        if let Err(why) = self.guard.check("evm.", request.headers(), request.uri()) {
             return (StatusCode::FORBIDDEN, why).into_response();
         }
         let origin = request.headers().get(header::ORIGIN).cloned();

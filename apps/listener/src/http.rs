@@ -1,5 +1,7 @@
 //! Shared code for HTTP/1.1 and HTTP/2 servers.
 
+mod guard;
+
 use std::{
     pin::{Pin, pin},
     time::Duration,
@@ -10,6 +12,8 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
     server::conn::auto::Builder,
 };
+
+pub use self::guard::Guard;
 
 /// Timeout for reading an HTTP/1.1 request head, including idle time before the request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);

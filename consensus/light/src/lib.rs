@@ -20,6 +20,7 @@
 //! - [`Checkpoint`]: the blocks and recoveries that a ticket vouches for.
 //! - [`Evidence`]: two conflicting votes by one validator.
 //! - [`LightClient`]: follows certificates from epoch to epoch.
+//! - [`ProofFile`]: a proof with the handovers that lead to it, as nodes serve it.
 //!
 //! All encodings are stable, canonical, and versioned by their hash domains: changing any byte
 //! either fails decoding or changes the hash.
@@ -32,6 +33,7 @@ mod group;
 mod handover;
 mod header;
 mod proof;
+mod proof_file;
 pub mod sparse;
 mod state;
 mod validators;
@@ -46,6 +48,7 @@ pub use self::{
     handover::Handover,
     header::{Applied, Header, HeaderError, Inclusion},
     proof::{Finality, Proof, ProofError},
+    proof_file::{ProofFile, ProofFileError, Proved},
     state::{RowProof, StateRoot},
     validators::{Validator, Validators, ValidatorsError},
     vote::{Choice, SignedVote, Strict, Verify, Vote},

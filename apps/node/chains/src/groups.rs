@@ -12,7 +12,6 @@ mod error;
 mod founded;
 mod health;
 mod manager;
-mod proof;
 mod recoverable;
 pub mod recovered;
 mod registry;
@@ -21,6 +20,7 @@ mod routes;
 use std::sync::Arc;
 
 use aether_consensus::Options;
+pub(crate) use aether_light::{ProofFile, Proved};
 use aether_node_frame::{
     feature::{Feature, Report, Startup, StopStage},
     replication::Replicated,
@@ -35,7 +35,6 @@ pub(crate) use self::{
     dev::DevFolder,
     entry::GroupEntry,
     health::GROUP,
-    proof::{ProofFile, Proved},
     recoverable::Recoverable,
     registry::RegistryApplication,
     routes::{archive::octets, found, items::with_deadline, submit_problem},

@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 
 use super::trust::Trusted;
 use crate::groups::{
+    ProofFile, Proved,
     cli::{GroupArgs, GroupCallArgs, Position, TrustArgs},
-    proof::{ProofFile, Proved},
 };
 
 pub(super) async fn prove(

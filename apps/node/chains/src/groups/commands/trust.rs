@@ -6,7 +6,7 @@ use aether_light::{Checkpoint, Genesis, Header, LightError};
 use aether_node_frame::terminal::{Common, Connected, Remote, output, read_ticket};
 use anyhow::{Context as _, bail, ensure};
 
-use crate::groups::{cli::TrustArgs, proof::ProofFile};
+use crate::groups::{ProofFile, cli::TrustArgs};
 
 /// What a ticket vouches for.
 pub(crate) struct Trusted {

@@ -25,10 +25,7 @@ use super::{
     items::{ReadQuery, read_state},
     submit_problem,
 };
-use crate::groups::{
-    Api,
-    proof::{ProofFile, Proved},
-};
+use crate::groups::{Api, ProofFile, Proved};
 
 /// Time allowed for a finalized block to reach the disk.
 const PERSIST_TIMEOUT: Duration = Duration::from_secs(1);

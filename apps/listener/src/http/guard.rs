@@ -5,12 +5,16 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use axum::http::{HeaderMap, Uri, header, uri::Authority};
+use hyper::{HeaderMap, Uri, header, http::uri::Authority};
 
+/// Refuses web pages, unless they come from this machine, a browser extension or a listed origin.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Guard {
-    pub(super) hosts: Arc<[String]>,
-    pub(super) origins: Arc<[String]>,
+#[non_exhaustive]
+pub struct Guard {
+    /// The server's names besides `localhost` and IP addresses, or `*` for any.
+    pub hosts: Arc<[String]>,
+    /// Origins such as `https://app.example`, or `*` for any.
+    pub origins: Arc<[String]>,
 }
 
 fn is_listed(list: &[String], text: &str) -> bool {
@@ -26,12 +30,16 @@ fn is_localhost(host: &str) -> bool {
 }
 
 impl Guard {
-    pub(super) fn check(&self, headers: &HeaderMap, uri: &Uri) -> Result<(), String> {
+    /// Checks a request.
+    ///
+    /// # Errors
+    /// Returns a line for the client. It names the list to add to, after `section`, such as `evm.`.
+    pub fn check(&self, section: &str, headers: &HeaderMap, uri: &Uri) -> Result<(), String> {
         let named = headers.get(header::HOST).and_then(|host| host.as_bytes().try_into().ok());
         let authority: Option<Authority> = uri.authority().cloned().or(named);
         let host = authority.as_ref().map_or("", Authority::host);
         if !is_localhost(host) && address(host).is_none() && !is_listed(&self.hosts, host) {
-            return Err(format!("host {host:?} is not allowed: add it to evm.hosts\n"));
+            return Err(format!("host {host:?} is not allowed: add it to {section}hosts\n"));
         }
         let Some(origin) = headers.get(header::ORIGIN) else { return Ok(()) };
         let origin = origin.to_str().unwrap_or_default();
@@ -43,7 +51,7 @@ impl Guard {
         });
         match is_near || is_listed(&self.origins, origin) {
             true => Ok(()),
-            false => Err(format!("origin {origin:?} is not allowed: add it to evm.origins\n")),
+            false => Err(format!("origin {origin:?} is not allowed: add it to {section}origins\n")),
         }
     }
 }
@@ -60,7 +68,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert(header::HOST, host.parse().unwrap());
         headers.extend(origin.map(|origin| (header::ORIGIN, origin.parse().unwrap())));
-        guard.check(&headers, &Uri::from_static("/")).is_ok()
+        guard.check("evm.", &headers, &Uri::from_static("/")).is_ok()
     }
 
     #[test]

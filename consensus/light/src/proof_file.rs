@@ -4,9 +4,16 @@
 use std::time::Duration;
 
 use aether_core::wire::{Reader, WireError, Writer};
-use aether_light::{
-    Checkpoint, Finality, Genesis, Handover, Header, LightClient, LightError, Proof, ProofError,
-    RowProof, Validators,
+
+use crate::{
+    checkpoint::Checkpoint,
+    client::{LightClient, LightError},
+    group::Genesis,
+    handover::Handover,
+    header::Header,
+    proof::{Finality, Proof, ProofError},
+    state::RowProof,
+    validators::Validators,
 };
 
 const MAGIC: &[u8; 13] = b"aether proof\n";
@@ -17,15 +24,22 @@ const ROW: u8 = 2;
 
 /// The subject of a proof.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Proved {
+#[non_exhaustive]
+pub enum Proved {
     /// The finality of an item.
     Item(Proof),
     /// The value of a state row.
-    Row { key: Vec<u8>, proof: RowProof },
+    Row {
+        /// The row's key.
+        key: Vec<u8>,
+        /// The proof of its value, or of its absence.
+        proof: RowProof,
+    },
 }
 
 impl Proved {
-    pub(super) const fn finality(&self) -> &Finality {
+    /// Returns the proof that the block is final.
+    pub const fn finality(&self) -> &Finality {
         match self {
             Self::Item(proof) => &proof.finality,
             Self::Row { proof, .. } => &proof.finality,
@@ -47,14 +61,15 @@ impl Proved {
 ///
 /// Integers are big endian.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ProofFile {
+pub struct ProofFile {
     handovers: Vec<Handover>,
-    pub(crate) proved: Proved,
+    /// What is proved, once the file has been [verified](Self::verify).
+    pub proved: Proved,
 }
 
 impl ProofFile {
     /// Bundles a proof with the validator set handovers that are needed to verify it.
-    pub(crate) fn new(proved: Proved, handovers: impl IntoIterator<Item = Handover>) -> Self {
+    pub fn new(proved: Proved, handovers: impl IntoIterator<Item = Handover>) -> Self {
         let epoch = proved.finality().finalization.vote().epoch;
         let before = handovers.into_iter().take_while(|handover| handover.header.epoch < epoch);
         Self { handovers: before.collect(), proved }
@@ -64,7 +79,13 @@ impl ProofFile {
     ///
     /// Trusts a quorum of the validators of the checkpoint's epoch and of each later one, no matter
     /// how old the checkpoint is.
-    pub(crate) fn verify(
+    ///
+    /// # Errors
+    /// A handover or the proof is invalid.
+    ///
+    /// # Panics
+    /// If the genesis is out of bounds, which no decoded one is.
+    pub fn verify(
         &self,
         genesis: &Genesis,
         checkpoint: &Checkpoint,
@@ -82,11 +103,7 @@ impl ProofFile {
     }
 
     /// Returns the validators of an epoch, which must not be later than the proof's epoch.
-    pub(super) fn validators<'a>(
-        &'a self,
-        genesis: &'a Genesis,
-        epoch: u64,
-    ) -> Option<&'a Validators> {
+    pub fn validators<'a>(&'a self, genesis: &'a Genesis, epoch: u64) -> Option<&'a Validators> {
         match usize::try_from(epoch).ok()?.checked_sub(1) {
             None => Some(&genesis.validators),
             Some(before) => self.handovers.get(before).map(|handover| &handover.next),
@@ -94,7 +111,7 @@ impl ProofFile {
     }
 
     /// Returns the encoding described in the table above.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         let what = if matches!(self.proved, Proved::Item(_)) { ITEM } else { ROW };
         writer.array(MAGIC).u8(what);
@@ -110,7 +127,10 @@ impl ProofFile {
     }
 
     /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ProofFileError> {
+    ///
+    /// # Errors
+    /// The input is malformed, or comes from a newer release.
+    pub fn decode(bytes: &[u8]) -> Result<Self, ProofFileError> {
         let mut reader = Reader::new(bytes);
         if reader.array().ok() != Some(*MAGIC) {
             return Err(ProofFileError::BadMagic);
@@ -135,13 +155,18 @@ impl ProofFile {
 
 /// An error decoding a proof file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ProofFileError {
+#[non_exhaustive]
+pub enum ProofFileError {
+    /// The input is something else.
     #[error("not a proof file from `aether group prove` or `aether ledger prove`")]
     BadMagic,
+    /// The kind is unknown.
     #[error("unsupported kind of proof: upgrade to a newer release")]
     UnknownKind,
+    /// The proof is malformed.
     #[error("the proof file is corrupt: get a new copy")]
     Damaged(#[from] ProofError),
+    /// The input ends early.
     #[error("the proof file is truncated: get a new copy")]
     Truncated(#[from] WireError),
 }
@@ -149,9 +174,9 @@ pub(crate) enum ProofFileError {
 #[cfg(test)]
 mod tests {
     use aether_core::{Hash, MeshId, SecretKey, merkle};
-    use aether_light::{Applied, Certificate, Choice, GroupId, Inclusion, Validator, Vote};
 
     use super::*;
+    use crate::{Applied, Certificate, Choice, GroupId, Inclusion, Validator, Vote};
 
     fn key(epoch: u8) -> SecretKey {
         SecretKey::from_bytes([epoch + 1; 32])
