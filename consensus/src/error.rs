@@ -184,6 +184,9 @@ pub enum SubmitError {
          the others, or see `aether group admit --help` and `aether group recover --help`"
     )]
     Unadmitted,
+    /// This member lacks final blocks, so its answer would be out of date.
+    #[error("this node is still catching up with its group: try again later, or ask another node")]
+    Behind,
 }
 
 /// Returns the text of a caught panic.

@@ -90,6 +90,7 @@
 //! | `founding` | agreeing on a genesis, tickets, the node's list of groups |
 //! | `recovery` | going on without a quorum, checkpoints in tickets, discarding a copy |
 //! | `group` | the handle, its task, the vote log and links to other members |
+//! | `sharing` | passing waiting transactions between the members' mempools, and storing them |
 //! | `raft` | groups whose members only crash: protocol, storage, links, handle |
 //! | `repaired` | preparing a store that was copied from a damaged one |
 //! | `restored` | preparing a store that comes from a backup |
@@ -106,6 +107,7 @@ mod founding;
 mod light;
 pub mod proto;
 pub mod raft;
+pub mod sharing;
 mod simplex;
 mod snapshots;
 

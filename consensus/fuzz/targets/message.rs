@@ -5,6 +5,7 @@
 use aether_consensus::proto::{
     barriers, compact::Compact, comparison::Report, elections::Elections, message::Message,
 };
+use aether_consensus::sharing::proto::Frame;
 use aether_core::Hash;
 use aether_light::GroupId;
 use libfuzzer_sys::fuzz_target;
@@ -23,6 +24,9 @@ fuzz_target!(|data: &[u8]| {
     }
     if let Ok(Some(message)) = barriers::Message::decode(data) {
         assert_eq!(message.encode(), data);
+    }
+    if let Ok(Some(frame)) = Frame::decode(data) {
+        assert_eq!(frame.encode(), data);
     }
     let _ = Elections::decode(data);
 });

@@ -3,7 +3,7 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU8, Ordering::Relaxed},
     },
 };
@@ -14,6 +14,7 @@ use aether_mesh::{
     Node, Running,
     traces::{Span, SpanKind},
 };
+use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
@@ -76,7 +77,9 @@ pub struct Group<S: StateMachine> {
     pub(super) lone_height: LoneHeight,
     pub(super) split: watch::Receiver<Split>,
     /// The id that members link by: see [`Anchor::link_id`].
-    pub(super) link_id: GroupId,
+    pub(crate) link_id: GroupId,
+    /// The node, until the member stops. A handle must not hold on to its store.
+    pub(crate) beside: Weak<Node>,
     pub(super) exit: Arc<Exit>,
     /// The number of commands sent, modulo 256.
     sent: Arc<AtomicU8>,
@@ -94,6 +97,7 @@ impl<S: StateMachine> Clone for Group<S> {
             lone_height: self.lone_height.clone(),
             split: self.split.clone(),
             link_id: self.link_id,
+            beside: self.beside.clone(),
             exit: self.exit.clone(),
             sent: self.sent.clone(),
         }
@@ -155,7 +159,9 @@ impl<S: StateMachine> Group<S> {
             task::start(node, genesis.clone(), machine, options, anchor, receiver).await?;
         let surveyor = Surveyor::new(node, id, &requests);
         let split = surveyor.split.subscribe();
-        surveyor.spawn(questions, Box::pin(exit.clone().ended()));
+        let kept = Arc::new(node.beside());
+        let beside = Arc::downgrade(&kept);
+        surveyor.spawn(questions, Box::pin(exit.clone().ended().map(move |()| drop(kept))));
         let (genesis, key) = (Arc::new(genesis.clone()), Arc::new(node.secret_key().clone()));
         let sent = Arc::default();
         Ok(Self {
@@ -168,6 +174,7 @@ impl<S: StateMachine> Group<S> {
             lone_height,
             split,
             link_id,
+            beside,
             exit,
             sent,
         })

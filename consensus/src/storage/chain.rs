@@ -24,6 +24,7 @@
 //! | 14 | empty: this validator has lost its disk, and joined again by the first ticket |
 //! | 15 | the keys of the members that a validator which decides alone hears before it votes |
 //! | 20, key | a [local row](crate::LocalRows) of the application |
+//! | 32, number (8), id (32) | a transaction that a mempool shares; it is never wiped |
 //!
 //! Integers are big endian. The blocks finalized by one certificate are written together with all
 //! rows that they change.
@@ -74,6 +75,7 @@ pub(crate) const ANCHOR: u8 = 16;
 const REJOINED: u8 = 14;
 const COMPANIONS: u8 = 15;
 pub(crate) const LOCAL: u8 = 20;
+pub(crate) const SHARED: u8 = 32;
 
 /// The target number of blocks per chunk. A chunk extends to the next certificate.
 const CHUNK_BLOCKS: usize = 64;

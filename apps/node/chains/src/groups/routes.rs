@@ -241,9 +241,10 @@ pub(crate) fn submit_problem(error: SubmitError) -> Problem {
         SubmitError::Expired | SubmitError::UnknownGroup { .. } | SubmitError::ReplyLost => {
             StatusCode::GATEWAY_TIMEOUT
         }
-        SubmitError::Busy | SubmitError::Halted { .. } | SubmitError::Unadmitted => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
+        SubmitError::Busy
+        | SubmitError::Behind
+        | SubmitError::Halted { .. }
+        | SubmitError::Unadmitted => StatusCode::SERVICE_UNAVAILABLE,
         SubmitError::Closed => StatusCode::CONFLICT,
         SubmitError::Read { .. } | SubmitError::Panicked { .. } => {
             StatusCode::INTERNAL_SERVER_ERROR
