@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use aether_consensus::{Genesis, Group, OpenError, Options, SubmitError};
+use aether_consensus::{Genesis, Group, OpenError, Options, SubmitError, sharing::SharingTask};
 use aether_mesh::Node;
 use alloy_primitives::Bytes;
 use futures::future::BoxFuture;
@@ -114,13 +114,13 @@ impl Chain {
                 Ok(_) | Err(SubmitError::Halted { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
-            let mempool = Arc::new(Mempool::new(Arc::clone(&vm)));
+            let (mempool, sharing) = Mempool::open(Arc::clone(&vm), publisher.clone()).await?;
             let mut tasks = JoinSet::new();
             if let Some(first) = vm.config.import {
                 let staged = Staged::open(node.store(), &genesis.name, first)?;
                 tasks.spawn(staged.feed(publisher.group.clone()));
             }
-            tasks.spawn(run(publisher.clone(), Arc::clone(&mempool)));
+            tasks.spawn(run(publisher.clone(), Arc::clone(&mempool), sharing));
             Ok(Self { vm, publisher, mempool, voting: Arc::default(), _tasks: Arc::new(tasks) })
         })
     }
@@ -154,8 +154,8 @@ impl Chain {
 
     /// Adds signed transactions to this node's mempool, and returns a result for each.
     ///
-    /// **Consistency.** The mempool is in memory and on this node only. A transaction is durable
-    /// and final once [`Pending::wait`] has returned `Ok`.
+    /// **Consistency.** A transaction is stored and known to other nodes after [`Pending::share`].
+    /// It is final once [`Pending::wait`] has returned `Ok`.
     ///
     /// # Errors
     /// The chain has not started, or the member has stopped.
@@ -188,10 +188,10 @@ impl Chain {
 }
 
 /// Runs the member's background work until it stops.
-async fn run(publisher: Publisher, mempool: Arc<Mempool>) {
+async fn run(publisher: Publisher, mempool: Arc<Mempool>, sharing: SharingTask) {
     tokio::select! {
         () = publisher.clone().run() => {}
-        () = mempool.run(&publisher) => {}
+        () = mempool.run(sharing) => {}
         () = tick(&publisher) => {}
     }
     mempool.clear();

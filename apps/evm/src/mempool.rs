@@ -1,191 +1,235 @@
-//! A node's transactions that are not in a block yet.
+//! The transactions that are not in a block yet.
 //!
-//! One task hands them to the group in waves: as many as a block has gas for, in order of arrival.
-//! The next wave waits for the outcome of the last, which keeps each sender's nonces in order.
+//! A client's transaction goes to the group in the next wave. Only one that has to wait is
+//! [shared](aether_consensus::sharing) with the other nodes.
 
+mod holds;
+mod peers;
+mod pending;
 mod queue;
+mod task;
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
+use std::sync::{
+    Arc, Mutex, MutexGuard,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use aether_consensus::SubmitError;
+use aether_consensus::{
+    Freshness, SubmitError,
+    sharing::{Event, Sharing, SharingTask},
+};
 use alloy_consensus::Transaction as _;
 use alloy_primitives::{Address, B256, Bytes};
-use tokio::{
-    sync::{Notify, Semaphore, oneshot},
-    time::{sleep, sleep_until},
-};
+use tokio::sync::{Notify, Semaphore};
 
-use self::queue::{Outcome, Queue};
+pub use self::pending::Pending;
+pub(crate) use self::{holds::HOLD, pending::Fate};
+use self::{holds::Holds, queue::Queue};
 use crate::{
-    env::{now, wall},
-    machine::Command,
+    env::wall,
     refusal::Refusal,
-    snapshot::{Publisher, Snapshot},
+    snapshot::{Known, Publisher, Snapshot},
     transaction::Transaction,
     vm::Vm,
 };
 
-/// After a wave of this many transactions, the next starts no sooner than [`BUSY_INTERVAL`] after
-/// it. Fewer and larger blocks cost less, also for indexers that fetch each one.
-const BUSY_WAVE: usize = 32;
-const BUSY_INTERVAL: Duration = Duration::from_millis(50);
-/// The pause after the group has not taken a wave.
-const RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// A transaction that a node's mempool has taken. Dropping this doesn't cancel it.
-#[derive(Debug)]
-pub struct Pending {
-    hash: B256,
-    pub(crate) sender: Address,
-    pub(crate) is_behind_gap: bool,
-    outcome: oneshot::Receiver<Outcome>,
-}
-
-impl Pending {
-    /// Returns the transaction's hash.
-    pub const fn hash(&self) -> B256 {
-        self.hash
-    }
-
-    /// Waits until the transaction is in a block that this node serves. `None` if the node no
-    /// longer tracks it, since it was replaced or the member stopped.
-    pub async fn wait(self) -> Option<Result<(), Refusal>> {
-        self.outcome.await.ok()
-    }
-}
+/// A valid transaction with its sender's nonce, or why it is invalid.
+type Checked = Result<(Arc<Transaction>, u64), Refusal>;
 
 #[derive(Debug)]
 pub(crate) struct Mempool {
     vm: Arc<Vm>,
+    publisher: Publisher,
+    pub(crate) sharing: Sharing,
+    pub(crate) holds: Holds,
     queue: Mutex<Queue>,
-    arrived: Notify,
+    /// Signals that a transaction may have become ready.
+    changed: Notify,
+    is_paused: AtomicBool,
     /// Turns to check transactions. The group's own checks need threads too.
     checks: Arc<Semaphore>,
 }
 
 impl Mempool {
-    pub(crate) fn new(vm: Arc<Vm>) -> Self {
+    /// Returns the mempool, and the task to [run](Self::run) it with.
+    pub(crate) async fn open(
+        vm: Arc<Vm>,
+        publisher: Publisher,
+    ) -> Result<(Arc<Self>, SharingTask), SubmitError> {
+        let (sharing, task) = Sharing::open(&publisher.group).await?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let checks = Arc::new(Semaphore::new(cores));
-        Self { vm, queue: Mutex::default(), arrived: Notify::new(), checks }
+        let mempool = Self {
+            vm,
+            publisher,
+            sharing,
+            holds: Holds::default(),
+            queue: Mutex::default(),
+            changed: Notify::new(),
+            is_paused: AtomicBool::new(false),
+            checks: Arc::new(Semaphore::new(cores)),
+        };
+        Ok((Arc::new(mempool), task))
     }
 
     pub(crate) fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().expect("no panic holds the lock")
     }
 
-    /// Checks transactions against a snapshot, and queues those that are valid.
+    /// Changes the queue, and stops sharing what has left it.
+    fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
+        let mut queue = self.queue();
+        let result = change(&mut queue);
+        for hash in std::mem::take(&mut queue.left) {
+            if self.sharing.has(&hash.0) && queue.get(&hash).is_none() {
+                self.sharing.forget(&hash.0);
+            }
+        }
+        self.sharing.count(Event::Dropped, std::mem::take(&mut queue.dropped));
+        self.changed.notify_one();
+        result
+    }
+
+    /// Like [`add`](Self::add), and begins to share the transactions behind a gap.
     pub(crate) async fn submit(
-        &self,
+        self: &Arc<Self>,
         snapshot: &Snapshot,
         transactions: Vec<Bytes>,
     ) -> Result<Vec<Result<Pending, Refusal>>, SubmitError> {
+        let added = self.add(snapshot, transactions).await?;
+        let gapped = added.iter().flatten().filter(|pending| pending.is_behind_gap);
+        self.share(gapped.map(Pending::hash));
+        Ok(added)
+    }
+
+    /// Checks a client's transactions, and queues those that are valid.
+    pub(crate) async fn add(
+        self: &Arc<Self>,
+        snapshot: &Snapshot,
+        transactions: Vec<Bytes>,
+    ) -> Result<Vec<Result<Pending, Refusal>>, SubmitError> {
+        let checked = self.check(snapshot, transactions).await?;
+        let time = wall();
+        let added = self.change(|queue| {
+            let insert = |checked: Checked| {
+                let (transaction, next) = checked?;
+                let Transaction { hash, sender, .. } = *transaction;
+                let is_copy = self.sharing.has(&hash.0);
+                let outcome = Some(queue.insert(transaction, next, time)?);
+                let mempool = Arc::downgrade(self);
+                Ok(Pending { hash, sender, is_behind_gap: false, is_copy, outcome, mempool })
+            };
+            let mut added: Vec<Result<_, Refusal>> = checked.into_iter().map(insert).collect();
+            // A later transaction of the same batch may have closed a gap.
+            for pending in added.iter_mut().flatten() {
+                pending.is_behind_gap = queue.is_behind_gap(&pending.hash);
+            }
+            added
+        });
+        let accepted = added.iter().flatten().count();
+        self.sharing.count(Event::Accepted, accepted);
+        self.sharing.count(Event::Refused, added.len() - accepted);
+        // So may a block that came during the check.
+        let gapped = added.iter().flatten().filter(|pending| pending.is_behind_gap);
+        let senders = gapped.map(|pending| pending.sender).collect();
+        self.refresh(senders).await;
+        Ok(added)
+    }
+
+    /// Checks transactions. Funds or permission may be in a block that only other nodes have yet,
+    /// so such a refusal is checked again in the current state.
+    async fn check(
+        &self,
+        snapshot: &Snapshot,
+        transactions: Vec<Bytes>,
+    ) -> Result<Vec<Checked>, SubmitError> {
+        let transactions: Arc<[Bytes]> = transactions.into();
+        let checked = self.check_in(snapshot, Arc::clone(&transactions)).await?;
+        let is_sure = |one: &Checked| matches!(one, Ok(_) | Err(Refusal::NonceTooLow { .. }));
+        if checked.iter().all(is_sure) {
+            return Ok(checked);
+        }
+        self.publisher.publish(self.barrier().await?.unwrap_or(0)).await?;
+        match self.publisher.latest().filter(|latest| latest.head.hash != snapshot.head.hash) {
+            Some(latest) => self.check_in(&latest, transactions).await,
+            None => Ok(checked),
+        }
+    }
+
+    async fn check_in(
+        &self,
+        snapshot: &Snapshot,
+        transactions: Arc<[Bytes]>,
+    ) -> Result<Vec<Checked>, SubmitError> {
         let vm = Arc::clone(&self.vm);
         let turn = Arc::clone(&self.checks).acquire_owned().await;
         let checked = snapshot.read(move |rows| {
             let _turn = turn;
-            transactions.into_iter().map(|raw| vm.admit(rows, raw)).collect::<Vec<_>>()
+            transactions.iter().map(|raw| vm.admit(rows, raw.clone())).collect()
         });
-        let checked = checked.await?;
-        let mut queue = self.queue();
-        let time = wall();
-        let mut insert = |(transaction, next): (Arc<Transaction>, u64)| {
-            Ok((queue.insert(Arc::clone(&transaction), next, time)?, transaction))
-        };
-        let inserted: Vec<_> = checked.into_iter().map(|checked| insert(checked?)).collect();
-        self.arrived.notify_one();
-        // A later transaction of the same batch may have closed a gap.
-        let pending = |(outcome, transaction): (_, Arc<Transaction>)| {
-            let Transaction { hash, sender, ref envelope, .. } = *transaction;
-            let is_behind_gap = queue.next_nonce(&sender) < Some(envelope.nonce());
-            Pending { hash, sender, is_behind_gap, outcome }
-        };
-        Ok(inserted.into_iter().map(|inserted| inserted.map(pending)).collect())
+        checked.await
     }
 
-    /// Drops all transactions, which ends the waits for them.
-    pub(crate) fn clear(&self) {
-        *self.queue() = Queue::default();
-    }
-
-    /// Sends waves until the future is dropped.
-    pub(crate) async fn run(&self, publisher: &Publisher) {
-        let mut heads = publisher.watch();
-        loop {
-            heads.mark_unchanged();
-            self.close_gaps(publisher).await;
-            let gas_limit = publisher.latest().map_or(0, |latest| latest.settings.gas_limit);
-            let wave = self.queue().wave(gas_limit);
-            if wave.is_empty() {
-                tokio::select! {
-                    () = self.arrived.notified() => {}
-                    _ = heads.changed() => {}
-                }
-                continue;
-            }
-            let started = now();
-            if !self.send(publisher, &wave).await {
-                sleep(RETRY_DELAY).await;
-            } else if wave.len() >= BUSY_WAVE {
-                sleep_until(started + BUSY_INTERVAL).await;
-            }
+    /// Returns a height of the group that includes all that was final anywhere before the call, or
+    /// `None` if no quorum answers.
+    pub(crate) async fn barrier(&self) -> Result<Option<u64>, SubmitError> {
+        let barrier = self.publisher.group.barrier().await?;
+        match barrier.freshness {
+            Freshness::Current => Ok(Some(barrier.height)),
+            Freshness::CutOff => Ok(None),
+            _ => Err(SubmitError::Behind),
         }
     }
 
-    /// Reads the nonces of the senders that wait behind a gap, which another node may have filled.
-    async fn close_gaps(&self, publisher: &Publisher) {
-        let senders = self.queue().expire_gapped(wall());
-        let Some(snapshot) = publisher.latest().filter(|_| !senders.is_empty()) else { return };
+    /// Returns the latest snapshot, once there is one.
+    async fn snapshot(&self) -> Result<Snapshot, SubmitError> {
+        let mut heads = self.publisher.watch();
+        let known = heads.wait_for(|known| known.has(0)).await;
+        match known.as_deref() {
+            Ok(Known::Latest(snapshot)) => Ok(snapshot.clone()),
+            Ok(Known::Stopped(error)) => Err(error.clone()),
+            _ => Err(SubmitError::Closed),
+        }
+    }
+
+    /// Reads the nonces of senders, whose transactions other nodes may have submitted.
+    async fn refresh(&self, mut senders: Vec<Address>) {
+        senders.sort_unstable();
+        senders.dedup();
+        let Some(snapshot) = self.publisher.latest().filter(|_| !senders.is_empty()) else {
+            return;
+        };
         let vm = Arc::clone(&self.vm);
         let nonces = snapshot.read(move |rows| {
             let nonce = |sender| (sender, vm.state(rows).account(&sender).nonce);
             senders.into_iter().map(nonce).collect::<Vec<_>>()
         });
         let Ok(nonces) = nonces.await else { return };
-        let mut queue = self.queue();
-        for (sender, next) in nonces {
-            queue.advance(sender, next);
-        }
+        self.change(|queue| {
+            for (sender, next) in nonces {
+                queue.advance(sender, next);
+            }
+        });
     }
 
-    /// Returns why a transaction is invalid now. The group refuses a whole batch, with the reason
-    /// of its first transaction.
-    async fn recheck(publisher: &Publisher, transaction: &Transaction) -> Option<Refusal> {
-        let raw = transaction.raw.clone();
-        let asked = publisher.group.query_local(|machine, rows| machine.vm.admit(rows, raw).err());
-        asked.await.ok()?
+    /// Whether no waves are sent.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.is_paused.load(Relaxed)
     }
 
-    /// Submits a wave and records its outcomes. Returns whether the group decided on any of it.
-    async fn send(&self, publisher: &Publisher, wave: &[Arc<Transaction>]) -> bool {
-        let mut sent = Vec::new();
-        for transaction in wave {
-            sent.push(publisher.group.send(&Command::Transaction(transaction.raw.clone())).await);
-        }
-        let mut outcomes = Vec::new();
-        for (transaction, sent) in wave.iter().zip(sent) {
-            let outcome = match async { sent?.wait().await }.await {
-                Ok(applied) => applied.reply,
-                Err(SubmitError::Refused { reason }) => Err(Self::recheck(publisher, transaction)
-                    .await
-                    .unwrap_or(Refusal::Invalid(reason))),
-                // It stays queued. If it took effect after all, its nonce refuses the repetition.
-                Err(error) => {
-                    tracing::debug!(hash = %transaction.hash, %error, "transaction not confirmed");
-                    continue;
-                }
-            };
-            outcomes.push((transaction, outcome));
-        }
-        // Senders must find their receipts as soon as they hear of the outcome.
-        let is_decided = publisher.publish(0).await.is_ok() && !outcomes.is_empty();
-        let mut queue = self.queue();
-        for (transaction, outcome) in outcomes {
-            queue.settle(transaction, outcome);
-        }
-        is_decided
+    /// Drops a transaction on this node. Returns whether it was there.
+    pub(crate) fn remove(&self, hash: &B256) -> bool {
+        self.change(|queue| {
+            let found = queue.get(hash);
+            found.inspect(|found| queue.remove(found.sender, found.envelope.nonce())).is_some()
+        })
+    }
+
+    /// Drops all transactions, which ends the waits for them. Once [`run`](Self::run) has ended,
+    /// this leaves the journal as it is.
+    pub(crate) fn clear(&self) {
+        self.change(|queue| {
+            let all = std::mem::take(queue).content();
+            queue.left = all.iter().map(|(transaction, _)| transaction.hash).collect();
+        });
     }
 }

@@ -27,8 +27,7 @@ use serde_json::{Value, json, value::RawValue};
 use tokio::sync::Semaphore;
 
 use self::{
-    error::Error, filters::Filters, params::Params, reading::Reading, sending::Holds,
-    subscriptions::Subscriptions,
+    error::Error, filters::Filters, params::Params, reading::Reading, subscriptions::Subscriptions,
 };
 use crate::{
     chain::{Chain, ChainError},
@@ -158,7 +157,6 @@ pub struct Rpc {
 #[derive(Debug)]
 struct Shared {
     filters: Filters,
-    holds: Holds,
     light: Arc<Semaphore>,
     heavy: Arc<Semaphore>,
     heavy_queue: Semaphore,
@@ -170,7 +168,6 @@ impl Rpc {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         let shared = Shared {
             filters: Filters::default(),
-            holds: Holds::default(),
             light: Arc::new(Semaphore::new(MAX_LIGHT)),
             heavy: Arc::new(Semaphore::new((cores / 2).max(2))),
             heavy_queue: Semaphore::new(MAX_HEAVY),
@@ -282,7 +279,7 @@ impl Rpc {
             "eth_getUncleByBlockHashAndIndex" | "eth_getUncleByBlockNumberAndIndex" => answer(()),
             "eth_getTransactionCount" => self.nonce(params).await,
             "eth_getTransactionByHash" => self.transaction(params.required(0)?).await,
-            "txpool_status" => self.pool_status(),
+            "txpool_status" => self.pool_status().await,
             "txpool_content" => self.pool_content().await,
             "eth_getLogs" => self.logs(params.required(0)?).await,
             "eth_newFilter" => self.new_filter(Some(params.required(0)?)).await,
@@ -353,7 +350,7 @@ impl Rpc {
 
     async fn transaction(&self, hash: B256) -> Answer {
         // Look in the mempool first: a transaction leaves it only after its block is published.
-        let queued = self.chain.mempool.queue().get(&hash);
+        let queued = self.chain.mempool.find(&hash).await;
         let snapshot = self.chain.snapshot().await?;
         self.read(&snapshot, Cost::Light, move |reading| {
             let executed = blocks::transaction(reading, &hash);

@@ -2,13 +2,11 @@
 
 #[cfg(test)]
 mod tests;
+mod waves;
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BinaryHeap},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use aether_consensus::sharing::Census;
 use alloy_consensus::Transaction as _;
 use alloy_primitives::{Address, B256, U256};
 use tokio::sync::oneshot;
@@ -22,8 +20,6 @@ const MAX_GAPPED: usize = 4096;
 const MAX_GAPPED_EACH: usize = 1024;
 /// The milliseconds after which a transaction behind a gap is dropped.
 const GAPPED_LIFETIME: u64 = 3 * 3_600_000;
-/// The maximum size of a wave, which leaves room for framing in a block of the group.
-const MAX_WAVE_BYTES: usize = 448 << 10;
 
 pub(super) type Outcome = Result<(), Refusal>;
 
@@ -32,8 +28,13 @@ struct Entry {
     transaction: Arc<Transaction>,
     /// Its place in the order of arrival.
     arrival: u64,
-    expires: u64,
-    outcome: oneshot::Sender<Outcome>,
+    since: u64,
+    /// Whether it is this node's task to submit it.
+    is_ours: bool,
+    /// Whether it is on its way to a block.
+    is_sent: bool,
+    /// Present if a client gave it to this node.
+    waiter: Option<oneshot::Sender<Outcome>>,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +44,19 @@ struct Sender {
     /// The first nonce from `next` on that has no entry.
     gap: u64,
     entries: BTreeMap<u64, Entry>,
+    /// The ticks for which the entry at `next` has waited.
+    ticks: u8,
+}
+
+/// Where a transaction comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// A client of this node.
+    Client,
+    /// Another node.
+    Peer,
+    /// The validator that decides between rivals.
+    Arbiter,
 }
 
 impl Sender {
@@ -65,16 +79,27 @@ pub(crate) struct Queue {
     bytes: usize,
     gapped: usize,
     arrivals: u64,
+    /// The waiters of transactions that left the queue while on their way to a block.
+    departed: BTreeMap<B256, oneshot::Sender<Outcome>>,
+    /// The transactions that have left, until the mempool has taken note.
+    pub(super) left: Vec<B256>,
+    /// How many of those left with their nonce unused.
+    pub(super) dropped: usize,
+    /// The gas that recent transactions have used on average.
+    pub(super) typical_gas: u64,
+    /// Whether a block takes a transaction whose limit is above the gas that it has left.
+    pub(super) fills_by_use: bool,
 }
 
-/// Whether `new` offers 10 % more than `old`, in both its fee cap and its tip. Where gas is free,
-/// that is nothing.
+/// Whether `new` offers 10 % more than `old`, in both its fee cap and its tip. A fee cap of
+/// zero outbids nothing.
 fn outbids(new: &Transaction, old: &Transaction) -> bool {
     let is_enough =
         |new: u128, old: u128| U256::from(new) * U256::from(10) >= U256::from(old) * U256::from(11);
     let new = &new.envelope;
     let old = &old.envelope;
-    is_enough(new.max_fee_per_gas(), old.max_fee_per_gas())
+    new.max_fee_per_gas() > 0
+        && is_enough(new.max_fee_per_gas(), old.max_fee_per_gas())
         && is_enough(new.priority_fee_or_price(), old.priority_fee_or_price())
 }
 
@@ -102,81 +127,112 @@ impl Queue {
         all.collect()
     }
 
-    /// Queues a transaction whose sender was seen with the nonce `next`.
+    /// Whether a transaction waits for an earlier nonce that isn't queued.
+    pub(crate) fn is_behind_gap(&self, hash: &B256) -> bool {
+        self.by_hash.get(hash).is_some_and(|transaction| {
+            self.next_nonce(&transaction.sender) < Some(transaction.envelope.nonce())
+        })
+    }
+
+    /// Returns the transaction that has the same sender and nonce.
+    pub(super) fn rival(&self, transaction: &Transaction) -> Option<&Arc<Transaction>> {
+        let entries = &self.senders.get(&transaction.sender)?.entries;
+        entries.get(&transaction.envelope.nonce()).map(|entry| &entry.transaction)
+    }
+
+    pub(super) fn census(&self, time: u64) -> Census {
+        let ready = self.senders.values().flat_map(|sender| sender.entries.range(..sender.gap));
+        let oldest = ready.map(|(_, entry)| entry.since).min().unwrap_or(time);
+        let mut census = Census::default();
+        (census.ready, census.gapped) = self.counts();
+        census.bytes = self.bytes;
+        census.oldest = Duration::from_millis(time.saturating_sub(oldest));
+        census
+    }
+
+    /// Queues a client's transaction whose sender was seen with the nonce `next`.
     pub(super) fn insert(
         &mut self,
         transaction: Arc<Transaction>,
         next: u64,
         time: u64,
     ) -> Result<oneshot::Receiver<Outcome>, Refusal> {
+        match self.add(&transaction, next, time, Source::Client) {
+            Ok(()) | Err(Refusal::AlreadyKnown) => {}
+            Err(refusal) => return Err(refusal),
+        }
+        let entry = self.entry(&transaction).filter(|entry| entry.waiter.is_none());
+        let (waiter, outcome) = oneshot::channel();
+        entry.ok_or(Refusal::AlreadyKnown)?.waiter = Some(waiter);
+        Ok(outcome)
+    }
+
+    /// Queues a transaction that nobody waits for yet.
+    pub(super) fn add(
+        &mut self,
+        transaction: &Arc<Transaction>,
+        next: u64,
+        since: u64,
+        source: Source,
+    ) -> Result<(), Refusal> {
         let address = transaction.sender;
         let nonce = transaction.envelope.nonce();
         self.advance(address, next);
-        self.check(&transaction, next)?;
+        self.check(transaction, next, source)?;
         self.remove(address, nonce);
         self.bytes += transaction.raw.len();
-        self.by_hash.insert(transaction.hash, Arc::clone(&transaction));
+        self.by_hash.insert(transaction.hash, Arc::clone(transaction));
         self.arrivals += 1;
-        let (outcome, receiver) = oneshot::channel();
-        let expires = time + GAPPED_LIFETIME;
-        let entry = Entry { transaction, arrival: self.arrivals, expires, outcome };
+        let entry = Entry {
+            transaction: Arc::clone(transaction),
+            arrival: self.arrivals,
+            since,
+            is_ours: source == Source::Client,
+            is_sent: false,
+            waiter: None,
+        };
         self.update(address, |sender| {
             sender.next = sender.next.max(next);
             sender.entries.insert(nonce, entry);
         });
-        Ok(receiver)
+        Ok(())
     }
 
-    fn check(&self, transaction: &Transaction, next: u64) -> Result<(), Refusal> {
+    fn check(&self, transaction: &Transaction, next: u64, source: Source) -> Result<(), Refusal> {
         if self.by_hash.contains_key(&transaction.hash) {
             return Err(Refusal::AlreadyKnown);
         }
-        let new = Sender { next, gap: next, entries: BTreeMap::new() };
+        let new = Sender { next, gap: next, ..Sender::default() };
         let sender = self.senders.get(&transaction.sender).unwrap_or(&new);
         let nonce = transaction.envelope.nonce();
         if nonce < sender.next {
             return Err(Refusal::NonceTooLow { next: sender.next, nonce });
         }
+        // Other nodes can't take the last quarter from this node's clients.
+        let most = |limit: usize| if source == Source::Client { limit } else { limit / 4 * 3 };
+        let replaces = |old: &Transaction| {
+            outbids(transaction, old) || (source == Source::Arbiter && !outbids(old, transaction))
+        };
         let has_room = match sender.entries.get(&nonce) {
-            Some(old) if !outbids(transaction, &old.transaction) => {
-                return Err(Refusal::Underpriced);
-            }
+            Some(old) if !replaces(&old.transaction) => return Err(Refusal::Underpriced),
             Some(_) => true,
-            None if self.by_hash.len() >= MAX_TRANSACTIONS => false,
+            None if self.by_hash.len() >= most(MAX_TRANSACTIONS) => false,
             None if nonce == sender.gap => true,
             // Those behind a gap may stay long, so they must leave room for the others.
             None => {
-                self.gapped < MAX_GAPPED
+                self.gapped < most(MAX_GAPPED)
                     && sender.gapped() < MAX_GAPPED_EACH
-                    && self.bytes < MAX_BYTES / 2
+                    && self.bytes < most(MAX_BYTES / 2)
             }
         };
-        let fits = has_room && self.bytes + transaction.raw.len() <= MAX_BYTES;
+        let fits = has_room && self.bytes + transaction.raw.len() <= most(MAX_BYTES);
         if fits { Ok(()) } else { Err(Refusal::PoolFull) }
     }
 
-    /// Returns the oldest ready transactions that fit in a block. They stay queued until they are
-    /// [settled](Self::settle).
-    pub(super) fn wave(&self, mut gas: u64) -> Vec<Arc<Transaction>> {
-        let candidate = |address: Address, nonce: u64| {
-            let entry = self.senders[&address].entries.get(&nonce)?;
-            Some(Reverse((entry.arrival, address, nonce)))
-        };
-        let firsts = self.senders.iter().filter_map(|(key, sender)| candidate(*key, sender.next));
-        let mut candidates: BinaryHeap<_> = firsts.collect();
-        let mut wave = Vec::new();
-        let mut bytes = 0;
-        while let Some(Reverse((_, address, nonce))) = candidates.pop() {
-            let transaction = &self.senders[&address].entries[&nonce].transaction;
-            bytes += transaction.raw.len();
-            match gas.checked_sub(transaction.envelope.gas_limit()) {
-                Some(left) if bytes <= MAX_WAVE_BYTES => gas = left,
-                _ => break,
-            }
-            wave.push(Arc::clone(transaction));
-            candidates.extend(candidate(address, nonce + 1));
-        }
-        wave
+    fn entry(&mut self, transaction: &Transaction) -> Option<&mut Entry> {
+        let entries = &mut self.senders.get_mut(&transaction.sender)?.entries;
+        let entry = entries.get_mut(&transaction.envelope.nonce())?;
+        (entry.transaction.hash == transaction.hash).then_some(entry)
     }
 
     /// Records what the group did with a transaction, which may have been replaced meanwhile.
@@ -184,27 +240,34 @@ impl Queue {
         let address = transaction.sender;
         let nonce = transaction.envelope.nonce();
         let next = match outcome {
-            Err(Refusal::BlockFull | Refusal::NonceTooHigh { .. }) => return,
+            Err(Refusal::BlockFull | Refusal::NonceTooHigh { .. }) => {
+                return self.take_back(transaction);
+            }
             Err(Refusal::NonceTooLow { next, .. }) => next,
             Err(_) => 0,
             Ok(()) => nonce + 1,
         };
-        if self.by_hash.contains_key(&transaction.hash) {
-            let entry = self.take(address, nonce, next);
+        let departed = self.departed.remove(&transaction.hash);
+        let queued = self.entry(transaction).map(|entry| entry.waiter.take());
+        if queued.is_some() {
+            self.take(address, nonce, next);
+        }
+        for waiter in departed.into_iter().chain(queued.flatten()) {
             // The submitter may have stopped waiting.
-            let _ = entry.map(|entry| entry.outcome.send(outcome));
+            let _ = waiter.send(outcome.clone());
         }
         self.advance(address, next);
     }
 
     /// Records that an account has reached a nonce, and drops its transactions below that.
     pub(super) fn advance(&mut self, address: Address, next: u64) {
-        let Some(sender) = self.senders.get(&address) else { return };
+        let Some(sender) = self.senders.get(&address).filter(|sender| sender.next < next) else {
+            return;
+        };
         let used: Vec<u64> = sender.entries.range(..next).map(|(nonce, _)| *nonce).collect();
         for nonce in used {
-            let entry = self.take(address, nonce, nonce + 1);
-            let _ =
-                entry.map(|entry| entry.outcome.send(Err(Refusal::NonceTooLow { next, nonce })));
+            let waiter = self.take(address, nonce, nonce + 1);
+            let _ = waiter.map(|waiter| waiter.send(Err(Refusal::NonceTooLow { next, nonce })));
         }
         self.update(address, |sender| sender.next = sender.next.max(next));
     }
@@ -219,7 +282,8 @@ impl Queue {
         let mut expired = Vec::new();
         for (address, sender) in &self.senders {
             stuck.extend((sender.gap == sender.next).then_some(*address));
-            let old = sender.entries.range(sender.gap..).filter(|(_, entry)| entry.expires <= time);
+            let gapped = sender.entries.range(sender.gap..);
+            let old = gapped.filter(|(_, entry)| entry.since + GAPPED_LIFETIME <= time);
             expired.extend(old.map(|(nonce, _)| (*address, *nonce)));
         }
         for (address, nonce) in expired {
@@ -228,12 +292,19 @@ impl Queue {
         stuck
     }
 
-    fn remove(&mut self, address: Address, nonce: u64) {
+    pub(super) fn remove(&mut self, address: Address, nonce: u64) {
         self.take(address, nonce, 0);
     }
 
-    /// Removes an entry. If the account's nonce `next` is above it, no gap opens.
-    fn take(&mut self, address: Address, nonce: u64, next: u64) -> Option<Entry> {
+    /// Removes an entry. If the account's nonce `next` is above it, no gap opens. Returns its
+    /// waiter, unless the group has yet to say what it did with the transaction.
+    fn take(
+        &mut self,
+        address: Address,
+        nonce: u64,
+        next: u64,
+    ) -> Option<oneshot::Sender<Outcome>> {
+        self.senders.get(&address)?.entries.get(&nonce)?;
         let mut taken = None;
         self.update(address, |sender| {
             taken = sender.entries.remove(&nonce);
@@ -246,15 +317,26 @@ impl Queue {
         });
         let entry = taken?;
         self.bytes -= entry.transaction.raw.len();
-        self.by_hash.remove(&entry.transaction.hash);
-        Some(entry)
+        let hash = entry.transaction.hash;
+        self.by_hash.remove(&hash);
+        self.left.push(hash);
+        self.dropped += usize::from(next <= nonce);
+        if entry.is_sent {
+            self.departed.insert(hash, entry.waiter?);
+            return None;
+        }
+        entry.waiter
     }
 
     /// Changes a sender, and keeps its gap and the count of gapped transactions right.
     fn update(&mut self, address: Address, change: impl FnOnce(&mut Sender)) {
         let sender = self.senders.entry(address).or_default();
         self.gapped -= sender.gapped();
+        let before = sender.next;
         change(sender);
+        if sender.next != before {
+            sender.ticks = 0;
+        }
         sender.find_gap();
         self.gapped += sender.gapped();
         if sender.entries.is_empty() {

@@ -2,59 +2,103 @@
 //!
 //! `eth_sendRawTransaction` answers when the transaction is final, if that takes at most two
 //! seconds. viem and ethers then find the receipt at once, where they would look again only after
-//! four seconds.
+//! four seconds. It returns the hash of any other only once that is stored and shared.
 
-use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+use std::{collections::BTreeMap, future, sync::Arc, time::Duration, vec};
 
+use aether_consensus::SubmitError;
 use alloy_consensus::Transaction as _;
-use alloy_primitives::{Address, U64};
+use alloy_primitives::{Address, B256, Bytes, U64};
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
 use serde_json::json;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::{Answer, Cost, Request, Rpc, answer, blocks, error::Error, params::Params};
-use crate::{env::now, mempool::Pending};
+use crate::{
+    chain::ChainError,
+    env::now,
+    mempool::{Fate, HOLD, Mempool, Pending},
+    refusal::Refusal,
+};
 
 /// How long `eth_sendRawTransaction` waits.
 const FINALITY_WAIT: Duration = Duration::from_secs(2);
 /// How long `eth_sendRawTransactionSync` waits by default, and at most.
 const SYNC_WAIT: Duration = Duration::from_secs(20);
 const MAX_SYNC_WAIT: Duration = Duration::from_secs(60);
-/// A little longer than ethers reuses an answer.
-const HOLD: Duration = Duration::from_millis(260);
-const MAX_HOLDS: usize = 4096;
+/// How long a transaction that has left the mempool waits for the group's word on it.
+const VERDICT_WAIT: Duration = Duration::from_secs(5);
 
-/// The time until which each sender may reuse the `pending` nonce that it has asked for.
-#[derive(Debug, Default)]
-pub(super) struct Holds(Mutex<BTreeMap<Address, Instant>>);
+/// Work for all transactions of a batch. It runs at most once, and only while one waits for it.
+type Lazy<T> = Shared<BoxFuture<'static, Result<T, SubmitError>>>;
 
-impl Holds {
-    fn start(&self, sender: Address) {
-        let mut holds = self.0.lock().expect("no panic holds the lock");
-        let now = now();
-        if holds.len() >= MAX_HOLDS {
-            holds.retain(|_, until| *until > now);
-        }
-        if holds.len() < MAX_HOLDS {
-            holds.insert(sender, now + HOLD);
-        }
+struct Batch {
+    start: Instant,
+    /// The group's height when the batch arrived, if a quorum answers.
+    height: Lazy<Option<u64>>,
+    /// Stores the transactions that still wait, and makes them known to the other nodes.
+    shared: Lazy<()>,
+}
+
+impl Batch {
+    fn new(mempool: &Arc<Mempool>, hashes: Vec<B256>) -> Self {
+        let own = Arc::clone(mempool);
+        let height = async move { own.barrier().await }.boxed().shared();
+        let own = Arc::clone(mempool);
+        let asked = height.clone();
+        let shared = async move { own.secure(hashes, asked.await?.unwrap_or(0)).await };
+        Self { start: now(), height, shared: shared.boxed().shared() }
     }
 
-    fn until(&self, sender: &Address) -> Option<Instant> {
-        self.0.lock().expect("no panic holds the lock").get(sender).copied()
+    /// Whether the block at a height is known to be later than the batch.
+    fn precedes(&self, height: u64) -> bool {
+        matches!(self.height.peek(), Some(Ok(Some(arrival))) if *arrival < height)
     }
 }
 
 /// A request whose transaction the mempool has taken.
 pub(super) struct Submitted {
     pending: Pending,
-    deadline: Instant,
-    wants_receipt: bool,
+    batch: Arc<Batch>,
+    /// How long it waits for a receipt, if it wants one.
+    patience: Option<Duration>,
+}
+
+impl Submitted {
+    /// Waits for the transaction's fate. After `None` it still waits, and is shared.
+    async fn decide(&mut self, mempool: &Mempool) -> Result<Option<Fate>, SubmitError> {
+        let Self { pending, batch, patience } = self;
+        let hash = pending.hash();
+        let mut is_due = !mempool.is_paused();
+        if pending.is_behind_gap {
+            batch.shared.clone().await?;
+            is_due &= !mempool.queue().is_behind_gap(&hash);
+        }
+        if is_due || patience.is_some() {
+            let deadline = batch.start + patience.unwrap_or(FINALITY_WAIT);
+            let outcome = tokio::select! {
+                biased;
+                outcome = timeout_at(deadline, pending.outcome()) => outcome,
+                never = batch.height.clone().then(|_| future::pending()) => never,
+            };
+            if let Ok(outcome) = outcome {
+                return pending.fate(outcome).await.map(Some);
+            }
+        }
+        batch.shared.clone().await?;
+        if mempool.queue().get(&hash).is_some() {
+            return Ok(None);
+        }
+        let outcome = timeout(VERDICT_WAIT, pending.outcome()).await.ok().flatten();
+        pending.fate(outcome).await.map(Some)
+    }
 }
 
 /// Returns the transaction of a request that sends one, and how long it may wait for a receipt.
-fn to_send(
-    request: &Request,
-) -> Option<Result<(alloy_primitives::Bytes, Option<Duration>), Error>> {
+fn to_send(request: &Request) -> Option<Result<(Bytes, Option<Duration>), Error>> {
     let (method, params) = request.call.as_ref().ok()?;
     let patience = |params: &Params| {
         let asked = params.optional::<U64>(1)?.map(|millis| Duration::from_millis(millis.to()));
@@ -79,65 +123,85 @@ impl Rpc {
             .map(|request| to_send(request).filter(|_| !self.is_read_only))
             .collect();
         let raw: Vec<_> = sends.iter().flatten().flatten().map(|(raw, _)| raw.clone()).collect();
-        let taken = if raw.is_empty() { Ok(Vec::new()) } else { self.chain.submit(raw).await };
-        let mut taken = taken.map(Vec::into_iter).map_err(Error::from);
-        let start = now();
+        let mut taken = self.enqueue(raw).await.map_err(Error::from);
         let mut submitted = |patience: Option<Duration>| {
             let next = taken.as_mut().map_err(|error| error.clone())?.next();
-            let pending = next.expect("each transaction has a result")?;
-            let usual = if pending.is_behind_gap { Duration::ZERO } else { FINALITY_WAIT };
-            let deadline = start + patience.unwrap_or(usual);
-            Ok(Submitted { pending, deadline, wants_receipt: patience.is_some() })
+            Ok(Submitted { patience, ..next.expect("each transaction has a result")? })
         };
         let sends = sends.into_iter();
         sends.map(|send| Some(send?.and_then(|(_, patience)| submitted(patience)))).collect()
     }
 
+    async fn enqueue(
+        &self,
+        raw: Vec<Bytes>,
+    ) -> Result<vec::IntoIter<Result<Submitted, Refusal>>, ChainError> {
+        if raw.is_empty() {
+            return Ok(Vec::new().into_iter());
+        }
+        let mempool = &self.chain.mempool;
+        let added = mempool.add(&self.chain.snapshot().await?, raw).await?;
+        let hashes = added.iter().flatten().map(Pending::hash).collect();
+        let batch = Arc::new(Batch::new(mempool, hashes));
+        let submitted = added.into_iter().map(|pending| match pending? {
+            pending if pending.is_copy => Err(Refusal::AlreadyKnown),
+            pending => Ok(Submitted { pending, batch: Arc::clone(&batch), patience: None }),
+        });
+        Ok(submitted.collect::<Vec<_>>().into_iter())
+    }
+
     /// Waits for a submitted transaction, and answers its request.
     pub(super) async fn confirm(&self, submitted: Result<Submitted, Error>) -> Answer {
-        let Submitted { pending, deadline, wants_receipt } = submitted?;
+        let mut submitted = submitted?;
+        let mempool = &self.chain.mempool;
+        let fate = submitted.decide(mempool).await.map_err(ChainError::from)?;
+        let Submitted { pending, batch, patience } = submitted;
         let hash = pending.hash();
-        let sender = pending.sender;
-        let refusal =
-            timeout_at(deadline, pending.wait()).await.ok().flatten().and_then(Result::err);
-        if let Some(until) = self.shared.holds.until(&sender).filter(|until| *until > now()) {
-            sleep_until(until).await;
-        }
-        if refusal.is_none() && !wants_receipt {
-            return answer(hash);
-        }
-        // A refusal is no failure if the same transaction came through another node.
-        self.read(&self.chain.snapshot().await?, Cost::Light, move |reading| {
-            match (blocks::find_receipt(reading, &hash), refusal) {
-                (Some(receipt), _) if wants_receipt => answer(receipt),
-                (Some(_), _) => answer(hash),
-                (None, Some(refusal)) => Err(refusal.into()),
-                (None, None) => Err(Error::not_yet(hash.as_slice())),
+        if let Some(until) = mempool.holds.until(&pending.sender).filter(|_| self.holds_answers) {
+            let until = until.min(batch.start + HOLD);
+            if until > now() {
+                sleep_until(until).await;
             }
+        }
+        match fate {
+            // A node that doesn't lag would have refused it, and it is no second payment.
+            Some(Fate::Elsewhere { height, refusal }) if !batch.precedes(height) => {
+                return Err(refusal.into());
+            }
+            Some(Fate::Refused(refusal)) => return Err(refusal.into()),
+            Some(Fate::Replaced) => return Err(Refusal::Underpriced.into()),
+            _ if patience.is_none() => return answer(hash),
+            _ => {}
+        }
+        self.read(&self.chain.snapshot().await?, Cost::Light, move |reading| {
+            let receipt = blocks::find_receipt(reading, &hash);
+            answer(receipt.ok_or_else(|| Error::not_yet(hash.as_slice()))?)
         })
         .await
     }
 
-    /// `eth_getTransactionCount`. For `pending`, it counts this node's queue up to the first gap.
+    /// `eth_getTransactionCount`. For `pending`, it counts the mempool up to the first gap.
     pub(super) async fn nonce(&self, params: Params) -> Answer {
         let sender: Address = params.required(0)?;
         let block = params.block(1)?;
-        let queued = self.chain.mempool.queue().next_nonce(&sender).filter(|_| block.is_pending());
-        if block.is_pending() && self.holds_answers {
-            self.shared.holds.start(sender);
-        }
+        let queued = match block.is_pending() {
+            true => self.chain.mempool.next_nonce(sender, self.holds_answers).await,
+            false => None,
+        };
         self.read(&self.snapshot_for(Some(block)).await?, Cost::Light, move |reading| {
             answer(U64::from(reading.state(block)?.account(&sender).nonce.max(queued.unwrap_or(0))))
         })
         .await
     }
 
-    pub(super) fn pool_status(&self) -> Answer {
+    pub(super) async fn pool_status(&self) -> Answer {
+        self.chain.mempool.fetch_all().await;
         let (ready, gapped) = self.chain.mempool.queue().counts();
         answer(json!({ "pending": U64::from(ready), "queued": U64::from(gapped) }))
     }
 
     pub(super) async fn pool_content(&self) -> Answer {
+        self.chain.mempool.fetch_all().await;
         let content = self.chain.mempool.queue().content();
         self.read(&self.chain.snapshot().await?, Cost::Heavy, move |_| {
             let mut parts =

@@ -5,6 +5,7 @@ mod genesis;
 mod governance;
 mod history;
 mod machine;
+mod mempool;
 mod otterscan;
 mod rpc;
 mod rules;

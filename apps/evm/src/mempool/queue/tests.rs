@@ -7,7 +7,11 @@ use super::*;
 const GAS: u64 = 21_000;
 
 fn transaction(sender: u8, nonce: u64, gas_price: u128) -> Arc<Transaction> {
-    let unsigned = TxLegacy { nonce, gas_price, gas_limit: GAS, ..TxLegacy::default() };
+    with_limit(sender, nonce, gas_price, GAS)
+}
+
+fn with_limit(sender: u8, nonce: u64, gas_price: u128, gas_limit: u64) -> Arc<Transaction> {
+    let unsigned = TxLegacy { nonce, gas_price, gas_limit, ..TxLegacy::default() };
     Arc::new(Transaction {
         raw: vec![0; 100].into(),
         hash: keccak256(format!("{sender} {nonce} {gas_price}")),
@@ -45,7 +49,8 @@ fn a_replacement_pays_a_tenth_more_and_loses_to_an_original_that_was_sent() {
     queue.settle(&transaction(1, 0, 100), Ok(()));
     assert_eq!(replacement.try_recv().unwrap(), Err(Refusal::NonceTooLow { next: 1, nonce: 0 }));
     assert_eq!(queue.counts(), (0, 0));
-    assert!(outbids(&transaction(1, 0, 0), &transaction(1, 0, 0)));
+    assert!(!outbids(&transaction(1, 0, 0), &transaction(1, 0, 0)));
+    assert!(outbids(&transaction(1, 0, 1), &transaction(1, 0, 0)));
 }
 
 #[test]
@@ -60,6 +65,86 @@ fn transactions_behind_a_gap_are_bounded_and_expire() {
     assert_eq!(queue.counts(), (1, 1024));
     queue.expire_gapped(GAPPED_LIFETIME);
     assert_eq!(queue.counts(), (1, 0));
+}
+
+#[test]
+fn waves_fill_by_the_gas_that_is_used() {
+    let mut queue = Queue::default();
+    for nonce in 0..200 {
+        queue.insert(with_limit(1, nonce, 1, 30 * GAS), 0, 0).unwrap();
+    }
+    assert_eq!(wave(&queue, 100).len(), 71, "the last limit must fit");
+    assert_eq!(wave(&queue, 29).len(), 1);
+    queue.fills_by_use = true;
+    assert_eq!(wave(&queue, 100).len(), 100);
+    queue.typical_gas = 10 * GAS;
+    assert_eq!(wave(&queue, 100).len(), 10);
+}
+
+#[test]
+fn no_sender_waits_for_the_backlog_or_the_wave_of_another() {
+    let mut queue = Queue::default();
+    for (sender, nonce) in [(1, 0), (1, 1), (1, 2), (2, 0)] {
+        queue.insert(transaction(sender, nonce, 1), 0, 0).unwrap();
+    }
+    assert_eq!(wave(&queue, 2), [(1, 0), (2, 0)]);
+    queue.on_sent(&queue.wave(GAS));
+    assert_eq!(wave(&queue, 9), [(2, 0)]);
+    queue.settle(&transaction(1, 0, 1), Err(Refusal::BlockFull));
+    assert_eq!(wave(&queue, 9).len(), 4);
+}
+
+#[test]
+fn the_node_with_the_next_nonce_sends_the_run_until_others_take_over() {
+    let mut queue = Queue::default();
+    queue.insert(transaction(1, 0, 1), 0, 0).unwrap();
+    for (sender, nonce) in [(1, 1), (2, 0), (2, 1)] {
+        queue.add(&transaction(sender, nonce, 1), 0, 0, Source::Peer).unwrap();
+    }
+    for tick in 1..=waves::TAKEOVER_TICKS {
+        assert_eq!(wave(&queue, 9), [(1, 0), (1, 1)]);
+        assert_eq!(queue.on_tick().len(), usize::from(tick == waves::TAKEOVER_TICKS));
+    }
+    assert_eq!(wave(&queue, 9).len(), 4);
+}
+
+#[test]
+fn only_the_arbiter_decides_a_tie() {
+    for (source, least) in [(Source::Client, 110), (Source::Peer, 110), (Source::Arbiter, 91)] {
+        for price in (80..120).filter(|price| *price != 100) {
+            let mut queue = Queue::default();
+            queue.insert(transaction(1, 1, 100), 0, 0).unwrap();
+            assert_eq!(queue.add(&transaction(1, 1, price), 0, 0, source).is_ok(), price >= least);
+        }
+    }
+}
+
+#[test]
+fn a_transaction_on_its_way_gets_the_answer_of_the_group() {
+    for is_replaced in [false, true] {
+        let mut queue = Queue::default();
+        let mut outcome = queue.insert(transaction(1, 0, 1), 0, 0).unwrap();
+        queue.on_sent(&queue.wave(GAS));
+        if is_replaced {
+            queue.insert(transaction(1, 0, 2), 0, 0).unwrap();
+        }
+        queue.advance(Address::repeat_byte(1), 1);
+        queue.settle(&transaction(1, 0, 1), Ok(()));
+        assert_eq!(outcome.try_recv().unwrap(), Ok(()));
+        assert!(queue.departed.is_empty());
+    }
+}
+
+#[test]
+fn other_nodes_leave_room_for_clients() {
+    let mut queue = Queue::default();
+    for sender in 1..=4 {
+        for nonce in 1..=1024 {
+            let added = queue.add(&transaction(sender, nonce, 1), 0, 0, Source::Arbiter);
+            assert_eq!(added.is_ok(), sender < 4);
+        }
+    }
+    queue.insert(transaction(5, 1, 1), 0, 0).unwrap();
 }
 
 proptest! {
