@@ -1,23 +1,19 @@
 //! The mempool: transactions waiting to be finalized.
 
+mod peers;
 mod queue;
+mod task;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    fmt,
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt, future::pending, sync::Arc, time::Duration};
 
-use aether_consensus::{Applied, Group, SubmitError, View};
-use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use tokio::{
-    sync::{mpsc, watch},
-    time::Instant,
+use aether_consensus::{
+    Freshness, Group, SubmitError, View,
+    sharing::{Event, Offer, Sharing},
 };
+use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument as _;
 
-use self::queue::{Entry, Queue};
+use self::{peers::Peers, queue::Entry, task::MempoolTask};
 use crate::{
     address::Address,
     error::{CallError, MempoolError},
@@ -30,13 +26,6 @@ use crate::{
 
 /// The capacity of the request channels.
 const MAX_REQUESTS: usize = 1024;
-
-/// The maximum bytes of transactions in flight to the consensus group. The group processes
-/// transactions in arrival order, so with a higher limit fewer of them would be ordered by fee.
-const MAX_IN_FLIGHT: usize = 1 << 20;
-
-/// The maximum number of transaction outcomes retained.
-const MAX_OUTCOMES: usize = 1 << 14;
 
 /// The limits of a member's mempool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +55,12 @@ type Outcome<A> = Result<Receipt, Arc<CallError<<A as Application>::Error>>>;
 pub struct Pending<A: Application> {
     id: TransactionId,
     outcome: watch::Receiver<Option<Outcome<A>>>,
+}
+
+impl<A: Application> Clone for Pending<A> {
+    fn clone(&self) -> Self {
+        Self { id: self.id, outcome: self.outcome.clone() }
+    }
 }
 
 impl<A: Application> Pending<A> {
@@ -98,29 +93,53 @@ impl<A: Application> Pending<A> {
 /// A member's queue of transactions for the ledger's group. Transactions are submitted by highest
 /// fee per byte, and in nonce order within an account.
 ///
-/// The queue is in memory and local to this member. Transactions that are not final when it stops
-/// are lost and must be resubmitted, here or elsewhere. That is safe, because a transaction takes
-/// effect at most once. Cloning is cheap; dropping the last clone drops the queue.
+/// A transaction that waits behind a nonce gap, or for a group that stands still, is
+/// [shared](Self::share): it is stored, and known to the other members. Any other is lost if this
+/// member stops before it is final. Resubmitting is safe, here or elsewhere, because a transaction
+/// takes effect at most once. Cloning is cheap; dropping the last clone stops the mempool.
 pub struct Mempool<A: Application> {
     group: Group<Ledger<A>>,
     verifier: mpsc::Sender<VerifyRequest>,
+    sharing: Sharing,
     requests: mpsc::Sender<Request<A>>,
 }
 
 impl<A: Application> Clone for Mempool<A> {
     fn clone(&self) -> Self {
-        let (group, verifier) = (self.group.clone(), self.verifier.clone());
-        Self { group, verifier, requests: self.requests.clone() }
+        Self {
+            group: self.group.clone(),
+            verifier: self.verifier.clone(),
+            sharing: self.sharing.clone(),
+            requests: self.requests.clone(),
+        }
     }
 }
 
 enum Request<A: Application> {
-    Add { entry: Box<Entry>, next: u64, reply: Reply<A> },
-    Find { id: TransactionId, reply: Reply<A> },
+    Add { entry: Box<Entry>, next: u64, reply: oneshot::Sender<Result<Pending<A>, MempoolError>> },
+    Find { id: TransactionId, reply: oneshot::Sender<Option<Pending<A>>> },
+    Share { id: TransactionId, reply: oneshot::Sender<()> },
+    Take { offers: Vec<(Offer, Entry, u64)>, reply: oneshot::Sender<()> },
+    NextNonce { account: Address, reply: oneshot::Sender<Result<u64, SubmitError>> },
 }
 
-/// The reply channel of a request: a handle to the transaction, or the rejection.
-type Reply<A> = tokio::sync::oneshot::Sender<Result<Option<Pending<A>>, MempoolError>>;
+/// Sends a request to the task, and waits for its reply.
+async fn request<A: Application, T>(
+    requests: &mpsc::Sender<Request<A>>,
+    request: impl FnOnce(oneshot::Sender<T>) -> Request<A>,
+) -> Result<T, SubmitError> {
+    let (reply, answer) = oneshot::channel();
+    requests.send(request(reply)).await.map_err(|_| SubmitError::Closed)?;
+    answer.await.map_err(|_| SubmitError::Closed)
+}
+
+/// Waits until a member has all that is final, unless no quorum answers.
+async fn catch_up<A: Application>(group: &Group<Ledger<A>>) -> Result<(), SubmitError> {
+    match group.barrier().await?.freshness {
+        Freshness::Current | Freshness::CutOff => Ok(()),
+        _ => Err(SubmitError::Behind),
+    }
+}
 
 impl<A: Application> Mempool<A> {
     /// Starts a mempool for a group.
@@ -137,16 +156,19 @@ impl<A: Application> Mempool<A> {
             known => known?,
         };
         let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
-        let driver = MempoolTask {
+        let (sharing, task) = Sharing::open(&group).await?;
+        let driver = MempoolTask::new(group.clone(), bounds, sharing.clone());
+        let peers = Peers {
             group: group.clone(),
-            bounds,
-            queue: Queue::new(bounds),
-            outcomes: BTreeMap::new(),
-            resolved: VecDeque::new(),
-            in_flight: FuturesUnordered::new(),
-            bytes: 0,
-            is_paused: false,
-            started: now(),
+            signatures: signatures.clone(),
+            sharing: sharing.clone(),
+            requests: requests.downgrade(),
+        };
+        let running = async move {
+            tokio::select! {
+                () = driver.run(receiver, height) => {}
+                () = async { task.run(&peers).await; pending().await } => {}
+            }
         };
         let (verifier, asked) = mpsc::channel(MAX_REQUESTS);
         let span = tracing::info_span!(parent: None, "mempool", ledger = %group.id());
@@ -155,10 +177,10 @@ impl<A: Application> Mempool<A> {
             reason = "the tasks end with the last handle, or with the group"
         )]
         drop((
-            tokio::spawn(driver.run(receiver, height).instrument(span.clone())),
+            tokio::spawn(running.instrument(span.clone())),
             tokio::spawn(signatures.run(group.id(), asked).instrument(span)),
         ));
-        Ok(Self { group, verifier, requests })
+        Ok(Self { group, verifier, sharing, requests })
     }
 
     /// Returns the group handle that transactions are submitted through.
@@ -178,7 +200,13 @@ impl<A: Application> Mempool<A> {
         &self,
         transaction: Transaction,
     ) -> Result<Pending<A>, CallError<A::Error>> {
-        let (reply, checked) = tokio::sync::oneshot::channel();
+        let added = self.add(transaction).await;
+        self.sharing.count(if added.is_ok() { Event::Accepted } else { Event::Refused }, 1);
+        added
+    }
+
+    async fn add(&self, transaction: Transaction) -> Result<Pending<A>, CallError<A::Error>> {
+        let (reply, checked) = oneshot::channel();
         let asked = self.verifier.send((transaction, reply)).await;
         asked.map_err(|_| SubmitError::Closed)?;
         let (transaction, verified) = checked.await.map_err(|_| SubmitError::Closed)?;
@@ -201,244 +229,55 @@ impl<A: Application> Mempool<A> {
             (_, Some(receipt)) => return Ok(Pending::resolved(id, Ok(receipt))),
             (next, None) => next?,
         };
-        let (reply, answer) = tokio::sync::oneshot::channel();
         let entry = Box::new(Entry::new(id, transaction));
-        let request = Request::Add { entry, next, reply };
-        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
-        let pending = answer.await.map_err(|_| SubmitError::Closed)??;
-        Ok(pending.ok_or(SubmitError::Closed)?)
+        Ok(request(&self.requests, |reply| Request::Add { entry, next, reply }).await??)
     }
 
-    /// Looks up a transaction that is final or was recently submitted here; `None` if unknown.
+    /// Waits until a transaction, if it is still queued, is on this member's disk and known to the
+    /// members that can be reached. Call this before telling a client that it is pending, and then
+    /// look at its [outcome](Pending::outcome): it may have lost to another with its nonce.
     ///
     /// # Errors
-    /// The member has stopped.
+    /// The member has stopped, is far behind, or can't write to its disk.
+    pub async fn share(&self, id: &TransactionId) -> Result<(), SubmitError> {
+        catch_up(&self.group).await?;
+        request(&self.requests, |reply| Request::Share { id: *id, reply }).await?;
+        self.sharing.flush().await
+    }
+
+    /// Returns the first nonce that an account has neither used nor queued, here or in a
+    /// transaction that any member has [shared](Self::share).
+    ///
+    /// # Errors
+    /// The member has stopped, or is far behind.
+    pub async fn next_nonce(&self, account: &Address) -> Result<u64, SubmitError> {
+        tokio::join!(catch_up(&self.group), self.sharing.fetch()).0?;
+        let account = *account;
+        request(&self.requests, |reply| Request::NextNonce { account, reply }).await?
+    }
+
+    /// Looks up a transaction that is final, was recently submitted here, or was
+    /// [shared](Self::share) by any member; `None` if unknown.
+    ///
+    /// # Errors
+    /// The member has stopped, or is far behind.
     pub async fn find(&self, id: &TransactionId) -> Result<Option<Pending<A>>, SubmitError> {
-        let (reply, answer) = tokio::sync::oneshot::channel();
-        let id = *id;
-        let request = Request::Find { id, reply };
+        let found = self.find_here(*id).await?;
+        if found.as_ref().is_some_and(|pending| matches!(pending.outcome(), Some(Ok(_)))) {
+            return Ok(found);
+        }
+        tokio::join!(catch_up(&self.group), self.sharing.fetch()).0?;
+        self.find_here(*id).await
+    }
+
+    async fn find_here(&self, id: TransactionId) -> Result<Option<Pending<A>>, SubmitError> {
         // If the task has ended, the query below says why.
-        let _ = self.requests.send(request).await;
-        let remembered = answer.await.ok().and_then(Result::ok).flatten();
+        let remembered = request(&self.requests, |reply| Request::Find { id, reply });
+        let remembered = remembered.await.ok().flatten();
         // The state decides: a remembered failure may have succeeded through another member since,
         // and a member that has halted vouches for nothing.
         let receipt = self.group.query_local(move |ledger, view| ledger.receipt(view, &id));
         Ok(receipt.await?.map(|receipt| Pending::resolved(id, Ok(receipt))).or(remembered))
-    }
-}
-
-/// The group's result for a submitted transaction.
-type GroupResult<A> =
-    Result<Applied<Result<Receipt, Refused<<A as Application>::Error>>>, SubmitError>;
-
-struct MempoolTask<A: Application> {
-    group: Group<Ledger<A>>,
-    bounds: Bounds,
-    queue: Queue,
-    /// The outcome channels of queued, in-flight and recently resolved transactions.
-    outcomes: BTreeMap<TransactionId, watch::Sender<Option<Outcome<A>>>>,
-    /// The resolved transactions, oldest first.
-    resolved: VecDeque<TransactionId>,
-    in_flight: FuturesUnordered<BoxFuture<'static, (Entry, GroupResult<A>)>>,
-    /// The total size of the transactions in flight.
-    bytes: usize,
-    /// Whether submission is paused until the next block.
-    is_paused: bool,
-    /// The reference point for queueing times.
-    started: Instant,
-}
-
-/// Reads the local clock. Queueing times do not affect consensus.
-#[expect(clippy::disallowed_methods, reason = "queueing times do not affect consensus")]
-fn now() -> Instant {
-    Instant::now()
-}
-
-impl<A: Application> MempoolTask<A> {
-    async fn run(mut self, mut requests: mpsc::Receiver<Request<A>>, height: u64) {
-        let mut blocks = self.group.subscribe(height);
-        loop {
-            while !self.is_paused
-                && let Some(entry) = self.queue.take(MAX_IN_FLIGHT.saturating_sub(self.bytes))
-            {
-                self.bytes += entry.len;
-                // Send one at a time. Concurrent sends could reorder an account's transactions, and
-                // would hold channel capacity while they are not polled.
-                let sent = self.group.send(&entry.transaction).await;
-                self.in_flight.push(Box::pin(async move {
-                    let answer = match sent {
-                        Ok(sent) => sent.wait().await,
-                        Err(error) => Err(error),
-                    };
-                    (entry, answer)
-                }));
-            }
-            tokio::select! {
-                request = requests.recv() => match request {
-                    Some(request) => self.on_request(request).await,
-                    None => return,
-                },
-                Some((entry, reply)) = self.in_flight.next() => self.on_result(entry, reply).await,
-                block = blocks.next() => match block {
-                    Some(block) => self.on_block(block.header().time).await,
-                    None => return,
-                },
-            }
-        }
-    }
-
-    async fn on_request(&mut self, request: Request<A>) {
-        let (answer, reply, sender) = match request {
-            Request::Find { id, reply } => (Ok(self.find(&id)), reply, None),
-            Request::Add { entry, next, reply } => {
-                let sender = entry.sender;
-                (self.add(*entry, next).map(Some), reply, Some(sender))
-            }
-        };
-        // The caller may have dropped the receiver.
-        let _ = reply.send(answer);
-        if let Some(sender) = sender {
-            self.refresh_if_stuck(sender).await;
-        }
-    }
-
-    /// Rereads an account's nonce if its transactions are queued behind a nonce gap. A past block
-    /// may have closed the gap, and there may be no further block to trigger a refresh.
-    async fn refresh_if_stuck(&mut self, account: Address) {
-        if self.queue.is_stuck(&account) {
-            self.refresh_nonces(vec![account]).await;
-        }
-    }
-
-    fn find(&self, id: &TransactionId) -> Option<Pending<A>> {
-        Some(Pending { id: *id, outcome: self.outcomes.get(id)?.subscribe() })
-    }
-
-    fn add(&mut self, entry: Entry, next: u64) -> Result<Pending<A>, MempoolError> {
-        let (id, nonce) = (entry.id, entry.transaction.nonce);
-        if let Some(pending) = self.find(&id)
-            && !matches!(pending.outcome(), Some(Err(_)))
-        {
-            return Ok(pending);
-        }
-        let sender = entry.sender;
-        for evicted in self.queue.add(entry, next, self.started.elapsed())? {
-            let is_rival = evicted.sender == sender && evicted.transaction.nonce == nonce;
-            let why = if is_rival { MempoolError::Replaced } else { MempoolError::Full };
-            self.resolve(evicted.id, Err(why.into()));
-        }
-        let (sender, outcome) = watch::channel(None);
-        if self.outcomes.insert(id, sender).is_some() {
-            // This is a retry of a failed transaction.
-            self.resolved.retain(|ended| *ended != id);
-        }
-        Ok(Pending { id, outcome })
-    }
-
-    /// Publishes the outcome of a transaction.
-    fn resolve(&mut self, id: TransactionId, outcome: Result<Receipt, CallError<A::Error>>) {
-        match &outcome {
-            Ok(_) => tracing::trace!(transaction = %id, "transaction is final"),
-            Err(error) => tracing::debug!(transaction = %id, %error, "transaction failed"),
-        }
-        if let Some(channel) = self.outcomes.get(&id) {
-            channel.send_replace(Some(outcome.map_err(Arc::new)));
-            self.resolved.push_back(id);
-        }
-        if self.resolved.len() > MAX_OUTCOMES
-            && let Some(oldest) = self.resolved.pop_front()
-        {
-            self.outcomes.remove(&oldest);
-        }
-    }
-
-    /// Handles the group's result for an in-flight transaction.
-    async fn on_result(&mut self, entry: Entry, answer: GroupResult<A>) {
-        self.bytes -= entry.len;
-        let id = entry.id;
-        let error = match answer {
-            Ok(Applied { reply: Ok(receipt), .. }) => {
-                self.queue.on_finalized(&entry.sender);
-                return self.resolve(id, Ok(receipt));
-            }
-            Ok(Applied { reply: Err(Refused::Early { .. } | Refused::Full), .. }) => {
-                return self.retry(entry);
-            }
-            Err(SubmitError::Busy) => {
-                self.is_paused = true;
-                return self.retry(entry);
-            }
-            Ok(Applied { reply: Err(refused), .. }) => CallError::Refused(refused),
-            Err(error @ SubmitError::Refused { .. }) => {
-                // Validators refuse a whole batch, with the reason of its first transaction.
-                let asked = entry.transaction.clone();
-                let own = self
-                    .group
-                    .query_local(move |ledger, view| ledger.check_admission(view, &asked));
-                own.await.ok().and_then(Result::err).map_or(error.into(), CallError::Refused)
-            }
-            Err(error) => CallError::Group(error),
-        };
-        let (sender, nonce) = (entry.sender, entry.transaction.nonce);
-        let _ = self.queue.on_failed(entry, false);
-        self.resolve_failed((id, sender, nonce), error).await;
-        self.refresh_if_stuck(sender).await;
-    }
-
-    /// Reports the outcome of a transaction that failed on this member. The transaction may still
-    /// have succeeded through another member. If it hasn't and its nonce is already used, it can
-    /// never succeed.
-    async fn resolve_failed(
-        &mut self,
-        (id, sender, nonce): (TransactionId, Address, u64),
-        error: CallError<A::Error>,
-    ) {
-        let known = self.group.query_local(move |ledger, view| {
-            (ledger.receipt(view, &id), ledger.account(view, &sender).nonce)
-        });
-        let outcome = match (known.await, error) {
-            (Ok((Some(receipt), _)), _) => Ok(receipt),
-            (Ok((None, next)), CallError::Group(_)) if next > nonce => {
-                Err(Refused::Used { nonce, next }.into())
-            }
-            (_, error) => Err(error),
-        };
-        self.resolve(id, outcome);
-    }
-
-    /// Requeues a transaction for another attempt.
-    fn retry(&mut self, entry: Entry) {
-        if let Some(replaced) = self.queue.on_failed(entry, true) {
-            self.resolve(replaced.id, Err(MempoolError::Replaced.into()));
-        }
-    }
-
-    /// Handles a finalized block, which may unblock or expire queued transactions.
-    async fn on_block(&mut self, time: u64) {
-        self.is_paused = false;
-        let oldest = self.started.elapsed().saturating_sub(self.bounds.patience);
-        for late in self.queue.expire(time, oldest) {
-            self.resolve(late.id, Err(MempoolError::Late.into()));
-        }
-        let stuck = self.queue.stuck();
-        if !stuck.is_empty() {
-            self.refresh_nonces(stuck).await;
-        }
-    }
-
-    /// Updates the queue with the current nonces of these accounts.
-    async fn refresh_nonces(&mut self, accounts: Vec<Address>) {
-        let nonces = self.group.query_local(move |ledger, view| {
-            let next = |address: Address| (address, ledger.account(view, &address).nonce);
-            accounts.into_iter().map(next).collect::<Vec<_>>()
-        });
-        for (address, next) in nonces.await.unwrap_or_default() {
-            for late in self.queue.update_nonce(&address, next) {
-                let nonce = late.transaction.nonce;
-                let error = Refused::Used { nonce, next }.into();
-                self.resolve_failed((late.id, address, nonce), error).await;
-            }
-        }
     }
 }
 

@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use aether_consensus::sharing::Census;
+
 use super::Bounds;
 use crate::{
     address::Address,
@@ -16,6 +18,20 @@ use crate::{
 /// The fee increase that a replacement transaction must exceed, in percent.
 const PRICE_BUMP: u128 = 10;
 
+/// The ticks without progress after which any member submits an account's transactions.
+const TAKEOVER_TICKS: u8 = 3;
+
+/// Where a transaction comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// A client of this member, or this member has taken it over.
+    Own,
+    /// Another member.
+    Peer,
+    /// The validator that decides between rivals.
+    Arbiter,
+}
+
 /// A queued transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
@@ -23,6 +39,7 @@ pub(super) struct Entry {
     pub(super) transaction: Transaction,
     pub(super) sender: Address,
     pub(super) len: usize,
+    pub(super) source: Source,
     /// The arrival time and arrival sequence number.
     since: Duration,
     order: u64,
@@ -31,7 +48,15 @@ pub(super) struct Entry {
 impl Entry {
     pub(super) fn new(id: TransactionId, transaction: Transaction) -> Self {
         let (sender, len) = (transaction.sender(), transaction.encode().len());
-        Self { id, transaction, sender, len, since: Duration::ZERO, order: 0 }
+        Self { id, transaction, sender, len, source: Source::Own, since: Duration::ZERO, order: 0 }
+    }
+
+    fn outbids(&self, rival: &Self) -> bool {
+        self.price() > rival.price() + rival.price() * PRICE_BUMP / 100
+    }
+
+    fn replaces(&self, rival: &Self) -> bool {
+        self.outbids(rival) || (self.source == Source::Arbiter && !rival.outbids(self))
     }
 
     /// Returns the fee per byte, as a fixed-point number.
@@ -56,6 +81,8 @@ struct AccountQueue {
     /// Whether an in-flight transaction was requeued for a retry. The account's later in-flight
     /// transactions will be requeued too, so nothing is submitted until all of them have been.
     is_draining: bool,
+    /// The ticks for which another member has not submitted the next transaction.
+    ticks: u8,
 }
 
 impl AccountQueue {
@@ -80,7 +107,16 @@ impl AccountQueue {
     }
 
     fn is_stuck(&self) -> bool {
-        !self.waiting.is_empty() && !self.waiting.contains_key(&self.next)
+        (!self.waiting.is_empty() && !self.waiting.contains_key(&self.next))
+            || self.left_to_others().is_some()
+    }
+
+    /// Returns the next transaction, if another member is to submit it. The member that took an
+    /// account's next nonce from a client submits it, with all that follow it.
+    fn left_to_others(&self) -> Option<&Entry> {
+        self.waiting
+            .get(&self.next)
+            .filter(|first| first.source != Source::Own && self.in_flight == 0)
     }
 
     fn rank(entry: &Entry) -> Rank {
@@ -95,7 +131,8 @@ impl AccountQueue {
 
     /// Returns the rank of the first transaction, if it is ready: no nonce is missing before it.
     fn head(&self) -> Option<Rank> {
-        self.waiting.get(&self.next).filter(|_| !self.is_draining).map(Self::rank)
+        let is_due = !self.is_draining && self.left_to_others().is_none();
+        self.waiting.get(&self.next).filter(|_| is_due).map(Self::rank)
     }
 
     /// Returns the rank of the last transaction, the only one that no other depends on.
@@ -161,7 +198,7 @@ impl Queue {
             return Err(MempoolError::Going { nonce });
         }
         match account.and_then(|account| account.waiting.get(&nonce)) {
-            Some(rival) if entry.price() <= rival.price() + rival.price() * PRICE_BUMP / 100 => {
+            Some(rival) if !entry.replaces(rival) => {
                 return Err(MempoolError::Taken { nonce, fee: rival.transaction.fee });
             }
             None if account.is_some_and(|account| account.waiting.len() >= self.bounds.each) => {
@@ -186,6 +223,13 @@ impl Queue {
         let account = self.accounts.get(&entry.sender);
         if let Some(replaced) = account.and_then(|it| it.waiting.get(&entry.transaction.nonce)) {
             (len, bytes) = (len - 1, bytes - replaced.len);
+        }
+        if entry.source != Source::Own {
+            // Other members evict nothing, and leave the last quarter to this member's clients.
+            let fits = |wanted: usize, has: usize, most: usize| wanted <= has.max(most - most / 4);
+            let fits = fits(len, self.len, self.bounds.count)
+                && fits(bytes, self.bytes, self.bounds.bytes);
+            return if fits { Ok(Vec::new()) } else { Err(MempoolError::Full) };
         }
         let mut leaving = Vec::new();
         let is_full = |len, bytes| len > self.bounds.count || bytes > self.bounds.bytes;
@@ -244,21 +288,89 @@ impl Queue {
         })
     }
 
-    /// Returns the accounts whose queued transactions are all behind a nonce gap.
+    /// Returns the accounts whose queued transactions are all behind a nonce gap, or are left to
+    /// another member.
     pub(super) fn stuck(&self) -> Vec<Address> {
         let stuck = self.accounts.iter().filter(|(_, account)| account.is_stuck());
         stuck.map(|(address, _)| *address).collect()
     }
 
-    /// Whether an account's transactions are queued behind a nonce gap.
+    /// Whether an account is [stuck](Self::stuck).
     pub(super) fn is_stuck(&self, sender: &Address) -> bool {
         self.accounts.get(sender).is_some_and(AccountQueue::is_stuck)
+    }
+
+    pub(super) fn get(&self, sender: &Address, nonce: u64) -> Option<&Entry> {
+        self.accounts.get(sender)?.waiting.get(&nonce)
+    }
+
+    pub(super) fn remove(&mut self, sender: &Address, nonce: u64) {
+        self.change(sender, |account| account.remove(nonce));
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.accounts.values().flat_map(|account| account.waiting.values())
+    }
+
+    /// Whether a nonce waits for the one before it, and that one is missing or `is_slow`.
+    pub(super) fn is_held_up(
+        &self,
+        sender: &Address,
+        nonce: u64,
+        is_slow: impl FnOnce(&Entry) -> bool,
+    ) -> bool {
+        let account = self.accounts.get(sender).filter(|account| nonce > account.next);
+        account.is_some_and(|account| account.waiting.get(&(nonce - 1)).is_none_or(is_slow))
+    }
+
+    /// Returns an account's next transaction, if another member is to submit it.
+    pub(super) fn left_to_others(&self, sender: &Address) -> Option<&Entry> {
+        self.accounts.get(sender)?.left_to_others()
+    }
+
+    /// Takes over the accounts that other members leave waiting.
+    pub(super) fn on_tick(&mut self) {
+        let waiting = self.accounts.values().filter_map(AccountQueue::left_to_others);
+        for sender in waiting.map(|entry| entry.sender).collect::<Vec<_>>() {
+            self.change(&sender, |account| {
+                account.ticks = (account.ticks + 1) % TAKEOVER_TICKS;
+                if account.ticks == 0 {
+                    account.waiting.values_mut().for_each(|entry| entry.source = Source::Own);
+                }
+            });
+        }
+    }
+
+    /// Counts the queued transactions, and those that are `sent`.
+    pub(super) fn census<'a>(
+        &'a self,
+        sent: impl Iterator<Item = &'a Entry>,
+        now: Duration,
+    ) -> Census {
+        let queued = self.accounts.values().flat_map(|account| {
+            let entries = account.waiting.iter().zip(0..);
+            entries.map(|((nonce, entry), turn)| (entry, *nonce <= account.next + turn))
+        });
+        let mut census = Census::default();
+        for (entry, is_ready) in sent.map(|entry| (entry, true)).chain(queued) {
+            census.bytes += entry.len;
+            if is_ready {
+                census.ready += 1;
+                census.oldest = census.oldest.max(now.saturating_sub(entry.since));
+            } else {
+                census.gapped += 1;
+            }
+        }
+        census
     }
 
     /// Raises an account's next nonce to `next`. Returns the transactions that became stale.
     pub(super) fn update_nonce(&mut self, sender: &Address, next: u64) -> Vec<Entry> {
         self.change(sender, |account| {
-            account.next = account.next.max(next);
+            if account.next < next {
+                account.next = next;
+                account.ticks = 0;
+            }
             account.remove_all(|entry| entry.transaction.nonce < next)
         })
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use aether_consensus::{Genesis, Group, GroupId, Options, Validator, Validators};
 use aether_core::SecretKey;
 use aether_ledger::{
-    Address, Bounds, CallError, GenesisConfig, Ledger, Mempool, Refused, Signers, Transaction,
+    Address, Bounds, CallError, GenesisConfig, Ledger, Mempool, MempoolError, Pending, Refused,
+    Signers, Transaction, TransactionId,
     tokens::{Call, Refusal, Tokens},
 };
 use aether_mesh::{Node, Preset};
@@ -27,8 +28,12 @@ async fn open(node: &Node) -> Mempool<Tokens> {
         validators: Validators::new([Validator { key, stake: 1 }]).unwrap(),
         application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
     };
-    let ledger = Ledger::new(Tokens, &genesis).unwrap();
-    let group = Group::open(node, &genesis, ledger, Options::default()).await.unwrap();
+    open_with(node, &genesis).await
+}
+
+async fn open_with(node: &Node, genesis: &Genesis) -> Mempool<Tokens> {
+    let ledger = Ledger::new(Tokens, genesis).unwrap();
+    let group = Group::open(node, genesis, ledger, Options::default()).await.unwrap();
     Mempool::open(group, Bounds::default()).await.unwrap()
 }
 
@@ -100,4 +105,42 @@ async fn however_they_come_they_go_in_order_and_once() {
     assert_eq!(found.outcome().unwrap().unwrap(), first);
     let coins = mempool.group().query(move |ledger, view| ledger.account(view, &to).coins);
     assert_eq!(coins.await.unwrap(), 11);
+}
+
+async fn until_found(mempool: &Mempool<Tokens>, id: &TransactionId) -> Pending<Tokens> {
+    loop {
+        if let Ok(Some(pending)) = mempool.find(id).await {
+            return pending;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shared_transaction_is_known_at_other_members_and_outlives_them_all() {
+    let node = Node::builder(Preset::Local).mesh("shared").spawn().await.unwrap();
+    let other = Node::builder(Preset::Local).mesh("shared").spawn().await.unwrap();
+    other.dial(node.addresses().await.unwrap().remove(0)).await.unwrap();
+    let test = Box::pin(async {
+        let validator = open(&node).await;
+        let follower = open_with(&other, validator.group().genesis()).await;
+        let chain = validator.group().id();
+        let id = *follower.submit(sign(&node, &chain, 1, 5)).await.unwrap().id();
+        assert!(until_found(&validator, &id).await.outcome().is_none());
+        let rival = validator.submit(sign(&node, &chain, 1, 6)).await.unwrap_err();
+        assert!(matches!(rival, CallError::Turned(MempoolError::Taken { .. })), "{rival:?}");
+        validator.share(&id).await.unwrap();
+        validator.group().clone().shutdown().await;
+        drop(validator);
+        other.shutdown().await;
+
+        let validator = open(&node).await;
+        let restored = until_found(&validator, &id).await;
+        let sender = Signers::one(node.secret_key().public()).address();
+        assert_eq!(validator.next_nonce(&sender).await.unwrap(), 0);
+        validator.submit(sign(&node, &chain, 0, 5)).await.unwrap();
+        assert_eq!(validator.next_nonce(&sender).await.unwrap(), 2);
+        assert_eq!(restored.wait().await.unwrap().id, id);
+    });
+    tokio::time::timeout(Duration::from_secs(120), test).await.expect("it ends");
 }

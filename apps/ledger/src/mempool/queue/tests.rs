@@ -153,6 +153,40 @@ fn nothing_waits_for_ever() {
     assert_eq!((queue.len, queue.bytes, queue.accounts.len()), (0, 0, 0));
 }
 
+#[test]
+fn the_member_with_the_next_nonce_sends_the_run_until_others_take_over() {
+    let mut queue = waiting([(1, 0, 1)]);
+    for (account, nonce, fee) in [(1, 1, 2), (2, 0, 3), (2, 1, 4), (2, 3, 5)] {
+        queue.add(Entry { source: Source::Peer, ..entry(account, nonce, fee) }, 0, NOW).unwrap();
+    }
+    let census = queue.census(std::iter::empty(), 2 * NOW);
+    assert_eq!((census.ready, census.gapped, census.oldest), (4, 1, NOW));
+    assert_eq!(fees(&mut queue), [1, 2]);
+    for _ in 0..TAKEOVER_TICKS {
+        assert_eq!(queue.take(usize::MAX), None);
+        queue.on_tick();
+    }
+    assert_eq!(fees(&mut queue), [3, 4]);
+}
+
+#[test]
+fn only_the_arbiter_decides_a_tie() {
+    for (source, least) in [(Source::Own, 111), (Source::Peer, 111), (Source::Arbiter, 91)] {
+        for fee in [90, 91, 109, 111] {
+            let added = waiting([(1, 1, 100)]).add(Entry { source, ..entry(1, 1, fee) }, 0, NOW);
+            assert_eq!(added.is_ok(), fee >= least, "{source:?} {fee}");
+        }
+    }
+}
+
+#[test]
+fn other_members_evict_nothing_and_leave_room_for_clients() {
+    let mut queue = waiting((1..=5).map(|account| (account, 0, 1)));
+    let dear = Entry { source: Source::Arbiter, ..entry(6, 0, 100) };
+    assert_eq!(queue.add(dear, 0, NOW), Err(MempoolError::Full));
+    assert_eq!(queue.add(entry(6, 0, 1), 0, NOW), Ok(vec![]));
+}
+
 proptest! {
     /// After any sequence of steps, the indexes and totals match the queue and the bounds hold.
     #[test]
