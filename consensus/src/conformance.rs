@@ -32,6 +32,7 @@ use crate::{
         parts::proto::{Part, split},
         pool::Pool,
         proto::LASTING,
+        quorum_rules::proto::FIRST_BLOCK_MARK,
     },
     group::metrics,
     simplex::proto::{
@@ -170,6 +171,9 @@ fn chain_of<C: serde::Serialize + serde::de::DeserializeOwned>(
     let (mut payloads, mut number) = (Vec::new(), 0);
     for commands in blocks {
         let (height, mut payload) = (payloads.len() as u64 + 1, Payload::default());
+        if height == 1 {
+            assert!(payload.push(FIRST_BLOCK_MARK), "an empty payload has room");
+        }
         for batch in batches_of(height, &commands)? {
             number += 1;
             let (id, expires) =

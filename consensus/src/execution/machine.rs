@@ -199,6 +199,21 @@ pub trait StateMachine: Send + 'static {
     fn on_quorum_rules(&self, context: &Context<'_>, version: u64, state: &mut State<'_>) {
         let _ = (context, version, state);
     }
+
+    /// Whether this group executes in a way that release 0.1.0 doesn't, though that release accepts
+    /// its genesis. Before block 1, this asks the leader to
+    /// [mark](crate::proto::quorum_rules::FIRST_BLOCK_MARK) that block, which it does unless it has
+    /// met a member of that release. Afterwards, such members get no answers.
+    fn excludes_old_release(&self, state: &View<'_>) -> bool {
+        let _ = state;
+        false
+    }
+
+    /// Called before [`begin`](Self::begin) in block 1, if that block is
+    /// [marked](Self::excludes_old_release).
+    fn on_first_block_mark(&self, state: &mut State<'_>) {
+        let _ = state;
+    }
 }
 
 /// A hook that [prepares](StateMachine::prepare) commands for execution.

@@ -15,7 +15,7 @@ use crate::{
         machine::{Context, State, StateMachine, View},
         offence::Offence,
         pool::Pool,
-        quorum_rules::proto::QuorumRules,
+        quorum_rules::proto::{FIRST_BLOCK_MARK, QuorumRules},
         replies::Completion,
     },
     light::proto::TreeError,
@@ -93,6 +93,9 @@ impl<S: StateMachine> Execution<S> {
         known.map_err(|reason| ApplyError::Unknown { reason })?;
         let mut state = State::new(self.group, &self.rows, self.height, elections.wanted());
         state.local_rows = Some(&self.local);
+        if height == 1 && block.items().any(|item| item == FIRST_BLOCK_MARK) {
+            self.machine.on_first_block_mark(&mut state);
+        }
         self.machine.begin(&context, &mut state);
         if is_recovery {
             self.machine.recovered(&context, &mut state);

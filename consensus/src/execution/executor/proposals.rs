@@ -9,7 +9,11 @@ use super::{Execution, VerifyRequest};
 use crate::{
     comparison::proto::MAX_CLOCK_DRIFT,
     env::now,
-    execution::{machine::StateMachine, pool::Pool, quorum_rules::proto::QuorumRules},
+    execution::{
+        machine::StateMachine,
+        pool::Pool,
+        quorum_rules::proto::{FIRST_BLOCK_MARK, QuorumRules},
+    },
     simplex::proto::{
         block::{Block, Payload},
         item::{CommandBatchId, Item},
@@ -62,14 +66,13 @@ impl<S: StateMachine> Execution<S> {
         // If too many ancestors have not been applied yet, propose an empty block.
         if (parent + 1).saturating_sub(self.height) <= MAX_BACKLOG {
             self.fill(&mut payload, ancestors, pool, time);
-            payload = self.state_rules(payload);
         }
         let wants_state = ancestors.is_empty() && self.wants_block();
         let snapshot = self.next_snapshot(&self.parent_snapshot(ancestors));
-        (!payload.is_empty() || even_empty || wants_state).then_some(Draft {
+        (!payload.is_empty() || even_empty || wants_state).then(|| Draft {
             time,
             applied: Applied { height: self.height, root: self.root.hash(), snapshot },
-            payload,
+            payload: self.state_rules(self.mark(parent + 1, payload)),
             next: self.elections.next(self.height),
         })
     }
@@ -129,7 +132,7 @@ impl<S: StateMachine> Execution<S> {
             let is_valid = own == Some(claimed.root)
                 && named == SnapshotVerdict::Valid
                 && header.next == self.elections.next(claimed.height)
-                && request.block.items().all(|item| self.is_valid(item));
+                && request.block.items().all(|item| self.is_valid(item, header.height));
             if own.is_some_and(|own| own != claimed.root) {
                 tracing::warn!(
                     height = claimed.height,
@@ -142,13 +145,14 @@ impl<S: StateMachine> Execution<S> {
         verdicts
     }
 
-    fn is_valid(&self, item: &[u8]) -> bool {
+    fn is_valid(&self, item: &[u8], height: u64) -> bool {
         match Item::decode(item) {
             Ok(Item::Evidence(evidence)) => {
                 let set = self.elections.of(evidence.epoch());
                 set.is_some_and(|set| evidence.verify(&self.group, set, &aether_light::Strict))
             }
             Ok(_) => true,
+            Err(_) if item == FIRST_BLOCK_MARK => self.wants_mark(height),
             Err(_) => QuorumRules::decode(item)
                 .is_some_and(|stated| stated.is_met_by(self.machine.rules())),
         }

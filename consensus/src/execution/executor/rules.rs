@@ -8,7 +8,7 @@ use super::Execution;
 use crate::{
     execution::{
         machine::{StateMachine, View},
-        quorum_rules::proto::QuorumRules,
+        quorum_rules::proto::{FIRST_BLOCK_MARK, QuorumRules},
     },
     simplex::proto::{block::Payload, item::Item},
 };
@@ -33,12 +33,31 @@ impl<S: StateMachine> Execution<S> {
         if !self.is_wanted(stated, &payload) {
             return payload;
         }
-        let mut with = Payload::default();
-        let mut fits = with.push(&own.encode());
-        for (item, leaf) in payload.iter() {
-            fits = fits && with.push_shared(Arc::clone(item), *leaf);
+        prepend(&own.encode(), &payload)
+    }
+
+    /// Notes a message from a member of release 0.1.0. Returns whether to answer it.
+    pub(crate) fn meet_old_release(&mut self) -> bool {
+        let is_welcome = self.height == 0 || !self.excludes_old_release();
+        if !is_welcome && !self.has_met_old_release {
+            tracing::warn!("ignoring a member whose release is older than this group: upgrade it");
         }
-        with
+        self.has_met_old_release = true;
+        is_welcome
+    }
+
+    fn excludes_old_release(&self) -> bool {
+        self.machine.excludes_old_release(&View::new(&self.rows, self.height))
+    }
+
+    /// Whether this member proposes, and votes for, the mark in the block at `height`.
+    pub(super) fn wants_mark(&self, height: u64) -> bool {
+        height == 1 && !self.has_met_old_release && self.excludes_old_release()
+    }
+
+    /// Marks the payload of the block at `height`, if that is wanted.
+    pub(super) fn mark(&self, height: u64, payload: Payload) -> Payload {
+        if self.wants_mark(height) { prepend(FIRST_BLOCK_MARK, &payload) } else { payload }
     }
 
     fn is_wanted(&self, stated: QuorumRules, payload: &Payload) -> bool {
@@ -52,4 +71,13 @@ impl<S: StateMachine> Execution<S> {
         let state = View::new(&self.rows, self.height);
         self.machine.wants_quorum_rules(stated.version(), &mut commands, &state)
     }
+}
+
+fn prepend(first: &[u8], payload: &Payload) -> Payload {
+    let mut with = Payload::default();
+    let mut fits = with.push(first);
+    for (item, leaf) in payload.iter() {
+        fits = fits && with.push_shared(Arc::clone(item), *leaf);
+    }
+    with
 }

@@ -14,6 +14,10 @@ use aether_light::Validators;
 /// The first byte, which follows those of the other [items](crate::proto::item::Item).
 const KIND: u8 = 4;
 
+/// The item with which block 1 states that the group begins without members of release 0.1.0. It
+/// lets a state machine tell a new group from a stored one with the same genesis.
+pub const FIRST_BLOCK_MARK: &[u8] = &[KIND];
+
 /// The statement that a quorum can execute the rules up to a version. It is encoded as the byte 4
 /// and the version, in 8 bytes, big endian. It counts only as the first item of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +103,7 @@ mod tests {
         let stated = QuorumRules { version: 258 };
         assert_eq!(stated.encode(), bytes);
         assert_eq!(QuorumRules::decode(&bytes), Some(stated));
-        for other in [&bytes[..8], &[4; 10], &[3; 9], &[]] {
+        for other in [&bytes[..8], &[4; 10], &[3; 9], &[], FIRST_BLOCK_MARK] {
             assert_eq!(QuorumRules::decode(other), None);
         }
     }

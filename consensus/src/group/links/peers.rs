@@ -131,6 +131,11 @@ impl Peers {
         }
     }
 
+    /// Whether a peer is linked, and has not greeted on that link.
+    pub(crate) fn lacks_greeting(&self, peer: Peer) -> bool {
+        self.links.get(&peer).is_some_and(|(_, link)| !link.has_greeted)
+    }
+
     pub(crate) fn has_greeted(&self, peer: Peer) -> bool {
         self.links.get(&peer).is_some_and(|(_, link)| link.has_greeted)
     }

@@ -125,6 +125,9 @@ impl<S: StateMachine> Driver<S> {
     fn on_message(&mut self, from: Peer, mut message: Message) {
         let (height, is_chunk) = (self.simplex.tip().height, matches!(message, Message::Chunk(_)));
         self.note_older_release(from, &message);
+        if self.peers.lacks_greeting(from) && !self.execution.meet_old_release() {
+            return;
+        }
         match message {
             // A recovery counts only as far as this member's own anchor has it.
             Message::Certificate(certificate) if certificate.is_unsigned() => return,
