@@ -1,8 +1,12 @@
 //! The genesis configuration of a ledger.
 
+mod setup;
+
 use aether_light::{Genesis, GenesisError};
 use serde::{Deserialize, Serialize};
 
+pub use self::setup::Setup;
+pub(crate) use self::setup::Start;
 use crate::{address::Address, params::Staking, staking::NodeKey};
 
 /// A ledger's initial state and parameters, stored as CBOR in its group's genesis.
@@ -21,7 +25,7 @@ pub struct GenesisConfig {
     #[serde(default)]
     pub stakes: Vec<(NodeKey, Address, u64)>,
     /// The account that may schedule [upgrades](crate::Upgrade), ideally a multisig account. With
-    /// `None`, the execution rules never change.
+    /// `None`, only the validators' [vote](crate::Ledger::vote_for_rules) changes the rules.
     #[serde(default)]
     pub governor: Option<Address>,
 }
@@ -59,11 +63,20 @@ impl Prices {
 }
 
 impl GenesisConfig {
-    /// Encodes the configuration for a genesis.
+    /// Encodes the configuration for a genesis, as all releases do.
+    ///
+    /// The ledger is [strict](crate::Ledger::is_strict), unless a member of release 0.1.0 is there
+    /// for its first block, or that block's leader is dishonest. With a [`Setup`] it always is.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         ciborium::into_writer(self, &mut bytes).expect("writing to a Vec cannot fail");
         bytes
+    }
+
+    /// Encodes the configuration of a ledger that begins lenient, so that members of release 0.1.0
+    /// can join it at any time.
+    pub fn encode_lenient(&self) -> Vec<u8> {
+        [&self.encode()[..], setup::LENIENT].concat()
     }
 
     /// Decodes the configuration stored in a genesis.
@@ -74,17 +87,12 @@ impl GenesisConfig {
         Self::decode(&genesis.application)
     }
 
-    /// Decodes the output of [`encode`](Self::encode).
+    /// Decodes the output of [`encode`](Self::encode), or of [`Setup::encode`].
     ///
     /// # Errors
     /// As for [`of`](Self::of).
     pub fn decode(bytes: &[u8]) -> Result<Self, GenesisConfigError> {
-        let read = ciborium::from_reader(bytes);
-        let beginning: Self = read.map_err(|_| GenesisConfigError::Other)?;
-        let stakes = beginning.stakes.iter().map(|(_, _, coins)| *coins);
-        let mut coins = beginning.accounts.iter().map(|(_, coins)| *coins).chain(stakes);
-        coins.try_fold(0, u64::checked_add).ok_or(GenesisConfigError::Coins)?;
-        Ok(beginning)
+        Ok(Start::decode(bytes)?.0)
     }
 }
 

@@ -1,11 +1,14 @@
 //! The environment in which an application executes a call.
 
+mod reading;
+
 use std::{cell::RefCell, collections::BTreeMap, ops::Range};
 
 use aether_consensus::{KeyValues, ReadRows};
 use aether_core::wire::{Reader, Writer};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
 
+use self::reading::Reading;
 use crate::{address::Address, events::MAX_TAG, params::Params, transaction::TransactionId};
 
 /// The key prefixes of account rows and of application rows.
@@ -14,7 +17,7 @@ pub(crate) const ACCOUNTS: u8 = b'a';
 pub(crate) const APP_ROWS: u8 = b'x';
 
 /// The limits of [`State::put`](aether_consensus::State::put), in bytes.
-const MAX_KEY: usize = 1024;
+pub(crate) const MAX_KEY: usize = 1024;
 const MAX_VALUE: usize = 256 << 20;
 
 /// Changed rows: the new value, or `None` for a removed row.
@@ -75,8 +78,8 @@ pub struct Host<'a> {
     events: Vec<(Vec<u8>, Vec<u8>)>,
     /// Whether any stake has changed.
     pub(crate) stakes_changed: bool,
-    /// In a dry run, the keys of the rows that were found, and whether any read understood them.
-    understood: RefCell<BTreeMap<Vec<u8>, bool>>,
+    /// What has become of the reads of application rows.
+    reads: RefCell<BTreeMap<Vec<u8>, Reading>>,
 }
 
 /// The sender and transaction id of a call.
@@ -84,6 +87,14 @@ pub struct Host<'a> {
 pub(crate) struct Caller {
     pub(crate) sender: Address,
     pub(crate) id: TransactionId,
+}
+
+impl Caller {
+    /// The caller of hooks, and of whatever else runs without a transaction.
+    pub(crate) const NOBODY: Self = Self {
+        sender: Address::from_bytes([0; 32]),
+        id: TransactionId(aether_core::Hash::from_bytes([0; 32])),
+    };
 }
 
 /// The row changes and events produced by a call.
@@ -110,8 +121,13 @@ impl<'a> Host<'a> {
             params,
             events: Vec::new(),
             stakes_changed: false,
-            understood: RefCell::new(BTreeMap::new()),
+            reads: RefCell::new(BTreeMap::new()),
         }
+    }
+
+    /// Creates a host that only collects changes on top of `rows`.
+    pub(crate) fn over(rows: &'a dyn ReadRows) -> Self {
+        Self::new(rows, Params::default(), Caller::NOBODY, BlockInfo { height: 0, time: 0 })
     }
 
     /// Returns the account that made the call.
@@ -176,40 +192,13 @@ impl<'a> Host<'a> {
         Ok(())
     }
 
-    /// Returns the value of an application row.
-    pub fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.row(&row_key(key)).inspect(|_| self.note_read(key, true))
-    }
-
-    /// Decodes a row stored by [`write`](Self::write); `None` if it is missing or not a `T`.
-    ///
-    /// A call that takes an undecodable row for a missing one, and replaces or removes it, is
-    /// [refused](crate::Refused::Misread) by wallets and mempools. To replace such a row on
-    /// purpose, also read it as its old type, or by [`get`](Self::get). Validators don't enforce
-    /// this, so use `get` to decide whether a row exists.
-    pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
-        let value: Option<T> = ciborium::from_reader(&self.row(&row_key(key))?[..]).ok();
-        self.note_read(key, value.is_some());
-        value
-    }
-
-    fn note_read(&self, key: &[u8], is_understood: bool) {
-        if self.params.is_dry_run && !self.changes.contains_key(&row_key(key)) {
-            *self.understood.borrow_mut().entry(key.to_vec()).or_default() |= is_understood;
-        }
-    }
-
-    /// Returns the key of a row that a dry run has changed after failing to decode it.
-    pub(crate) fn take_misread(&self) -> Option<Vec<u8>> {
-        let failed = self.understood.take().into_iter().filter(|(_, is_understood)| !is_understood);
-        failed.map(|(key, _)| key).find(|key| self.changes.contains_key(&row_key(key)))
-    }
-
-    /// Whether all written rows are small enough to be stored.
+    /// Whether all written rows and events are small enough to be stored.
     pub(crate) fn is_storable(&self) -> bool {
-        self.changes.iter().all(|(key, value)| {
-            value.as_ref().is_none_or(|value| key.len() <= MAX_KEY && value.len() <= MAX_VALUE)
-        })
+        let fits = |data: &[u8]| size_of::<TransactionId>() + data.len() <= MAX_VALUE;
+        self.events.iter().all(|(_, data)| fits(data))
+            && self.changes.iter().all(|(key, value)| {
+                value.as_ref().is_none_or(|value| key.len() <= MAX_KEY && value.len() <= MAX_VALUE)
+            })
     }
 
     /// Collects all application rows with this key prefix into memory, in ascending order.
@@ -220,6 +209,7 @@ impl<'a> Host<'a> {
 
     /// Sets a row. A key of more than 1,023 bytes, or a value above 256 MiB, refuses the call.
     pub fn put(&mut self, key: &[u8], value: Vec<u8>) {
+        self.note_write(key);
         self.changes.insert(row_key(key), Some(value));
     }
 
@@ -235,6 +225,11 @@ impl<'a> Host<'a> {
 
     /// Removes a row.
     pub fn remove(&mut self, key: &[u8]) {
+        // No such row exists, and the store may be unable to take its key.
+        if self.params.is_strict && key.len() >= MAX_KEY {
+            return;
+        }
+        self.note_write(key);
         self.changes.insert(row_key(key), None);
     }
 

@@ -7,12 +7,13 @@
 //! that have the group's genesis but no node.
 //!
 //! It guarantees that coins are neither created nor destroyed, that a transaction takes effect at
-//! most once, and that a refused transaction changes nothing.
+//! most once, and that a refused call has no effect beyond its [fee](Ledger::is_strict).
 //!
 //! In reading order:
 //!
 //! - [`Application`] and [`Host`]: your logic and its execution environment. [`Sandbox`] tests it
-//!   without a node.
+//!   without a node, and [`Testbed`] with faults and a change of program.
+//! - [`Ledger::found`] and [`Setup`]: a new ledger. [`Ledger::join`]: its other members.
 //! - [`tokens`]: a ready-made application with payments and user-issued tokens.
 //! - [`Wallet`]: signs and submits calls with an account's key.
 //! - [`KeyFile`]: a password-encrypted key on disk. [`Signer`]: an external key.
@@ -20,7 +21,8 @@
 //! - [`Mempool`]: pending transactions, ordered by fee.
 //! - [`Address`], [`Signers`], [`Transaction`]: building transactions by hand, for multisig.
 //! - [`Ledger`], [`Receipt`], [`Event`], [`Refused`]: the results of transactions.
-//! - [`Staking`]: validators chosen by stake. [`tell_ballots`]: validators chosen by election.
+//! - [`Staking`]: validators chosen by stake. Without it, they are
+//!   [elected](aether_consensus::Elective).
 //! - [`Upgrade`]: switching all members to new rules at a given block, once a quorum has them.
 //! - [`GenesisConfig`], [`Prices`]: the contents of the genesis.
 //! - [`transactions`]: the transactions of a block, for code that follows the chain.
@@ -50,18 +52,23 @@
 //! | `staking` | validators chosen by stake |
 //! | `upgrades` | scheduled changes of the rules |
 //! | `genesis` | the initial state and the fee schedule |
-//! | `ledger` | the state machine, validator elections, the index of request ids |
+//! | `application` | the logic that a user gives to a ledger |
+//! | `ledger` | the state machine, the validators' votes, the index of request ids |
+//! | `founding` | founding, joining and reopening a ledger |
 //! | `mempool` | pending transactions, ordered by fee |
 //! | `once` | idempotent requests |
 //! | `wallet` | signing and submitting calls |
 //! | `sandbox` | a ledger without a node, for tests |
+//! | `testbed` | several replicas without nodes, for tests with faults |
 //! | `tokens` | the ready-made application: payments, tokens, escrow, names |
 
 mod address;
 mod amount;
+mod application;
 mod date;
 mod error;
 mod events;
+mod founding;
 mod genesis;
 mod host;
 mod keyfile;
@@ -76,31 +83,37 @@ mod sandbox;
 mod signatures;
 mod signer;
 mod staking;
+mod testbed;
 pub mod tokens;
 mod transaction;
 mod upgrades;
 mod wallet;
 
+pub use aether_consensus::RowError;
+
 pub use self::{
     address::{Address, AddressError, Signers, SignersError},
     amount::Amount,
+    application::Application,
     error::{CallError, MempoolError},
     events::{Event, EventPosition, MAX_TAG},
-    genesis::{GenesisConfig, GenesisConfigError, Prices},
+    founding::PendingLedger,
+    genesis::{GenesisConfig, GenesisConfigError, Prices, Setup},
     host::{Account, BlockInfo, Host, Overdraft, row_key},
     keyfile::{KdfParams, KeyFile, KeyFileError},
     ledger::{
-        Application, Ledger, MAX_AHEAD,
+        Ledger, MAX_AHEAD,
         elections::{tell_ballots, told_ballots},
     },
     mempool::{Bounds, Mempool, Pending},
     once::{NoRequestId, RequestId},
     params::Staking,
     receipt::{Receipt, transactions},
-    refused::Refused,
+    refused::{Refused, refusal_row},
     sandbox::Sandbox,
     signer::{SignError, Signer},
     staking::{MAX_VALIDATORS, NodeKey, Stake, StakeError, lost_coins},
+    testbed::{Testbed, TestbedError},
     transaction::{
         CallTooLong, MAX_CALL, NoSigner, Transaction, TransactionError, TransactionId, Unsigned,
     },

@@ -214,9 +214,9 @@ impl<A: Application> Mempool<A> {
         let asked = transaction.clone();
         let ask = move |ledger: &Ledger<A>, view: &View<'_>| {
             let next = ledger.check_admission(view, &asked);
-            // A transaction that already took effect fails the nonce check.
-            let receipt = if next.is_err() { ledger.receipt(view, &id) } else { None };
-            (next, receipt)
+            // A transaction that was already executed fails the nonce check.
+            let outcome = if next.is_err() { ledger.outcome(view, &id) } else { None };
+            (next, outcome)
         };
         let mut known = self.group.query_local(ask.clone()).await?;
         if let (Err(Refused::Early { .. } | Refused::Poor { .. } | Refused::Application(_)), None) =
@@ -226,7 +226,7 @@ impl<A: Application> Mempool<A> {
             known = self.group.query(ask).await?;
         }
         let next = match known {
-            (_, Some(receipt)) => return Ok(Pending::resolved(id, Ok(receipt))),
+            (_, Some(outcome)) => return Ok(Pending::resolved(id, Ok(outcome?))),
             (next, None) => next?,
         };
         let entry = Box::new(Entry::new(id, transaction));
@@ -276,8 +276,9 @@ impl<A: Application> Mempool<A> {
         let remembered = remembered.await.ok().flatten();
         // The state decides: a remembered failure may have succeeded through another member since,
         // and a member that has halted vouches for nothing.
-        let receipt = self.group.query_local(move |ledger, view| ledger.receipt(view, &id));
-        Ok(receipt.await?.map(|receipt| Pending::resolved(id, Ok(receipt))).or(remembered))
+        let outcome = self.group.query_local(move |ledger, view| ledger.outcome(view, &id));
+        let Some(outcome) = outcome.await? else { return Ok(remembered) };
+        Ok(Some(Pending::resolved(id, outcome.map_err(|charged| Arc::new(charged.into())))))
     }
 }
 

@@ -12,7 +12,12 @@
 //! every transaction that took effect. For each nonce that the account has used, these members
 //! compute the transaction id that the request would have had, and look it up.
 
-use std::{collections::VecDeque, fmt, ops::Range, str::FromStr};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    fmt,
+    ops::Range,
+    str::FromStr,
+};
 
 use aether_consensus::{Group, SubmitError};
 use aether_core::{Domain, Hash};
@@ -21,8 +26,10 @@ use aether_light::GroupId;
 use crate::{
     error::{CallError, MempoolError},
     events::{Event, EventPosition},
+    host::Caller,
     ledger::{
         Application, Ledger,
+        calls::guarded,
         request_index::{RequestStatus, look_up},
     },
     mempool::{Mempool, Pending},
@@ -138,14 +145,14 @@ pub(crate) async fn find_receipt<A: Application>(
     let (asked, sender, nonce) = (transaction.clone(), transaction.sender(), transaction.nonce);
     let known = group.query(move |ledger, view| {
         let next = ledger.account(view, &sender).nonce;
-        (next, ledger.least_fee(&asked), view.height())
+        (next, ledger.least_fee_at(view, &asked), ledger.least_fees(view, &asked), view.height())
     });
-    let (next, least, height) = known.await?;
+    let (next, least, fees, height) = known.await?;
     if nonce > next {
         // A transaction with a lower nonce may still turn out to be the same request.
         return Err(Refused::Early { nonce, next }.into());
     }
-    if least.is_some_and(|least| transaction.fee > least) {
+    if least.is_some_and(|least| transaction.fee > least) && !fees.contains(&transaction.fee) {
         return Err(MempoolError::Dear.into());
     }
     match look_up(group, transaction).await? {
@@ -155,7 +162,7 @@ pub(crate) async fn find_receipt<A: Application>(
         None => {}
     }
     for nonces in pages(next) {
-        let ids: Vec<_> = candidate_ids(group.id(), transaction, nonces).collect();
+        let ids: Vec<_> = candidate_ids(group.id(), transaction, &fees, nonces).collect();
         let found = group.query_local(move |ledger, view| {
             ids.iter().find_map(|name| ledger.receipt(view, name))
         });
@@ -178,14 +185,17 @@ fn pages(end: u64) -> impl Iterator<Item = Range<u64>> {
     })
 }
 
-/// Returns the ids that a transaction would have with each of `nonces`, highest first.
+/// Returns the ids that a transaction would have with each of `fees` and `nonces`.
 fn candidate_ids(
     chain: GroupId,
     transaction: &Transaction,
+    fees: &BTreeSet<u64>,
     nonces: Range<u64>,
 ) -> impl Iterator<Item = TransactionId> {
     let mut candidate = transaction.clone();
-    nonces.rev().map(move |nonce| {
+    let pairs = nonces.rev().flat_map(move |nonce| fees.iter().map(move |fee| (nonce, *fee)));
+    pairs.map(move |(nonce, fee)| {
+        candidate.fee = fee;
         candidate.nonce = nonce;
         candidate.id(&chain)
     })
@@ -212,22 +222,24 @@ async fn find_conflict<A: Application>(
     }
     let mut calls = CallHistory::new(group, request, height);
     for end in (1..=next).rev() {
-        let Some((id, candidate)) = calls.next().await? else { break };
+        let Some((id, candidate, fees)) = calls.next().await? else { break };
         let nonces = end.saturating_sub(others + 1)..end;
-        if candidate_ids(group.id(), &candidate, nonces).any(|name| name == id) {
+        if candidate_ids(group.id(), &candidate, &fees, nonces).any(|name| name == id) {
             return Ok(Some(id));
         }
     }
     Ok(None)
 }
 
-/// A cursor over an account's calls, reconstructed from events, newest first. For each call, yields
-/// the actual transaction id, and a transaction that combines the call with the request id being
-/// checked.
+/// A past call's transaction id, a transaction that combines the call with the request id being
+/// checked, and the fees that it may have paid.
+type PastCall = (TransactionId, Transaction, BTreeSet<u64>);
+
+/// A cursor over an account's calls, reconstructed from events, newest first.
 struct CallHistory<'a, A: Application> {
     group: &'a Group<Ledger<A>>,
     request: &'a Transaction,
-    ready: VecDeque<(TransactionId, Transaction)>,
+    ready: VecDeque<PastCall>,
     /// The position to continue from, or `None` at the end.
     before: Option<EventPosition>,
 }
@@ -238,7 +250,7 @@ impl<'a, A: Application> CallHistory<'a, A> {
         Self { group, request, ready: VecDeque::new(), before: Some((height + 1, 0)) }
     }
 
-    async fn next(&mut self) -> Result<Option<(TransactionId, Transaction)>, SubmitError> {
+    async fn next(&mut self) -> Result<Option<PastCall>, SubmitError> {
         while let (None, Some(before)) = (self.ready.front(), self.before) {
             let request = self.request.clone();
             let read = self.group.query_local(move |ledger, view| {
@@ -250,10 +262,11 @@ impl<'a, A: Application> CallHistory<'a, A> {
                     let signers = request.signers.clone();
                     let mut candidate = Transaction::new(ledger.chain(), signers, 0, &call).ok()?;
                     candidate.expires = request.expires;
-                    candidate.fee = ledger.least_fee(&candidate)?;
-                    Some((emitted[0].id, candidate))
+                    let fees = ledger.least_fees(view, &candidate);
+                    Some((emitted[0].id, candidate, fees))
                 };
-                (emitted.into_iter().filter_map(candidate).collect(), next)
+                let calls = emitted.into_iter().filter(|events| events[0].id != Caller::NOBODY.id);
+                (calls.filter_map(|events| guarded(|| candidate(events))?).collect(), next)
             });
             (self.ready, self.before) = read.await?;
         }

@@ -25,4 +25,6 @@ pub(crate) struct Params {
     pub(crate) unconfirmed_rules: Option<u32>,
     /// Whether this is a dry run of a call that has not been proposed yet.
     pub(crate) is_dry_run: bool,
+    /// Whether the ledger is [strict](crate::Ledger::is_strict).
+    pub(crate) is_strict: bool,
 }

@@ -2,9 +2,19 @@
 
 use aether_consensus::proto::ballots::BallotError;
 
-use crate::transaction::Unsigned;
+use crate::transaction::{TransactionId, Unsigned};
 
-/// The reason a transaction was refused. It changes nothing: no nonce is used and no fee is paid.
+/// The key prefix of the rows of refused transactions that have paid.
+pub(crate) const REFUSALS: u8 = b'f';
+
+/// Returns the key of the row that [proves](aether_consensus::Group::prove_row) that a transaction
+/// was refused and has paid. Its value has the form of a [receipt's](crate::Receipt::read).
+pub fn refusal_row(id: &TransactionId) -> Vec<u8> {
+    [&[REFUSALS], id.0.as_ref()].concat()
+}
+
+/// The reason a transaction was refused. Its call has no effect. Only a call that is refused in a
+/// block of a [strict](crate::Ledger::is_strict) ledger pays its fee and uses its nonce.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused<E> {
@@ -55,7 +65,7 @@ pub enum Refused<E> {
         fee: u64,
     },
     /// The application does not recognize the call.
-    #[error("unknown call: the application failed to decode it")]
+    #[error("unknown call: the application failed to decode it, or its rules have not begun")]
     Unknown,
     /// The block has reached its work limit.
     #[error("the block is full: submit the transaction again")]
@@ -80,14 +90,31 @@ pub enum Refused<E> {
     /// The application refused the call.
     #[error(transparent)]
     Application(E),
-    /// The call would replace a row that it [failed to decode](crate::Host::read).
+    /// The call took a row that it [failed to decode](crate::Host::read) for a missing one.
     #[error(
-        "the call would replace the row \"{}\", which the application failed to decode: give new \
-         fields a default, or also read the row as its old type",
+        "the application failed to decode the row \"{}\": give new fields a default, migrate the \
+         row, or read it as its old type next",
         key.escape_ascii()
     )]
     Misread {
         /// The key of the application's row.
         key: Vec<u8>,
+    },
+    /// An earlier block has refused this very transaction's call.
+    #[error(
+        "the call was refused in block {height}, and has paid its fee: {}",
+        reason.as_deref().unwrap_or("sign it with the next nonce to try again")
+    )]
+    Charged {
+        /// The block's height.
+        height: u64,
+        /// The reason, if this member remembers it. It is not part of the state.
+        reason: Option<String>,
+    },
+    /// A validator's vote can't be counted.
+    #[error("vote rejected: {reason}")]
+    Vote {
+        /// The reason, and what to do.
+        reason: String,
     },
 }

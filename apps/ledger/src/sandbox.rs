@@ -9,9 +9,9 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     address::{Address, Signers},
-    genesis::GenesisConfig,
-    host::{Account, BlockInfo, Changes, row_key},
-    ledger::{Application, Ledger, account},
+    genesis::{GenesisConfig, Setup},
+    host::{Account, BlockInfo, Host},
+    ledger::{Application, Ledger, account, blocks::WriteRows as _, read_row},
     receipt::Receipt,
     refused::Refused,
     staking::{self, NodeKey},
@@ -22,8 +22,10 @@ use crate::{
 const KEY: Domain = Domain::new("aether 2026-12 ledger sandbox key v1");
 
 /// A chain without nodes. Each transaction is admitted and executed by the same code that members
-/// run, in its own block, one second after the previous block.
+/// run, in its own block, one second after the previous block. As in a mempool, a call that is not
+/// admitted pays nothing. For faults and several replicas, use a [`Testbed`](crate::Testbed).
 pub struct Sandbox<A> {
+    genesis: Genesis,
     ledger: Ledger<A>,
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
     moment: BlockInfo,
@@ -46,27 +48,37 @@ impl<A: Application> Sandbox<A> {
         coins: impl IntoIterator<Item = u64>,
         change: impl FnOnce(&mut GenesisConfig),
     ) -> Self {
-        let proposer = key(u64::MAX).public();
         let addresses = (0..).map(|number| Signers::one(key(number).public()).address());
         let accounts = addresses.zip(coins).collect();
-        let mut beginning = GenesisConfig { accounts, ..GenesisConfig::default() };
-        change(&mut beginning);
-        let stake = beginning.staking.map_or(1, |staking| staking.least.max(1));
-        if beginning.staking.is_some() {
-            let owner = Signers::one(proposer).address();
-            beginning.stakes.push((NodeKey(proposer), owner, stake));
-        }
-        let validator = Validator { key: proposer, stake };
-        let genesis = Genesis {
-            mesh: MeshId::from_hash(Hash::from_bytes([0; 32])),
-            name: "sandbox".to_owned(),
-            time: 0,
-            validators: Validators::new([validator]).expect("one validator is a valid set"),
-            application: beginning.encode(),
-        };
+        let mut config = GenesisConfig { accounts, ..GenesisConfig::default() };
+        change(&mut config);
+        let validators = seat(1, &mut config);
+        let mut chain = Self::open(application, genesis(validators, config.encode()));
+        // This is what the mark of a new ledger's first block does.
+        chain.rows.set(upgrades::RULES, upgrades::strict_from_start(1));
+        chain
+    }
+
+    /// Creates a chain that begins as [`Ledger::found`] begins it.
+    ///
+    /// # Panics
+    /// As [`with`](Self::with).
+    pub fn found(application: A, mut setup: Setup) -> Self {
+        let validators = seat(1, &mut setup.config);
+        Self::open(application, genesis(validators, setup.or_rules(A::RULES).encode()))
+    }
+
+    fn open(application: A, genesis: Genesis) -> Self {
         let ledger = Ledger::new(application, &genesis).expect("invalid genesis configuration");
-        let rows = ledger.genesis_rows();
-        Self { ledger, rows, moment: BlockInfo { height: 0, time: 0 } }
+        let rows = ledger.genesis_rows().clone();
+        Self { genesis, ledger, rows, moment: BlockInfo { height: 0, time: 0 } }
+    }
+
+    /// Changes the program, and keeps the rows. The rules change by an [upgrade](Host::upgrade).
+    pub fn install<B: Application>(self, application: B) -> Sandbox<B> {
+        let Self { genesis, mut rows, moment, .. } = self;
+        Ledger::<B>::confirm_rules(&mut rows, moment.height, B::RULES.into());
+        Sandbox { rows, moment, ..Sandbox::open(application, genesis) }
     }
 
     /// Returns an account's key, which is the same in every run.
@@ -109,8 +121,8 @@ impl<A: Application> Sandbox<A> {
         let nonce = self.account(&signers.address()).nonce;
         let made = Transaction::new(chain, signers, nonce, call);
         let mut transaction = made.expect("the call is too large");
-        transaction.fee =
-            self.ledger.least_fee(&transaction).expect("failed to decode the encoded call");
+        let rules = Ledger::<A>::in_force(&self.rows, self.moment.height + 1).rules;
+        transaction.fee = self.ledger.least_fee_under(rules, &transaction).unwrap_or_default();
         transaction.sign(chain, key).expect("the key is the account's only signer");
         transaction
     }
@@ -133,25 +145,17 @@ impl<A: Application> Sandbox<A> {
     pub fn submit(&mut self, transaction: &Transaction) -> Result<Receipt, Refused<A::Error>> {
         let BlockInfo { height, time } = self.moment;
         let next = BlockInfo { height: height + 1, time: time + 1000 };
-        self.ledger.admit(transaction, &self.rows, next)?;
-        let done = self.ledger.execute(transaction, &self.rows, (next, &self.proposer()));
-        self.moment = next;
-        let done = done?;
-        self.apply_changes(done.changes);
+        let mut block = Host::over(&self.rows);
+        self.ledger.begin_block(&mut block, next);
+        self.ledger.admit(transaction, &block, next)?;
+        let result = self.ledger.execute(transaction, &mut block, next, &self.proposer());
+        self.ledger.end_block(&mut block, next);
         // This program is the whole quorum.
-        let row =
-            upgrades::reschedule(&self.rows, next.height, A::RULES.into(), A::UNCONFIRMED_RULES);
-        self.rows.extend(row.map(|row| (upgrades::RULES.to_vec(), row)));
-        Ok(done.receipt)
-    }
-
-    fn apply_changes(&mut self, changes: Changes) {
-        for (key, value) in changes {
-            match value {
-                Some(value) => self.rows.insert(key, value),
-                None => self.rows.remove(&key),
-            };
-        }
+        Ledger::<A>::confirm_rules(&mut block, next.height, A::RULES.into());
+        let effects = block.finish();
+        self.rows.commit(effects);
+        self.moment = next;
+        result
     }
 
     /// Returns the validator set chosen by stake, or `None` if the chain has no staking.
@@ -161,8 +165,7 @@ impl<A: Application> Sandbox<A> {
 
     /// Slashes a validator as if it had been proved to equivocate.
     pub fn punish(&mut self, offender: &PublicKey) {
-        let done = self.ledger.slash(offender, &self.rows, self.moment);
-        self.apply_changes(done.changes);
+        self.ledger.slash(offender, &mut self.rows, self.moment);
     }
 
     /// Returns the state of an account.
@@ -170,9 +173,12 @@ impl<A: Application> Sandbox<A> {
         account(&self.rows, address)
     }
 
-    /// Decodes an application row stored by [`Host::write`](crate::Host::write).
+    /// Decodes an application row stored by [`Host::write`], or returns `None` if it is missing.
+    ///
+    /// # Panics
+    /// If the row is not a `T`.
     pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
-        ciborium::from_reader(&self.rows.get(&row_key(key))?[..]).ok()
+        read_row(&self.rows, key).unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// Returns all ledger and application rows.
@@ -181,7 +187,23 @@ impl<A: Application> Sandbox<A> {
     }
 }
 
-fn key(number: u64) -> SecretKey {
+/// Returns `count` validators. With staking, gives each of them the minimum stake.
+pub(crate) fn seat(count: usize, config: &mut GenesisConfig) -> Validators {
+    let stake = config.staking.map_or(1, |staking| staking.least.max(1));
+    let keys = (0..=u64::MAX).rev().take(count).map(|number| key(number).public());
+    if config.staking.is_some() {
+        let staked = |key| (NodeKey(key), Signers::one(key).address(), stake);
+        config.stakes.extend(keys.clone().map(staked));
+    }
+    Validators::new(keys.map(|key| Validator { key, stake })).expect("invalid number of validators")
+}
+
+pub(crate) fn genesis(validators: Validators, application: Vec<u8>) -> Genesis {
+    let mesh = MeshId::from_hash(Hash::from_bytes([0; 32]));
+    Genesis { mesh, name: "sandbox".to_owned(), time: 0, validators, application }
+}
+
+pub(crate) fn key(number: u64) -> SecretKey {
     SecretKey::from_bytes(*KEY.hash(&number.to_be_bytes()).as_bytes())
 }
 

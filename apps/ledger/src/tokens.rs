@@ -130,8 +130,10 @@ impl Application for Tokens {
     type Error = Refusal;
 
     /// Version 2 refuses payments to unspendable addresses, and escrows whose deadline has passed
-    /// or is more than 100 years away.
-    const RULES: u32 = 2;
+    /// or is more than 100 years away. Version 3 makes a lenient ledger strict.
+    const RULES: u32 = 3;
+
+    const STRICT_FROM: Option<u32> = Some(3);
 
     /// Released programs begin version 2 at its height. This stays 2 when later versions come.
     const UNCONFIRMED_RULES: Option<u32> = Some(2);

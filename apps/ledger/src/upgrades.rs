@@ -21,7 +21,7 @@ pub(crate) const RULES: &[u8] = b"u";
 /// A rules version and its activation height.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
-    /// The rules version. A ledger starts at version 1.
+    /// The rules version. The first is 1.
     pub rules: u32,
     /// The first block executed under these rules, if a quorum of the validators has them by then.
     /// Otherwise they begin once it has.
@@ -36,11 +36,38 @@ struct Schedule {
     /// Whether the upgrade waits for a quorum, once a block has changed that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     is_held: Option<bool>,
+    /// Whether the ledger was strict from its first block, and so stores this [`Fenced`].
+    #[serde(skip)]
+    began_strict: bool,
+}
+
+/// The row of a ledger that began strict. Earlier releases see a version in it that they lack, so
+/// they halt on a data folder or snapshot that they would execute differently.
+#[derive(Serialize, Deserialize)]
+struct Fenced {
+    before: u32,
+    next: Upgrade,
+    strict: Schedule,
+}
+
+/// The rules of a block.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InForce {
+    pub(crate) rules: u32,
+    pub(crate) began_strict: bool,
+    /// The previous version, if this is the first block after it.
+    pub(crate) follows: Option<u32>,
 }
 
 /// `unconfirmed` is the application's [`UNCONFIRMED_RULES`](crate::Application::UNCONFIRMED_RULES).
 impl Schedule {
+    /// The schedule of a ledger that has had no upgrade.
+    const fn first(rules: u32, began_strict: bool) -> Self {
+        Self { before: rules, next: Upgrade { rules, height: 0 }, is_held: None, began_strict }
+    }
+
     fn is_held(&self, unconfirmed: Option<u32>) -> bool {
+        let unconfirmed = unconfirmed.or(self.began_strict.then_some(self.before));
         self.is_held.unwrap_or(unconfirmed.is_some_and(|newest| self.next.rules > newest))
     }
 
@@ -59,7 +86,13 @@ impl Schedule {
 
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        ciborium::into_writer(self, &mut bytes).expect("writing to a Vec cannot fail");
+        let written = if self.began_strict {
+            let Self { before, next, .. } = Self::first(u32::MAX, true);
+            ciborium::into_writer(&Fenced { before, next, strict: *self }, &mut bytes)
+        } else {
+            ciborium::into_writer(self, &mut bytes)
+        };
+        written.expect("writing to a Vec cannot fail");
         bytes
     }
 }
@@ -69,7 +102,10 @@ impl Schedule {
 #[non_exhaustive]
 pub enum UpgradeError {
     /// The ledger was created without a governor, the account that may schedule upgrades.
-    #[error("this ledger has no governor, so its rules cannot be upgraded")]
+    #[error(
+        "this ledger has no governor, so its rules cannot be upgraded by a call: its validators \
+         can vote for new rules"
+    )]
     Fixed,
     /// The sender is not the ledger's governor.
     #[error("only the ledger's governor, {governor}, may schedule an upgrade")]
@@ -91,13 +127,43 @@ pub enum UpgradeError {
     },
 }
 
-fn read_schedule(rows: &dyn ReadRows) -> Option<Schedule> {
-    ciborium::from_reader(&rows.get(RULES)?[..]).ok()
+fn read_schedule(rows: &dyn ReadRows) -> Schedule {
+    let read = |row: Vec<u8>| match ciborium::from_reader(&row[..]) {
+        Ok(Fenced { strict, .. }) => Some(Schedule { began_strict: true, ..strict }),
+        Err(_) => ciborium::from_reader(&row[..]).ok(),
+    };
+    rows.get(RULES).and_then(read).unwrap_or(Schedule::first(1, false))
+}
+
+/// Returns the first value of the row [`RULES`] of a strict ledger.
+pub(crate) fn strict_from_start(rules: u32) -> Vec<u8> {
+    Schedule::first(rules, true).encode()
+}
+
+/// Returns the value of the row [`RULES`] by which `next` follows the version `before`.
+pub(crate) fn schedule(rows: &dyn ReadRows, before: u32, next: Upgrade) -> Vec<u8> {
+    Schedule { before, next, is_held: None, ..read_schedule(rows) }.encode()
+}
+
+/// Like [`schedule`], for an upgrade that a quorum is known to have.
+pub(crate) fn schedule_confirmed(rows: &dyn ReadRows, before: u32, next: Upgrade) -> Vec<u8> {
+    Schedule { before, next, is_held: Some(false), ..read_schedule(rows) }.encode()
 }
 
 /// Returns the rules version at `height`.
 pub(crate) fn rules(rows: &dyn ReadRows, height: u64, unconfirmed: Option<u32>) -> u32 {
-    read_schedule(rows).map_or(1, |schedule| schedule.rules(height, unconfirmed))
+    in_force(rows, height, unconfirmed).rules
+}
+
+pub(crate) fn in_force(rows: &dyn ReadRows, height: u64, unconfirmed: Option<u32>) -> InForce {
+    let schedule = read_schedule(rows);
+    let rules = schedule.rules(height, unconfirmed);
+    let is_first = height == schedule.next.height && rules > schedule.before;
+    InForce {
+        rules,
+        began_strict: schedule.began_strict,
+        follows: is_first.then_some(schedule.before),
+    }
 }
 
 /// Holds or releases the pending upgrade, after block `height` has stated that a quorum has the
@@ -108,7 +174,7 @@ pub(crate) fn reschedule(
     quorum: u64,
     unconfirmed: Option<u32>,
 ) -> Option<Vec<u8>> {
-    let mut schedule = read_schedule(rows)?;
+    let mut schedule = read_schedule(rows);
     let settled = schedule.rules(height, unconfirmed).max(unconfirmed.unwrap_or(0));
     let must_wait = quorum < u64::from(schedule.next.rules);
     if schedule.next.rules <= settled || must_wait == schedule.is_held(unconfirmed) {
@@ -121,12 +187,12 @@ pub(crate) fn reschedule(
 
 /// Returns the most recently scheduled upgrade.
 pub(crate) fn newest(rows: &dyn ReadRows) -> Option<Upgrade> {
-    Some(read_schedule(rows)?.next)
+    Some(read_schedule(rows).next).filter(|next| next.height > 0)
 }
 
 /// Upgrade operations.
 impl Host<'_> {
-    /// Returns the version of the execution rules for the current block, initially 1. An
+    /// Returns the version of the execution rules for the current block. An
     /// application that changes its behavior branches on this version, and declares the latest
     /// version that it supports in [`RULES`](crate::Application::RULES).
     pub fn rules(&self) -> u32 {
@@ -156,14 +222,13 @@ impl Host<'_> {
             return Err(UpgradeError::Late { height: next.height });
         }
         let before = self.rules();
-        let may_cancel = read_schedule(self).is_some_and(|schedule| {
-            schedule.may_cancel(self.block().height, self.params.unconfirmed_rules)
-        });
+        let may_cancel =
+            read_schedule(self).may_cancel(self.block().height, self.params.unconfirmed_rules);
         if next.rules < before || (next.rules == before && !may_cancel) {
             return Err(UpgradeError::Old { rules: before });
         }
-        let schedule = Schedule { before, next, is_held: None };
-        self.set_row(RULES.to_vec(), Some(schedule.encode()));
+        let row = schedule(self, before, next);
+        self.set_row(RULES.to_vec(), Some(row));
         Ok(())
     }
 }
@@ -180,7 +245,16 @@ mod tests {
     #[test]
     fn a_new_schedule_is_stored_as_released_programs_store_it() {
         let next = Upgrade { rules: 3, height: 3 };
-        assert_eq!(Schedule { before: 1, next, is_held: None }.encode(), RELEASED);
+        assert_eq!(schedule(&BTreeMap::new(), 1, next), RELEASED);
+    }
+
+    #[test]
+    fn released_programs_halt_on_the_row_of_a_ledger_that_began_strict() {
+        let rows = BTreeMap::from([(RULES.to_vec(), strict_from_start(1))]);
+        let row = schedule(&rows, 1, Upgrade { rules: 3, height: 3 });
+        assert!(row.ends_with(&[b"\x66strict", RELEASED].concat()));
+        let as_released: Schedule = ciborium::from_reader(&row[..]).unwrap();
+        assert_eq!(as_released.rules(1, None), u32::MAX);
     }
 
     #[test]

@@ -41,7 +41,8 @@ impl<A: Application, S: Signer> Wallet<A, S> {
         &self.group
     }
 
-    /// Submits a call and waits until it is final. Identical calls each take effect.
+    /// Submits a call and waits until it is final. Identical calls each take effect. On a
+    /// [strict](Ledger::is_strict) ledger, a call that the application refuses pays its fee.
     ///
     /// # Errors
     /// The call is refused, or its outcome is unknown. To be able to retry safely, use
@@ -81,7 +82,7 @@ impl<A: Application, S: Signer> Wallet<A, S> {
         let known = self.group.query(move |ledger, view| {
             (
                 ledger.account(view, &address).nonce,
-                ledger.least_fee(&asked),
+                ledger.least_fee_at(view, &asked),
                 ledger.misread_by(view, &asked),
             )
         });
@@ -106,10 +107,10 @@ impl<A: Application, S: Signer> Wallet<A, S> {
             // and another transaction has used its nonce, it can never take effect.
             let sent = transaction.id(&chain);
             let known = self.group.query(move |ledger, view| {
-                (ledger.receipt(view, &sent), ledger.account(view, &address).nonce)
+                (ledger.outcome(view, &sent), ledger.account(view, &address).nonce)
             });
             let next = match known.await? {
-                (Some(receipt), _) => return Ok(receipt),
+                (Some(outcome), _) => return Ok(outcome?),
                 (None, next) => next,
             };
             if next == transaction.nonce || tries.next().is_none() {

@@ -1,65 +1,79 @@
 //! Running the application's code. A panic in it refuses the call, and never stops a member.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-use aether_consensus::View;
-
-use super::{Application, Ledger};
-use crate::{
-    host::{BlockInfo, Caller, Host},
-    params::Params,
-    refused::Refused,
-    transaction::Transaction,
+use std::{
+    error::Error,
+    iter::successors,
+    panic::{AssertUnwindSafe, catch_unwind},
 };
 
-fn guarded<T, E>(run: impl FnOnce() -> Result<T, Refused<E>>) -> Result<T, Refused<E>> {
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or(Err(Refused::Failed))
+use super::{Application, Ledger};
+use crate::{host::Host, refused::Refused, transaction::Transaction};
+
+/// The number of an error's causes that are tried.
+const MAX_CAUSES: usize = 16;
+
+/// Runs application code. Returns `None` if it panics.
+pub(crate) fn guarded<T>(run: impl FnOnce() -> T) -> Option<T> {
+    catch_unwind(AssertUnwindSafe(run)).ok()
+}
+
+/// A decoded call, and its units of work.
+pub(super) struct Decoded<C> {
+    /// Taken when it is executed.
+    call: Option<C>,
+    pub(super) units: u64,
+}
+
+impl<C> Drop for Decoded<C> {
+    fn drop(&mut self) {
+        guarded(|| drop(self.call.take()));
+    }
+}
+
+/// Runs a call or a hook. After an error, the host must be dropped with its partial changes.
+pub(super) fn run<E: Error + 'static>(
+    host: &mut Host<'_>,
+    code: impl FnOnce(&mut Host<'_>) -> Result<(), E>,
+) -> Result<(), Refused<E>> {
+    let result = guarded(|| code(host).inspect_err(|error| try_printing(error)));
+    // An error or a panic after a misread row is likely its consequence.
+    if let Some(key) = host.take_misread() {
+        return Err(Refused::Misread { key });
+    }
+    result.ok_or(Refused::Failed)?.map_err(Refused::Application)?;
+    if host.is_storable() { Ok(()) } else { Err(Refused::Failed) }
+}
+
+/// Prints an error in each way, so that it panics here rather than in the task that reports it.
+fn try_printing(error: &(dyn Error + 'static)) {
+    for cause in successors(Some(error), |&error| error.source()).take(MAX_CAUSES) {
+        drop(format!("{cause} {cause:?}"));
+    }
 }
 
 impl<A: Application> Ledger<A> {
-    /// Returns a transaction's call, and its units of work.
+    /// Returns a transaction's call under a version of the rules.
     pub(super) fn decode_call(
         &self,
         transaction: &Transaction,
-    ) -> Result<(A::Call, u64), Refused<A::Error>> {
-        guarded(|| {
-            let Ok(call) = ciborium::from_reader(&transaction.call[..]) else {
-                return Err(Refused::Unknown);
-            };
-            let units = self.application.cost(&call);
-            Ok((call, units))
-        })
+        rules: u32,
+    ) -> Result<Decoded<A::Call>, Refused<A::Error>> {
+        let decoded = guarded(|| {
+            let call = ciborium::from_reader(&transaction.call[..]).ok()?;
+            if self.application.introduced_in(&call) > rules {
+                return None;
+            }
+            Some(Decoded { units: self.application.cost_under(&call, rules), call: Some(call) })
+        });
+        decoded.ok_or(Refused::Failed)?.ok_or(Refused::Unknown)
     }
 
-    /// Executes a call. After an error, the host must be dropped with its partial changes.
     pub(super) fn run_call(
         &self,
-        call: A::Call,
+        mut decoded: Decoded<A::Call>,
         host: &mut Host<'_>,
     ) -> Result<(), Refused<A::Error>> {
-        guarded(|| self.application.execute(call, host).map_err(Refused::Application))?;
-        if !host.is_storable() {
-            return Err(Refused::Failed);
-        }
-        host.take_misread().map_or(Ok(()), |key| Err(Refused::Misread { key }))
-    }
-
-    /// Tries the call of a transaction that isn't signed yet. Returns the key of a row that it
-    /// would replace after failing to decode it.
-    pub(crate) fn misread_by(&self, view: &View<'_>, transaction: &Transaction) -> Option<Vec<u8>> {
-        let (call, units) = self.decode_call(transaction).ok()?;
-        let caller = Caller { sender: transaction.sender(), id: transaction.id(&self.chain) };
-        // No block would execute such a call, and it may take any time.
-        if units > self.config.prices.most_work
-            || self.price(transaction, units) > self.account(view, &caller.sender).coins
-        {
-            return None;
-        }
-        let block = BlockInfo { height: view.height() + 1, time: self.time.get() };
-        let params = Params { is_dry_run: true, ..self.params() };
-        match self.run_call(call, &mut Host::new(view, params, caller, block)) {
-            Err(Refused::Misread { key }) => Some(key),
-            _ => None,
-        }
+        let call = decoded.call.take().expect("only this function takes the call");
+        run(host, |host| self.application.execute(call, host))
     }
 }

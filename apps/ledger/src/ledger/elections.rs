@@ -5,15 +5,17 @@
 //! single transaction carries the ballots of a quorum. A validator on an older release treats
 //! ballots as an unknown call, so its state matches the others' until a quorum has voted using a
 //! newer release. That validator may then fall behind, but cannot cause a fork.
+//!
+//! A strict ledger has no such validators, and so also takes single ballots, which it stores.
 
 use std::cell::RefCell;
 
 use aether_consensus::{
-    Context, State, View,
+    Context, Elective, State, View,
     proto::ballots::{Ballot, BallotError, Election},
 };
 use aether_core::{
-    SecretKey,
+    PublicKey, SecretKey, Signature,
     wire::{Reader, Writer},
 };
 use aether_light::{GroupId, Validators};
@@ -32,6 +34,8 @@ use crate::{
 const ELECTION: &[u8] = b"v";
 /// The CBOR prefix of a call that carries ballots: a one-entry map and its key.
 const BALLOTS_PREFIX: &[u8] = b"\xa1\x67ballots";
+/// The prefix of a call that is a single ballot. No CBOR begins like this.
+const SINGLE_PREFIX: &[u8] = b"\xffballot";
 /// The maximum encoded length of a ballot.
 const MAX_BALLOT: usize = 256;
 
@@ -83,6 +87,32 @@ pub fn told_ballots(transaction: &Transaction) -> Option<Vec<Ballot>> {
     Some(decoded)
 }
 
+/// Returns a transaction of no account, for a `call` that has its own signatures.
+pub(super) fn envelope(call: Vec<u8>) -> Transaction {
+    Transaction {
+        signers: Signers::one(PublicKey::from_bytes([0; 32])),
+        chain: [0; 4],
+        nonce: 0,
+        fee: 0,
+        expires: 0,
+        call,
+        signatures: vec![(0, Signature::from_bytes([0; Signature::LEN]))],
+    }
+}
+
+pub(super) fn single_ballot(transaction: &Transaction) -> Option<Ballot> {
+    Ballot::decode(transaction.call.strip_prefix(SINGLE_PREFIX)?).ok()
+}
+
+/// This takes a [strict](Ledger::is_strict) ledger. [`tell_ballots`] works on a lenient one too.
+impl<A: Application> Elective for Ledger<A> {
+    const ELECTION_ROW: &'static [u8] = ELECTION;
+
+    fn ballot_command(ballot: Vec<u8>) -> Transaction {
+        envelope([SINGLE_PREFIX, &ballot].concat())
+    }
+}
+
 fn stored_election(row: Option<Vec<u8>>) -> Election {
     row.and_then(|row| Election::decode(&row).ok()).unwrap_or_default()
 }
@@ -114,7 +144,7 @@ impl<A: Application> Ledger<A> {
     /// Returns a transaction's ballots, unless it also decodes as an application call.
     pub(crate) fn ballots(&self, transaction: &Transaction) -> Option<Vec<Ballot>> {
         let ballots = told_ballots(transaction)?;
-        let is_call = self.decode_call(transaction).is_ok();
+        let is_call = self.decode_call(transaction, 1).is_ok();
         (!is_call).then_some(ballots)
     }
 
@@ -123,6 +153,36 @@ impl<A: Application> Ledger<A> {
             return Err(Refused::Staked);
         }
         Ok(ballots.iter().try_for_each(|ballot| ballot.verify(&self.chain))?)
+    }
+
+    pub(super) fn check_single_ballot(
+        &self,
+        ballot: Ballot,
+        is_strict: bool,
+    ) -> Result<(), Refused<A::Error>> {
+        self.check_ballots(&[ballot])?;
+        let reason = "the ledger is lenient: upgrade it to `STRICT_FROM`, or use `tell_ballots`";
+        if is_strict { Ok(()) } else { Err(Refused::Vote { reason: reason.to_owned() }) }
+    }
+
+    pub(super) fn count_single_ballot(
+        &self,
+        context: &Context<'_>,
+        ballot: Ballot,
+        state: &mut State<'_>,
+    ) -> Result<(), Refused<A::Error>> {
+        let is_strict = Self::is_strict_under(Self::in_force(state, context.height));
+        self.check_single_ballot(ballot, is_strict)?;
+        Self::count_ballot(self.chain, context, &ballot.encode(), state)?;
+        let stored = stored_election(state.get(ELECTION));
+        match &mut *self.tally.borrow_mut() {
+            Some((_, noted)) if stored.is_decided(context.epoch) => *noted = stored,
+            Some((_, noted)) => {
+                let _ = noted.note(&self.chain, (context.epoch, state.validators()), ballot);
+            }
+            None => {}
+        }
+        Ok(())
     }
 
     /// Changes the validator set if `ballots` alone form a quorum for the change. Otherwise adds

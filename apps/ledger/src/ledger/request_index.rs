@@ -8,7 +8,6 @@
 use std::{cell::RefCell, collections::BTreeMap, mem};
 
 use aether_consensus::{Group, SubmitError, View};
-use aether_light::GroupId;
 
 use crate::{
     address::Signers,
@@ -21,9 +20,9 @@ use crate::{
 /// with more requests is checked without the index.
 const MAX_REQUESTS: usize = 1 << 20;
 
-/// The nonces and transaction ids of an account's requests, keyed by the `expires` field, which
-/// encodes the request id.
-type Requests = BTreeMap<u64, Vec<(u64, TransactionId)>>;
+/// The nonces, fees and transaction ids of an account's requests, keyed by the `expires` field,
+/// which encodes the request id.
+type Requests = BTreeMap<u64, Vec<(u64, u64, TransactionId)>>;
 
 /// The requests of each account that has been looked up.
 pub(crate) type RequestIndex = RefCell<BTreeMap<Signers, Requests>>;
@@ -46,7 +45,11 @@ impl<A: Application> Ledger<A> {
         if transaction.is_request()
             && let Some(requests) = all.get_mut(&transaction.signers)
         {
-            requests.entry(transaction.expires).or_default().push((transaction.nonce, id));
+            requests.entry(transaction.expires).or_default().push((
+                transaction.nonce,
+                transaction.fee,
+                id,
+            ));
         }
     }
 
@@ -61,25 +64,20 @@ impl<A: Application> Ledger<A> {
     fn request_status(&self, view: &View<'_>, request: &Transaction) -> Option<RequestStatus> {
         let all = self.requests.borrow();
         let same = all.get(&request.signers)?.get(&request.expires);
-        let done = same.into_iter().flatten().find_map(|(nonce, id)| {
+        let done = same.into_iter().flatten().find_map(|(nonce, fee, id)| {
             // Blocks also contain transactions that had no effect.
-            Some((*nonce, self.receipt(view, id)?))
+            let receipt = self.receipt(view, id)?;
+            // The minimum fee may have changed with the rules.
+            Some((Transaction { nonce: *nonce, fee: *fee, ..request.clone() }, receipt))
         });
         Some(match done {
             None => RequestStatus::New,
-            Some((nonce, receipt)) if matches_id(&self.chain, request, nonce, &receipt.id) => {
+            Some((as_then, receipt)) if as_then.id(&self.chain) == receipt.id => {
                 RequestStatus::Applied(receipt)
             }
             Some((_, receipt)) => RequestStatus::Conflict(receipt.id),
         })
     }
-}
-
-/// Whether `request`, with its nonce set to `nonce`, has the given transaction id.
-fn matches_id(chain: &GroupId, request: &Transaction, nonce: u64, id: &TransactionId) -> bool {
-    let mut like = request.clone();
-    like.nonce = nonce;
-    like.id(chain) == *id
 }
 
 /// Looks up a request. Returns `None` if blocks are missing or contain too many requests.
@@ -110,7 +108,7 @@ pub(crate) async fn look_up<A: Application>(
             at = block.header().height;
             let own = transactions(&block).filter(|it| it.signers == request.signers);
             for it in own.filter(Transaction::is_request) {
-                read.entry(it.expires).or_default().push((it.nonce, it.id(&group.id())));
+                read.entry(it.expires).or_default().push((it.nonce, it.fee, it.id(&group.id())));
             }
         }
     }

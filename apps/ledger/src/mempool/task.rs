@@ -340,10 +340,15 @@ impl<A: Application> MempoolTask<A> {
         error: CallError<A::Error>,
     ) {
         let known = self.group.query_local(move |ledger, view| {
-            (ledger.receipt(view, &id), ledger.account(view, &sender).nonce)
+            (ledger.outcome(view, &id), ledger.account(view, &sender).nonce)
         });
         let outcome = match (known.await, error) {
-            (Ok((Some(receipt), _)), _) => Ok(receipt),
+            (Ok((Some(Ok(receipt)), _)), _) => Ok(receipt),
+            // Whoever hears that the nonce is used signs again, and would pay again.
+            (
+                Ok((Some(Err(charged)), _)),
+                CallError::Group(_) | CallError::Refused(Refused::Used { .. }),
+            ) => Err(charged.into()),
             (Ok((None, next)), CallError::Group(_)) if next > nonce => {
                 Err(Refused::Used { nonce, next }.into())
             }

@@ -4,13 +4,18 @@
 
 mod browser;
 mod bugs;
+mod callbacks;
 mod chain;
 mod escrow;
+mod founding;
 mod mempool;
 mod names;
+mod notary;
 mod once;
 mod refusals;
 mod released;
 mod staking;
+mod strict;
 mod supply;
+mod testbed;
 mod upgrades;

@@ -94,7 +94,7 @@ async fn a_signer_may_refuse_and_has_to_sign_what_it_is_asked_for() {
 #[test]
 fn no_version_or_height_ends_the_old_rules_and_an_overdue_upgrade_can_be_cancelled() {
     let governor = Sandbox::new(Tokens, []).address(0);
-    for rules in [3, 200, u32::MAX] {
+    for rules in [Tokens::RULES + 1, 200, u32::MAX] {
         for height in [2, 3, u64::MAX] {
             let mut chain = Sandbox::with(Tokens, [10], |config| config.governor = Some(governor));
             assert_eq!(ask(&mut chain, 0, rules, height), Ok(()));

@@ -1,0 +1,173 @@
+//! The genesis of a strict ledger: its configuration, its first rules and its initial rows.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::{GenesisConfig, GenesisConfigError, Prices};
+use crate::{address::Address, host::MAX_KEY, octets, params::Staking, staking::NodeKey};
+
+/// What follows the configuration of a ledger that must begin lenient. Earlier releases ignore it.
+pub(super) const LENIENT: &[u8] = b"lenient";
+
+/// How a new ledger begins. All of it is part of the genesis, which holds 16 KiB: about 400
+/// accounts. [`Application::init`](crate::Application::init) can write any number of rows.
+///
+/// For staking, convert a [`GenesisConfig`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[must_use]
+pub struct Setup {
+    pub(crate) config: GenesisConfig,
+    rules: Option<u32>,
+    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+}
+
+impl From<GenesisConfig> for Setup {
+    fn from(config: GenesisConfig) -> Self {
+        Self { config, ..Self::default() }
+    }
+}
+
+impl Setup {
+    /// Creates a setup without coins, fees, rows or a governor.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Gives coins to an account. No coins are ever minted later.
+    pub fn fund(mut self, account: Address, coins: u64) -> Self {
+        self.config.accounts.push((account, coins));
+        self
+    }
+
+    /// Names the account that may [schedule upgrades](crate::Host::upgrade). Without one, the
+    /// validators [vote](crate::Ledger::vote_for_rules) on them.
+    pub const fn governor(mut self, account: Address) -> Self {
+        self.config.governor = Some(account);
+        self
+    }
+
+    /// Sets the fees, and the limit of work per block.
+    pub const fn prices(mut self, prices: Prices) -> Self {
+        self.config.prices = prices;
+        self
+    }
+
+    /// Adds an application row, as [`Host::write`](crate::Host::write) does.
+    ///
+    /// # Panics
+    /// If the key has more than 1,023 bytes, or the value can't be encoded.
+    pub fn row<T: Serialize>(mut self, key: &[u8], value: &T) -> Self {
+        assert!(key.len() < MAX_KEY, "row key too long: {} bytes, the limit is 1,023", key.len());
+        let mut bytes = Vec::new();
+        ciborium::into_writer(value, &mut bytes).expect("failed to encode the row's value as CBOR");
+        self.rows.insert(key.to_vec(), bytes);
+        self
+    }
+
+    /// Sets the first version of the rules. By default, [`Ledger::found`](crate::Ledger::found) and
+    /// a [`Testbed`](crate::Testbed) take the application's newest.
+    ///
+    /// # Panics
+    /// If the version is 0.
+    pub const fn rules(mut self, version: u32) -> Self {
+        assert!(version > 0, "invalid version 0 of the rules: the first is 1");
+        self.rules = Some(version);
+        self
+    }
+
+    pub(crate) fn or_rules(self, version: u32) -> Self {
+        Self { rules: self.rules.or(Some(version)), ..self }
+    }
+
+    /// Encodes the setup for a genesis, with version 1 unless [another](Self::rules) is set.
+    /// Release 0.1.0 refuses to open that genesis.
+    pub fn encode(&self) -> Vec<u8> {
+        let Self { config, rules, rows } = self.clone();
+        let GenesisConfig { prices, accounts, staking, stakes, governor } = config;
+        let rows = rows.into_iter().map(|(key, value)| (Bytes(key), Bytes(value))).collect();
+        let rules = rules.or(Some(1));
+        let stored = Stored { prices, accounts, staking, stakes, governor, rules, rows };
+        let mut bytes = Vec::new();
+        ciborium::into_writer(&stored, &mut bytes).expect("writing to a Vec cannot fail");
+        bytes
+    }
+}
+
+/// The fields of a [`GenesisConfig`], and those that a [`Setup`] adds.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Stored {
+    prices: Prices,
+    accounts: Vec<(Address, u64)>,
+    staking: Option<Staking>,
+    #[serde(default)]
+    stakes: Vec<(NodeKey, Address, u64)>,
+    governor: Option<Address>,
+    rules: Option<u32>,
+    #[serde(default)]
+    rows: Vec<(Bytes, Bytes)>,
+}
+
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Bytes(#[serde(deserialize_with = "octets::deserialize")] Vec<u8>);
+
+impl Serialize for Bytes {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bytes(&self.0)
+    }
+}
+
+/// What a genesis says beyond its [`GenesisConfig`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    Strict {
+        rules: u32,
+        rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    },
+    /// Nothing: the ledger is strict if its first block is marked.
+    ByFirstBlock,
+    Lenient,
+}
+
+impl Start {
+    pub(crate) fn decode(mut bytes: &[u8]) -> Result<(GenesisConfig, Self), GenesisConfigError> {
+        let Stored { prices, accounts, staking, stakes, governor, rules, rows } =
+            ciborium::from_reader(&mut bytes).map_err(|_| GenesisConfigError::Other)?;
+        let staked = stakes.iter().map(|(_, _, coins)| *coins);
+        let mut coins = accounts.iter().map(|(_, coins)| *coins).chain(staked);
+        coins.try_fold(0, u64::checked_add).ok_or(GenesisConfigError::Coins)?;
+        let rows: BTreeMap<_, _> = rows.into_iter().map(|(key, value)| (key.0, value.0)).collect();
+        let start = match rules {
+            Some(rules @ 1..) if rows.keys().all(|key| key.len() < MAX_KEY) => {
+                Self::Strict { rules, rows }
+            }
+            None if rows.is_empty() && bytes == LENIENT => Self::Lenient,
+            None if rows.is_empty() => Self::ByFirstBlock,
+            _ => return Err(GenesisConfigError::Other),
+        };
+        Ok((GenesisConfig { prices, accounts, staking, stakes, governor }, start))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_programs_read_each_genesis_but_a_strict_one() {
+        let setup = Setup::new().fund(Address::of_application("a"), 5).row(b"k", &7).rules(2);
+        let plain = setup.config.encode();
+        let added = b"\x65rules\x02\x64rows\x81\x82\x41k\x41\x07";
+        assert_eq!(setup.encode(), [b"\xa7", &plain[1..], added].concat());
+        for (bytes, start, is_read) in [
+            (plain, Start::ByFirstBlock, true),
+            (setup.config.encode_lenient(), Start::Lenient, true),
+            (setup.encode(), Start::Strict { rules: 2, rows: setup.rows.clone() }, false),
+        ] {
+            assert_eq!(Start::decode(&bytes), Ok((setup.config.clone(), start)));
+            assert_eq!(ciborium::from_reader::<GenesisConfig, _>(&bytes[..]).is_ok(), is_read);
+        }
+    }
+}

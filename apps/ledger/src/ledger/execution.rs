@@ -1,0 +1,227 @@
+//! Checking and executing a transaction: its signatures, its nonce, its fee and its work.
+//!
+//! What a refused call leaves in a strict ledger doesn't depend on why it was refused, nor on its
+//! cost. So a program that can't decode a call has the same rows as a later one that refuses it.
+
+use std::cmp::Ordering;
+
+use aether_consensus::{ReadRows, View};
+
+use super::{
+    Application, Ledger, MAX_AHEAD, account,
+    blocks::{BlockUsage, WriteRows},
+    calls::{Decoded, guarded},
+    is_far_future,
+};
+use crate::{
+    address::Address,
+    host::{Account, BlockInfo, Caller, Host},
+    params::Params,
+    receipt::Receipt,
+    refused::{Refused, refusal_row},
+    transaction::Transaction,
+    upgrades::InForce,
+};
+
+/// The number of characters that are remembered of the reason for a refusal.
+const MAX_REASON: usize = 500;
+
+impl<A: Application> Ledger<A> {
+    /// Executes a transaction of a block.
+    pub(crate) fn execute(
+        &self,
+        transaction: &Transaction,
+        rows: &mut impl WriteRows,
+        block: BlockInfo,
+        proposer: &Address,
+    ) -> Result<Receipt, Refused<A::Error>> {
+        let in_force = Self::in_force(rows, block.height);
+        let is_strict = Self::is_strict_under(in_force);
+        let caller = self.check_signed(transaction, block.time)?;
+        let call = match self.paid_call(transaction, in_force.rules) {
+            Err(refused) if !is_strict || transaction.fee < self.price(transaction, 0) => {
+                return Err(refused);
+            }
+            call => call,
+        };
+        let units = call.as_ref().map_or(0, |call| call.units);
+        let mut usage = BlockUsage::of(rows, block.height);
+        let fits = usage.has_room(units, self.config.prices.most_work);
+        let params = Params { is_strict, ..Self::params(&self.config) };
+        let charged = || {
+            charge::<A::Error>(
+                Host::new(&*rows, params, caller, block),
+                transaction,
+                fits,
+                proposer,
+            )
+        };
+        let mut host = charged()?;
+        let receipt = Receipt { id: caller.id, height: block.height, time: block.time };
+        let result = call.and_then(|call| self.run_call(call, &mut host)).map(|()| receipt);
+        match &result {
+            Ok(_) => {
+                host.set_row(Receipt::row(&caller.id), Some(receipt.value()));
+                usage.units += units;
+            }
+            Err(refused) if is_strict => {
+                host = charged()?;
+                host.set_row(refusal_row(&caller.id), Some(receipt.value()));
+                usage.refused += units;
+                if let Some(reason) = guarded(|| refused.to_string()) {
+                    self.reasons.insert(caller.id, reason.chars().take(MAX_REASON).collect());
+                }
+            }
+            Err(_) => return result,
+        }
+        let effects = usage.record(&caller.id, host.finish());
+        rows.commit(effects);
+        result
+    }
+
+    /// Checks, by trying its call, that a transaction may be proposed, either now or after its
+    /// account's earlier transactions. Returns the account's next nonce.
+    pub(crate) fn check_admission(
+        &self,
+        view: &View<'_>,
+        transaction: &Transaction,
+    ) -> Result<u64, Refused<A::Error>> {
+        self.read(view, |rows| {
+            let block = self.next_block(view);
+            match self.admit(transaction, rows, block) {
+                // These rows have yet to be migrated, so only the block can tell.
+                Err(Refused::Misread { .. } | Refused::Failed)
+                    if Self::in_force(rows, block.height).follows.is_some() =>
+                {
+                    self.check_payable(view, transaction)?;
+                }
+                tried => tried?,
+            }
+            Ok(account(rows, &transaction.sender()).nonce)
+        })
+    }
+
+    /// Tries a transaction as the first of a block, and drops its changes.
+    pub(crate) fn admit(
+        &self,
+        transaction: &Transaction,
+        rows: &dyn ReadRows,
+        block: BlockInfo,
+    ) -> Result<(), Refused<A::Error>> {
+        if is_far_future(transaction.expires, block.time) && !transaction.is_request() {
+            return Err(Refused::Far);
+        }
+        let in_force = Self::in_force(rows, block.height);
+        let caller = self.check_signed(transaction, block.time)?;
+        let call = self.paid_call(transaction, in_force.rules)?;
+        let host = Host::new(rows, self.dry_run(in_force), caller, block);
+        let fits = call.units <= self.config.prices.most_work;
+        // The block's proposer, who receives the fee, is not known yet. Assume that it isn't the
+        // sender, so that the call can't spend the fee.
+        let charged = charge(host, transaction, fits, &Caller::NOBODY.sender);
+        charged.and_then(|mut host| self.run_call(call, &mut host)).or_else(allow_nonce_gap)
+    }
+
+    /// Checks that a transaction may be proposed, without trying its call.
+    pub(super) fn check_payable(
+        &self,
+        view: &View<'_>,
+        transaction: &Transaction,
+    ) -> Result<(), Refused<A::Error>> {
+        let caller = self.check_signed(transaction, self.time.get())?;
+        self.paid_call(transaction, self.next_in_force(view).rules)?;
+        let Account { nonce, coins } = self.account(view, &caller.sender);
+        let fee = transaction.fee;
+        match check_nonce(transaction.nonce, nonce) {
+            Ok(()) if coins < fee => Err(Refused::Poor { has: coins, fee }),
+            checked => checked.or_else(allow_nonce_gap),
+        }
+    }
+
+    /// Tries the call of a transaction that isn't signed yet. Returns the key of a row that it
+    /// would take for a missing one.
+    pub(crate) fn misread_by(&self, view: &View<'_>, transaction: &Transaction) -> Option<Vec<u8>> {
+        let in_force = self.next_in_force(view);
+        let call = self.decode_call(transaction, in_force.rules).ok()?;
+        let caller = Caller { sender: transaction.sender(), id: transaction.id(&self.chain) };
+        // No block would execute such a call on these rows, and it may take any time.
+        if in_force.follows.is_some()
+            || call.units > self.config.prices.most_work
+            || self.price(transaction, call.units) > self.account(view, &caller.sender).coins
+        {
+            return None;
+        }
+        let mut host = Host::new(view, self.dry_run(in_force), caller, self.next_block(view));
+        match self.run_call(call, &mut host) {
+            Err(Refused::Misread { key }) => Some(key),
+            _ => None,
+        }
+    }
+
+    fn dry_run(&self, in_force: InForce) -> Params {
+        let is_strict = Self::is_strict_under(in_force);
+        Params { is_dry_run: true, is_strict, ..Self::params(&self.config) }
+    }
+
+    /// Checks a transaction's signatures and its expiry.
+    fn check_signed(
+        &self,
+        transaction: &Transaction,
+        time: u64,
+    ) -> Result<Caller, Refused<A::Error>> {
+        let id = self.signatures.verify(&self.chain, transaction)?;
+        if transaction.expires != 0 && transaction.expires < time {
+            return Err(Refused::Expired);
+        }
+        Ok(Caller { sender: transaction.sender(), id })
+    }
+
+    /// Returns a transaction's call, if the fee covers it.
+    fn paid_call(
+        &self,
+        transaction: &Transaction,
+        rules: u32,
+    ) -> Result<Decoded<A::Call>, Refused<A::Error>> {
+        let call = self.decode_call(transaction, rules)?;
+        let fee = transaction.fee;
+        let least = self.price(transaction, call.units);
+        if fee < least { Err(Refused::Fee { fee, least }) } else { Ok(call) }
+    }
+}
+
+/// Uses a transaction's nonce and pays its fee, if its turn has come and its work `fits`.
+fn charge<'a, E>(
+    mut host: Host<'a>,
+    transaction: &Transaction,
+    fits: bool,
+    proposer: &Address,
+) -> Result<Host<'a>, Refused<E>> {
+    let sender = *host.sender();
+    let mut account = host.account(&sender);
+    check_nonce::<E>(transaction.nonce, account.nonce)?;
+    if !fits {
+        return Err(Refused::Full);
+    }
+    account.nonce += 1;
+    host.set_account(&sender, account);
+    let fee = transaction.fee;
+    host.pay(&sender, proposer, fee).map_err(|poor| Refused::Poor { has: poor.has, fee })?;
+    Ok(host)
+}
+
+/// Checks that `nonce` is the account's next nonce.
+fn check_nonce<E>(nonce: u64, next: u64) -> Result<(), Refused<E>> {
+    match nonce.cmp(&next) {
+        Ordering::Less => Err(Refused::Used { nonce, next }),
+        Ordering::Equal => Ok(()),
+        Ordering::Greater => Err(Refused::Early { nonce, next }),
+    }
+}
+
+/// Accepts a nonce that is slightly ahead, since earlier transactions may be in flight.
+fn allow_nonce_gap<E>(refused: Refused<E>) -> Result<(), Refused<E>> {
+    match refused {
+        Refused::Early { nonce, next } if nonce - next <= MAX_AHEAD => Ok(()),
+        refused => Err(refused),
+    }
+}
