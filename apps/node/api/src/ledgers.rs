@@ -37,7 +37,7 @@ pub struct NewLedger {
     /// Selects validators by their staked coins. The group then starts with one validator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staking: Option<NewStaking>,
-    /// The account that may change the rules for all members; if omitted, nobody can.
+    /// The account that may change the rules for all members; if omitted, the validators vote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub governor: Option<Address>,

@@ -3,6 +3,7 @@
 mod lifecycle;
 mod payments;
 mod recovery;
+mod strict;
 
 use std::{path::Path, process::Stdio};
 

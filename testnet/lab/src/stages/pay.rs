@@ -201,6 +201,8 @@ async fn submit_invalid(load: &Workload, account: usize) -> Result<usize> {
         payment(&other, account, next, 1)?,
     ];
     let api = load.nodes.borrow()[account % NODES].clone().context("a node is down")?;
+    // A node that lacked the last payment would queue the overdraft untried, and that would pay.
+    api.ledger_account(LEDGER, &address(account).to_string()).await?;
     let mut accepted = 0;
     for transaction in tries {
         let submitted = api.submit(LEDGER, transaction.encode()).await?;

@@ -27,6 +27,13 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
+    /// Founds a ledger that nodes of release 0.1.0 can join, and whose refused calls are free.
+    pub async fn create_lenient_ledger(&self, new: &NewLedger) -> Result<Group, ClientError> {
+        let mut url = self.path(["v1", "ledgers"])?;
+        url.set_query(Some("lenient=true"));
+        self.json(self.http.post(url).json(new).timeout(TIMEOUT)).await
+    }
+
     /// Returns a ledger's validators and the parameters for signing its transactions.
     pub async fn ledger(&self, ledger: &str) -> Result<Ledger, ClientError> {
         self.json(self.http.get(self.path(["v1", "ledgers", ledger])?).timeout(TIMEOUT)).await
@@ -129,6 +136,32 @@ impl Client {
     /// Returns the version of a ledger's rules, and any scheduled upgrade.
     pub async fn ledger_rules(&self, ledger: &str) -> Result<LedgerRules, ClientError> {
         let url = self.path(["v1", "ledgers", ledger, "rules"])?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Casts the node's vote for a version of the rules, on a ledger without a governor. Without
+    /// `force`, the node refuses while one of release 0.1.0 could be a member.
+    pub async fn vote_for_ledger_rules(
+        &self,
+        ledger: &str,
+        version: u32,
+        force: bool,
+        call: GroupCall,
+    ) -> Result<LedgerRules, ClientError> {
+        let mut url =
+            self.path(["v1", "ledgers", ledger, "rules", &version.to_string(), "vote"])?;
+        url.query_pairs_mut().append_pair("force", &force.to_string());
+        call.add_deadline(&mut url);
+        self.json(with_timeout(self.http.post(url), call)).await
+    }
+
+    /// Returns the transactions that a block has refused, and that have paid their fee.
+    pub async fn ledger_charged(
+        &self,
+        ledger: &str,
+        height: u64,
+    ) -> Result<Vec<TransactionId>, ClientError> {
+        let url = self.path(["v1", "ledgers", ledger, "blocks", &height.to_string(), "charged"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 

@@ -18,6 +18,9 @@ pub struct LedgerRules {
     pub governor: Option<Address>,
     /// The upgrade that is scheduled, and not yet in force.
     pub upgrade: Option<LedgerUpgrade>,
+    /// Whether a call that a block refuses pays its fee and uses its nonce.
+    #[serde(default)]
+    pub strict: bool,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),

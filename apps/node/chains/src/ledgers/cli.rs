@@ -104,9 +104,12 @@ pub struct Init {
     #[command(flatten)]
     pub(super) staking: StakingArgs,
     /// Account that may upgrade the rules on all members, with `call '{"upgrade": ...}'`: an
-    /// address or key name [default: nobody]
+    /// address or key name [default: nobody, so the validators vote]
     #[arg(long, value_name = "WHO")]
     pub(super) governor: Option<String>,
+    /// Let nodes of release 0.1.0 join; refused calls are then free until version 3 of the rules
+    #[arg(long)]
+    pub(super) lenient: bool,
 }
 
 /// Commands of `aether ledger`.
@@ -132,6 +135,17 @@ pub enum LedgerCommand {
     Ticket(GroupArgs),
     /// Vote to remove a validator; it is removed once a quorum has voted so
     Expel(ExpelArgs),
+    /// Vote for new rules, on a ledger without a governor; upgrade all its members first
+    Vote {
+        #[command(flatten)]
+        args: GroupCallArgs,
+        /// Version of the rules, which begins once a quorum has voted for it
+        #[arg(long, value_name = "VERSION")]
+        rules: u32,
+        /// Vote even though the mesh has a node of release 0.1.0
+        #[arg(long)]
+        force: bool,
+    },
     /// Leave a ledger; this node's copy stays on its disk
     Leave(LeaveArgs),
     #[command(flatten)]

@@ -67,6 +67,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
         LedgerCommand::Init(args) => init(common, &wallet()?, args).await,
         LedgerCommand::Join(args) => groups::run(common, Group::Join(args)).await,
         LedgerCommand::Expel(args) => groups::run(common, Group::Expel(args)).await,
+        LedgerCommand::Vote { args, rules, force } => vote(common, &args, rules, force).await,
         LedgerCommand::Recovery(args) => groups::run(common, Group::Recovery(args)).await,
         LedgerCommand::Leave(args) => groups::run(common, Group::Leave(args)).await,
         LedgerCommand::List(remote) => lists::ledgers(common, &remote).await,
@@ -125,7 +126,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
 }
 
 async fn init(common: &Common, wallet: &Wallet, args: Init) -> anyhow::Result<()> {
-    let Init { new, fund, accounts_of, fee, fee_per_byte, staking, governor } = args;
+    let Init { new, fund, accounts_of, fee, fee_per_byte, staking, governor, lenient } = args;
     let node = Connected::new(common, &new.remote)?;
     let mut accounts = match accounts_of {
         Some(other) => accounts::spendable(&node, &other).await?,
@@ -142,7 +143,30 @@ async fn init(common: &Common, wallet: &Wallet, args: Init) -> anyhow::Result<()
         group.validators = 1;
     }
     let new = NewLedger { group, accounts, fee, fee_per_byte, staking, governor };
-    print_ticket(common, &node, &node.explain(node.client.create_ledger(&new).await)?).await
+    let created = match lenient {
+        true => node.client.create_lenient_ledger(&new).await,
+        false => node.client.create_ledger(&new).await,
+    };
+    print_ticket(common, &node, &node.explain(created)?).await
+}
+
+async fn vote(
+    common: &Common,
+    args: &GroupCallArgs,
+    version: u32,
+    force: bool,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, &args.target.remote)?;
+    let voted =
+        node.client.vote_for_ledger_rules(&args.target.group, version, force, args.call(false));
+    let rules = node.explain(voted.await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&rules)?);
+    }
+    Ok(output::line(&match rules.version == version {
+        true => format!("version {version} of the rules is in force"),
+        false => format!("vote recorded: version {version} begins once a quorum has voted for it"),
+    })?)
 }
 
 async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
@@ -159,6 +183,7 @@ async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     }
     let mut table = output::table(&["LEDGER", &output::sanitize(&ledger.name)]);
     let validators: Vec<_> = ledger.validators.iter().map(ToString::to_string).collect();
+    let refused = rules.as_ref().map_or("-", |rules| if rules.strict { "pay" } else { "are free" });
     let fee = ledger.fee;
     let byte = ledger.fee_per_byte;
     let members = node.client.group_members(&target.group).await.ok();
@@ -170,6 +195,7 @@ async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         ("state", ledger.root),
         ("minimum fee", format!("{fee}, plus {byte} per byte")),
         ("rules", rules.as_ref().map_or("-".to_owned(), describe_rules)),
+        ("refused calls", refused.to_owned()),
         ("validators", validators.join("\n")),
         ("not linked", lost),
     ] {

@@ -3,13 +3,14 @@
 mod blocks;
 mod events;
 mod lists;
+mod rules;
 mod staking;
 mod statement;
 
 use aether_consensus::{SubmitError, View};
 use aether_ledger::{
     Account, Address, CallError, Event, GenesisConfig, Ledger as Machine, Mempool, MempoolError,
-    Pending, Prices, Receipt, Refused, Staking, Transaction, TransactionId, row_key,
+    Pending, Prices, Receipt, Refused, Setup, Staking, Transaction, TransactionId, row_key,
     tokens::{Refusal, Symbol, Tokens, TransferEvent, holding, holdings},
 };
 use aether_light::Genesis;
@@ -58,6 +59,7 @@ pub(super) fn table() -> Routes {
         .reader(routes!(blocks::genesis))
         .reader(routes!(blocks::blocks))
         .reader(routes!(blocks::block))
+        .reader(routes!(blocks::charged))
         .reader(routes!(events::watch))
         .reader(routes!(lists::rules))
         .reader(routes!(lists::names))
@@ -76,11 +78,19 @@ pub(super) fn table() -> Routes {
         .reader(routes!(prove_transaction))
         .with(Role::Writer, Input::LARGE.or_form(), routes!(submit))
         .with(Role::Admin, Input::LARGE, routes!(create))
+        .admin(routes!(rules::vote))
         .pages("/explorer", explorer::pages())
 }
 
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+struct CreateQuery {
+    /// Lets nodes of release 0.1.0 join. Refused calls are then free until version 3 of the rules.
+    lenient: Option<bool>,
+}
+
 /// Founds a ledger with this node as a validator. Other nodes join with the group's ticket.
-#[utoipa::path(post, path = "/v1/ledgers", request_body = NewLedger, responses(
+#[utoipa::path(post, path = "/v1/ledgers", params(CreateQuery), request_body = NewLedger, responses(
     (status = 201, body = Group),
     (status = 409, description = "The node is in too many groups.", body = Problem),
     (status = 422, description = "A name or a number is out of bounds.", body = Problem),
@@ -88,6 +98,7 @@ pub(super) fn table() -> Routes {
 ))]
 async fn create(
     State(api): State<Api>,
+    Query(CreateQuery { lenient }): Query<CreateQuery>,
     Json(NewLedger { group, accounts, fee, fee_per_byte, staking, governor }): Json<NewLedger>,
 ) -> Result<(StatusCode, Json<Group>), Problem> {
     let wrong =
@@ -111,7 +122,10 @@ async fn create(
         config.staking = Some(Staking { least, term, lost });
         config.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
     }
-    let encoded = config.encode();
+    let encoded = match lenient {
+        Some(true) => config.encode_lenient(),
+        _ => Setup::from(config.clone()).encode(),
+    };
     if encoded.len() > Genesis::MAX_APPLICATION {
         let count = config.accounts.len();
         let most = count * Genesis::MAX_APPLICATION / encoded.len();

@@ -1,10 +1,11 @@
 //! Machine-readable export of a ledger's transactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aether_ledger::{Address, GenesisConfig, Signers};
 use aether_light::Genesis;
 use aether_mesh::identity::public_key;
+use aether_node_api::client::ClientError;
 use aether_node_frame::terminal::{Common, Connected, output};
 
 use crate::groups::cli::GroupArgs;
@@ -52,12 +53,22 @@ pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<(
             None
         }
     };
+    // Nodes of earlier releases charge no refused call, and may not report the rules.
+    let is_strict = match node.client.ledger_rules(&target.group).await {
+        Err(ClientError::Refused(problem)) if problem.status == 404 => false,
+        rules => node.explain(rules)?.strict,
+    };
     for height in full.into_iter().rev() {
         let block = node.explain(node.client.ledger_block(&target.group, height).await)?;
         let proposer = public_key(&block.block.proposer);
         let proposer = proposer.map(|key| Signers::one(key).address());
+        let mut charged = BTreeSet::new();
+        if is_strict && block.calls.iter().any(|call| !call.done) {
+            charged.extend(node.explain(node.client.ledger_charged(&target.group, height).await)?);
+        }
         for call in block.calls {
             let mut line = serde_json::to_value(&call)?;
+            line["charged"] = charged.remove(&call.id).into();
             line["block"] = height.into();
             line["time_ms"] = block.block.time_ms.into();
             line["fee_to"] = serde_json::to_value(proposer)?;

@@ -1,9 +1,14 @@
 //! Routes for ledger blocks and their contents.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use aether_consensus::proto::{block::Block, leaders::Leaders};
-use aether_ledger::{Ledger as Machine, Mempool, Transaction, TransactionId, tokens::Tokens};
+use aether_consensus::{
+    View,
+    proto::{block::Block, leaders::Leaders},
+};
+use aether_ledger::{
+    Ledger as Machine, Mempool, Refused, Transaction, TransactionId, tokens::Tokens,
+};
 use aether_light::{Genesis, Handover, Validators};
 use aether_mesh::{PeerId, identity::peer_id};
 use aether_node_api::{
@@ -96,7 +101,9 @@ pub(super) async fn block(
     let ids: Vec<TransactionId> = included.iter().map(|(id, _)| *id).collect();
     let done = mempool.group().query_local(move |ledger, view| {
         let is_done = |id| ledger.receipt(view, id).is_some_and(|receipt| receipt.height == height);
-        ids.iter().map(is_done).collect::<Vec<_>>()
+        // A duplicated transaction took effect only once.
+        let mut known = BTreeSet::new();
+        ids.iter().map(|id| is_done(id) && known.insert(id)).collect::<Vec<_>>()
     });
     let done = done.await.map_err(submit_problem)?;
     let calls = included.into_iter().zip(done).map(|((id, transaction), done)| LedgerCall {
@@ -109,6 +116,44 @@ pub(super) async fn block(
     });
     let block = Epochs::load(&joined, block.header().epoch).await?.describe(&block);
     Ok(Json(LedgerContent { block, calls: calls.collect() }))
+}
+
+/// Lists the ids of the transactions that a block has refused, and that have paid their fee.
+#[utoipa::path(get, path = "/v1/ledgers/{ledger}/blocks/{height}/charged",
+    operation_id = "listChargedLedgerTransactions",
+    params(
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("height" = u64, Path, description = "The block's height."),
+    ),
+    responses(
+        (status = 200, body = Vec<String>),
+        (status = 404, description = "No such ledger, or this node doesn't have the block.",
+            body = Problem),
+    ))]
+pub(super) async fn charged(
+    State(api): State<Api>,
+    Path((ledger, height)): Path<(String, u64)>,
+) -> Result<Json<BTreeSet<TransactionId>>, Problem> {
+    let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
+    let mempool = mempool_of(&joined)?;
+    let block = block_at(mempool, height).await?;
+    let chain = mempool.group().id();
+    let ids: Vec<_> = aether_ledger::transactions(&block).map(|sent| sent.id(&chain)).collect();
+    let charged = mempool.group().query_local(move |ledger, view| {
+        ids.into_iter().filter(|id| is_charged(ledger, view, id, height)).collect()
+    });
+    charged.await.map(Json).map_err(submit_problem)
+}
+
+/// Whether the block at `height` has refused a transaction, and taken its fee.
+pub(super) fn is_charged(
+    ledger: &Machine<Tokens>,
+    view: &View<'_>,
+    id: &TransactionId,
+    height: u64,
+) -> bool {
+    let outcome = ledger.outcome(view, id);
+    matches!(outcome, Some(Err(Refused::Charged { height: at, .. })) if at == height)
 }
 
 /// Returns the signed binary form of a transaction that took effect.

@@ -59,6 +59,7 @@ pub(super) async fn rules(
         let pending = next.filter(|next| next.rules > version);
         LedgerRules {
             version,
+            strict: ledger.is_strict(view),
             supported: Tokens::RULES,
             governor: ledger.beginning().governor,
             upgrade: pending.map(|next| LedgerUpgrade {

@@ -29,7 +29,7 @@ use axum::{
 use serde::Deserialize;
 
 use super::{
-    blocks::{Epochs, ledger_genesis, read_blocks},
+    blocks::{Epochs, is_charged, ledger_genesis, read_blocks},
     mempool_of, parse_address,
 };
 use crate::{
@@ -212,13 +212,15 @@ impl Statement<'_> {
             let is_done = |id| {
                 ledger.receipt(view, id).is_some_and(|receipt| receipt.height == header.height)
             };
-            ids.iter().map(is_done).collect::<Vec<_>>()
+            ids.iter()
+                .map(|id| (is_done(id), is_charged(ledger, view, id, header.height)))
+                .collect::<Vec<_>>()
         });
         let done = done.await.map_err(submit_problem)?;
         let mut changes = Vec::new();
-        for ((id, transaction), is_done) in included.into_iter().zip(done) {
+        for ((id, transaction), (is_done, is_charged)) in included.into_iter().zip(done) {
             // A duplicated transaction took effect only once.
-            if !is_done || !known.insert(id) {
+            if !(is_done || is_charged) || !known.insert(id) {
                 continue;
             }
             let change = |kind, (from, to), amount, token| LedgerChange {
@@ -236,7 +238,8 @@ impl Statement<'_> {
             {
                 changes.push(change(kind_of(&from, &to), (from, to), amount, token));
             }
-            if sender == self.address
+            if is_done
+                && sender == self.address
                 && let Some((kind, way, amount, token)) =
                     self.call_effect(&transaction, header.height).await?
             {
