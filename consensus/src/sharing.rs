@@ -9,6 +9,9 @@
 //! transactions. A member ends a round with a quorum before it acknowledges a transaction, and
 //! another before it calls one unknown. Two quorums share an honest validator, so every member
 //! knows what any has acknowledged. Without a quorum, a round includes all who answer.
+//!
+//! The same streams carry [bookmarks](proto::Bookmarks), with which a client goes on reading at one
+//! member where it has stopped at another.
 
 #[cfg(feature = "net")]
 mod handle;

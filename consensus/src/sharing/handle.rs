@@ -2,17 +2,21 @@
 
 use std::{sync::Arc, time::Duration};
 
+use aether_core::Time;
+use aether_mesh::Clock;
 use futures::future::BoxFuture;
 use tokio::{sync::watch, time::timeout};
 
 use super::{
     metrics::{Census, Event, Metrics},
-    proto::{Board, Held, Id, Rounds},
+    proto::{Board, Bookmarks, Held, Id, Rounds},
 };
 use crate::{env::wall, error::SubmitError};
 
 /// How long a round waits for a validator.
 const ROUND_WAIT: Duration = Duration::from_secs(2);
+/// How long bookmarks wait for a quorum.
+const EXCHANGE_WAIT: Duration = Duration::from_secs(10);
 /// How long a transaction waits for the disk.
 const JOURNAL_WAIT: Duration = Duration::from_secs(30);
 
@@ -44,6 +48,8 @@ pub trait Pool: Send + Sync {
 pub(super) struct State {
     pub(super) board: Board,
     pub(super) rounds: Rounds,
+    pub(super) bookmarks: Bookmarks,
+    pub(super) clock: Clock,
     /// Whether the mempool has got the journal's transactions.
     pub(super) is_restored: bool,
     /// The numbers below which transactions have gone to the journal, and are on disk.
@@ -121,6 +127,22 @@ impl Sharing {
             None if state.synced < end => Err(SubmitError::Busy),
             None => Ok(()),
         }
+    }
+
+    /// Reads or changes this member's bookmarks, at the present time of their clock.
+    pub fn bookmarks<T>(&self, with: impl FnOnce(&mut Bookmarks, Time) -> T) -> T {
+        let mut result = None;
+        self.state
+            .send_modify(|state| result = Some(with(&mut state.bookmarks, state.clock.now())));
+        result.expect("the closure has run")
+    }
+
+    /// Waits until a quorum, or all validators that can be reached, have got the changes of
+    /// bookmarks and have answered the questions. Returns `false` if that takes over ten seconds.
+    pub async fn exchange_bookmarks(&self) -> bool {
+        let mut round = 0;
+        self.state.send_modify(|state| round = state.rounds.begin());
+        self.until(EXCHANGE_WAIT, |state| state.rounds.is_answered(round)).await
     }
 
     /// Counts an event in the metrics.

@@ -1,6 +1,8 @@
 //! What members send each other, and when a round is over.
 
 mod board;
+mod bookmark;
+mod bookmarks;
 mod frame;
 mod rounds;
 #[cfg(test)]
@@ -8,6 +10,8 @@ mod tests;
 
 pub use self::{
     board::{Board, Cursor, Held},
+    bookmark::Bookmark,
+    bookmarks::{Bookmarks, MAX_BOOKMARKS},
     frame::{Frame, MAX_FRAME, MAX_TRANSACTION},
     rounds::Rounds,
 };

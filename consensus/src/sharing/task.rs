@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use aether_core::PublicKey;
 use aether_light::{GroupId, Validators};
-use aether_mesh::Node;
+use aether_mesh::{Clock, Node};
 use futures::{
     StreamExt as _,
     future::{BoxFuture, abortable},
@@ -23,7 +23,7 @@ use super::{
     handle::{Offer, Pool, Sharing, State},
     journal::{Journal, Rows},
     metrics::Metrics,
-    proto::{Board, Frame, Held, Rounds},
+    proto::{Board, Bookmarks, Frame, Held, Rounds},
     switchboard::{Line, Switchboard},
 };
 use crate::{
@@ -70,6 +70,8 @@ impl Sharing {
         let state = watch::Sender::new(State {
             board: Board::starting_at(first),
             rounds: Rounds::new(node.secret_key().public(), &set),
+            bookmarks: Bookmarks::default(),
+            clock: Clock::start(),
             is_restored: stored.is_empty(),
             written: first,
             synced: first,
@@ -237,15 +239,21 @@ impl Streams<'_> {
     async fn carry(&self, line: Line, serves: bool) {
         let Line { peer, mut writer, mut reader } = line;
         let (pings, mut pinged) = watch::channel(0);
+        let (answers, mut answered) = mpsc::channel(1);
         let writing = async {
             let mut changes = self.state.subscribe();
             let mut cursor = changes.borrow().board.cursor(serves);
+            // Only validators are told of bookmarks.
+            let mut told = if serves { u64::MAX } else { 0 };
             loop {
                 let frame = {
                     let asked = *pinged.borrow_and_update();
                     let state = changes.borrow_and_update();
                     let round = if serves { asked } else { state.rounds.latest() };
-                    state.board.next_frame(&mut cursor, round, wall())
+                    let answer = answered.try_recv().ok();
+                    answer
+                        .or_else(|| state.bookmarks.next_frame(state.clock.now(), &mut told))
+                        .or_else(|| state.board.next_frame(&mut cursor, round, wall()))
                 };
                 if let Some(frame) = frame {
                     if writer.send(frame.encode().into()).await.is_err() {
@@ -263,6 +271,13 @@ impl Streams<'_> {
             while let Ok(Some(bytes)) = reader.next().await {
                 match Frame::decode(&bytes) {
                     Ok(Some(Frame::Ping(round))) => pings.send_modify(|asked| *asked = round),
+                    Ok(Some(Frame::WantBookmark(key))) if serves => {
+                        if let Some(answer) = self.on_want(&key) {
+                            // The writer, which this wakes, lives as long as the reader.
+                            let _ = answers.send(answer).await;
+                            pings.send_modify(|_| ());
+                        }
+                    }
                     Ok(Some(frame)) => {
                         if let Err(error) = self.on_frame(frame, &peer, serves).await {
                             return tracing::debug!(%error, "failed to take transactions");
@@ -279,6 +294,11 @@ impl Streams<'_> {
             () = writing => {}
             () = reading => {}
         }
+    }
+
+    fn on_want(&self, key: &PublicKey) -> Option<Frame> {
+        let state = self.state.borrow();
+        state.bookmarks.on_want(state.clock.now(), key)
     }
 
     async fn on_frame(
@@ -306,7 +326,19 @@ impl Streams<'_> {
             Frame::Pong(round) if !serves => {
                 self.state.send_modify(|state| state.rounds.on_pong(peer, round));
             }
-            Frame::Ping(_) | Frame::Pong(_) => {}
+            Frame::Bookmark(new) => {
+                let is_validator = self.is_validator(peer);
+                let mut is_sound = true;
+                self.state.send_if_modified(|state| {
+                    let now = state.clock.now();
+                    is_sound = state.bookmarks.on_bookmark(now, *peer, is_validator, new);
+                    false
+                });
+                if !is_sound {
+                    return Err(SubmitError::Refused { reason: "forged bookmark".to_owned() });
+                }
+            }
+            Frame::Ping(_) | Frame::Pong(_) | Frame::WantBookmark(_) => {}
         }
         Ok(())
     }

@@ -6,12 +6,17 @@
 //! | 1 | a count (2), and as many accounts (32) |
 //! | 2 | the round of a ping (8) |
 //! | 3 | the round of a pong (8) |
+//! | 4 | a bookmark's key (32), position (8), moves (8), signature (64), length (4) and data |
+//! | 5 | the key of a bookmark that is wanted (32) |
 
 use std::sync::Arc;
 
-use aether_core::wire::{Reader, WireError, Writer};
+use aether_core::{
+    PublicKey,
+    wire::{Reader, WireError, Writer},
+};
 
-use super::Id;
+use super::{Bookmark, Id};
 
 /// The maximum size of a transaction.
 pub const MAX_TRANSACTION: usize = 192 << 10;
@@ -32,6 +37,10 @@ pub enum Frame {
     Ping(u64),
     /// The validator has handled all that came before a ping, and has sent all that it held then.
     Pong(u64),
+    /// A bookmark that has been added, moved or asked for.
+    Bookmark(Bookmark),
+    /// Asks a validator for a bookmark.
+    WantBookmark(PublicKey),
 }
 
 impl Frame {
@@ -53,6 +62,8 @@ impl Frame {
             }
             Self::Ping(round) => writer.u8(2).u64(*round),
             Self::Pong(round) => writer.u8(3).u64(*round),
+            Self::Bookmark(bookmark) => bookmark.write(writer.u8(4)),
+            Self::WantBookmark(key) => writer.u8(5).slice(key.as_bytes()),
         };
         writer.finish()
     }
@@ -72,6 +83,8 @@ impl Frame {
             1 => Self::Asked(list(&mut reader, |reader| reader.array())?),
             2 => Self::Ping(reader.u64()?),
             3 => Self::Pong(reader.u64()?),
+            4 => Self::Bookmark(Bookmark::read(&mut reader)?),
+            5 => Self::WantBookmark(PublicKey::from_bytes(reader.array()?)),
             _ => return Ok(None),
         };
         reader.end()?;

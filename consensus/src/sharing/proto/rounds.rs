@@ -105,6 +105,12 @@ impl Rounds {
         self.has_quorum(round) || self.validators.values().all(is_done)
     }
 
+    /// Whether a quorum has answered a round, or all whose streams are open, however slow they are.
+    pub fn is_answered(&self, round: u64) -> bool {
+        let is_done = |peer: &Peer| peer.answered >= round || peer.is_down;
+        self.has_quorum(round) || self.validators.values().all(is_done)
+    }
+
     /// Whether a round is over, and the [arbiter](Self::arbiter) has answered it.
     pub fn is_decided(&self, round: u64) -> bool {
         self.is_over(round)

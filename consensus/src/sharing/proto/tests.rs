@@ -214,6 +214,6 @@ fn frames_keep_their_bytes() {
         assert_eq!(Frame::decode(&bytes), Ok(Some(frame)));
         assert!(Frame::decode(&bytes[..bytes.len() - 1]).is_err());
     }
-    assert_eq!(Frame::decode(&[4, 1]), Ok(None));
+    assert_eq!(Frame::decode(&[u8::MAX, 1]), Ok(None));
     assert!(Frame::decode(&Frame::Asked(vec![[0; 32]; 257]).encode()).is_err());
 }
