@@ -403,6 +403,15 @@ impl<S: StateMachine> Group<S> {
         self.request(Request::Admit).await?
     }
 
+    /// Returns about the time that a block would get now, in milliseconds since 1970. It comes from
+    /// the validators' clocks, and from this member's own only while it hears no quorum.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn time(&self) -> Result<u64, SubmitError> {
+        self.request(Request::Time).await
+    }
+
     /// Confirms that the clock is right after a [large jump](crate::Concern::TimeJump), so that
     /// blocks follow it. Block time can't be set back afterwards. Returns whether it had jumped.
     ///

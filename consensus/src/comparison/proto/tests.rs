@@ -178,6 +178,13 @@ fn one_wrong_clock_or_late_reports_change_no_time() {
 }
 
 #[test]
+fn the_common_time_ignores_even_a_slightly_wrong_clock() {
+    for wrong in [0, NOON - 900, NOON + 900, u64::MAX] {
+        assert_eq!(among(4, &[sound(10); 3]).common_time(HOUR, wrong), NOON);
+    }
+}
+
+#[test]
 fn time_follows_a_large_jump_only_once_it_is_trusted() {
     let mut time = TrustedTime::new(Time::ZERO, NOON);
     time.trust(Time::ZERO, 0);

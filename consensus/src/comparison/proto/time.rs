@@ -16,6 +16,11 @@ impl Comparison {
         self.median(now, clock).map_or(clock, |median| median.correct(clock))
     }
 
+    /// Returns the validators' median, or this member's `clock` while it hears no quorum.
+    pub fn common_time(&self, now: Time, clock: u64) -> u64 {
+        self.median(now, clock).map_or(clock, |median| median.time)
+    }
+
     /// Returns the median of the clocks of a quorum, which faulty validators can't move past the
     /// honest ones.
     pub(super) fn median(&self, now: Time, clock: u64) -> Option<Median> {

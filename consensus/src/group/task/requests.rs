@@ -57,6 +57,7 @@ pub(crate) enum Request<S: StateMachine> {
     Admit(AdmitReply),
     Checkpoint(oneshot::Sender<Result<Checkpoint, SubmitError>>),
     Survivor(oneshot::Sender<(Survivor, Status)>),
+    Time(oneshot::Sender<u64>),
     ConfirmTime(oneshot::Sender<bool>),
     Shutdown(oneshot::Sender<()>),
 }
@@ -84,6 +85,7 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
             Self::Admit(_) => "Admit",
             Self::Checkpoint(_) => "Checkpoint",
             Self::Survivor(_) => "Survivor",
+            Self::Time(_) => "Time",
             Self::ConfirmTime(_) => "ConfirmTime",
             Self::Shutdown(_) => "Shutdown",
         })
@@ -172,6 +174,7 @@ impl<S: StateMachine> Driver<S> {
             Request::Admit(reply) => self.force_admission(reply),
             Request::Checkpoint(reply) => drop(reply.send(self.checkpoint())),
             Request::Survivor(reply) => drop(reply.send((self.survivor(), self.status()))),
+            Request::Time(reply) => drop(reply.send(self.common_time())),
             Request::ConfirmTime(reply) => drop(reply.send(self.confirm_time())),
             Request::Shutdown(_) => {}
         }

@@ -38,6 +38,13 @@ impl<S: StateMachine> Driver<S> {
         time.max(self.simplex.tip().time)
     }
 
+    /// Like [`time`](Self::time), without even a small error of this member's own clock.
+    pub(super) fn common_time(&self) -> u64 {
+        let now = self.clock.now();
+        let time = self.timekeeper.trusted.limit(now, self.comparison.common_time(now, wall()));
+        time.max(self.simplex.tip().time)
+    }
+
     /// Returns the wall clock's time, corrected by the validators' clocks.
     pub(super) fn clock_time(&self) -> u64 {
         self.comparison.time(self.clock.now(), wall())
