@@ -6,20 +6,18 @@ use aether_consensus::{Genesis, Group, OpenError, Options, SubmitError, sharing:
 use aether_mesh::Node;
 use alloy_primitives::Bytes;
 use futures::future::BoxFuture;
-use tokio::{
-    task::JoinSet,
-    time::{sleep, timeout},
-};
+use tokio::{task::JoinSet, time::timeout};
 
 use crate::{
     config::{ChainConfig, ConfigError},
-    env::wall,
-    machine::{Command, Machine, next_tick},
+    machine::Machine,
     mempool::{Mempool, Pending},
+    metrics::Metrics,
     refusal::Refusal,
     retention::{Kept, NotKept, Retention},
     snapshot::{Known, Publisher, Snapshot},
     staging::Staged,
+    ticks::Ticker,
     vm::Vm,
 };
 
@@ -28,8 +26,6 @@ use crate::{
 const MIN_VIEW_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a request waits for the genesis block.
 const GENESIS_WAIT: Duration = Duration::from_secs(5);
-/// The milliseconds by which each validator's tick follows that of the one before it.
-const TICK_STAGGER: u64 = 100;
 
 /// An error of a chain's member.
 #[derive(Debug, thiserror::Error)]
@@ -64,6 +60,8 @@ pub struct Chain {
     pub(crate) mempool: Arc<Mempool>,
     /// Held while a vote is cast, so that no two get the same number.
     pub(crate) voting: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) ticker: Arc<Ticker>,
+    pub(crate) metrics: Arc<Metrics>,
     _tasks: Arc<JoinSet<()>>,
 }
 
@@ -120,8 +118,17 @@ impl Chain {
                 let staged = Staged::open(node.store(), &genesis.name, first)?;
                 tasks.spawn(staged.feed(publisher.group.clone()));
             }
-            tasks.spawn(run(publisher.clone(), Arc::clone(&mempool), sharing));
-            Ok(Self { vm, publisher, mempool, voting: Arc::default(), _tasks: Arc::new(tasks) })
+            let ticker = Ticker::new(publisher.clone());
+            tasks.spawn(run(publisher.clone(), Arc::clone(&ticker), Arc::clone(&mempool), sharing));
+            Ok(Self {
+                vm,
+                publisher,
+                mempool,
+                voting: Arc::default(),
+                ticker,
+                metrics: Metrics::of(node),
+                _tasks: Arc::new(tasks),
+            })
         })
     }
 
@@ -170,6 +177,12 @@ impl Chain {
         self.snapshot_with(0, GENESIS_WAIT).await
     }
 
+    /// Sets the time at which a snapshot's calls run to the present.
+    pub(crate) async fn dated(&self, mut snapshot: Snapshot) -> Snapshot {
+        snapshot.now = self.ticker.time().await.max(snapshot.head.time);
+        snapshot
+    }
+
     /// Returns the latest snapshot, after waiting at most `patience` for a block.
     pub(crate) async fn snapshot_with(
         &self,
@@ -188,38 +201,16 @@ impl Chain {
 }
 
 /// Runs the member's background work until it stops.
-async fn run(publisher: Publisher, mempool: Arc<Mempool>, sharing: SharingTask) {
+async fn run(
+    publisher: Publisher,
+    ticker: Arc<Ticker>,
+    mempool: Arc<Mempool>,
+    sharing: SharingTask,
+) {
     tokio::select! {
         () = publisher.clone().run() => {}
         () = mempool.run(sharing) => {}
-        () = tick(&publisher) => {}
+        () = ticker.run() => {}
     }
     mempool.clear();
-}
-
-/// Asks for an empty block whenever one is due. Validators take turns, so that one tick is enough.
-async fn tick(publisher: &Publisher) {
-    let mut heads = publisher.watch();
-    loop {
-        heads.mark_unchanged();
-        let due = publisher.latest().map_or(0, |last| next_tick(&last.head, last.settings.rules));
-        let turn = async {
-            sleep(Duration::from_millis(due.saturating_sub(wall()))).await;
-            let place = publisher.group.status().await.ok().and_then(|status| status.place);
-            // A follower checks now and then whether it has been elected.
-            let delay = place.map_or(10, u64::from) * TICK_STAGGER;
-            sleep(Duration::from_millis(delay)).await;
-            if place.is_some()
-                && let Err(error) = publisher.group.submit(&Command::Tick).await
-            {
-                tracing::debug!(%error, "tick not confirmed");
-            }
-            // If the leader's clock is behind, the tick was early.
-            sleep(Duration::from_millis(TICK_STAGGER)).await;
-        };
-        tokio::select! {
-            () = turn => {}
-            _ = heads.changed() => {}
-        }
-    }
 }

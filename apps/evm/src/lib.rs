@@ -52,6 +52,8 @@
 //! | `staging` | the parts on the founder's disk, and sending them |
 //! | `snapshot` | the chain as of one block, for other threads |
 //! | `mempool` | transactions that wait for their turn |
+//! | `ticks` | the validators' time, and empty blocks |
+//! | `metrics` | counts and durations of requests |
 //! | `chain` | a running member |
 //! | `governance` | reading what has been decided, and voting |
 //! | `genesis` | the genesis files of geth and Besu |
@@ -70,6 +72,7 @@ mod governance;
 mod import;
 mod machine;
 mod mempool;
+mod metrics;
 pub mod proofs;
 mod refusal;
 mod retention;
@@ -80,6 +83,7 @@ mod settings;
 mod snapshot;
 mod staging;
 pub mod text;
+mod ticks;
 mod transaction;
 mod vm;
 mod votes;

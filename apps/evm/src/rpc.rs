@@ -1,14 +1,18 @@
-//! Ethereum's JSON-RPC: requests, batches, and the table of methods.
+//! Ethereum's JSON-RPC: requests and batches.
 //!
 //! Every read sees one [`Snapshot`], on a thread that may block. Methods that run the EVM or search
 //! logs take turns on a few threads, so that they can't starve the others or the group.
 
+mod barrier;
 mod blocks;
 mod calls;
+mod cursors;
 mod error;
+mod estimates;
 mod fees;
 mod filters;
 mod logs;
+mod methods;
 mod otterscan;
 mod params;
 mod reading;
@@ -24,13 +28,21 @@ use alloy_primitives::{B256, U64};
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 
 use self::{
-    error::Error, filters::Filters, params::Params, reading::Reading, subscriptions::Subscriptions,
+    barrier::Need,
+    cursors::Interest,
+    error::Error,
+    methods::{Method, When},
+    params::Params,
+    reading::Reading,
+    subscriptions::Subscriptions,
 };
 use crate::{
     chain::{Chain, ChainError},
+    env::now,
+    metrics::Outcome,
     snapshot::Snapshot,
 };
 
@@ -60,45 +72,11 @@ enum Cost {
     Heavy,
 }
 
-/// Returns a method that reads, its cost, and the position of its block parameter.
-fn read_method(name: &str) -> Option<(Read, Cost, Option<usize>)> {
-    use Cost::{Heavy, Light};
-    Some(match name {
-        "eth_getBalance" => (reading::balance, Light, Some(1)),
-        "eth_getCode" => (reading::code, Light, Some(1)),
-        "eth_getStorageAt" => (reading::storage, Light, Some(2)),
-        "eth_getBlockByNumber" | "eth_getBlockByHash" => (blocks::block, Light, Some(0)),
-        "eth_getBlockReceipts" => (blocks::receipts, Light, Some(0)),
-        "eth_getBlockTransactionCountByNumber" | "eth_getBlockTransactionCountByHash" => {
-            (blocks::transaction_count, Light, Some(0))
-        }
-        "eth_getTransactionByBlockNumberAndIndex" | "eth_getTransactionByBlockHashAndIndex" => {
-            (blocks::transaction_at, Light, Some(0))
-        }
-        "eth_getUncleCountByBlockNumber" | "eth_getUncleCountByBlockHash" => {
-            (blocks::uncle_count, Light, Some(0))
-        }
-        "eth_getTransactionReceipt" => (blocks::receipt, Light, None),
-        "eth_feeHistory" => (fees::history, Heavy, Some(1)),
-        "eth_call" => (calls::call, Heavy, Some(1)),
-        "eth_estimateGas" => (calls::estimate, Heavy, Some(1)),
-        "eth_createAccessList" => (calls::access_list, Heavy, Some(1)),
-        "debug_traceTransaction" => (traces::transaction, Heavy, None),
-        "debug_traceBlockByNumber" | "debug_traceBlockByHash" => (traces::block, Heavy, Some(0)),
-        "debug_traceCall" => (traces::call, Heavy, Some(1)),
-        "erigon_getHeaderByNumber" => (otterscan::header, Light, Some(0)),
-        "ots_hasCode" => (otterscan::has_code, Light, Some(1)),
-        "ots_getBlockDetails" | "ots_getBlockDetailsByHash" => (otterscan::block, Light, Some(0)),
-        "ots_getBlockTransactions" => (otterscan::block_transactions, Light, Some(0)),
-        "ots_getTransactionBySenderAndNonce" => (otterscan::by_nonce, Light, None),
-        "ots_searchTransactionsBefore" => (otterscan::search_before, Heavy, None),
-        "ots_searchTransactionsAfter" => (otterscan::search_after, Heavy, None),
-        "ots_getContractCreator" => (otterscan::creator, Heavy, None),
-        "ots_getInternalOperations" => (otterscan::operations, Heavy, None),
-        "ots_getTransactionError" => (otterscan::revert_data, Heavy, None),
-        "ots_traceTransaction" => (otterscan::trace, Heavy, None),
-        _ => return None,
-    })
+/// What the requests of one message share.
+struct Message<'a> {
+    /// Those of its socket, if it came over one.
+    subscriptions: Option<&'a Subscriptions>,
+    barrier: OnceCell<Result<bool, Error>>,
 }
 
 /// One request of a message.
@@ -144,19 +122,19 @@ pub(crate) fn unavailable(message: &[u8], why: &str) -> String {
 
 /// The JSON-RPC interface of one member of a chain. Cloning is cheap.
 ///
-/// **Consistency.** Reads see this member's latest block, which is final and never goes back. Other
-/// members may be ahead, so a request that names a later block waits a second for it.
+/// **Consistency.** A read sees every block that any member has shown before, and a filter works at
+/// every member. One that is cut off from the validators serves [stale reads](Self::stale_reads).
 #[derive(Clone, Debug)]
 pub struct Rpc {
     chain: Chain,
     shared: Arc<Shared>,
     holds_answers: bool,
     is_read_only: bool,
+    serves_stale_reads: bool,
 }
 
 #[derive(Debug)]
 struct Shared {
-    filters: Filters,
     light: Arc<Semaphore>,
     heavy: Arc<Semaphore>,
     heavy_queue: Semaphore,
@@ -167,12 +145,17 @@ impl Rpc {
     pub fn new(chain: Chain) -> Self {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         let shared = Shared {
-            filters: Filters::default(),
             light: Arc::new(Semaphore::new(MAX_LIGHT)),
             heavy: Arc::new(Semaphore::new((cores / 2).max(2))),
             heavy_queue: Semaphore::new(MAX_HEAVY),
         };
-        Self { chain, shared: Arc::new(shared), holds_answers: true, is_read_only: false }
+        Self {
+            chain,
+            shared: Arc::new(shared),
+            holds_answers: true,
+            is_read_only: false,
+            serves_stale_reads: true,
+        }
     }
 
     /// Sets whether `eth_sendRawTransaction` answers no sooner than 260 ms after its sender asked
@@ -180,6 +163,13 @@ impl Rpc {
     #[must_use]
     pub fn hold_answers(self, holds_answers: bool) -> Self {
         Self { holds_answers, ..self }
+    }
+
+    /// Sets whether a member that reaches no quorum answers from its last block, or refuses what
+    /// may have changed since. Default: `true`.
+    #[must_use]
+    pub fn stale_reads(self, serves_stale_reads: bool) -> Self {
+        Self { serves_stale_reads, ..self }
     }
 
     /// Refuses to send transactions.
@@ -227,16 +217,25 @@ impl Rpc {
     /// waits for the one before it to be final.
     async fn run(&self, batch: Vec<Value>, subscriptions: Option<&Subscriptions>) -> Vec<String> {
         let requests: Vec<Request> = batch.into_iter().map(Request::parse).collect();
+        let message = Message { subscriptions, barrier: OnceCell::new() };
+        let arrival = now();
         let submitted = self.submit_all(&requests).await;
         let mut answers = Vec::new();
         let mut size = 0;
         for (Request { id, call }, submitted) in requests.into_iter().zip(submitted) {
+            let name = call.as_ref().ok().and_then(|(name, _)| Some(methods::find(name)?.name));
+            let start = if submitted.is_some() { arrival } else { now() };
+            if let Some((subscriptions, name)) = subscriptions.zip(name) {
+                subscriptions.on_request(name);
+            }
             let answer = match (call, submitted) {
                 (_, Some(submitted)) => self.confirm(submitted).await,
                 _ if size > MAX_RESPONSE => Err(Error::limit("response too large")),
-                (Ok((method, params)), _) => self.call(&method, params, subscriptions).await,
+                (Ok((method, params)), _) => self.call(&method, params, &message).await,
                 (Err(error), _) => Err(error),
             };
+            let outcome = answer.as_ref().map_or_else(|error| error.outcome, |_| Outcome::Ok);
+            self.chain.metrics.record(name, outcome, now() - start);
             if let Some(id) = id {
                 let text = respond(&id, &answer);
                 size += text.len();
@@ -246,20 +245,43 @@ impl Rpc {
         answers
     }
 
-    async fn call(
-        &self,
-        method: &str,
-        params: Params,
-        subscriptions: Option<&Subscriptions>,
-    ) -> Answer {
-        if let Some((read, cost, block)) = read_method(method) {
-            let block = block.and_then(|at| params.optional(at).ok().flatten());
-            let snapshot = self.snapshot_for(block).await?;
+    /// Answers a request, behind the barrier if it needs that.
+    async fn call(&self, name: &str, params: Params, message: &Message<'_>) -> Answer {
+        let method = methods::find(name).ok_or_else(|| Error::no_method(name))?;
+        let head = self.chain.block_number();
+        let need = Need::of(method.barrier, &params, head.unwrap_or(0));
+        if need == Need::Yes {
+            self.catch_up_for(message).await?;
+            if matches!(name, "eth_blockNumber" | "eth_getBlockByNumber") {
+                self.chain.ticker.on_poll();
+            }
+        }
+        let answer = self.dispatch(method, params.clone(), message).await;
+        if need == Need::IfMissing && !answer.as_ref().is_ok_and(|found| found.get() != "null") {
+            self.catch_up_for(message).await?;
+            if self.chain.block_number() != head {
+                return self.dispatch(method, params, message).await;
+            }
+        }
+        answer
+    }
+
+    async fn dispatch(&self, method: &Method, params: Params, message: &Message<'_>) -> Answer {
+        if let Some((read, cost)) = method.read {
+            let block = match method.barrier {
+                When::ForBlock(at) => params.block(at).ok(),
+                _ => None,
+            };
+            let mut snapshot = self.snapshot_for(block).await?;
+            // Only heavy methods run the EVM.
+            if cost == Cost::Heavy {
+                snapshot = self.chain.dated(snapshot).await;
+            }
             return self.read(&snapshot, cost, move |reading| read(reading, &params)).await;
         }
         let config = self.chain.config();
-        let over_socket = || subscriptions.ok_or_else(Error::no_notifications);
-        match method {
+        let over_socket = || message.subscriptions.ok_or_else(Error::no_notifications);
+        match method.name {
             "eth_chainId" => answer(U64::from(config.chain_id)),
             "net_version" => answer(config.chain_id.to_string()),
             "net_listening" => answer(true),
@@ -282,14 +304,18 @@ impl Rpc {
             "txpool_status" => self.pool_status().await,
             "txpool_content" => self.pool_content().await,
             "eth_getLogs" => self.logs(params.required(0)?).await,
-            "eth_newFilter" => self.new_filter(Some(params.required(0)?)).await,
-            "eth_newBlockFilter" => self.new_filter(None).await,
-            "eth_getFilterChanges" => self.filter_changes(params.required(0)?).await,
-            "eth_getFilterLogs" => self.filter_logs(params.required(0)?).await,
-            "eth_uninstallFilter" => answer(self.shared.filters.remove(params.required(0)?)),
+            "eth_estimateGas" => self.estimate(&params).await,
+            "eth_newFilter" => self.new_filter(Interest::Logs(params.required(0)?), message).await,
+            "eth_newBlockFilter" => self.new_filter(Interest::Headers, message).await,
+            "eth_newPendingTransactionFilter" => {
+                self.new_filter(Interest::transactions(params.optional(0)?)?, message).await
+            }
+            "eth_getFilterChanges" => self.filter_changes(params.required(0)?, message).await,
+            "eth_getFilterLogs" => self.filter_logs(params.required(0)?, message).await,
+            "eth_uninstallFilter" => self.uninstall_filter(params.required(0)?, message).await,
             "eth_subscribe" => self.subscribe(over_socket()?, &params).await,
             "eth_unsubscribe" => answer(over_socket()?.remove(params.required(0)?)),
-            _ => Err(Error::no_method(method)),
+            name => Err(Error::no_method(name)),
         }
     }
 
@@ -340,22 +366,27 @@ impl Rpc {
         // The thread keeps the permit, also if the client goes away.
         let permit = Arc::clone(threads).acquire_owned().await.map_err(Error::internal)?;
         let vm = Arc::clone(&self.chain.vm);
-        let head = snapshot.head;
+        let Snapshot { head, now, .. } = *snapshot;
         let read = snapshot.read(move |rows| {
             let _permit = permit;
-            Reading::run(rows, &vm, head, ask)
+            Reading::run(rows, &vm, head, now, ask)
         });
         read.await.map_err(ChainError::from)?
     }
 
     async fn transaction(&self, hash: B256) -> Answer {
-        // Look in the mempool first: a transaction leaves it only after its block is published.
+        let executed = || async move {
+            let snapshot = self.chain.snapshot().await?;
+            self.read(&snapshot, Cost::Light, move |reading| {
+                Ok(blocks::transaction(reading, &hash))
+            })
+            .await
+        };
+        if let Some(found) = executed().await? {
+            return answer(found);
+        }
         let queued = self.chain.mempool.find(&hash).await;
-        let snapshot = self.chain.snapshot().await?;
-        self.read(&snapshot, Cost::Light, move |reading| {
-            let executed = blocks::transaction(reading, &hash);
-            answer(executed.or_else(|| queued.map(|queued| blocks::unexecuted(&queued))))
-        })
-        .await
+        self.catch_up().await?;
+        answer(executed().await?.or_else(|| queued.map(|queued| blocks::unexecuted(&queued))))
     }
 }

@@ -1,8 +1,14 @@
 //! The chain as of one block, for threads other than the one that votes.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
-use aether_consensus::{Group, Reader, SubmitError, View};
+use aether_consensus::{Freshness, Group, Reader, SubmitError, View};
 use tokio::sync::watch;
 
 use crate::{
@@ -21,6 +27,8 @@ pub(crate) struct Snapshot {
     pub(crate) head: Head,
     /// The settings of the next block.
     pub(crate) settings: Settings,
+    /// The time at which calls run, in milliseconds. It is the head's until the chain dates it.
+    pub(crate) now: u64,
 }
 
 impl Snapshot {
@@ -61,11 +69,18 @@ pub(crate) struct Publisher {
     pub(crate) group: Group<Machine>,
     vm: Arc<Vm>,
     known: Arc<watch::Sender<Known>>,
+    /// The group's height up to which all heads have been published.
+    height: Arc<AtomicU64>,
 }
 
 impl Publisher {
     pub(crate) fn new(group: Group<Machine>, vm: Arc<Vm>) -> Self {
-        Self { group, vm, known: Arc::new(watch::Sender::new(Known::Nothing)) }
+        Self {
+            group,
+            vm,
+            known: Arc::new(watch::Sender::new(Known::Nothing)),
+            height: Arc::default(),
+        }
     }
 
     /// Returns a receiver that is woken by each new head.
@@ -96,11 +111,21 @@ impl Publisher {
                 Known::Stopped(_) => false,
             };
             if is_newer {
-                *known = Known::Latest(Snapshot { reader, head, settings });
+                *known = Known::Latest(Snapshot { reader, head, settings, now: head.time });
             }
             is_newer
         });
+        self.height.fetch_max(height, SeqCst);
         Ok(height)
+    }
+
+    /// Passes the group's barrier, and publishes the state behind it.
+    pub(crate) async fn catch_up(&self) -> Result<Freshness, SubmitError> {
+        let barrier = self.group.barrier().await?;
+        if self.height.load(SeqCst) < barrier.height {
+            self.publish(barrier.height).await?;
+        }
+        Ok(barrier.freshness)
     }
 
     /// Publishes each new state until the member stops. Withdraws it while it is disputed.

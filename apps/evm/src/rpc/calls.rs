@@ -1,7 +1,7 @@
-//! Running the EVM without a transaction: `eth_call`, `eth_estimateGas`, `eth_createAccessList`.
+//! Running the EVM without a transaction: `eth_call` and `eth_createAccessList`.
 
 use alloy_eips::{BlockId, eip2930::AccessListResult};
-use alloy_primitives::{Address, Bytes, TxKind, U64, U256, keccak256};
+use alloy_primitives::{Address, Bytes, TxKind, U256, keccak256};
 use alloy_rpc_types_eth::{BlockOverrides, TransactionRequest, state::StateOverride};
 use revm::{
     DatabaseRef as _,
@@ -16,7 +16,6 @@ use revm_inspectors::access_list::AccessListInspector;
 
 use super::{Answer, answer, error::Error, params::Params, reading::Reading};
 use crate::{
-    env::wall,
     refusal::Refusal,
     vm::{self, Env, StateAt},
 };
@@ -44,13 +43,16 @@ impl<'a> Call<'a> {
         let head = &reading.head;
         let mut state = reading.state(at)?;
         let mut env = match at.is_pending() {
-            // A contract may need time to have passed since the last block.
             true => {
                 state = state.building_on(head.number);
-                vm.next_env(&state, head, wall().max(head.time + 1000))
+                vm.next_env(&state, head, reading.now)
             }
             false => vm.past_env(&state, &reading.header(at)?),
         };
+        // The latest block of an idle chain may be a minute old.
+        if at.is_latest() || at.is_safe() || at.is_finalized() {
+            env.block.timestamp = U256::from(reading.now / 1000);
+        }
         let mut transaction = transaction(request, &state, vm.config.chain_id)?;
         let most_gas = env.settings.transaction_gas.min(env.block.gas_limit).max(MAX_CALL_GAS);
         transaction.gas_limit = transaction.gas_limit.min(most_gas);
@@ -76,7 +78,11 @@ impl<'a> Call<'a> {
     }
 
     /// Prepares the call in the parameters `[call, block, state overrides, block overrides]`.
-    fn of(reading: &'a Reading<'_>, params: &Params, at: BlockId) -> Result<Self, Error> {
+    pub(super) fn of(
+        reading: &'a Reading<'_>,
+        params: &Params,
+        at: BlockId,
+    ) -> Result<Self, Error> {
         let mut call = Self::new(reading, params.required(0)?, at)?;
         call.override_state(params.optional(2)?.unwrap_or_default())?;
         call.override_block(params.optional(3)?.unwrap_or_default())?;
@@ -151,7 +157,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn run(&self, gas_limit: u64) -> Result<ExecutionResult, Refusal> {
+    pub(super) fn run(&self, gas_limit: u64) -> Result<ExecutionResult, Refusal> {
         let transaction = TxEnv { gas_limit, ..self.transaction.clone() };
         Ok(self.env.execute(&self.state, transaction)?.result)
     }
@@ -198,7 +204,7 @@ fn transaction(
 }
 
 /// Returns a call's output, or its failure in geth's words.
-fn output(result: ExecutionResult) -> Result<Bytes, Error> {
+pub(super) fn output(result: ExecutionResult) -> Result<Bytes, Error> {
     let reason = match result {
         ExecutionResult::Success { output, .. } => return Ok(output.into_data()),
         ExecutionResult::Revert { output, .. } => return Err(Error::reverted(output)),
@@ -227,36 +233,8 @@ pub(super) fn call(reading: &Reading<'_>, params: &Params) -> Answer {
 }
 
 /// Returns the block for a call that prepares a transaction: that can only run in the next one.
-fn next_unless_named(params: &Params) -> Result<BlockId, Error> {
+pub(super) fn next_unless_named(params: &Params) -> Result<BlockId, Error> {
     params.block(1).map(|block| if block.is_latest() { BlockId::pending() } else { block })
-}
-
-/// Searches for the least gas limit with which a call succeeds, to within 1.5 %.
-pub(super) fn estimate(reading: &Reading<'_>, params: &Params) -> Answer {
-    let mut call = Call::of(reading, params, next_unless_named(params)?)?;
-    call.afford();
-    let asked = Some(call.transaction.gas_limit).filter(|gas| *gas >= 21_000).unwrap_or(u64::MAX);
-    let mut enough = asked.min(call.env.settings.transaction_gas).min(call.env.block.gas_limit);
-    let result = call.run(enough)?;
-    if matches!(result, ExecutionResult::Halt { reason: HaltReason::OutOfGas(_), .. }) {
-        return Err(Error::failed(format_args!("gas required exceeds allowance ({enough})")));
-    }
-    let spent = result.gas().total_gas_spent().max(result.tx_gas_used());
-    output(result)?;
-    let mut too_little = spent - 1;
-    // Most calls need what they spend, or that and the 64th part which each level holds back.
-    let mut guesses = [spent, (spent + 2300) * 64 / 63].into_iter();
-    while too_little + 1 < enough
-        && (guesses.len() == 2 || (enough - too_little) * 200 > enough * 3)
-    {
-        let middle = too_little.midpoint(enough).min(2 * too_little);
-        let guess = guesses.next().filter(|guess| *guess < enough).unwrap_or(middle);
-        match call.run(guess).is_ok_and(|result| result.is_success()) {
-            true => enough = guess,
-            false => too_little = guess,
-        }
-    }
-    answer(U64::from(enough))
 }
 
 pub(super) fn access_list(reading: &Reading<'_>, params: &Params) -> Answer {

@@ -2,10 +2,11 @@
 
 use std::fmt::Display;
 
+use aether_consensus::SubmitError;
 use alloy_primitives::Bytes;
 use serde::Serialize;
 
-use crate::{chain::ChainError, refusal::Refusal, retention::NotKept};
+use crate::{chain::ChainError, metrics::Outcome, refusal::Refusal, retention::NotKept};
 
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Error {
@@ -13,11 +14,19 @@ pub(crate) struct Error {
     pub(super) message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<Bytes>,
+    #[serde(skip)]
+    pub(super) outcome: Outcome,
 }
 
 impl Error {
     fn new(code: i32, message: impl Display) -> Self {
-        Self { code, message: message.to_string(), data: None }
+        let outcome = match code {
+            3 => Outcome::Reverted,
+            -32005 => Outcome::Limited,
+            4 | -32002 | -32603 => Outcome::Unavailable,
+            _ => Outcome::Refused,
+        };
+        Self { code, message: message.to_string(), data: None, outcome }
     }
 
     pub(super) fn parse() -> Self {
@@ -50,6 +59,11 @@ impl Error {
 
     pub(super) fn failed(message: impl Display) -> Self {
         Self::new(-32000, message)
+    }
+
+    /// Another node, or a later attempt, may succeed.
+    pub(super) fn unavailable(message: impl Display) -> Self {
+        Self::new(-32002, message)
     }
 
     pub(super) fn limit(message: impl Display) -> Self {
@@ -115,6 +129,9 @@ impl From<Refusal> for Error {
 
 impl From<ChainError> for Error {
     fn from(error: ChainError) -> Self {
-        Self::failed(error)
+        match error {
+            ChainError::Member(SubmitError::Behind) => Self::unavailable(error),
+            _ => Self { outcome: Outcome::Unavailable, ..Self::failed(error) },
+        }
     }
 }

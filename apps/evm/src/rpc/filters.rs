@@ -1,131 +1,105 @@
-//! Filters: cursors over blocks or logs, which a client polls. They live in this node's memory.
+//! Filters: cursors that a client polls, at any node. Each is a [`Bookmark`] whose secret is the
+//! filter's id.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
+use std::sync::Arc;
+
+use aether_consensus::sharing::proto::{Bookmark, MAX_BOOKMARKS};
+use alloy_primitives::U128;
+
+use super::{
+    Answer, Message, Rpc, answer,
+    cursors::{Cursor, Events, Interest, new_id},
+    error::Error,
+    logs,
 };
 
-use alloy_primitives::U128;
-use alloy_rpc_types_eth::{Filter, Header, Log};
-use tokio::time::Instant;
-
-use super::{Answer, Cost, Rpc, answer, blocks, error::Error, logs};
-use crate::{env::now, snapshot::Snapshot};
-
-const MAX_FILTERS: usize = 1024;
-/// The time after which a filter that nobody polls is removed.
-const LIFETIME: Duration = Duration::from_secs(300);
-/// The most blocks in one step of a cursor.
-const MAX_BLOCKS: u64 = 1024;
-
-/// A position in the chain, and what to report from there on.
-#[derive(Clone, Debug)]
-pub(super) struct Cursor {
-    /// The logs to report, or `None` for headers.
-    pub(super) filter: Option<Arc<Filter>>,
-    /// The first block that has not been reported.
-    pub(super) next: u64,
+const fn secret(id: U128) -> [u8; 16] {
+    id.to_be_bytes()
 }
 
-pub(super) enum Events {
-    Headers(Vec<Header>),
-    Logs(Vec<Log>),
-}
-
-/// Returns an id that other clients can't guess.
-pub(super) fn new_id() -> Result<U128, Error> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(Error::internal)?;
-    // Some clients take the id for bytes, so it must have an even number of digits.
-    bytes[0] |= 0x80;
-    Ok(U128::from_be_bytes(bytes))
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Filters(Mutex<BTreeMap<U128, (Cursor, Instant)>>);
-
-impl Filters {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<U128, (Cursor, Instant)>> {
-        self.0.lock().expect("no panic holds the lock")
-    }
-
-    pub(super) fn remove(&self, id: U128) -> bool {
-        self.lock().remove(&id).is_some()
-    }
-
-    /// Moves a filter to block `next` unless it is further, renews it, and returns it.
-    fn touch(&self, id: U128, next: u64) -> Result<Cursor, Error> {
-        let mut filters = self.lock();
-        let live = filters.get_mut(&id).filter(|(_, expires)| *expires > now());
-        let (cursor, expires) = live.ok_or_else(|| Error::failed("filter not found"))?;
-        (cursor.next, *expires) = (cursor.next.max(next), now() + LIFETIME);
-        Ok(cursor.clone())
-    }
+fn not_found() -> Error {
+    Error::failed("filter not found")
 }
 
 impl Rpc {
-    /// Returns a cursor that starts after the latest block.
-    pub(super) async fn cursor(&self, filter: Option<Filter>) -> Result<Cursor, Error> {
-        filter.as_ref().map_or(Ok(()), logs::check)?;
-        let from = filter.as_ref().and_then(Filter::get_from_block).unwrap_or(0);
-        let next = from.max(self.chain.snapshot().await?.head.number + 1);
-        Ok(Cursor { filter: filter.map(Arc::new), next })
-    }
-
-    /// Returns the next events of a cursor, and the block at which to go on.
-    pub(super) async fn step(
-        &self,
-        snapshot: &Snapshot,
-        cursor: Cursor,
-    ) -> Result<(Events, u64), Error> {
-        // Keeping up with the head is cheap.
-        let is_near = snapshot.head.number < cursor.next.saturating_add(MAX_BLOCKS);
-        let cost = if is_near { Cost::Light } else { Cost::Heavy };
-        self.read(snapshot, cost, move |reading| {
-            let next = cursor.next;
-            let head = reading.head.number;
-            let Some(filter) = cursor.filter else {
-                let last = head.min(next + MAX_BLOCKS - 1);
-                let headers = (next..=last).filter_map(|number| blocks::sealed(reading, number));
-                let headers = headers.map(|header| Header::from_consensus(header, None, None));
-                return Ok((Events::Headers(headers.collect()), last + 1));
-            };
-            let last = filter.get_to_block().unwrap_or(head).min(head);
-            let (logs, through) = logs::search(reading, &filter, next..=last);
-            Ok((Events::Logs(logs), 1 + if through == last { head } else { through }))
-        })
-        .await
-    }
-
-    pub(super) async fn new_filter(&self, filter: Option<Filter>) -> Answer {
+    pub(super) async fn new_filter(&self, interest: Interest, message: &Message<'_>) -> Answer {
         let id = new_id()?;
-        let cursor = self.cursor(filter).await?;
-        let mut filters = self.shared.filters.lock();
-        let now = now();
-        filters.retain(|_, (_, expires)| *expires > now);
-        if filters.len() >= MAX_FILTERS {
-            return Err(Error::limit(format_args!("too many filters: the limit is {MAX_FILTERS}")));
+        let data = serde_json::to_vec(&interest).map_err(Error::internal)?;
+        let next = self.cursor(interest).await?.next;
+        if !self.chain.mempool.sharing.bookmarks(|all, now| all.add(now, &secret(id), next, &data))
+        {
+            let why = format!("too many filters: the limit is {MAX_BOOKMARKS}");
+            return Err(Error::limit(why));
         }
-        filters.insert(id, (cursor, now + LIFETIME));
+        self.exchange_filters(message).await?;
         answer(id)
     }
 
-    pub(super) async fn filter_changes(&self, id: U128) -> Answer {
-        let cursor = self.shared.filters.touch(id, 0)?;
+    pub(super) async fn filter_changes(&self, id: U128, message: &Message<'_>) -> Answer {
+        let cursor = self.find_filter(id, message).await?.ok_or_else(not_found)?;
+        if cursor.wants_headers() {
+            self.chain.ticker.on_poll();
+        }
+        let from = cursor.next;
         let (events, next) = self.step(&self.chain.snapshot().await?, cursor).await?;
-        self.shared.filters.touch(id, next)?;
-        match events {
+        let events = match events {
             Events::Headers(headers) => {
                 answer(headers.iter().map(|header| header.hash).collect::<Vec<_>>())
             }
+            Events::Transactions(hashes) => answer(hashes),
             Events::Logs(logs) => answer(logs),
+        }?;
+        // If the filter has moved meanwhile, another poll has reported these events.
+        if !self.move_filter(id, from, next) || events.get() == "[]" {
+            return answer([(); 0]);
         }
+        // The filter has moved, so an error would lose the events.
+        let _ = self.exchange_filters(message).await;
+        Ok(events)
     }
 
-    pub(super) async fn filter_logs(&self, id: U128) -> Answer {
-        let filter = self.shared.filters.touch(id, 0)?.filter;
-        self.logs(Arc::unwrap_or_clone(filter.ok_or_else(|| Error::failed("filter not found"))?))
-            .await
+    pub(super) async fn filter_logs(&self, id: U128, message: &Message<'_>) -> Answer {
+        let cursor = self.find_filter(id, message).await?.ok_or_else(not_found)?;
+        let Interest::Logs(filter) = &*cursor.interest else { return Err(not_found()) };
+        self.move_filter(id, cursor.next, cursor.next);
+        self.logs((**filter).clone()).await
+    }
+
+    pub(super) async fn uninstall_filter(&self, id: U128, message: &Message<'_>) -> Answer {
+        while let Some(cursor) = self.find_filter(id, message).await? {
+            if self.move_filter(id, cursor.next, Bookmark::REMOVED) {
+                self.exchange_filters(message).await?;
+                return answer(true);
+            }
+        }
+        answer(false)
+    }
+
+    /// Returns a filter as its last poll has left it, at whichever node.
+    async fn find_filter(&self, id: U128, message: &Message<'_>) -> Result<Option<Cursor>, Error> {
+        let sharing = &self.chain.mempool.sharing;
+        sharing.bookmarks(|all, now| all.ask(now, &secret(id)));
+        self.exchange_filters(message).await?;
+        let Some(bookmark) = sharing.bookmarks(|all, now| all.get(now, &secret(id))) else {
+            return Ok(None);
+        };
+        let interest = serde_json::from_slice(bookmark.data()).map_err(|_| not_found())?;
+        if let Interest::Logs(filter) = &interest {
+            logs::check(filter)?;
+        }
+        Ok(Some(Cursor { interest: Arc::new(interest), next: bookmark.position() }))
+    }
+
+    fn move_filter(&self, id: U128, from: u64, to: u64) -> bool {
+        self.chain.mempool.sharing.bookmarks(|all, now| all.advance(now, &secret(id), from, to))
+    }
+
+    /// Waits for the validators, unless this member is cut off from them.
+    async fn exchange_filters(&self, message: &Message<'_>) -> Result<(), Error> {
+        let sharing = &self.chain.mempool.sharing;
+        if self.catch_up_for(message).await? && !sharing.exchange_bookmarks().await {
+            return Err(Error::unavailable("too few validators have answered: try again"));
+        }
+        Ok(())
     }
 }

@@ -1,5 +1,7 @@
 //! The positional parameters of a request.
 
+use std::sync::Arc;
+
 use alloy_eips::BlockId;
 use alloy_primitives::Bytes;
 use serde::de::DeserializeOwned;
@@ -7,14 +9,14 @@ use serde_json::Value;
 
 use super::error::Error;
 
-#[derive(Debug)]
-pub(super) struct Params(Vec<Value>);
+#[derive(Clone, Debug)]
+pub(super) struct Params(Arc<[Value]>);
 
 impl Params {
     pub(super) fn new(params: Option<Value>) -> Result<Self, Error> {
         match params {
-            None | Some(Value::Null) => Ok(Self(Vec::new())),
-            Some(Value::Array(values)) => Ok(Self(values)),
+            None | Some(Value::Null) => Ok(Self(Arc::default())),
+            Some(Value::Array(values)) => Ok(Self(values.into())),
             Some(_) => Err(Error::params("non-array args")),
         }
     }

@@ -19,6 +19,8 @@ pub(super) struct Reading<'a> {
     pub(super) rows: &'a View<'a>,
     pub(super) vm: &'a Vm,
     pub(super) head: Head,
+    /// The time at which calls run: see [`Snapshot::now`](crate::snapshot::Snapshot::now).
+    pub(super) now: u64,
     kept: OnceCell<Kept>,
     /// The first history that the request needed, and this member lacks.
     lacking: OnceCell<NotKept>,
@@ -30,9 +32,10 @@ impl<'a> Reading<'a> {
         rows: &'a View<'a>,
         vm: &'a Vm,
         head: Head,
+        now: u64,
         ask: impl FnOnce(&Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let reading = Self { rows, vm, head, kept: OnceCell::new(), lacking: OnceCell::new() };
+        let reading = Self { rows, vm, head, now, kept: OnceCell::new(), lacking: OnceCell::new() };
         let answer = ask(&reading);
         reading.lacking.into_inner().map_or(answer, |lacking| Err(lacking.into()))
     }

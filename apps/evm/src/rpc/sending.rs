@@ -185,7 +185,11 @@ impl Rpc {
         let sender: Address = params.required(0)?;
         let block = params.block(1)?;
         let queued = match block.is_pending() {
-            true => self.chain.mempool.next_nonce(sender, self.holds_answers).await,
+            true => {
+                let queued = self.chain.mempool.next_nonce(sender, self.holds_answers).await;
+                self.catch_up().await?;
+                queued
+            }
             false => None,
         };
         self.read(&self.snapshot_for(Some(block)).await?, Cost::Light, move |reading| {

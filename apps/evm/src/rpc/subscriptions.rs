@@ -4,20 +4,28 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 
 use alloy_primitives::U128;
 use serde::Serialize;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::{
     Answer, Rpc, answer,
+    cursors::{Cursor, Events, Interest, new_id},
     error::Error,
-    filters::{Cursor, Events, new_id},
     params::Params,
 };
+use crate::env::now;
 
 const MAX_SUBSCRIPTIONS: usize = 128;
+/// How long a client that subscribes to heads is taken to wait for them, after it has subscribed,
+/// sent a transaction or asked for a receipt. Later it only watches.
+const WAIT_TIME: Duration = Duration::from_secs(60);
+/// A waiting client counts as one that polls this often.
+const POLL_INTERVAL: Duration = Duration::from_millis(125);
 
 /// A socket's subscriptions, as one of its messages sees them.
 #[derive(Debug, Default)]
@@ -25,6 +33,7 @@ pub(crate) struct Subscriptions {
     active: Arc<Mutex<BTreeMap<U128, Cursor>>>,
     /// Those that this message made. They stay silent until their ids have been sent.
     new: Mutex<Vec<(U128, Cursor)>>,
+    waits_until: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Subscriptions {
@@ -33,7 +42,25 @@ impl Subscriptions {
     }
 
     pub(crate) fn for_message(&self) -> Self {
-        Self { active: Arc::clone(&self.active), new: Mutex::default() }
+        Self {
+            active: Arc::clone(&self.active),
+            new: Mutex::default(),
+            waits_until: Arc::clone(&self.waits_until),
+        }
+    }
+
+    /// Notes a request on the socket.
+    pub(super) fn on_request(&self, method: &str) {
+        if method.starts_with("eth_send")
+            || matches!(method, "eth_subscribe" | "eth_getTransactionReceipt")
+        {
+            *self.waits_until.lock().expect("no panic holds the lock") = Some(now() + WAIT_TIME);
+        }
+    }
+
+    fn waits_for_heads(&self) -> bool {
+        let until = *self.waits_until.lock().expect("no panic holds the lock");
+        until > Some(now()) && self.lock().values().any(Cursor::wants_headers)
     }
 
     /// Starts the subscriptions that a message made.
@@ -61,13 +88,14 @@ fn notifications(id: U128, events: &[impl Serialize]) -> Vec<String> {
 
 impl Rpc {
     pub(super) async fn subscribe(&self, subscriptions: &Subscriptions, params: &Params) -> Answer {
-        let filter = match params.required::<String>(0)?.as_str() {
-            "newHeads" => None,
-            "logs" => Some(params.optional(1)?.unwrap_or_default()),
+        let interest = match params.required::<String>(0)?.as_str() {
+            "newHeads" => Interest::Headers,
+            "newPendingTransactions" => Interest::transactions(params.optional(1)?)?,
+            "logs" => Interest::Logs(params.optional(1)?.unwrap_or_default()),
             other => return Err(Error::no_subscription(other)),
         };
         let id = new_id()?;
-        let cursor = self.cursor(filter).await?;
+        let cursor = self.cursor(interest).await?;
         let mut new = subscriptions.new.lock().expect("no panic holds the lock");
         if subscriptions.lock().len() + new.len() >= MAX_SUBSCRIPTIONS {
             let message = format!("too many subscriptions: the limit is {MAX_SUBSCRIPTIONS}");
@@ -75,6 +103,14 @@ impl Rpc {
         }
         new.push((id, cursor));
         answer(id)
+    }
+
+    /// Asks for blocks for as long as a socket's client waits for them.
+    pub(crate) async fn ask_for_heads(&self, subscriptions: &Subscriptions) {
+        while subscriptions.waits_for_heads() {
+            self.chain.ticker.on_poll();
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Advances the subscription that is furthest behind, and returns its notifications.
@@ -87,6 +123,7 @@ impl Rpc {
         cursor.next = cursor.next.max(next);
         Ok(match events {
             Events::Headers(headers) => notifications(id, &headers),
+            Events::Transactions(hashes) => notifications(id, &hashes),
             Events::Logs(logs) => notifications(id, &logs),
         })
     }

@@ -34,7 +34,7 @@ pub(super) async fn serve(mut socket: WebSocket, rpc: &Rpc, stop: impl Future<Ou
                 subscriptions.activate(session);
                 texts(vec![answer])
             }
-            () = until_due(rpc, subscriptions.next_block()) => {
+            () = until_due(rpc, &subscriptions) => {
                 match rpc.notify(&subscriptions).await {
                     Ok(notifications) => texts(notifications),
                     // A client that reconnects loses less than one that waits in vain.
@@ -66,11 +66,18 @@ fn texts(answers: Vec<String>) -> Vec<Message> {
     answers.into_iter().filter(|text| !text.is_empty()).map(Message::text).collect()
 }
 
-/// Waits until the chain has a block, or the member has stopped.
-async fn until_due(rpc: &Rpc, block: Option<u64>) {
-    let Some(block) = block else { return pending().await };
+/// Waits until the chain has a block to report, or the member has stopped.
+async fn until_due(rpc: &Rpc, subscriptions: &Subscriptions) {
+    let Some(block) = subscriptions.next_block() else { return pending().await };
     let mut heads = rpc.chain().publisher.watch();
-    drop(heads.wait_for(|known| known.has(block)).await);
+    let asking = async {
+        rpc.ask_for_heads(subscriptions).await;
+        pending::<()>().await;
+    };
+    tokio::select! {
+        _ = heads.wait_for(|known| known.has(block)) => {}
+        () = asking => {}
+    }
 }
 
 async fn send(socket: &mut WebSocket, messages: Vec<Message>) -> Result<(), axum::Error> {

@@ -1,6 +1,7 @@
 //! Tests of the chain: its state machine alone, and on real nodes over loopback.
 
 mod chain;
+mod endpoint;
 mod genesis;
 mod governance;
 mod history;

@@ -18,8 +18,9 @@ const EVERYTHING: &str = "[cdn]\nlisten = '127.0.0.1:0'\n[cluster]\n\
     broker = true\ngroups = ['sales']\nspaces = ['notes']\n";
 
 /// The prefixes of the families that a node with [`EVERYTHING`] and nothing to do may lack.
-const NOT_IDLE: [&str; 9] = [
+const NOT_IDLE: [&str; 10] = [
     "aether_certificate_",
+    "aether_evm_",
     "aether_membership_",
     "aether_mempool_",
     "aether_nats_",

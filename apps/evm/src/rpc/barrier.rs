@@ -1,0 +1,62 @@
+//! Catching up with the other members before an answer, so that none goes back when a client's
+//! requests change nodes. See [`Group::barrier`](aether_consensus::Group::barrier).
+
+use aether_consensus::Freshness;
+use alloy_eips::{BlockId, BlockNumberOrTag};
+use alloy_rpc_types_eth::{Filter, FilterBlockOption};
+
+use super::{Message, Rpc, error::Error, methods::When, params::Params};
+use crate::chain::ChainError;
+
+/// Whether one request needs the barrier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Need {
+    No,
+    IfMissing,
+    Yes,
+}
+
+impl Need {
+    /// Returns the need at a member whose latest block is `head`.
+    pub(super) fn of(when: When, params: &Params, head: u64) -> Self {
+        let for_tag = |tag| match tag {
+            Some(BlockNumberOrTag::Earliest) => Self::No,
+            Some(BlockNumberOrTag::Number(number)) if number <= head => Self::No,
+            _ => Self::Yes,
+        };
+        match when {
+            When::Never | When::Itself => Self::No,
+            When::Always => Self::Yes,
+            When::IfMissing => Self::IfMissing,
+            When::ForNonce if params.block(1).is_ok_and(|block| block.is_pending()) => Self::No,
+            When::ForNonce => Self::of(When::ForBlock(1), params, head),
+            When::ForBlock(at) => match params.block(at).unwrap_or_default() {
+                BlockId::Hash(_) => Self::IfMissing,
+                BlockId::Number(tag) => for_tag(Some(tag)),
+            },
+            When::ForRange => match params.required::<Filter>(0).unwrap_or_default().block_option {
+                FilterBlockOption::AtBlockHash(_) => Self::IfMissing,
+                FilterBlockOption::Range { from_block, to_block } => {
+                    for_tag(from_block).max(for_tag(to_block))
+                }
+            },
+        }
+    }
+}
+
+impl Rpc {
+    /// Passes the barrier. Returns whether a quorum has answered.
+    pub(super) async fn catch_up(&self) -> Result<bool, Error> {
+        self.chain.snapshot().await?;
+        match self.chain.publisher.catch_up().await.map_err(ChainError::from)? {
+            Freshness::Current => Ok(true),
+            Freshness::CutOff if self.serves_stale_reads => Ok(false),
+            stale => Err(Error::unavailable(stale)),
+        }
+    }
+
+    /// Passes the barrier, once for all requests of a message.
+    pub(super) async fn catch_up_for(&self, message: &Message<'_>) -> Result<bool, Error> {
+        message.barrier.get_or_init(|| self.catch_up()).await.clone()
+    }
+}
