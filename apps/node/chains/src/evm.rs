@@ -5,6 +5,7 @@ pub mod cli;
 pub mod commands;
 pub mod config;
 mod explorer;
+mod first;
 mod listener;
 mod routes;
 
@@ -15,24 +16,29 @@ use aether_node_frame::{
 use futures::future::{BoxFuture, FutureExt as _};
 
 pub(crate) use self::application::ChainApplication;
+use self::first::FirstChain;
 use crate::groups::Groups;
 
 type Api = server::Api<EvmFeature>;
 
 pub(crate) struct EvmFeature {
     groups: Groups,
+    first: FirstChain,
     /// The URL of the listener, if there is one.
     url: Option<String>,
 }
 
 impl EvmFeature {
     pub(crate) async fn open(start: &mut Startup<'_>, groups: &Groups) -> anyhow::Result<Self> {
+        let mut listed = Vec::new();
         for (name, chain) in config::founded(start.settings)? {
             let kind = &application::CHAIN;
             groups.found(&start.founding, kind, &name, chain.encode(), config::terms).await?;
+            listed.push(name);
         }
-        let url = listener::listen(groups, start.settings.section()?, start.listeners).await?;
-        Ok(Self { groups: groups.clone(), url })
+        let first = FirstChain::new(groups, listed);
+        let url = listener::listen(&first, start.settings.section()?, start.listeners).await?;
+        Ok(Self { groups: groups.clone(), first, url })
     }
 }
 

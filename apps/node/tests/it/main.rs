@@ -5,6 +5,8 @@ mod archives;
 mod attachments;
 mod backup;
 mod blobs;
+#[cfg(feature = "evm")]
+mod chain_urls;
 mod closed;
 mod cluster;
 mod diagnostics;

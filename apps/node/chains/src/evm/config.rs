@@ -25,6 +25,8 @@ pub struct EvmSettings {
     pub(super) key: Option<PathBuf>,
     #[serde(deserialize_with = "values::word")]
     pub(super) hold_answers: bool,
+    #[serde(deserialize_with = "values::word")]
+    pub(super) stale_reads: bool,
     keep_state: Option<String>,
     keep_blocks: Option<String>,
 }
@@ -38,6 +40,7 @@ impl Default for EvmSettings {
             certificate: None,
             key: None,
             hold_answers: true,
+            stale_reads: true,
             keep_state: None,
             keep_blocks: None,
         }
@@ -102,6 +105,12 @@ impl Section for EvmSettings {
             "evm.hold_answers",
             "Answer a transaction no sooner than 260 ms after its sender asked for its pending \
              nonce. ethers reuses a nonce for that long.",
+            "true",
+        ),
+        key(
+            "evm.stale_reads",
+            "Answer from the last block while no quorum of validators can be reached. Turn it off \
+             behind a load balancer, so that answers never go back.",
             "true",
         ),
         key(

@@ -2,18 +2,21 @@
 
 use aether_evm::{Rpc, Server};
 use aether_listener::tls::Source;
-use aether_node_api::{problem::Problem, replication::ReplicationKind};
+use aether_node_api::problem::Problem;
 use aether_node_frame::server::Listeners;
 use anyhow::Context as _;
 use axum::http::StatusCode;
 use tokio::net::TcpListener;
 
-use super::{application::ChainMember, config::EvmSettings};
+use super::{application::ChainMember, config::EvmSettings, first::FirstChain};
 use crate::groups::{GroupEntry, Groups, group_problem};
+
+const NO_CHAIN: &str =
+    "no chain has started on this node: see `aether evm init` and `aether group list`";
 
 /// Starts the listener, if one is configured, and returns its URL.
 pub(super) async fn listen(
-    groups: &Groups,
+    first: &FirstChain,
     settings: EvmSettings,
     listeners: &mut Listeners,
 ) -> anyhow::Result<Option<String>> {
@@ -23,12 +26,17 @@ pub(super) async fn listen(
             "failed to bind Ethereum's JSON-RPC to {address}; choose another address with --evm"
         )
     })?;
-    let groups = groups.clone();
+    listeners.spawn(first.clone().note(listeners.stop()));
+    let first = first.clone();
     let server = Server::new(move |name| {
-        let groups = groups.clone();
+        let first = first.clone();
         async move {
-            let found = find(&groups, name.as_deref()).await.and_then(|entry| rpc_of(&entry));
-            Ok(found.map_err(|problem| problem.detail)?.hold_answers(settings.hold_answers))
+            let entry = match name {
+                Some(name) => find(&first.groups, &name).await.map_err(|problem| problem.detail)?,
+                None => first.get().await.map_err(|error| error.to_string())?.ok_or(NO_CHAIN)?,
+            };
+            let rpc = rpc_of(&entry).map_err(|problem| problem.detail)?;
+            Ok(rpc.hold_answers(settings.hold_answers).stale_reads(settings.stale_reads))
         }
     });
     let mut server = server.origins(settings.origins).hosts(settings.hosts);
@@ -42,29 +50,9 @@ pub(super) async fn listen(
     Ok(Some(url))
 }
 
-pub(super) async fn chains(groups: &Groups) -> Vec<GroupEntry> {
-    let mut all = groups.list().await;
-    all.retain(|entry| entry.kind().id == ReplicationKind::Chain);
-    all
-}
-
-/// Returns the group with a name or id, or else the node's only chain.
-pub(super) async fn find(groups: &Groups, name: Option<&str>) -> Result<GroupEntry, Problem> {
-    if let Some(name) = name {
-        return groups.get(name).await.map_err(group_problem);
-    }
-    match &chains(groups).await[..] {
-        [only] => Ok(only.clone()),
-        [] => Err(Problem::new(
-            StatusCode::NOT_FOUND,
-            "no chain has started on this node: see `aether evm init` and `aether group list`",
-        )),
-        several => {
-            let paths: Vec<_> = several.iter().map(|entry| format!("/{}", entry.name())).collect();
-            let detail = format!("this node has several chains: use {}", paths.join(" or "));
-            Err(Problem::new(StatusCode::CONFLICT, detail))
-        }
-    }
+/// Returns the group with a name or id.
+pub(super) async fn find(groups: &Groups, name: &str) -> Result<GroupEntry, Problem> {
+    groups.get(name).await.map_err(group_problem)
 }
 
 pub(super) fn rpc_of(entry: &GroupEntry) -> Result<Rpc, Problem> {

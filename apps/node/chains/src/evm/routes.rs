@@ -33,7 +33,8 @@ use super::{
     Api,
     config::sum_balances,
     explorer,
-    listener::{chains, find, rpc_of},
+    first::chains,
+    listener::{find, rpc_of},
 };
 use crate::groups::{GroupEntry, ProofFile, Proved, found, with_deadline};
 
@@ -97,15 +98,13 @@ pub(super) fn random_chain_id() -> anyhow::Result<u64> {
     Ok(u64::from(u32::from_be_bytes([a, b, c, d]) >> 2 | 1 << 30))
 }
 
-async fn describe(api: &Api, entry: &GroupEntry, is_only: bool) -> Result<Chain, Problem> {
+async fn describe(api: &Api, entry: &GroupEntry) -> Result<Chain, Problem> {
     let rpc = rpc_of(entry)?;
     let config = rpc.chain().config();
     let name = entry.name();
     let id = rpc.chain().group().id().to_string();
-    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
-    let path = if is_plain { name } else { &id };
-    let url = |url: &String| if is_only { url.clone() } else { format!("{url}/{path}") };
-    let url = api.url.as_ref().map(url);
+    let path = api.first.path_of(entry).await;
+    let url = api.url.as_ref().map(|url| format!("{url}{path}"));
     // A member without a block knows only how the chain started.
     let decided = rpc.chain().governance().await.ok();
     let decided = decided.as_ref();
@@ -149,7 +148,7 @@ async fn list(State(api): State<Api>) -> Json<Vec<Chain>> {
     let all = chains(&api.groups).await;
     let mut described = Vec::new();
     for entry in &all {
-        described.extend(describe(&api, entry, all.len() == 1).await.ok());
+        described.extend(describe(&api, entry).await.ok());
     }
     Json(described)
 }
@@ -159,8 +158,8 @@ async fn list(State(api): State<Api>) -> Json<Vec<Chain>> {
     params(("chain" = String, Path, description = "The id, or the name if it is unique.")),
     responses((status = 200, body = Chain)))]
 async fn show(State(api): State<Api>, Path(chain): Path<String>) -> Result<Json<Chain>, Problem> {
-    let entry = find(&api.groups, Some(&chain)).await?;
-    describe(&api, &entry, chains(&api.groups).await.len() == 1).await.map(Json)
+    let entry = find(&api.groups, &chain).await?;
+    describe(&api, &entry).await.map(Json)
 }
 
 /// Calls a method of Ethereum's JSON-RPC that only reads, and returns its `result` or `error`. It
@@ -173,7 +172,7 @@ async fn query(
     Path(chain): Path<String>,
     Json(query): Json<ChainQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    Ok(answer(rpc_of(&find(&api.groups, Some(&chain)).await?)?.read_only(), query).await)
+    Ok(answer(rpc_of(&find(&api.groups, &chain).await?)?.read_only(), query).await)
 }
 
 /// Like `query`, but also sends signed transactions.
@@ -186,7 +185,7 @@ async fn rpc(
     Path(chain): Path<String>,
     Json(query): Json<ChainQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    Ok(answer(rpc_of(&find(&api.groups, Some(&chain)).await?)?, query).await)
+    Ok(answer(rpc_of(&find(&api.groups, &chain).await?)?, query).await)
 }
 
 async fn answer(rpc: Rpc, ChainQuery { method, params, .. }: ChainQuery) -> impl IntoResponse {
@@ -231,7 +230,7 @@ async fn prove(
             Subject::Slot(parse_address(&of).map_err(invalid)?, slot.parse().map_err(wrong)?)
         }
     };
-    let rpc = rpc_of(&find(&api.groups, Some(&chain)).await?)?;
+    let rpc = rpc_of(&find(&api.groups, &chain).await?)?;
     let proved = with_deadline(deadline_seconds, async {
         let proof = match rpc.chain().prove(subject).await {
             Ok(proof) => Ok(proof),

@@ -242,7 +242,7 @@ impl Groups {
         reserved.extend(is_reserved.then(|| name.to_owned()));
     }
 
-    pub(super) fn node(&self) -> &Node {
+    pub(crate) fn node(&self) -> &Node {
         &self.0.node
     }
 

@@ -14,12 +14,7 @@ use anyhow::bail;
 use serde_json::json;
 
 use crate::{
-    evm::{
-        EvmFeature,
-        cli::Dev,
-        config::sum_balances,
-        listener::{chains, rpc_of},
-    },
+    evm::{EvmFeature, cli::Dev, config::sum_balances, listener::rpc_of},
     groups::DevFolder,
 };
 
@@ -91,7 +86,7 @@ impl DevChain {
         features: &Features,
         file: &ApiFile,
     ) -> anyhow::Result<()> {
-        let EvmFeature { groups, url } = features.get().expect("chains are registered");
+        let EvmFeature { groups, first, url } = features.get().expect("chains are registered");
         let genesis = Genesis {
             mesh: node.mesh(),
             name: NAME.to_owned(),
@@ -116,7 +111,7 @@ impl DevChain {
         rpc_of(&joined).map_err(|problem| anyhow::anyhow!(problem.detail))?;
         // There is no other member to admit this one.
         joined.member()?.admit().await?;
-        let path = if chains(groups).await.len() > 1 { format!("/{NAME}") } else { String::new() };
+        let path = first.path_of(&joined).await;
         self.print(&(url.clone().unwrap_or_default() + &path), &file.api)
     }
 

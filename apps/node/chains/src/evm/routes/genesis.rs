@@ -92,7 +92,7 @@ pub(super) async fn export(
     Path(chain): Path<String>,
     Query(ExportQuery { local, deadline_seconds }): Query<ExportQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    let rpc = rpc_of(&find(&api.groups, Some(&chain)).await?)?;
+    let rpc = rpc_of(&find(&api.groups, &chain).await?)?;
     if local != Some(true) {
         with_deadline(deadline_seconds, rpc.chain().group().query(|_, _| ())).await?;
     }

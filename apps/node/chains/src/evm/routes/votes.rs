@@ -50,7 +50,7 @@ pub(super) async fn vote(
     Json(request): Json<ChainVote>,
 ) -> Result<Json<ChainVoted>, Problem> {
     let decisions = parse(&request.decisions)?;
-    let rpc = rpc_of(&find(&api.groups, Some(&chain)).await?)?;
+    let rpc = rpc_of(&find(&api.groups, &chain).await?)?;
     let voting = Box::pin(cast(&api, rpc.chain(), &decisions, request.withdraw));
     let voted = with_deadline(deadline_seconds, async {
         voting.await.map_err(|error| match error {
