@@ -46,6 +46,12 @@ pub enum ChainError {
          this node must catch up with them; a genesis file must have come from the founder"
     )]
     NotStarted,
+    /// A developer's chain would have more than one member.
+    #[error(
+        "this is a developer's chain, on which anyone can change anything, so it runs only on its \
+         single founder: use `aether evm init` for a chain of several nodes"
+    )]
+    SharedDev,
     /// The member doesn't keep that history.
     #[error(transparent)]
     NotKept(#[from] NotKept),
@@ -104,6 +110,11 @@ impl Chain {
             let machine = Machine::keeping(ChainConfig::decode(&genesis.application)?, retention);
             options.archives &= retention.of_blocks() == Duration::MAX;
             let vm = Arc::clone(&machine.vm);
+            let is_alone =
+                genesis.validators.iter().all(|one| one.key == node.secret_key().public());
+            if vm.config.is_dev && !is_alone {
+                return Err(ChainError::SharedDev);
+            }
             options.pacing.least = options.pacing.least.max(MIN_VIEW_TIMEOUT);
             let group = Group::open(node, genesis, machine, options).await?;
             let publisher = Publisher::new(group, Arc::clone(&vm));
@@ -179,7 +190,11 @@ impl Chain {
 
     /// Sets the time at which a snapshot's calls run to the present.
     pub(crate) async fn dated(&self, mut snapshot: Snapshot) -> Snapshot {
-        snapshot.now = self.ticker.time().await.max(snapshot.head.time);
+        let time = self.ticker.time().await;
+        snapshot.now = match snapshot.controls {
+            Some(controls) => controls.clock.next(snapshot.head.time / 1000, time) * 1000,
+            None => time.max(snapshot.head.time),
+        };
         snapshot
     }
 

@@ -1,5 +1,7 @@
 //! Keys for tests and development chains. They are public: never let them hold anything of value.
 
+pub(crate) mod typed_data;
+
 use alloy_consensus::{SignableTransaction, Signed, TxEnvelope};
 use alloy_eips::eip2718::Encodable2718 as _;
 use alloy_primitives::{Address, B256, Bytes, Signature, b256, keccak256};
@@ -53,9 +55,13 @@ impl Key {
     where
         TxEnvelope: From<Signed<T>>,
     {
-        let message = Message::from_digest(transaction.signature_hash().0);
-        let (id, compact) = SECP256K1.sign_ecdsa_recoverable(message, &self.0).serialize_compact();
-        let signature = Signature::from_bytes_and_parity(&compact, i32::from(id) == 1);
+        let signature = self.sign_hash(transaction.signature_hash());
         TxEnvelope::from(transaction.into_signed(signature)).encoded_2718().into()
+    }
+
+    pub(crate) fn sign_hash(&self, hash: B256) -> Signature {
+        let message = Message::from_digest(hash.0);
+        let (id, compact) = SECP256K1.sign_ecdsa_recoverable(message, &self.0).serialize_compact();
+        Signature::from_bytes_and_parity(&compact, i32::from(id) == 1)
     }
 }

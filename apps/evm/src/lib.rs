@@ -43,6 +43,7 @@
 //! | `dev` | test keys, and signing |
 //! | `rows` | the keys and values of all rows |
 //! | `retention` | how much history a member wants to keep, and has |
+//! | `steering` | the actions and the clock of a developer's chain |
 //! | `contracts` | the contracts in the genesis |
 //! | `settings` | what has been decided so far |
 //! | `import` | an imported state, in parts that name each other |
@@ -82,6 +83,7 @@ mod server;
 mod settings;
 mod snapshot;
 mod staging;
+mod steering;
 pub mod text;
 mod ticks;
 mod transaction;

@@ -7,6 +7,7 @@
 //! The chain numbers its own blocks. A block of the group seals one only if a transaction was
 //! executed, a tick was due, a vote has passed, or an upgrade had to be moved.
 
+mod actions;
 mod block;
 mod changes;
 mod history;
@@ -31,6 +32,7 @@ use crate::{
     refusal::Refusal,
     retention::Retention,
     rows::{self, Head},
+    steering::{self, MAX_ACTION},
     transaction::MAX_TRANSACTION,
     vm::Vm,
     votes::{
@@ -126,6 +128,7 @@ impl StateMachine for Machine {
             Command::Import(_) if is_importing => Ok(()),
             Command::Import(_) => Err("the chain is not importing a genesis file".to_owned()),
             Command::Tick if is_importing => Err("the genesis file is incomplete".to_owned()),
+            Command::Transaction(raw) if steering::is_action(&self.vm.config, raw) => Ok(()),
             // Before the genesis is written, nobody seems to have funds.
             Command::Transaction(raw) if state.height() > 0 => {
                 self.vm.admit(state, raw.clone()).map(drop).map_err(|refusal| refusal.to_string())
@@ -135,7 +138,7 @@ impl StateMachine for Machine {
     }
 
     fn max_command(&self, _: &View<'_>) -> usize {
-        MAX_TRANSACTION + 4096
+        if self.vm.config.is_dev { MAX_ACTION } else { MAX_TRANSACTION + 4096 }
     }
 
     fn prepare(&self) -> Option<Prepare<Command>> {
@@ -200,6 +203,11 @@ impl StateMachine for Machine {
     }
 
     fn apply(&self, context: &Context<'_>, command: Command, state: &mut State<'_>) -> Self::Reply {
+        if let Command::Transaction(raw) = &command
+            && steering::is_action(&self.vm.config, raw)
+        {
+            return self.steer(context, raw, state);
+        }
         let mut open = self.open.borrow_mut();
         if let (None, Command::Import(part)) = (&*open, &command) {
             return import::apply(&self.vm.config, part, state).map_err(Refusal::invalid);
@@ -213,6 +221,7 @@ impl StateMachine for Machine {
                 Ok(())
             }
             Command::Import(_) => Err(Refusal::invalid("the chain has started")),
+            Command::Tick if block.controls.is_some() => Ok(()),
             Command::Tick => {
                 block.is_due |=
                     context.time >= earliest_tick(&block.parent, block.env.settings.rules);

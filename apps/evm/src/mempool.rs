@@ -4,6 +4,7 @@
 //! [shared](aether_consensus::sharing) with the other nodes.
 
 mod holds;
+mod manual;
 mod peers;
 mod pending;
 mod queue;

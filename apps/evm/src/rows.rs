@@ -22,6 +22,9 @@
 //! | `u` | the newest rules that a quorum was stated to have; no row for 1 | |
 //! | `I` | the hash of the next part of an import; zero after the last | |
 //! | `W` | the oldest agreed header after block 0, and the first block of rules 2 | |
+//! | `D` | the controls of a developer's chain, in CBOR | |
+//! | `E`, number, action, key of an account or slot | its value before a developer set it | |
+//! | `F`, place, count | where a developer's chain has dropped blocks | |
 //! | `K` | what this member has [kept](crate::retention::Kept); a local row | |
 //!
 //! Structured values are RLP. From rules 2 on, `t`, `l`, `o`, `i`, `p`, `q` and old headers are
@@ -44,6 +47,9 @@ pub(crate) const OLD_HASH: u8 = b'g';
 pub(crate) const IMPORT: &[u8] = b"I";
 pub(crate) const SHARED: &[u8] = b"W";
 pub(crate) const KEPT: &[u8] = b"K";
+pub(crate) const CONTROLS: &[u8] = b"D";
+pub(crate) const EDITS: &[u8] = b"E";
+pub(crate) const CUTS: &[u8] = b"F";
 pub(crate) const HEAD: &[u8] = b"H";
 pub(crate) const ELECTION: &[u8] = b"v";
 pub(crate) const QUORUM_RULES: &[u8] = b"u";

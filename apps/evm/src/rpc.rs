@@ -7,6 +7,7 @@ mod barrier;
 mod blocks;
 mod calls;
 mod cursors;
+mod dev;
 mod error;
 mod estimates;
 mod fees;
@@ -17,8 +18,10 @@ mod otterscan;
 mod params;
 mod reading;
 mod sending;
+mod simulate;
 pub(crate) mod subscriptions;
 mod traces;
+mod unsigned;
 
 use std::{sync::Arc, thread, time::Duration};
 
@@ -138,6 +141,7 @@ struct Shared {
     light: Arc<Semaphore>,
     heavy: Arc<Semaphore>,
     heavy_queue: Semaphore,
+    session: Arc<tokio::sync::Mutex<dev::Session>>,
 }
 
 impl Rpc {
@@ -148,6 +152,7 @@ impl Rpc {
             light: Arc::new(Semaphore::new(MAX_LIGHT)),
             heavy: Arc::new(Semaphore::new((cores / 2).max(2))),
             heavy_queue: Semaphore::new(MAX_HEAVY),
+            session: Arc::default(),
         };
         Self {
             chain,
@@ -172,7 +177,7 @@ impl Rpc {
         Self { serves_stale_reads, ..self }
     }
 
-    /// Refuses to send transactions.
+    /// Refuses to send transactions, and the methods of a developer's chain.
     #[must_use]
     pub fn read_only(self) -> Self {
         Self { is_read_only: true, ..self }
@@ -247,6 +252,9 @@ impl Rpc {
 
     /// Answers a request, behind the barrier if it needs that.
     async fn call(&self, name: &str, params: Params, message: &Message<'_>) -> Answer {
+        if self.is_for_dev(name) {
+            return Box::pin(self.call_dev(name, &params)).await;
+        }
         let method = methods::find(name).ok_or_else(|| Error::no_method(name))?;
         let head = self.chain.block_number();
         let need = Need::of(method.barrier, &params, head.unwrap_or(0));

@@ -34,7 +34,7 @@ type Find = dyn Fn(Option<String>) -> BoxFuture<'static, Result<Rpc, String>> + 
 ///
 /// It holds no keys, so whoever reaches it can read the chain and send what they have signed. Web
 /// pages are refused unless they come from this machine, from a browser extension, or from
-/// [`origins`](Self::origins).
+/// [`origins`](Self::origins). On a developer's chain, whoever reaches it can change anything.
 #[derive(Clone)]
 pub struct Server {
     find: Arc<Find>,

@@ -15,6 +15,7 @@ use crate::{
     machine::Machine,
     rows::{self, Head},
     settings::Settings,
+    steering::Controls,
     vm::Vm,
 };
 
@@ -27,11 +28,23 @@ pub(crate) struct Snapshot {
     pub(crate) head: Head,
     /// The settings of the next block.
     pub(crate) settings: Settings,
+    /// The controls, if a developer steers the chain.
+    pub(crate) controls: Option<Controls>,
     /// The time at which calls run, in milliseconds. It is the head's until the chain dates it.
     pub(crate) now: u64,
 }
 
 impl Snapshot {
+    /// Returns the number of blocks that a developer's chain has dropped.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.controls.map_or(0, |controls| controls.dropped)
+    }
+
+    /// Returns what grows with each change: only an action can take the head back, or rewrite it.
+    fn progress(&self) -> (u64, u64) {
+        (self.controls.map_or(0, |controls| controls.actions), self.head.number)
+    }
+
     /// Reads rows on a thread that may block.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
@@ -45,6 +58,7 @@ impl Snapshot {
 
 /// What a member knows of its chain.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a member has one, which is mostly `Latest`")]
 pub(crate) enum Known {
     /// It has no genesis block yet.
     Nothing,
@@ -53,6 +67,12 @@ pub(crate) enum Known {
 }
 
 impl Known {
+    /// Like [`has`](Self::has), for the place of a cursor.
+    pub(crate) fn has_place(&self, place: u64) -> bool {
+        let dropped = if let Self::Latest(snapshot) = self { snapshot.dropped() } else { 0 };
+        self.has(place.saturating_sub(dropped))
+    }
+
     /// Whether waiting for a block is over: it is there, or never will be.
     pub(crate) const fn has(&self, number: u64) -> bool {
         match self {
@@ -67,7 +87,7 @@ impl Known {
 #[derive(Clone, Debug)]
 pub(crate) struct Publisher {
     pub(crate) group: Group<Machine>,
-    vm: Arc<Vm>,
+    pub(crate) vm: Arc<Vm>,
     known: Arc<watch::Sender<Known>>,
     /// The group's height up to which all heads have been published.
     height: Arc<AtomicU64>,
@@ -104,14 +124,17 @@ impl Publisher {
             return Ok(height);
         };
         let settings = reader.read(|view| self.vm.settings(view))?;
+        let is_dev = self.vm.config.is_dev;
+        let controls = if is_dev { reader.read(|view| view.read(rows::CONTROLS))? } else { None };
+        let snapshot = Snapshot { reader, head, settings, controls, now: head.time };
         self.known.send_if_modified(|known| {
             let is_newer = match known {
                 Known::Nothing => true,
-                Known::Latest(latest) => latest.head.number < head.number,
+                Known::Latest(latest) => latest.progress() < snapshot.progress(),
                 Known::Stopped(_) => false,
             };
             if is_newer {
-                *known = Known::Latest(Snapshot { reader, head, settings, now: head.time });
+                *known = Known::Latest(snapshot);
             }
             is_newer
         });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alloy_consensus::{Transaction as _, TxEnvelope};
 use alloy_eips::eip2718::{Decodable2718 as _, Encodable2718 as _};
-use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
+use alloy_primitives::{Address, B256, Bytes, Signature, U256, keccak256};
 use quick_cache::{Weighter, sync::Cache};
 use revm::{context::TxEnv, context_interface::either::Either, precompile::secp256k1::ecrecover};
 
@@ -75,8 +75,17 @@ fn decode(raw: &[u8]) -> Result<TxEnvelope, Refusal> {
     }
 }
 
-fn recover(envelope: &TxEnvelope) -> Option<Address> {
+/// Returns what a developer's chain takes for an account's signature.
+pub(crate) fn impersonation(account: Address) -> Signature {
+    Signature::new(account.into_word().into(), U256::from_be_slice(b"impersonated"), false)
+}
+
+fn recover(envelope: &TxEnvelope, is_dev: bool) -> Option<Address> {
     let signature = envelope.signature();
+    let named = Address::from_word(signature.r().into());
+    if is_dev && *signature == impersonation(named) {
+        return Some(named);
+    }
     // EIP-2: of the two equivalent signatures, only the low one is valid.
     if signature.normalize_s().is_some() {
         return None;
@@ -89,7 +98,10 @@ fn recover(envelope: &TxEnvelope) -> Option<Address> {
 /// The transactions that were opened and not executed yet, by their bytes. Recovering a sender
 /// costs more than executing a transfer, so each member does it once, off the thread that votes.
 #[derive(Debug)]
-pub(crate) struct TransactionCache(Cache<Bytes, Arc<Transaction>, Size>);
+pub(crate) struct TransactionCache {
+    opened: Cache<Bytes, Arc<Transaction>, Size>,
+    is_dev: bool,
+}
 
 #[derive(Clone, Debug)]
 struct Size;
@@ -102,20 +114,21 @@ impl Weighter<Bytes, Arc<Transaction>> for Size {
 }
 
 impl TransactionCache {
-    pub(crate) fn new() -> Self {
-        Self(Cache::with_weighter(1024, CACHE_BYTES, Size))
+    pub(crate) fn new(is_dev: bool) -> Self {
+        Self { opened: Cache::with_weighter(1024, CACHE_BYTES, Size), is_dev }
     }
 
     /// Decodes a transaction and verifies its signature.
     pub(crate) fn open(&self, raw: Bytes) -> Result<Arc<Transaction>, Refusal> {
-        self.0.get_or_insert_with(&raw, || {
+        self.opened.get_or_insert_with(&raw, || {
             let envelope = decode(&raw)?;
-            let sender = recover(&envelope).ok_or_else(|| Refusal::invalid("invalid sender"))?;
+            let sender = recover(&envelope, self.is_dev)
+                .ok_or_else(|| Refusal::invalid("invalid sender"))?;
             Ok(Arc::new(Transaction { raw: raw.clone(), hash: keccak256(&raw), sender, envelope }))
         })
     }
 
     pub(crate) fn forget(&self, transaction: &Transaction) {
-        self.0.remove(&transaction.raw);
+        self.opened.remove(&transaction.raw);
     }
 }

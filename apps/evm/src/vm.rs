@@ -52,11 +52,14 @@ impl fmt::Debug for Vm {
 
 impl Vm {
     pub(crate) fn new(config: ChainConfig) -> Self {
-        let cfg = CfgEnv::new_with_spec(SPEC).with_chain_id(config.chain_id);
+        let mut cfg = CfgEnv::new_with_spec(SPEC).with_chain_id(config.chain_id);
+        // An impersonated sender may be a contract.
+        cfg.disable_eip3607 = config.is_dev;
+        let transactions = TransactionCache::new(config.is_dev);
         Self {
             config,
             retention: Retention::default(),
-            transactions: TransactionCache::new(),
+            transactions,
             cfg,
             contracts: Cache::new(CACHED_CONTRACTS),
         }

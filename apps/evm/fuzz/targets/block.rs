@@ -23,6 +23,9 @@ fn command(kind: u8, choice: u8, bytes: &[u8], nonce: &mut u64) -> Command {
         0 => return Command::Tick,
         1 if choice < 128 => return Command::Ballot(input),
         1 => return Command::Ballot([b"aether evm votes\n", bytes].concat().into()),
+        2 if choice >= 128 => {
+            return Command::Transaction([b"aether evm dev\n", bytes].concat().into());
+        }
         2 => return Command::Transaction(input),
         3 => {
             // Any nonce, price and value, which mostly can't be paid.
@@ -58,6 +61,7 @@ fn command(kind: u8, choice: u8, bytes: &[u8], nonce: &mut u64) -> Command {
 
 fuzz_target!(|proposals: [Vec<(u8, u8, &[u8])>; 3]| {
     let mut config = ChainConfig::new(1).with_rules(1 + proposals[0].len() as u64 % 2);
+    config.is_dev = config.rules == 2 && proposals[1].len() % 2 == 1;
     config.governor = Some(Key::test(0).address());
     config.accounts = [0, 1].map(|key| (Key::test(key).address(), U256::MAX >> 1)).into();
     let mut nonce = 0;

@@ -12,6 +12,7 @@ use crate::{
     decision::Decision,
     refusal::Refusal,
     rows::{self, Account, Executed, Head, Position},
+    steering::Controls,
     transaction::Transaction,
     vm::{Env, Vm},
 };
@@ -34,11 +35,13 @@ pub(super) struct OpenBlock {
     pub(super) receipts: Vec<Vec<u8>>,
     pub(super) gas_used: u64,
     pub(super) logs: Logs,
+    /// The controls after this block, if a developer steers the chain.
+    pub(super) controls: Option<Controls>,
 }
 
 impl OpenBlock {
     pub(super) fn after(vm: &Vm, state: &State<'_>, parent: Head, context: &Context<'_>) -> Self {
-        Self {
+        let mut block = Self {
             parent,
             is_due: false,
             has_overflowed: false,
@@ -50,7 +53,14 @@ impl OpenBlock {
             receipts: Vec::new(),
             gas_used: 0,
             logs: Logs::default(),
+            controls: None,
+        };
+        if vm.config.is_dev
+            && let Some(controls) = state.read(rows::CONTROLS)
+        {
+            block.steer(controls, context.time);
         }
+        block
     }
 
     pub(super) fn number(&self) -> u64 {

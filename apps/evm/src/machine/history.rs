@@ -6,6 +6,8 @@
 //!
 //! Whatever changes agreed rows here reads only `state`, never `state.local()` or [`Kept`].
 
+pub(super) mod rewriting;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -48,7 +48,14 @@ impl OpenBlock {
         let number = self.number();
         let (contract, slot) = vm::block_hash_slot(self.parent.number);
         self.changes.set_slot(contract, slot, self.parent.hash.into());
-        let mut history = History::new(number, self.env.block.timestamp.to());
+        let timestamp: u64 = self.env.block.timestamp.to();
+        let mut time = context.time.max(self.parent.time);
+        if let Some(controls) = &self.controls {
+            state.write(rows::CONTROLS, controls);
+            time = timestamp * 1000;
+        }
+        // Nothing expires on a steered chain, whose snapshots must outlast any jump in time.
+        let mut history = History::new(number, if self.controls.is_some() { 0 } else { timestamp });
         let state_root = history.overwrite(state, &self.parent.state_root, self.changes.rows());
         history.rows.extend(rows::transaction_rows(number, &self.transactions));
         history.rows.extend(self.logs.index(number));
@@ -67,7 +74,7 @@ impl OpenBlock {
             number,
             hash,
             state_root,
-            time: context.time.max(self.parent.time),
+            time,
             empty_blocks: if is_empty { self.parent.empty_blocks + 1 } else { 0 },
             oldest_state: history.store(vm, state, &self.parent, is_local),
         };

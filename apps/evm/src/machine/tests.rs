@@ -2,6 +2,7 @@
 
 mod fees;
 mod lists;
+mod steering;
 mod upgrades;
 mod voting;
 

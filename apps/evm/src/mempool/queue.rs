@@ -1,5 +1,6 @@
 //! The waiting transactions of all senders, by nonce. It has no clock and no tasks.
 
+mod order;
 #[cfg(test)]
 mod tests;
 mod waves;

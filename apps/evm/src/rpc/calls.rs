@@ -14,9 +14,10 @@ use revm::{
 };
 use revm_inspectors::access_list::AccessListInspector;
 
-use super::{Answer, answer, error::Error, params::Params, reading::Reading};
+use super::{Answer, answer, error::Error, params::Params, reading::Reading, unsigned};
 use crate::{
     refusal::Refusal,
+    settings::Settings,
     vm::{self, Env, StateAt},
 };
 
@@ -49,12 +50,13 @@ impl<'a> Call<'a> {
             }
             false => vm.past_env(&state, &reading.header(at)?),
         };
+        let is_latest = at.is_latest() || at.is_safe() || at.is_finalized();
         // The latest block of an idle chain may be a minute old.
-        if at.is_latest() || at.is_safe() || at.is_finalized() {
+        if at.is_pending() || (is_latest && reading.controls().is_none()) {
             env.block.timestamp = U256::from(reading.now / 1000);
         }
         let mut transaction = transaction(request, &state, vm.config.chain_id)?;
-        let most_gas = env.settings.transaction_gas.min(env.block.gas_limit).max(MAX_CALL_GAS);
+        let most_gas = most_gas(&env.settings);
         transaction.gas_limit = transaction.gas_limit.min(most_gas);
         // As in geth, a call that names no price pays none.
         if transaction.gas_price == 0 {
@@ -90,30 +92,7 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn override_state(&mut self, overrides: StateOverride) -> Result<(), Error> {
-        for (address, account) in overrides {
-            if account.move_precompile_to.is_some() {
-                return Err(Error::params("movePrecompileToAddress is not supported"));
-            }
-            if account.state.is_some() && account.state_diff.is_some() {
-                let message = format_args!("account {address} has both 'state' and 'stateDiff'");
-                return Err(Error::failed(message));
-            }
-            let Ok(info) = self.state.basic_ref(address);
-            let mut info = info.unwrap_or_default();
-            info.balance = account.balance.unwrap_or(info.balance);
-            info.nonce = account.nonce.unwrap_or(info.nonce);
-            if let Some(code) = account.code {
-                (info.code_hash, info.code) = (keccak256(&code), Some(vm::bytecode(code)));
-            }
-            self.state.insert_account_info(address, info);
-            if account.state.is_some() {
-                let Ok(()) = self.state.replace_account_storage(address, Default::default());
-            }
-            for (slot, value) in account.state.or(account.state_diff).unwrap_or_default() {
-                let Ok(()) = self.state.insert_account_storage(address, slot.into(), value.into());
-            }
-        }
-        Ok(())
+        override_state(&mut self.state, overrides)
     }
 
     pub(super) fn override_block(&mut self, overrides: BlockOverrides) -> Result<(), Error> {
@@ -163,6 +142,41 @@ impl<'a> Call<'a> {
     }
 }
 
+/// Returns the gas limit of a call.
+pub(super) fn most_gas(settings: &Settings) -> u64 {
+    settings.transaction_gas.min(settings.gas_limit).max(MAX_CALL_GAS)
+}
+
+pub(super) fn override_state(
+    state: &mut CacheDB<StateAt<'_>>,
+    overrides: StateOverride,
+) -> Result<(), Error> {
+    for (address, account) in overrides {
+        if account.move_precompile_to.is_some() {
+            return Err(Error::params("movePrecompileToAddress is not supported"));
+        }
+        if account.state.is_some() && account.state_diff.is_some() {
+            let message = format_args!("account {address} has both 'state' and 'stateDiff'");
+            return Err(Error::failed(message));
+        }
+        let Ok(info) = state.basic_ref(address);
+        let mut info = info.unwrap_or_default();
+        info.balance = account.balance.unwrap_or(info.balance);
+        info.nonce = account.nonce.unwrap_or(info.nonce);
+        if let Some(code) = account.code {
+            (info.code_hash, info.code) = (keccak256(&code), Some(vm::bytecode(code)));
+        }
+        state.insert_account_info(address, info);
+        if account.state.is_some() {
+            let Ok(()) = state.replace_account_storage(address, Default::default());
+        }
+        for (slot, value) in account.state.or(account.state_diff).unwrap_or_default() {
+            let Ok(()) = state.insert_account_storage(address, slot.into(), value.into());
+        }
+    }
+    Ok(())
+}
+
 fn transaction(
     request: TransactionRequest,
     state: &StateAt<'_>,
@@ -170,19 +184,7 @@ fn transaction(
 ) -> Result<TxEnv, Error> {
     let fee_cap = request.max_fee_per_gas;
     let tip = request.max_priority_fee_per_gas;
-    if request.gas_price.is_some() && fee_cap.or(tip).is_some() {
-        return Err(Error::failed(
-            "both gasPrice and (maxFeePerGas or maxPriorityFeePerGas) specified",
-        ));
-    }
-    if let Some(have) = request.chain_id.filter(|id| *id != chain) {
-        return Err(Error::failed(format_args!(
-            "chainId does not match node's (have={have}, want={chain})"
-        )));
-    }
-    if request.blob_versioned_hashes.is_some_and(|hashes| !hashes.is_empty()) {
-        return Err(Error::failed("transaction type not supported"));
-    }
+    unsigned::check(&request, chain)?;
     let caller: Address = request.from.unwrap_or_default();
     let authorizations = request.authorization_list.unwrap_or_default();
     let gas_price = request.gas_price.or(fee_cap).or(tip).unwrap_or(0);

@@ -37,7 +37,7 @@ impl Interest {
 #[derive(Clone, Debug)]
 pub(super) struct Cursor {
     pub(super) interest: Arc<Interest>,
-    /// The first block that has not been reported.
+    /// The first block that has not been reported, plus those that a developer's chain had dropped.
     pub(super) next: u64,
 }
 
@@ -100,7 +100,8 @@ impl Rpc {
         if let Interest::Logs(filter) = &interest {
             logs::check(filter)?;
         }
-        let next = self.chain.snapshot().await?.head.number + 1;
+        let latest = self.chain.snapshot().await?;
+        let next = latest.head.number + 1 + latest.dropped();
         Ok(Cursor { interest: Arc::new(interest), next })
     }
 
@@ -111,8 +112,15 @@ impl Rpc {
         cursor: Cursor,
     ) -> Result<(Events, u64), Error> {
         // Keeping up with the head is cheap.
-        let is_near = snapshot.head.number < cursor.next.saturating_add(MAX_BLOCKS);
+        let is_near =
+            snapshot.head.number + snapshot.dropped() < cursor.next.saturating_add(MAX_BLOCKS);
         let cost = if is_near { Cost::Light } else { Cost::Heavy };
-        self.read(snapshot, cost, move |reading| Ok(cursor.step(reading))).await
+        self.read(snapshot, cost, move |reading| {
+            let Some(controls) = reading.controls() else { return Ok(cursor.step(reading)) };
+            let first = controls.block_at(reading.rows, cursor.next);
+            let (events, next) = Cursor { next: first, ..cursor }.step(reading);
+            Ok((events, controls.place_of(reading.rows, next)))
+        })
+        .await
     }
 }

@@ -13,13 +13,13 @@ pub(crate) struct Error {
     code: i32,
     pub(super) message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Bytes>,
+    pub(super) data: Option<Bytes>,
     #[serde(skip)]
     pub(super) outcome: Outcome,
 }
 
 impl Error {
-    fn new(code: i32, message: impl Display) -> Self {
+    pub(super) fn new(code: i32, message: impl Display) -> Self {
         let outcome = match code {
             3 => Outcome::Reverted,
             -32005 => Outcome::Limited,

@@ -45,6 +45,9 @@ impl Rpc {
 
 /// Returns the seconds to try for the next block, the latest first.
 fn times(reading: &Reading<'_>, reached: u64) -> Vec<u64> {
+    if reading.controls().is_some() {
+        return vec![reading.now / 1000];
+    }
     let now = reading.now.max(reached);
     let earliest = now.saturating_sub(MAX_LAG).max(reading.head.time).max(reached);
     let mut seconds = vec![now / 1000 + 1, now / 1000, earliest / 1000];

@@ -1,7 +1,7 @@
 //! The table of all methods, which says when each passes the [barrier](super::barrier).
 
 use self::When::{Always, ForBlock, ForNonce, ForRange, IfMissing, Itself, Never};
-use super::{Cost, Read, blocks, calls, fees, otterscan, reading, traces};
+use super::{Cost, Read, blocks, calls, fees, otterscan, reading, simulate, traces};
 
 /// When a method passes the barrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +87,7 @@ const METHODS: &[Method] = &[
     light("eth_getTransactionReceipt", IfMissing, blocks::receipt),
     heavy("eth_feeHistory", ForBlock(1), fees::history),
     heavy("eth_call", ForBlock(1), calls::call),
+    heavy("eth_simulateV1", ForBlock(1), simulate::simulate),
     heavy("eth_createAccessList", ForBlock(1), calls::access_list),
     heavy("debug_traceTransaction", IfMissing, traces::transaction),
     heavy("debug_traceBlockByNumber", ForBlock(0), traces::block),

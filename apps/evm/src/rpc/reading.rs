@@ -11,6 +11,7 @@ use super::{Answer, answer, error::Error, params::Params};
 use crate::{
     retention::{Kept, NotKept},
     rows::{self, Head},
+    steering::Controls,
     vm::{StateAt, Vm},
 };
 
@@ -38,6 +39,11 @@ impl<'a> Reading<'a> {
         let reading = Self { rows, vm, head, now, kept: OnceCell::new(), lacking: OnceCell::new() };
         let answer = ask(&reading);
         reading.lacking.into_inner().map_or(answer, |lacking| Err(lacking.into()))
+    }
+
+    /// Returns the controls, if a developer steers the chain.
+    pub(super) fn controls(&self) -> Option<Controls> {
+        self.vm.config.is_dev.then(|| self.rows.read(rows::CONTROLS))?
     }
 
     pub(super) fn kept(&self) -> &Kept {

@@ -75,7 +75,7 @@ async fn until_due(rpc: &Rpc, subscriptions: &Subscriptions) {
         pending::<()>().await;
     };
     tokio::select! {
-        _ = heads.wait_for(|known| known.has(block)) => {}
+        _ = heads.wait_for(|known| known.has_place(block)) => {}
         () = asking => {}
     }
 }

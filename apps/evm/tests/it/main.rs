@@ -1,6 +1,7 @@
 //! Tests of the chain: its state machine alone, and on real nodes over loopback.
 
 mod chain;
+mod dev;
 mod endpoint;
 mod genesis;
 mod governance;
@@ -10,4 +11,5 @@ mod mempool;
 mod otterscan;
 mod rpc;
 mod rules;
+mod simulate;
 mod support;

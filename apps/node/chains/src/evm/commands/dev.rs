@@ -25,6 +25,8 @@ pub(crate) const ETHER: u128 = 10_000;
 
 pub struct DevChain {
     config: ChainConfig,
+    /// Whether `--rules` was given. If not, a stored chain keeps those that it started with.
+    names_rules: bool,
     evm: String,
     api: String,
     output: Output,
@@ -45,6 +47,7 @@ fn other_flags(earlier: &ChainConfig, wanted: &ChainConfig) -> String {
     let flags = |config: &ChainConfig| {
         [
             format!("--chain-id {}", config.chain_id),
+            format!("--rules {}", config.rules),
             format!("--gas-price {}wei", config.gas_price),
             format!("--gas-limit {}", config.gas_limit),
             format!("--history {}s", config.history.as_secs()),
@@ -54,7 +57,15 @@ fn other_flags(earlier: &ChainConfig, wanted: &ChainConfig) -> String {
     let wanted_flags = flags(wanted);
     let other = flags(earlier).into_iter().filter(|flag| !wanted_flags.contains(flag));
     let funds = (earlier.accounts != wanted.accounts).then(|| "another --fund".to_owned());
-    other.chain(funds).collect::<Vec<_>>().join(" and ")
+    let policy = (earlier.decisions != wanted.decisions).then(|| {
+        let all: Vec<_> = earlier.decisions.iter().map(|one| format!("--{one}")).collect();
+        if all.is_empty() {
+            "no lists, fee recipient or other limits".to_owned()
+        } else {
+            all.join(" ")
+        }
+    });
+    other.chain(funds).chain(policy).collect::<Vec<_>>().join(" and ")
 }
 
 impl DevChain {
@@ -65,10 +76,18 @@ impl DevChain {
         parameters.configure(&mut config);
         let accounts = sum_balances(funded.chain(parameters.fund).map(Ok));
         config.accounts = accounts.map_err(anyhow::Error::msg)?;
+        config.is_dev = config.rules >= 2;
         config.check()?;
         let key = aether_core::SecretKey::from_bytes(*b"the public key of aether evm dev");
         let folder = DevFolder::new(common, &key, "another node")?;
-        Ok(Self { config, evm, api, output: common.output, folder })
+        Ok(Self {
+            config,
+            names_rules: parameters.rules.is_some(),
+            evm,
+            api,
+            output: common.output,
+            folder,
+        })
     }
 
     /// Returns the setting overrides that make this a standalone node.
@@ -87,19 +106,23 @@ impl DevChain {
         file: &ApiFile,
     ) -> anyhow::Result<()> {
         let EvmFeature { groups, first, url } = features.get().expect("chains are registered");
+        let earlier = groups.get(NAME).await.ok();
+        let stored =
+            earlier.as_ref().and_then(|one| ChainConfig::decode(&one.genesis()?.application).ok());
+        let mut config = self.config.clone();
+        if let Some(stored) = stored.as_ref().filter(|_| !self.names_rules) {
+            config.rules = stored.rules;
+            config.is_dev = stored.is_dev;
+        }
         let genesis = Genesis {
             mesh: node.mesh(),
             name: NAME.to_owned(),
             time: 0,
             validators: Validators::new([Validator { key: node.secret_key().public(), stake: 1 }])?,
-            application: self.config.encode(),
+            application: config.encode(),
         };
-        if let Ok(earlier) = groups.get(NAME).await
-            && earlier.genesis() != Some(&genesis)
-        {
-            let config = earlier.genesis().map(|earlier| ChainConfig::decode(&earlier.application));
-            let flags =
-                config.and_then(Result::ok).map(|config| other_flags(&config, &self.config));
+        if earlier.is_some_and(|earlier| earlier.genesis() != Some(&genesis)) {
+            let flags = stored.map(|stored| other_flags(&stored, &config));
             bail!(
                 "the chain in {} was started with {}: repeat that, or choose another folder",
                 self.folder.path.display(),
@@ -112,10 +135,10 @@ impl DevChain {
         // There is no other member to admit this one.
         joined.member()?.admit().await?;
         let path = first.path_of(&joined).await;
-        self.print(&(url.clone().unwrap_or_default() + &path), &file.api)
+        self.print(&(url.clone().unwrap_or_default() + &path), &file.api, config.is_dev)
     }
 
-    fn print(&self, rpc: &str, api: &str) -> anyhow::Result<()> {
+    fn print(&self, rpc: &str, api: &str, is_dev: bool) -> anyhow::Result<()> {
         let chain_id = self.config.chain_id;
         if self.output == Output::Json {
             let account = |key: dev::Key| {
@@ -130,11 +153,16 @@ impl DevChain {
                 "api": api,
                 "data": data,
                 "accounts": accounts,
+                "test_methods": is_dev,
             });
             return Ok(output::json(&all)?);
         }
         let rows: Vec<_> =
             keys().map(|key| format!("{} {}", key.address(), key.secret())).collect();
+        let tests = match is_dev {
+            true => "Hardhat's and anvil's methods are on: whoever reaches rpc can change anything",
+            false => "off, since this chain started with rules version 1: use a new folder",
+        };
         let first = dev::Key::test(0).secret();
         let second = dev::Key::test(1).address();
         Ok(output::line(&format!(
@@ -144,6 +172,7 @@ impl DevChain {
              \n\
              rpc        {rpc}, also as a WebSocket\n\
              chain id   {chain_id}\n\
+             tests      {tests}\n\
              explorer   {api}/explorer/evm\n\
              data       {}\n\
              \n\
