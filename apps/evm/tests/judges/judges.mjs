@@ -7,6 +7,7 @@ import { anvil } from "./anvil.mjs";
 import { page } from "./browser.mjs";
 import { Consortium } from "./consortium.mjs";
 import { safe, uniswap } from "./contracts.mjs";
+import { dev, simulate } from "./dev.mjs";
 import { DistantConsortium } from "./distant.mjs";
 import { endpoint } from "./endpoint.mjs";
 import { ethers, viem, web3py } from "./libraries.mjs";
@@ -19,7 +20,7 @@ const isBalanced = words.includes("--balanced");
 const asked = words.filter((word) => word !== "--balanced");
 const isAll = asked.includes("all");
 // The comparison with anvil needs a chain that nobody has used.
-const once = { sources, anvil, commands, tls, hang, endpoint };
+const once = { sources, anvil, commands, tls, hang, endpoint, simulate, dev };
 const repeated = { forge, hardhat, viem, ethers, web3py, ponder, uniswap, safe, page };
 if (parseInt(process.versions.node) < 22) {
   console.log("hardhat: skipped, Node.js 22 is needed");
