@@ -33,7 +33,8 @@ pub struct NewChain {
     pub governor: Option<String>,
     /// How long past state stays readable. Default: 7 days.
     pub history_seconds: Option<u64>,
-    /// The version of the rules. Default: the node's latest.
+    /// The version of the rules. Default: the latest that all nodes of the mesh have, or that the
+    /// request needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: Option<u64>,
     /// What else holds from the start, written as in a vote. A list counts only with

@@ -33,7 +33,9 @@ impl EvmFeature {
         let mut listed = Vec::new();
         for (name, chain) in config::founded(start.settings)? {
             let kind = &application::CHAIN;
-            groups.found(&start.founding, kind, &name, chain.encode(), config::terms).await?;
+            let latest = chain.encode();
+            let first = chain.with_rules(1).encode();
+            groups.found_either(&start.founding, kind, &name, latest, first, config::terms).await?;
             listed.push(name);
         }
         let first = FirstChain::new(groups, listed);

@@ -15,6 +15,7 @@ mod manager;
 mod recoverable;
 pub mod recovered;
 mod registry;
+mod releases;
 mod routes;
 
 use std::sync::Arc;
@@ -37,6 +38,7 @@ pub(crate) use self::{
     health::GROUP,
     recoverable::Recoverable,
     registry::RegistryApplication,
+    releases::outdated_nodes,
     routes::{archive::octets, found, items::with_deadline, submit_problem},
 };
 pub use self::{manager::Groups, routes::group_problem};

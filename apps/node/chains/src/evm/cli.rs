@@ -104,7 +104,7 @@ pub(crate) struct Parameters {
     pub(super) history: Duration,
     #[command(flatten)]
     pub(super) policy: Box<Policy>,
-    /// The version of the rules; 1 lets nodes join that lack 2. Default: the latest
+    /// The version of the rules. Default: the latest that all nodes of the mesh have
     #[arg(long, value_name = "VERSION")]
     pub(super) rules: Option<u64>,
 }

@@ -78,6 +78,9 @@ async fn init(common: &Common, args: Init) -> anyhow::Result<()> {
         None => node.client.create_chain(&request).await,
     })?;
     output::note(&format!("the chain id is {chain_id}"));
+    if parameters.rules.is_none() {
+        votes::note_earlier_rules(&node, &group).await?;
+    }
     print_ticket(common, &node, &group).await
 }
 
@@ -150,6 +153,6 @@ async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     if let Some((block, state)) = chain.oldest_block.zip(chain.oldest_state) {
         table.add_row(["this node has", &format!("blocks from {block}, state from {state}")]);
     }
-    table.add_rows(chain.governance.iter().flat_map(votes::rows));
+    table.add_rows(chain.governance.iter().flat_map(|now| votes::rows(&chain.name, now)));
     Ok(output::line(&format!("{}\n\nFor viem:\ndefineChain({})", table.trim_fmt(), chain.viem))?)
 }

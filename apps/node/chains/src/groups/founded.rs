@@ -13,7 +13,7 @@ use aether_node_api::{
 use aether_node_frame::founding::{Founding, Notice, Resource, Terms};
 use futures::future::{BoxFuture, FutureExt as _};
 
-use super::{Groups, error::GroupsError, group_problem, submit_problem};
+use super::{Groups, error::GroupsError, group_problem, outdated_nodes, submit_problem};
 
 /// Returns the settings that the `application` field of a genesis stands for, if it is of the kind.
 type ReadTerms = fn(&[u8]) -> Option<Terms>;
@@ -24,6 +24,8 @@ struct Founded {
     kind: &'static Kind,
     /// The genesis that the settings describe, with the time 0.
     genesis: Genesis,
+    /// The same, as earlier releases describe it.
+    earlier: Genesis,
     read_terms: ReadTerms,
     /// Whether a recovery is accepted on another member's word.
     trusts_members: bool,
@@ -39,6 +41,20 @@ impl Groups {
         application: Vec<u8>,
         read_terms: ReadTerms,
     ) -> anyhow::Result<()> {
+        self.found_either(founding, kind, name, application.clone(), application, read_terms).await
+    }
+
+    /// Like [`found`](Self::found), but with the `earlier` form of the application if a member's
+    /// release needs that. Both must have the same terms.
+    pub async fn found_either(
+        &self,
+        founding: &Founding,
+        kind: &'static Kind,
+        name: &str,
+        application: Vec<u8>,
+        earlier: Vec<u8>,
+        read_terms: ReadTerms,
+    ) -> anyhow::Result<()> {
         let validators = founding.members().iter().map(|key| Validator { key: *key, stake: 1 });
         let validators = Validators::new(validators)?;
         let mesh = self.node().mesh();
@@ -48,11 +64,30 @@ impl Groups {
             groups: self.clone(),
             name: name.to_owned(),
             kind,
+            earlier: Genesis { application: earlier, ..genesis.clone() },
             genesis,
             read_terms,
             trusts_members: founding.has_named_members(),
         };
         founding.add(kind, name, founded).await
+    }
+}
+
+impl Founded {
+    /// Returns the latest genesis that all members can join.
+    async fn joinable(&self) -> Genesis {
+        let outdated = outdated_nodes(self.groups.node()).await;
+        let mut members = self.genesis.validators.iter().map(|one| identity::peer_id(&one.key));
+        if self.earlier == self.genesis || !members.any(|peer| outdated.contains(&peer)) {
+            return self.genesis.clone();
+        }
+        let Self { kind, name, .. } = self;
+        tracing::warn!(
+            "a member runs an earlier release, so the {kind} {name} gets that release's rules; \
+             `{} status {name}` shows them",
+            kind.command
+        );
+        self.earlier.clone()
     }
 }
 
@@ -81,7 +116,9 @@ impl Resource for Founded {
     fn terms_of(&self, ticket: &str, is_new: bool) -> Terms {
         let (application, is_as_set) = match Ticket::decode(ticket).map(|ticket| ticket.target) {
             Ok(TicketTarget::Genesis(genesis)) => {
-                (genesis.application.clone(), Genesis { time: 0, ..genesis } == self.genesis)
+                let genesis = Genesis { time: 0, ..genesis };
+                let is_as_set = genesis == self.genesis || genesis == self.earlier;
+                (genesis.application, is_as_set)
             }
             Ok(TicketTarget::Draft(draft)) => (draft.application, false),
             Err(_) => (Vec::new(), false),
@@ -99,7 +136,7 @@ impl Resource for Founded {
             // read. The clock would do too, but no block could be made while it is ahead.
             let [a, b, c, d, ..] = identity::generate().map_err(Problem::busy)?.to_bytes();
             let genesis =
-                Genesis { time: u32::from_be_bytes([a, b, c, d]).into(), ..self.genesis.clone() };
+                Genesis { time: u32::from_be_bytes([a, b, c, d]).into(), ..self.joinable().await };
             self.join(&Ticket::new(TicketTarget::Genesis(genesis), []).to_string()).await
         }
         .boxed()

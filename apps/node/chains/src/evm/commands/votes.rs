@@ -1,7 +1,11 @@
 //! `aether evm vote`, and what `aether evm show` says about decisions.
 
-use aether_evm::{Decision, RULES, Right};
-use aether_node_api::evm::{ChainGovernance, ChainProposal, ChainVote, ChainVoteOutcome};
+use aether_consensus::{Ticket, TicketTarget};
+use aether_evm::{ChainConfig, Decision, RULES, Right};
+use aether_node_api::{
+    evm::{ChainGovernance, ChainProposal, ChainVote, ChainVoteOutcome},
+    groups::Group,
+};
 use aether_node_frame::terminal::{Common, Connected, Output, output};
 
 use crate::evm::cli::Vote;
@@ -41,6 +45,27 @@ pub(super) async fn vote(common: &Common, vote: &Vote) -> anyhow::Result<()> {
     Ok(output::line(&text)?)
 }
 
+/// Says so if a new chain didn't get the latest rules.
+pub(super) async fn note_earlier_rules(node: &Connected, group: &Group) -> anyhow::Result<()> {
+    let ticket = node.explain(node.client.group_ticket(&group.id).await)?;
+    let application = match Ticket::decode(&ticket.ticket)?.target {
+        TicketTarget::Genesis(genesis) => genesis.application,
+        TicketTarget::Draft(draft) => draft.application,
+    };
+    if ChainConfig::decode(&application).is_ok_and(|config| config.rules < RULES) {
+        output::note(&format!(
+            "a node runs an earlier release, so the chain has that release's rules; {}",
+            how_to_upgrade(&group.name)
+        ));
+    }
+    Ok(())
+}
+
+fn how_to_upgrade(chain: &str) -> String {
+    let chain = output::sanitize(chain);
+    format!("once all nodes are upgraded, validators run `aether evm vote {chain} --rules {RULES}`")
+}
+
 /// Points out decisions that have no effect yet.
 fn warn(decisions: &[Decision], now: &ChainGovernance) {
     for (right, name, is_restricted) in [
@@ -61,7 +86,8 @@ fn warn(decisions: &[Decision], now: &ChainGovernance) {
 }
 
 fn support(open: &ChainProposal) -> String {
-    format!("{} of the {} votes needed", open.stake, open.quorum)
+    let advice = if open.stake < open.quorum { "" } else { " (to pass it, vote again here)" };
+    format!("{} of the {} votes needed{advice}", open.stake, open.quorum)
 }
 
 fn flags(open: &ChainProposal) -> String {
@@ -80,12 +106,13 @@ fn who(is_restricted: bool, list: &[String]) -> String {
 }
 
 /// Returns the rows of `aether evm show`.
-pub(super) fn rows(now: &ChainGovernance) -> Vec<[String; 2]> {
+pub(super) fn rows(chain: &str, now: &ChainGovernance) -> Vec<[String; 2]> {
     let rules = match &now.upgrade {
         Some(next) => format!(
             "{}; version {} from block {}, once a quorum has it",
             now.rules, next.rules, next.block
         ),
+        None if now.rules < RULES => format!("{}; {}", now.rules, how_to_upgrade(chain)),
         None => now.rules.to_string(),
     };
     let mut rows = vec![
