@@ -67,6 +67,7 @@ impl GenesisConfig {
     ///
     /// The ledger is [strict](crate::Ledger::is_strict), unless a member of release 0.1.0 is there
     /// for its first block, or that block's leader is dishonest. With a [`Setup`] it always is.
+    /// With the default [`Prices`], a refused call that offers no fee keeps its nonce.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         ciborium::into_writer(self, &mut bytes).expect("writing to a Vec cannot fail");

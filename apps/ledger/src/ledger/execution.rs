@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     address::Address,
+    genesis::{Prices, Start},
     host::{Account, BlockInfo, Caller, Host},
     params::Params,
     receipt::Receipt,
@@ -37,9 +38,10 @@ impl<A: Application> Ledger<A> {
     ) -> Result<Receipt, Refused<A::Error>> {
         let in_force = Self::in_force(rows, block.height);
         let is_strict = Self::is_strict_under(in_force);
+        let must_pay = self.charges_refusal(transaction, in_force);
         let caller = self.check_signed(transaction, block.time)?;
         let call = match self.paid_call(transaction, in_force.rules) {
-            Err(refused) if !is_strict || transaction.fee < self.price(transaction, 0) => {
+            Err(refused) if !must_pay || transaction.fee < self.price(transaction, 0) => {
                 return Err(refused);
             }
             call => call,
@@ -64,7 +66,7 @@ impl<A: Application> Ledger<A> {
                 host.set_row(Receipt::row(&caller.id), Some(receipt.value()));
                 usage.units += units;
             }
-            Err(refused) if is_strict => {
+            Err(refused) if must_pay => {
                 host = charged()?;
                 host.set_row(refusal_row(&caller.id), Some(receipt.value()));
                 usage.refused += units;
@@ -77,6 +79,22 @@ impl<A: Application> Ledger<A> {
         let effects = usage.record(&caller.id, host.finish());
         rows.commit(effects);
         result
+    }
+
+    /// Whether a transaction whose call is refused pays, and uses its nonce.
+    fn charges_refusal(&self, transaction: &Transaction, in_force: InForce) -> bool {
+        // Released programs reuse such a nonce. With nothing to pay or to count, their new ledgers
+        // let them, until an upgrade says otherwise.
+        let is_spared = self.start == Start::ByFirstBlock
+            && self.config.prices == Prices::default()
+            && transaction.fee == 0;
+        let began_strict = in_force.began_strict && !is_spared;
+        Self::is_strict_under(InForce { began_strict, ..in_force })
+    }
+
+    /// Whether the next block would charge a transaction whose call it refuses.
+    pub(crate) fn would_charge(&self, view: &View<'_>, transaction: &Transaction) -> bool {
+        self.charges_refusal(transaction, self.next_in_force(view))
     }
 
     /// Checks, by trying its call, that a transaction may be proposed, either now or after its
@@ -123,7 +141,7 @@ impl<A: Application> Ledger<A> {
     }
 
     /// Checks that a transaction may be proposed, without trying its call.
-    pub(super) fn check_payable(
+    pub(crate) fn check_payable(
         &self,
         view: &View<'_>,
         transaction: &Transaction,

@@ -416,8 +416,13 @@ impl<A: Application> MempoolTask<A> {
     async fn drop_if_refused(&mut self, entry: Entry) {
         let Entry { id, sender, transaction, .. } = entry;
         let nonce = transaction.nonce;
-        let tried =
-            self.group.query_local(move |ledger, view| ledger.check_admission(view, &transaction));
+        let tried = self.group.query_local(move |ledger, view| {
+            match ledger.would_charge(view, &transaction) {
+                // A block will use the nonce, whatever becomes of the call.
+                true => ledger.check_payable(view, &transaction),
+                false => ledger.check_admission(view, &transaction).map(drop),
+            }
+        });
         if let Ok(Err(refused)) = tried.await {
             self.queue.remove(&sender, nonce);
             self.resolve_failed((id, sender, nonce), refused.into()).await;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use aether_consensus::{Charter, Genesis, Group, Options, Validator, proto::ballots::Motion};
+use aether_consensus::{
+    Charter, Genesis, Group, GroupId, Options, Validator, proto::ballots::Motion,
+};
 use aether_ledger::{
     Application, Bounds, CallError, Ledger, Mempool, Refused, Setup, Signers, Testbed, Transaction,
     Wallet,
@@ -53,13 +55,17 @@ async fn a_ledger_is_founded_reopened_by_version_2_and_elects_a_follower() {
         .unwrap();
 }
 
+fn signed(chain: &GroupId, nonce: u64, call: Call) -> Transaction {
+    let key = Testbed::key(0);
+    let mut sent = Transaction::new(chain, Signers::one(key.public()), nonce, &call).unwrap();
+    sent.fee = 11;
+    sent.sign(chain, &key).unwrap();
+    sent
+}
+
 /// Has a block refuse a call. Returns whether the call has paid, as a mempool then reports it.
 async fn refusal_pays(group: &Group<Ledger<Notary<2>>>) -> bool {
-    let key = Testbed::key(0);
-    let call = Call::Refuse { work: 1 };
-    let mut sent = Transaction::new(&group.id(), Signers::one(key.public()), 0, &call).unwrap();
-    sent.fee = 11;
-    sent.sign(&group.id(), &key).unwrap();
+    let sent = signed(&group.id(), 0, Call::Refuse { work: 1 });
     let applied = group.submit(&sent).await.unwrap();
     assert_eq!(applied.reply, Err(Refused::Application(No)));
     let id = sent.id(&group.id());
@@ -94,4 +100,20 @@ async fn a_lenient_ledger_becomes_strict_by_the_votes_of_a_quorum() {
     assert!(!refusal_pays(&first).await);
     assert!(Ledger::vote_for_rules(&second, nodes[1].secret_key(), 2).await.unwrap());
     assert!(refusal_pays(&second).await);
+}
+
+#[tokio::test]
+async fn a_mempool_goes_on_behind_a_call_that_was_charged() {
+    let (nodes, _) = found(1).await;
+    let group = found_alone(&nodes[0], Notary::<1>).await;
+    let mempool = Mempool::open(group.clone(), Bounds::default()).await.unwrap();
+    let submit = |nonce, call| mempool.submit(signed(&group.id(), nonce, call));
+    let last = submit(2, Call::Count).await.unwrap();
+    let refused = submit(1, Call::Refuse { work: 1 }).await.unwrap();
+    submit(0, Call::Count).await.unwrap();
+    refused.wait().await.unwrap_err();
+    last.wait().await.unwrap();
+    submit(3, Call::Count).await.unwrap().wait().await.unwrap();
+    let again = submit(1, Call::Refuse { work: 1 }).await;
+    assert!(matches!(again, Err(CallError::Refused(Refused::Charged { .. }))), "{again:?}");
 }
