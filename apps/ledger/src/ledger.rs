@@ -61,6 +61,8 @@ pub struct Ledger<A> {
     pub(crate) chain: GroupId,
     config: GenesisConfig,
     pub(crate) start: Start,
+    /// Whether this member proposes, and votes for, the mark that makes block 1 strict.
+    pub(crate) wants_mark: bool,
     /// The time of the genesis.
     founded: u64,
     /// The rows before the first block, once they were needed.
@@ -96,6 +98,7 @@ impl<A: Application> Ledger<A> {
             application,
             chain,
             config,
+            wants_mark: start == Start::ByFirstBlock,
             start,
             founded: genesis.time,
             initial_rows: OnceCell::new(),
@@ -155,7 +158,7 @@ impl<A: Application> Ledger<A> {
     }
 
     fn awaits_mark(&self, view: &View<'_>) -> bool {
-        view.height() == 0 && self.start == Start::ByFirstBlock
+        view.height() == 0 && self.wants_mark
     }
 
     /// Decodes an application row, or returns `None` if it is missing.

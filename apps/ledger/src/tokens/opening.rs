@@ -31,6 +31,10 @@ pub enum OpenError {
 /// This is [`Ledger::new`], [`Group::open`] and [`Mempool::open`] in one call. The future is boxed,
 /// so your crate doesn't compile the group's driver.
 ///
+/// The `aether` program opens its ledgers this way. Unless their genesis is a
+/// [`Setup`](crate::Setup), some of several validators may run release 0.1.0, so they begin
+/// lenient.
+///
 /// # Errors
 /// The genesis is of something else, or the group can't be opened.
 pub fn open<'a>(
@@ -40,7 +44,8 @@ pub fn open<'a>(
     bounds: Bounds,
 ) -> BoxFuture<'a, Result<Mempool<Tokens>, OpenError>> {
     Box::pin(async move {
-        let ledger = Ledger::new(Tokens, genesis)?;
+        let mut ledger = Ledger::new(Tokens, genesis)?;
+        ledger.wants_mark &= genesis.validators.len() == 1;
         let group = Group::open(node, genesis, ledger, options).await?;
         Ok(Mempool::open(group, bounds).await?)
     })

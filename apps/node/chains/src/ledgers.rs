@@ -8,7 +8,7 @@ mod routes;
 mod wallet;
 pub mod wallet_page;
 
-use aether_ledger::GenesisConfig;
+use aether_ledger::{GenesisConfig, Setup};
 use aether_node_frame::{
     feature::Feature,
     founding::{Founding, Terms},
@@ -30,7 +30,9 @@ impl LedgersFeature {
         let accounts = accounts.into_iter().collect();
         let config = GenesisConfig { accounts, ..GenesisConfig::default() };
         for name in &founding.settings.ledgers {
-            groups.found(founding, &application::LEDGER, name, config.encode(), terms).await?;
+            let kind = &application::LEDGER;
+            let strict = Setup::from(config.clone()).encode();
+            groups.found_either(founding, kind, name, strict, config.encode(), terms).await?;
         }
         Ok(Self { groups: groups.clone() })
     }

@@ -108,6 +108,7 @@ pub struct Init {
     #[arg(long, value_name = "WHO")]
     pub(super) governor: Option<String>,
     /// Let nodes of release 0.1.0 join; refused calls are then free until version 3 of the rules
+    /// [default: if the mesh has such a node]
     #[arg(long)]
     pub(super) lenient: bool,
 }

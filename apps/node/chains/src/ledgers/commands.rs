@@ -13,8 +13,9 @@ mod signing;
 
 use std::{collections::BTreeMap, ops::Range};
 
+use aether_consensus::{Ticket, TicketTarget};
 use aether_ledger::{
-    Address, NodeKey, RequestId,
+    Address, GenesisConfig, NodeKey, RequestId,
     tokens::{Call, Escrow},
 };
 use aether_mesh::{
@@ -147,7 +148,31 @@ async fn init(common: &Common, wallet: &Wallet, args: Init) -> anyhow::Result<()
         true => node.client.create_lenient_ledger(&new).await,
         false => node.client.create_ledger(&new).await,
     };
-    print_ticket(common, &node, &node.explain(created)?).await
+    let group = node.explain(created)?;
+    note_if_lenient(&node, &group.id, &new).await?;
+    print_ticket(common, &node, &group).await
+}
+
+/// Says how a new ledger that began lenient becomes strict.
+async fn note_if_lenient(node: &Connected, id: &str, new: &NewLedger) -> anyhow::Result<()> {
+    let ticket = node.explain(node.client.group_ticket(id).await)?;
+    let application = match Ticket::decode(&ticket.ticket)?.target {
+        TicketTarget::Genesis(genesis) => genesis.application,
+        TicketTarget::Draft(draft) => draft.application,
+    };
+    if GenesisConfig::decode(&application)?.encode_lenient() == application {
+        let name = &new.group.name;
+        let call = r#"{"upgrade": {"rules": 3, "height": BLOCK}}"#;
+        let how = match new.governor {
+            Some(_) => format!("the governor runs `aether ledger call {name} '{call}'`"),
+            None => format!("validators run `aether ledger vote {name} --rules 3`"),
+        };
+        output::note(&format!(
+            "refused calls are free, so that nodes of release 0.1.0 can join; once all nodes are \
+             upgraded, {how}"
+        ));
+    }
+    Ok(())
 }
 
 async fn vote(

@@ -38,7 +38,8 @@ use utoipa_axum::routes;
 
 use super::{Api, application::LedgerMember, explorer};
 use crate::groups::{
-    GroupEntry, ProofFile, Proved, found, group_problem, octets, submit_problem, with_deadline,
+    GroupEntry, ProofFile, Proved, found, group_problem, octets, outdated_nodes, submit_problem,
+    with_deadline,
 };
 
 /// Default number of payments per page.
@@ -86,6 +87,7 @@ pub(super) fn table() -> Routes {
 #[into_params(parameter_in = Query)]
 struct CreateQuery {
     /// Lets nodes of release 0.1.0 join. Refused calls are then free until version 3 of the rules.
+    /// By default, this is so if the mesh has such a node.
     lenient: Option<bool>,
 }
 
@@ -124,6 +126,7 @@ async fn create(
     }
     let encoded = match lenient {
         Some(true) => config.encode_lenient(),
+        None if !outdated_nodes(api.node()).await.is_empty() => config.encode_lenient(),
         _ => Setup::from(config.clone()).encode(),
     };
     if encoded.len() > Genesis::MAX_APPLICATION {
