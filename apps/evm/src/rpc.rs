@@ -80,6 +80,8 @@ struct Message<'a> {
     /// Those of its socket, if it came over one.
     subscriptions: Option<&'a Subscriptions>,
     barrier: OnceCell<Result<bool, Error>>,
+    /// The barrier after a round of the mempools.
+    pools: OnceCell<Result<bool, Error>>,
 }
 
 /// One request of a message.
@@ -222,7 +224,7 @@ impl Rpc {
     /// waits for the one before it to be final.
     async fn run(&self, batch: Vec<Value>, subscriptions: Option<&Subscriptions>) -> Vec<String> {
         let requests: Vec<Request> = batch.into_iter().map(Request::parse).collect();
-        let message = Message { subscriptions, barrier: OnceCell::new() };
+        let message = Message { subscriptions, barrier: OnceCell::new(), pools: OnceCell::new() };
         let arrival = now();
         let submitted = self.submit_all(&requests).await;
         let mut answers = Vec::new();
@@ -307,8 +309,8 @@ impl Rpc {
             "eth_maxPriorityFeePerGas" => answer(U64::ZERO),
             "eth_blobBaseFee" => answer(U64::ONE),
             "eth_getUncleByBlockHashAndIndex" | "eth_getUncleByBlockNumberAndIndex" => answer(()),
-            "eth_getTransactionCount" => self.nonce(params).await,
-            "eth_getTransactionByHash" => self.transaction(params.required(0)?).await,
+            "eth_getTransactionCount" => self.nonce(params, message).await,
+            "eth_getTransactionByHash" => self.transaction(params.required(0)?, message).await,
             "txpool_status" => self.pool_status().await,
             "txpool_content" => self.pool_content().await,
             "eth_getLogs" => self.logs(params.required(0)?).await,
@@ -382,7 +384,7 @@ impl Rpc {
         read.await.map_err(ChainError::from)?
     }
 
-    async fn transaction(&self, hash: B256) -> Answer {
+    async fn transaction(&self, hash: B256, message: &Message<'_>) -> Answer {
         let executed = || async move {
             let snapshot = self.chain.snapshot().await?;
             self.read(&snapshot, Cost::Light, move |reading| {
@@ -393,8 +395,9 @@ impl Rpc {
         if let Some(found) = executed().await? {
             return answer(found);
         }
-        let queued = self.chain.mempool.find(&hash).await;
-        self.catch_up().await?;
+        self.catch_up_with_pools(message).await?;
+        // A transaction leaves the mempool only after its block is published.
+        let queued = self.chain.mempool.queue().get(&hash);
         answer(executed().await?.or_else(|| queued.map(|queued| blocks::unexecuted(&queued))))
     }
 }

@@ -1,7 +1,5 @@
 //! Transactions to and from the mempools of other nodes.
 
-use std::sync::Arc;
-
 use aether_consensus::{
     SubmitError,
     sharing::{Offer, Pool},
@@ -10,10 +8,7 @@ use alloy_primitives::{Address, B256, Bytes, keccak256};
 use futures::future::BoxFuture;
 
 use super::{Mempool, queue::Source};
-use crate::{
-    env::{now, wall},
-    transaction::Transaction,
-};
+use crate::env::{now, wall};
 
 impl Mempool {
     /// Begins to share those of these transactions that still wait.
@@ -35,19 +30,14 @@ impl Mempool {
         self.sharing.flush().await
     }
 
-    /// Returns a transaction that waits here, or that any node has acknowledged.
-    pub(crate) async fn find(&self, hash: &B256) -> Option<Arc<Transaction>> {
-        self.sharing.fetch().await;
-        self.queue().get(hash)
+    /// Notes at all nodes that a sender has asked for its next nonce.
+    pub(crate) fn start_hold(&self, sender: Address) {
+        self.holds.start(sender, now(), true);
+        self.sharing.tell_asked(sender.into_word().0);
     }
 
-    /// Returns the first nonce that a sender has not queued at any node, if it has queued any.
-    pub(crate) async fn next_nonce(&self, sender: Address, starts_hold: bool) -> Option<u64> {
-        if starts_hold {
-            self.holds.start(sender, now(), true);
-            self.sharing.tell_asked(sender.into_word().0);
-        }
-        self.sharing.fetch().await;
+    /// Returns the first nonce that a sender has not queued, if it has queued any.
+    pub(crate) async fn next_nonce(&self, sender: Address) -> Option<u64> {
         self.queue().next_nonce(&sender)?;
         self.refresh(vec![sender]).await;
         self.queue().next_nonce(&sender)

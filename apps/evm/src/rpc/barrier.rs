@@ -46,7 +46,7 @@ impl Need {
 
 impl Rpc {
     /// Passes the barrier. Returns whether a quorum has answered.
-    pub(super) async fn catch_up(&self) -> Result<bool, Error> {
+    async fn catch_up(&self) -> Result<bool, Error> {
         self.chain.snapshot().await?;
         match self.chain.publisher.catch_up().await.map_err(ChainError::from)? {
             Freshness::Current => Ok(true),
@@ -58,5 +58,18 @@ impl Rpc {
     /// Passes the barrier, once for all requests of a message.
     pub(super) async fn catch_up_for(&self, message: &Message<'_>) -> Result<bool, Error> {
         message.barrier.get_or_init(|| self.catch_up()).await.clone()
+    }
+
+    /// Gets the transactions that wait at other members, and then the blocks for which any have
+    /// left their mempools. This too happens once for a message.
+    pub(super) async fn catch_up_with_pools(&self, message: &Message<'_>) -> Result<bool, Error> {
+        let both = || async {
+            self.chain.mempool.sharing.fetch().await;
+            self.catch_up().await
+        };
+        let passed = message.pools.get_or_init(both).await;
+        // An earlier request may have passed the barrier already.
+        let _ = message.barrier.set(passed.clone());
+        passed.clone()
     }
 }

@@ -16,7 +16,7 @@ use futures::{
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::{Answer, Cost, Request, Rpc, answer, blocks, error::Error, params::Params};
+use super::{Answer, Cost, Message, Request, Rpc, answer, blocks, error::Error, params::Params};
 use crate::{
     chain::ChainError,
     env::now,
@@ -181,14 +181,16 @@ impl Rpc {
     }
 
     /// `eth_getTransactionCount`. For `pending`, it counts the mempool up to the first gap.
-    pub(super) async fn nonce(&self, params: Params) -> Answer {
+    pub(super) async fn nonce(&self, params: Params, message: &Message<'_>) -> Answer {
         let sender: Address = params.required(0)?;
         let block = params.block(1)?;
         let queued = match block.is_pending() {
             true => {
-                let queued = self.chain.mempool.next_nonce(sender, self.holds_answers).await;
-                self.catch_up().await?;
-                queued
+                if self.holds_answers {
+                    self.chain.mempool.start_hold(sender);
+                }
+                self.catch_up_with_pools(message).await?;
+                self.chain.mempool.next_nonce(sender).await
             }
             false => None,
         };

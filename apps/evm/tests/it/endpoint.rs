@@ -10,6 +10,10 @@ use crate::support::{Member, RECORDER, address, call, config, deploy, nodes, pay
 
 /// Reverts before the second in its input.
 const LOCK: &[u8] = &hex!("5f35 42 10 6008 57 00 5b 5f5f fd");
+/// Reverts after that second.
+const DEADLINE: &[u8] = &hex!("5f35 42 11 6008 57 00 5b 5f5f fd");
+/// Writes a slot after that second.
+const LATE_STORE: &[u8] = &hex!("5f35 42 11 5f55");
 /// Returns the block's timestamp.
 const CLOCK: &[u8] = &hex!("42 5f52 6020 5f f3");
 
@@ -98,8 +102,8 @@ async fn calls_estimates_and_blocks_share_one_clock() {
     let sealed = time(&receipt["blockNumber"]).await;
     until("calls to see time pass", async || time(&latest).await > sealed).await;
     assert_eq!(time(&receipt["blockNumber"]).await, sealed);
-    // Reverts after the second in its input.
-    const DEADLINE: &[u8] = &hex!("5f35 42 11 6008 57 00 5b 5f5f fd");
+    let dearer = run(LATE_STORE, time(&latest).await, &latest);
+    assert!(number(&member.ask("eth_estimateGas", dearer).await) > 43_000);
     let late = member.error("eth_estimateGas", run(DEADLINE, sealed, &latest)).await;
     assert_eq!(late, "3 execution reverted");
 }
