@@ -2,12 +2,11 @@
 
 use std::fmt;
 
+use aether_ledger_client::Address;
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{Error, Visitor},
 };
-
-use crate::address::Address;
 
 /// An amount of coins or tokens. Human-readable formats such as JSON accept a number or a string,
 /// because JavaScript's numbers are exact only up to 2^53.

@@ -1,8 +1,9 @@
 //! The logic that a user gives to a ledger.
 
+use aether_ledger_client::Address;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{address::Address, events::Event, host::Host};
+use crate::{events::Event, host::Host};
 
 /// The user-defined logic of a ledger, beyond moving coins.
 ///

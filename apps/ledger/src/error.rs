@@ -1,12 +1,9 @@
 //! Errors of submitting a call, through a wallet or the mempool.
 
 use aether_consensus::SubmitError;
+use aether_ledger_client::{CallTooLong, SignError, TransactionId};
 
-use crate::{
-    refused::Refused,
-    signer::SignError,
-    transaction::{CallTooLong, TransactionId},
-};
+use crate::refused::Refused;
 
 /// The reason a call had, or may have had, no effect.
 #[derive(Debug, thiserror::Error)]

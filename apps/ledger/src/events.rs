@@ -2,9 +2,8 @@
 
 use aether_consensus::View;
 use aether_core::Hash;
+use aether_ledger_client::TransactionId;
 use serde::de::DeserializeOwned;
-
-use crate::transaction::TransactionId;
 
 /// The maximum tag length, in bytes.
 pub const MAX_TAG: usize = 64;

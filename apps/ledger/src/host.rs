@@ -5,16 +5,11 @@ mod reading;
 use std::{cell::RefCell, collections::BTreeMap, ops::Range};
 
 use aether_consensus::{KeyValues, ReadRows};
-use aether_core::wire::{Reader, Writer};
+use aether_ledger_client::{Account, Address, TransactionId, row_key};
 use serde::Serialize;
 
 use self::reading::Reading;
-use crate::{address::Address, events::MAX_TAG, params::Params, transaction::TransactionId};
-
-/// The key prefixes of account rows and of application rows.
-pub(crate) const ACCOUNTS: u8 = b'a';
-
-pub(crate) const APP_ROWS: u8 = b'x';
+use crate::{events::MAX_TAG, params::Params};
 
 /// The limits of [`State::put`](aether_consensus::State::put), in bytes.
 pub(crate) const MAX_KEY: usize = 1024;
@@ -22,36 +17,6 @@ const MAX_VALUE: usize = 256 << 20;
 
 /// Changed rows: the new value, or `None` for a removed row.
 pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
-
-/// The state of an account.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Account {
-    /// The next nonce, which is the number of the account's finalized transactions.
-    pub nonce: u64,
-    /// The balance, in coins.
-    pub coins: u64,
-}
-
-impl Account {
-    /// Returns an account's row key, for use in a [proof](aether_consensus::Group::prove_row).
-    pub fn row(address: &Address) -> Vec<u8> {
-        [&[ACCOUNTS], &address.as_bytes()[..]].concat()
-    }
-
-    /// Decodes an account row: 8 bytes per field, big endian. No row means an empty account.
-    pub fn read(value: Option<&[u8]>) -> Option<Self> {
-        let Some(value) = value else { return Some(Self::default()) };
-        let mut reader = Reader::new(value);
-        let account = Self { nonce: reader.u64().ok()?, coins: reader.u64().ok()? };
-        reader.end().is_ok().then_some(account)
-    }
-
-    pub(crate) fn value(self) -> Vec<u8> {
-        let mut writer = Writer::with_capacity(16);
-        writer.u64(self.nonce).u64(self.coins);
-        writer.finish()
-    }
-}
 
 /// The height and time of the block being executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -297,12 +262,6 @@ impl std::fmt::Debug for Host<'_> {
             .field("changes", &changes.len())
             .finish_non_exhaustive()
     }
-}
-
-/// Returns the full key of an application row, for use in a
-/// [proof](aether_consensus::Group::prove_row).
-pub fn row_key(key: &[u8]) -> Vec<u8> {
-    [&[APP_ROWS], key].concat()
 }
 
 /// The error returned when an account's coin balance is insufficient.

@@ -14,6 +14,9 @@ use std::{
 };
 
 use aether_consensus::{ReadRows, RowError, View, decode_row};
+use aether_ledger_client::{
+    Account, Address, Receipt, Transaction, TransactionId, internal::ACCOUNTS, refusal_row, row_key,
+};
 use aether_light::{Genesis, GroupId};
 use quick_cache::sync::Cache;
 use serde::de::DeserializeOwned;
@@ -21,16 +24,13 @@ use serde::de::DeserializeOwned;
 use self::{blocks::Rows, elections::Tally, request_index::RequestIndex, rule_votes::RuleVotes};
 pub(crate) use crate::application::Application;
 use crate::{
-    address::Address,
     events::{self, Event, EventPosition},
     genesis::{GenesisConfig, GenesisConfigError, Start},
-    host::{self, Account, BlockInfo, Host, row_key},
+    host::{BlockInfo, Host},
     params::Params,
-    receipt::Receipt,
-    refused::{Refused, refusal_row},
+    refused::Refused,
     signatures::SignatureCache,
     staking,
-    transaction::{Transaction, TransactionId},
     upgrades::{self, InForce, Upgrade},
 };
 
@@ -186,13 +186,13 @@ impl<A: Application> Ledger<A> {
         most: usize,
     ) -> Vec<(Address, Account)> {
         let begin = after.map_or_else(
-            || vec![host::ACCOUNTS],
+            || vec![ACCOUNTS],
             |it| {
                 // The smallest key after this one.
                 [&Account::row(it)[..], &[0]].concat()
             },
         );
-        let range = &begin[..]..&[host::ACCOUNTS + 1][..];
+        let range = &begin[..]..&[ACCOUNTS + 1][..];
         let rows = match view.height() {
             0 => ReadRows::range(self.genesis_rows(), range).collect(),
             _ => view.first(range, most),

@@ -16,6 +16,7 @@
 //! - [`Ledger::found`] and [`Setup`]: a new ledger. [`Ledger::join`]: its other members.
 //! - [`tokens`]: a ready-made application with payments and user-issued tokens.
 //! - [`Wallet`]: signs and submits calls with an account's key.
+//! - [`Gateway`] serves a ledger over HTTP, to a [`client`] that needs no node.
 //! - [`KeyFile`]: a password-encrypted key on disk. [`Signer`]: an external key.
 //! - [`RequestId`]: an idempotency key, which makes resubmission safe.
 //! - [`Mempool`]: pending transactions, ordered by fee.
@@ -35,15 +36,10 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `octets` | deserializing byte strings |
 //! | `date` | block times as dates, for error messages |
-//! | `address` | account addresses, and the keys that sign for them |
 //! | `amount` | amounts as numbers or strings |
-//! | `keyfile` | password-encrypted keys |
-//! | `transaction` | transactions, their encoding, and verifying their signatures |
 //! | `signatures` | the cache of verified signatures, and the task that batches verification |
-//! | `signer` | signing with an external key |
-//! | `receipt` | receipts, and the transactions of a block |
+//! | `block` | the transactions of a block |
 //! | `events` | events, indexed by tag |
 //! | `refused` | reasons for refusing a transaction |
 //! | `error` | errors of submitting a call |
@@ -51,72 +47,71 @@
 //! | `host` | accounts, rows, and the environment in which a call executes |
 //! | `staking` | validators chosen by stake |
 //! | `upgrades` | scheduled changes of the rules |
-//! | `genesis` | the initial state and the fee schedule |
+//! | `genesis` | the initial state |
 //! | `application` | the logic that a user gives to a ledger |
 //! | `ledger` | the state machine, the validators' votes, the index of request ids |
 //! | `founding` | founding, joining and reopening a ledger |
 //! | `mempool` | pending transactions, ordered by fee |
 //! | `once` | idempotent requests |
 //! | `wallet` | signing and submitting calls |
+//! | `endpoint` | what the gateway and the routes of the `aether` program share |
+//! | `gateway` | an HTTP server for clients |
 //! | `sandbox` | a ledger without a node, for tests |
 //! | `testbed` | several replicas without nodes, for tests with faults |
 //! | `tokens` | the ready-made application: payments, tokens, escrow, names |
 
-mod address;
 mod amount;
 mod application;
+mod block;
 mod date;
+#[doc(hidden)]
+pub mod endpoint;
 mod error;
 mod events;
 mod founding;
+mod gateway;
 mod genesis;
 mod host;
-mod keyfile;
 mod ledger;
 mod mempool;
-mod octets;
 mod once;
 mod params;
-mod receipt;
 mod refused;
 mod sandbox;
 mod signatures;
-mod signer;
 mod staking;
 mod testbed;
 pub mod tokens;
-mod transaction;
 mod upgrades;
 mod wallet;
 
 pub use aether_consensus::RowError;
+pub use aether_ledger_client::{
+    self as client, Account, Address, AddressError, CallTooLong, KdfParams, KeyFile, KeyFileError,
+    MAX_CALL, NoRequestId, NoSigner, Prices, Receipt, RequestId, SignError, Signer, Signers,
+    SignersError, Transaction, TransactionError, TransactionId, Unsigned, refusal_row, row_key,
+};
 
 pub use self::{
-    address::{Address, AddressError, Signers, SignersError},
     amount::Amount,
     application::Application,
+    block::transactions,
     error::{CallError, MempoolError},
     events::{Event, EventPosition, MAX_TAG},
     founding::PendingLedger,
-    genesis::{GenesisConfig, GenesisConfigError, Prices, Setup},
-    host::{Account, BlockInfo, Host, Overdraft, row_key},
-    keyfile::{KdfParams, KeyFile, KeyFileError},
+    gateway::Gateway,
+    genesis::{GenesisConfig, GenesisConfigError, Setup},
+    host::{BlockInfo, Host, Overdraft},
     ledger::{
         Ledger, MAX_AHEAD,
         elections::{tell_ballots, told_ballots},
     },
     mempool::{Bounds, Mempool, Pending},
-    once::{NoRequestId, RequestId},
     params::Staking,
-    receipt::{Receipt, transactions},
-    refused::{Refused, refusal_row},
+    refused::Refused,
     sandbox::Sandbox,
-    signer::{SignError, Signer},
     staking::{MAX_VALIDATORS, NodeKey, Stake, StakeError, lost_coins},
     testbed::{Testbed, TestbedError},
-    transaction::{
-        CallTooLong, MAX_CALL, NoSigner, Transaction, TransactionError, TransactionId, Unsigned,
-    },
     upgrades::{Upgrade, UpgradeError},
     wallet::Wallet,
 };

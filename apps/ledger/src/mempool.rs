@@ -10,18 +10,16 @@ use aether_consensus::{
     Freshness, Group, SubmitError, View,
     sharing::{Event, Offer, Sharing},
 };
+use aether_ledger_client::{Address, Receipt, Transaction, TransactionId};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument as _;
 
 use self::{peers::Peers, queue::Entry, task::MempoolTask};
 use crate::{
-    address::Address,
     error::{CallError, MempoolError},
     ledger::{Application, Ledger},
-    receipt::Receipt,
     refused::Refused,
     signatures::{SignatureCache, VerifyRequest},
-    transaction::{Transaction, TransactionId},
 };
 
 /// The capacity of the request channels.

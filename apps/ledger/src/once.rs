@@ -2,7 +2,7 @@
 //!
 //! A nonce ensures that a transaction takes effect only once, but that is not enough. Two identical
 //! concurrent calls would be a single transaction, and a client that loses a reply and signs again
-//! with the next nonce would pay twice. A call can therefore carry a [`RequestId`]. The id is
+//! with the next nonce would pay twice. A call can therefore carry a request id. The id is
 //! stored in the expiry field, so members of any release treat it as an expiry that is never
 //! reached.
 //!
@@ -14,13 +14,11 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt,
     ops::Range,
-    str::FromStr,
 };
 
 use aether_consensus::{Group, SubmitError};
-use aether_core::{Domain, Hash};
+use aether_ledger_client::{Receipt, Transaction, TransactionId};
 use aether_light::GroupId;
 
 use crate::{
@@ -33,67 +31,13 @@ use crate::{
         request_index::{RequestStatus, look_up},
     },
     mempool::{Mempool, Pending},
-    receipt::Receipt,
     refused::Refused,
-    transaction::{FIRST_ID, Transaction, TransactionId},
 };
 
-const ID: Domain = Domain::new("aether 2026-12 ledger request id v1");
 /// The number of ids looked up, or events read, per query. A query blocks all others.
 const PAGE_SIZE: usize = 512;
 /// The maximum number of transaction ids tried in search of a conflicting use of a request id.
 const MAX_CANDIDATES: u64 = 1 << 22;
-
-/// An idempotency key, which distinguishes identical requests and stays the same across retries: 1
-/// to 64 ASCII letters, digits and punctuation marks, such as an invoice number. Ids are scoped to
-/// an account.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RequestId(String);
-
-/// The error returned when text is not a valid request id.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "invalid request id {text:?}: use 1 to 64 ASCII letters, digits or punctuation marks, without \
-     spaces"
-)]
-pub struct NoRequestId {
-    /// The text.
-    pub text: String,
-}
-
-impl FromStr for RequestId {
-    type Err = NoRequestId;
-
-    /// Rejects invisible differences, such as trailing spaces, which would cause double payments.
-    fn from_str(text: &str) -> Result<Self, NoRequestId> {
-        let is_one = (1..=64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_graphic());
-        if is_one { Ok(Self(text.to_owned())) } else { Err(NoRequestId { text: text.to_owned() }) }
-    }
-}
-
-impl fmt::Display for RequestId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl RequestId {
-    /// Generates a unique random id.
-    #[expect(clippy::disallowed_methods, reason = "a new request id must be unique")]
-    pub fn random() -> Self {
-        let drawn = Hash::from_bytes(rand::random()).to_string();
-        Self(drawn[..24].to_owned())
-    }
-}
-
-impl Transaction {
-    /// Sets the request id, which replaces the expiry.
-    pub fn request(&mut self, id: &RequestId) {
-        let hash = ID.hash(id.0.as_bytes());
-        let first = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
-        self.expires = FIRST_ID | u64::from_be_bytes(*first);
-    }
-}
 
 impl<A: Application> Mempool<A> {
     /// Queues a transaction that has a [request id](Transaction::request), unless its account has
@@ -154,6 +98,10 @@ pub(crate) async fn find_receipt<A: Application>(
     }
     if least.is_some_and(|least| transaction.fee > least) && !fees.contains(&transaction.fee) {
         return Err(MempoolError::Dear.into());
+    }
+    if next == 0 {
+        // Anyone can make up accounts, and they must not cost a scan each.
+        return Ok(None);
     }
     match look_up(group, transaction).await? {
         Some(RequestStatus::New) => return Ok(None),
@@ -291,18 +239,9 @@ fn by_transaction(events: &[Event]) -> (Vec<&[Event]>, Option<EventPosition>) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use aether_core::Hash;
 
-    #[test]
-    fn ids_are_what_nobody_mistakes_for_another() {
-        let id = |text: &str| text.parse::<RequestId>();
-        assert_eq!(id("INVOICE-17/2026").unwrap().to_string(), "INVOICE-17/2026");
-        for wrong in ["", "a b", "a ", "a\n", "caf\u{e9}", &"a".repeat(65)] {
-            assert!(id(wrong).is_err(), "{wrong:?}");
-        }
-        assert_ne!(RequestId::random(), RequestId::random());
-        assert!(id(&RequestId::random().to_string()).is_ok());
-    }
+    use super::*;
 
     #[test]
     fn pages_hold_each_number_once() {

@@ -1,8 +1,7 @@
 //! The genesis parameters that call execution depends on.
 
+use aether_ledger_client::Address;
 use serde::{Deserialize, Serialize};
-
-use crate::address::Address;
 
 /// The staking parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

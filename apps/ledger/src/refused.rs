@@ -1,17 +1,7 @@
 //! Reasons for refusing a transaction.
 
 use aether_consensus::proto::ballots::BallotError;
-
-use crate::transaction::{TransactionId, Unsigned};
-
-/// The key prefix of the rows of refused transactions that have paid.
-pub(crate) const REFUSALS: u8 = b'f';
-
-/// Returns the key of the row that [proves](aether_consensus::Group::prove_row) that a transaction
-/// was refused and has paid. Its value has the form of a [receipt's](crate::Receipt::read).
-pub fn refusal_row(id: &TransactionId) -> Vec<u8> {
-    [&[REFUSALS], id.0.as_ref()].concat()
-}
+use aether_ledger_client::Unsigned;
 
 /// The reason a transaction was refused. Its call has no effect. Only a call that is refused in a
 /// block of a [strict](crate::Ledger::is_strict) ledger pays its fee and uses its nonce.

@@ -4,18 +4,16 @@ use std::{collections::BTreeMap, time::Duration};
 
 use aether_consensus::{Validator, Validators};
 use aether_core::{Domain, Hash, MeshId, PublicKey, SecretKey};
+use aether_ledger_client::{Account, Address, Receipt, Signers, Transaction};
 use aether_light::Genesis;
 use serde::de::DeserializeOwned;
 
 use crate::{
-    address::{Address, Signers},
     genesis::{GenesisConfig, Setup},
-    host::{Account, BlockInfo, Host},
+    host::{BlockInfo, Host},
     ledger::{Application, Ledger, account, blocks::WriteRows as _, read_row},
-    receipt::Receipt,
     refused::Refused,
     staking::{self, NodeKey},
-    transaction::Transaction,
     upgrades,
 };
 

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use aether_core::Signature;
+use aether_ledger_client::{Transaction, TransactionId, Unsigned, internal::Batch};
 use aether_light::GroupId;
 use quick_cache::sync::Cache;
 use tokio::{
@@ -10,8 +11,6 @@ use tokio::{
     task::spawn_blocking,
     time::{MissedTickBehavior, interval},
 };
-
-use crate::transaction::{Batch, Transaction, TransactionId, Unsigned};
 
 /// The cache capacity in transactions: a few seconds at a group's peak throughput.
 const CACHE_CAPACITY: usize = 1 << 16;
@@ -130,7 +129,7 @@ mod tests {
     use aether_core::{Hash, PublicKey, SecretKey};
 
     use super::*;
-    use crate::address::Signers;
+    use crate::Signers;
 
     fn chain() -> GroupId {
         GroupId::from_hash(Hash::from_bytes([1; 32]))

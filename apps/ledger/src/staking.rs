@@ -13,14 +13,13 @@ use std::cmp::Reverse;
 
 use aether_consensus::ReadRows;
 use aether_core::PublicKey;
+use aether_ledger_client::{Address, internal::deserialize_bytes};
 use aether_light::{Validator, Validators};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 use crate::{
-    address::Address,
     date::Date,
     host::{Host, Overdraft},
-    octets,
     params::Staking,
 };
 
@@ -61,7 +60,7 @@ impl<'de> Deserialize<'de> for NodeKey {
                 String::deserialize(from)?.parse().map_err(D::Error::custom)?;
             *hash.as_bytes()
         } else {
-            let bytes = octets::deserialize(from)?;
+            let bytes = deserialize_bytes(from)?;
             bytes.try_into().map_err(|_| D::Error::custom("invalid node key: expected 32 bytes"))?
         };
         Ok(Self(PublicKey::from_bytes(bytes)))

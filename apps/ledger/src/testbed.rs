@@ -7,23 +7,21 @@ use std::{collections::BTreeSet, fmt, time::Duration};
 
 use aether_consensus::proto::quorum_rules::QuorumRules;
 use aether_core::SecretKey;
+use aether_ledger_client::{Account, Address, Receipt, Signers, Transaction};
 use aether_light::Genesis;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::error::TestbedError;
 use self::program::{Block, Executed, Program};
 use crate::{
-    address::{Address, Signers},
     genesis::{GenesisConfig, Setup},
-    host::{Account, BlockInfo, Changes},
+    host::{BlockInfo, Changes},
     ledger::{
         Application, Ledger, account,
         blocks::{HookFailure, Rows, WriteRows as _},
         read_row,
     },
-    receipt::Receipt,
     sandbox::{genesis, key, seat},
-    transaction::Transaction,
     upgrades::UpgradeError,
 };
 

@@ -10,6 +10,7 @@ mod names;
 mod opening;
 mod refusal;
 
+use aether_ledger_client::{Address, TransactionId};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -20,8 +21,7 @@ pub use self::{
     refusal::Refusal,
 };
 use crate::{
-    address::Address, amount, events::Event, host::Host, ledger::Application, staking::NodeKey,
-    transaction::TransactionId, upgrades::Upgrade,
+    amount, events::Event, host::Host, ledger::Application, staking::NodeKey, upgrades::Upgrade,
 };
 
 /// An operation requested by an account.

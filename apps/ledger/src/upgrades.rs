@@ -11,9 +11,10 @@
 //! recorded, and an upgrade that a quorum has in time leaves the same rows as it did then.
 
 use aether_consensus::ReadRows;
+use aether_ledger_client::Address;
 use serde::{Deserialize, Serialize};
 
-use crate::{address::Address, host::Host};
+use crate::host::Host;
 
 /// The row key of the most recently scheduled upgrade.
 pub(crate) const RULES: &[u8] = b"u";

@@ -2,16 +2,13 @@
 
 use aether_consensus::{Applied, Group, SubmitError};
 use aether_core::SecretKey;
+use aether_ledger_client::{Address, Receipt, RequestId, Signer, Signers, Transaction};
 
 use crate::{
-    address::{Address, Signers},
     error::CallError,
     ledger::{Application, Ledger},
-    once::{RequestId, find_receipt},
-    receipt::Receipt,
+    once::find_receipt,
     refused::Refused,
-    signer::Signer,
-    transaction::Transaction,
 };
 
 /// The maximum number of retries after another transaction has taken the nonce.

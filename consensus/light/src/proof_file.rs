@@ -102,6 +102,11 @@ impl ProofFile {
         }
     }
 
+    /// Returns the handovers from the first epoch to the proof's, which have yet to be verified.
+    pub fn handovers(&self) -> &[Handover] {
+        &self.handovers
+    }
+
     /// Returns the validators of an epoch, which must not be later than the proof's epoch.
     pub fn validators<'a>(&'a self, genesis: &'a Genesis, epoch: u64) -> Option<&'a Validators> {
         match usize::try_from(epoch).ok()?.checked_sub(1) {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use aether_ledger_client::{Address, Prices, internal::deserialize_bytes};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{GenesisConfig, GenesisConfigError, Prices};
-use crate::{address::Address, host::MAX_KEY, octets, params::Staking, staking::NodeKey};
+use super::{GenesisConfig, GenesisConfigError};
+use crate::{host::MAX_KEY, params::Staking, staking::NodeKey};
 
 /// What follows the configuration of a ledger that must begin lenient. Earlier releases ignore it.
 pub(super) const LENIENT: &[u8] = b"lenient";
@@ -111,7 +112,7 @@ struct Stored {
 
 #[derive(Deserialize)]
 #[serde(transparent)]
-struct Bytes(#[serde(deserialize_with = "octets::deserialize")] Vec<u8>);
+struct Bytes(#[serde(deserialize_with = "deserialize_bytes")] Vec<u8>);
 
 impl Serialize for Bytes {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

@@ -7,15 +7,15 @@ use aether_core::{
     PublicKey,
     wire::{Reader, Writer},
 };
+use aether_ledger_client::{Account, TransactionId, row_key};
 
 use super::{Application, Ledger, account, calls};
 use crate::{
     events,
     genesis::{GenesisConfig, Start},
-    host::{Account, BlockInfo, Caller, Changes, Effects, Host, row_key},
+    host::{BlockInfo, Caller, Changes, Effects, Host},
     refused::Refused,
     staking::{self, NodeKey, Stake},
-    transaction::TransactionId,
     upgrades::{self, Upgrade},
 };
 

@@ -6,8 +6,10 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
+use aether_ledger_client::Transaction;
+
 use super::{Application, Ledger};
-use crate::{host::Host, refused::Refused, transaction::Transaction};
+use crate::{host::Host, refused::Refused};
 
 /// The number of an error's causes that are tried.
 const MAX_CAUSES: usize = 16;

@@ -18,16 +18,15 @@ use aether_core::{
     PublicKey, SecretKey, Signature,
     wire::{Reader, Writer},
 };
+use aether_ledger_client::{
+    CallTooLong, Receipt, Signers, Transaction, internal::deserialize_bytes,
+};
 use aether_light::{GroupId, Validators};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    address::Signers,
     ledger::{Application, Ledger},
-    octets,
-    receipt::Receipt,
     refused::Refused,
-    transaction::{CallTooLong, Transaction},
 };
 
 /// The row key of the latest election result.
@@ -43,7 +42,7 @@ const MAX_BALLOT: usize = 256;
 #[derive(Serialize, Deserialize)]
 struct BallotsCall {
     /// The ballots, each prefixed with a 2-byte length.
-    #[serde(serialize_with = "bytes", deserialize_with = "octets::deserialize")]
+    #[serde(serialize_with = "bytes", deserialize_with = "deserialize_bytes")]
     ballots: Vec<u8>,
 }
 

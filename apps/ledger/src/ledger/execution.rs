@@ -6,6 +6,7 @@
 use std::cmp::Ordering;
 
 use aether_consensus::{ReadRows, View};
+use aether_ledger_client::{Account, Address, Prices, Receipt, Transaction, refusal_row};
 
 use super::{
     Application, Ledger, MAX_AHEAD, account,
@@ -14,13 +15,10 @@ use super::{
     is_far_future,
 };
 use crate::{
-    address::Address,
-    genesis::{Prices, Start},
-    host::{Account, BlockInfo, Caller, Host},
+    genesis::Start,
+    host::{BlockInfo, Caller, Host},
     params::Params,
-    receipt::Receipt,
-    refused::{Refused, refusal_row},
-    transaction::Transaction,
+    refused::Refused,
     upgrades::InForce,
 };
 

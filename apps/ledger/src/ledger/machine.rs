@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use aether_consensus::{Context, Prepare, State, StateMachine, View};
 use aether_core::PublicKey;
+use aether_ledger_client::{
+    Receipt, Signers, Transaction,
+    internal::{ACCOUNTS, APP_ROWS, RECEIPTS, REFUSALS},
+};
 use aether_light::Evidence;
 
 use super::{Application, Ledger, blocks::WriteRows, elections::single_ballot, rule_votes::Votes};
 use crate::{
-    address::Signers,
     genesis::Start,
-    host::{self, BlockInfo, Caller, Changes, Host},
-    receipt::{RECEIPTS, Receipt},
-    refused::{REFUSALS, Refused},
-    staking,
-    transaction::Transaction,
-    upgrades,
+    host::{BlockInfo, Caller, Changes, Host},
+    refused::Refused,
+    staking, upgrades,
 };
 
 impl<A: Application> StateMachine for Ledger<A> {
@@ -45,10 +45,7 @@ impl<A: Application> StateMachine for Ledger<A> {
 
     /// Account, receipt, refusal, stake and application rows are provable.
     fn is_proved(&self, key: &[u8]) -> bool {
-        matches!(
-            key.first(),
-            Some(&(host::ACCOUNTS | RECEIPTS | REFUSALS | staking::STAKES | host::APP_ROWS))
-        )
+        matches!(key.first(), Some(&(ACCOUNTS | RECEIPTS | REFUSALS | staking::STAKES | APP_ROWS)))
     }
 
     fn rules(&self) -> u64 {

@@ -8,12 +8,11 @@
 use std::{cell::RefCell, collections::BTreeMap, mem};
 
 use aether_consensus::{Group, SubmitError, View};
+use aether_ledger_client::{Receipt, Signers, Transaction, TransactionId};
 
 use crate::{
-    address::Signers,
+    block::transactions,
     ledger::{Application, Ledger},
-    receipt::{Receipt, transactions},
-    transaction::{Transaction, TransactionId},
 };
 
 /// The maximum number of indexed requests across all accounts, which take about 100 MB. An account

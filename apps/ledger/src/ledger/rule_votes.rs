@@ -11,12 +11,12 @@ use aether_core::{
     Domain, Hash, PublicKey, SecretKey, Signature,
     wire::{Reader, Writer},
 };
+use aether_ledger_client::Transaction;
 
 use super::{Application, Ledger, elections::envelope};
 use crate::{
     error::CallError,
     refused::Refused,
-    transaction::Transaction,
     upgrades::{self, Upgrade},
 };
 

@@ -6,6 +6,7 @@ use aether_consensus::{
     Group, StateMachine as _, SubmitError, View,
     sharing::{Offer, Pool, Sharing},
 };
+use aether_ledger_client::Transaction;
 use futures::future::BoxFuture;
 use tokio::{sync::mpsc, task::spawn_blocking};
 
@@ -13,7 +14,6 @@ use super::{Request, catch_up, queue::Entry, request};
 use crate::{
     ledger::{Application, Ledger},
     signatures::SignatureCache,
-    transaction::Transaction,
 };
 
 pub(super) struct Peers<A: Application> {

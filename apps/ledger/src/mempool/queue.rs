@@ -7,13 +7,10 @@ use std::{
 };
 
 use aether_consensus::sharing::Census;
+use aether_ledger_client::{Address, Transaction, TransactionId};
 
 use super::Bounds;
-use crate::{
-    address::Address,
-    error::MempoolError,
-    transaction::{Transaction, TransactionId},
-};
+use crate::error::MempoolError;
 
 /// The fee increase that a replacement transaction must exceed, in percent.
 const PRICE_BUMP: u128 = 10;

@@ -11,6 +11,7 @@ use aether_consensus::{
     sharing::{Event, Offer, Sharing},
 };
 use aether_core::Hash;
+use aether_ledger_client::{Address, Receipt, TransactionId};
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{
     sync::{mpsc, watch},
@@ -22,12 +23,9 @@ use super::{
     queue::{Entry, Queue, Source},
 };
 use crate::{
-    address::Address,
     error::{CallError, MempoolError},
     ledger::{Application, Ledger},
-    receipt::Receipt,
     refused::Refused,
-    transaction::TransactionId,
 };
 
 /// The maximum bytes of transactions in flight to the consensus group. The group processes

@@ -1,9 +1,11 @@
 //! What a testbed reports.
 
-use crate::{
-    address::Address,
-    host::{ACCOUNTS, APP_ROWS, Changes},
+use aether_ledger_client::{
+    Address,
+    internal::{ACCOUNTS, APP_ROWS},
 };
+
+use crate::host::Changes;
 
 /// An error of a [`Testbed`](crate::Testbed).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,14 +1,13 @@
 //! One interface to the programs of a testbed, whose applications are of different types.
 
+use aether_ledger_client::{Address, Receipt, Transaction};
+
 use crate::{
-    address::Address,
     host::{BlockInfo, Changes, Host},
     ledger::{
         Application, Ledger,
         blocks::{HookFailure, Rows, WriteRows as _, rows_of},
     },
-    receipt::Receipt,
-    transaction::Transaction,
     upgrades::{self, InForce, Upgrade},
 };
 

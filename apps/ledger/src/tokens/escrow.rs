@@ -1,14 +1,13 @@
 //! Escrow: funds that are locked until they are released or refunded.
 
+use aether_ledger_client::{Address, TransactionId};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Refusal, Symbol,
     money::{check_payee, transfer},
 };
-use crate::{
-    address::Address, amount, host::Host, ledger::is_far_future, transaction::TransactionId,
-};
+use crate::{amount, host::Host, ledger::is_far_future};
 
 /// Funds held between two parties who don't trust each other.
 ///

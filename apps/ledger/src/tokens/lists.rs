@@ -2,10 +2,10 @@
 
 use aether_consensus::View;
 use aether_core::Hash;
+use aether_ledger_client::{TransactionId, row_key};
 use serde::de::DeserializeOwned;
 
 use super::{Escrow, NameRecord, Symbol, Token};
-use crate::{host::row_key, transaction::TransactionId};
 
 /// Returns up to `most` names that follow `after`, in ascending order.
 pub fn names(view: &View<'_>, after: Option<&str>, most: usize) -> Vec<(String, NameRecord)> {

@@ -3,13 +3,11 @@
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use aether_consensus::View;
+use aether_ledger_client::{Address, row_key};
 use serde::{Deserialize, Serialize};
 
 use super::{Refusal, TransferEvent};
-use crate::{
-    address::Address,
-    host::{Host, row_key},
-};
+use crate::host::Host;
 
 /// The maximum number of payees per call.
 pub const MAX_PAYEES: usize = 256;

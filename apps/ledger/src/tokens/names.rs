@@ -1,9 +1,10 @@
 //! Names for accounts.
 
+use aether_ledger_client::Address;
 use serde::{Deserialize, Serialize};
 
 use super::Refusal;
-use crate::{address::Address, host::Host};
+use crate::host::Host;
 
 /// The maximum name length, in bytes.
 pub const MAX_NAME: usize = 64;

@@ -1,10 +1,9 @@
 //! Errors of the tokens application.
 
+use aether_ledger_client::{Address, TransactionId};
+
 use super::Symbol;
-use crate::{
-    address::Address, date::Date, host::Overdraft, staking::StakeError, transaction::TransactionId,
-    upgrades::UpgradeError,
-};
+use crate::{date::Date, host::Overdraft, staking::StakeError, upgrades::UpgradeError};
 
 /// The reason a call was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -8,6 +8,7 @@ mod callbacks;
 mod chain;
 mod escrow;
 mod founding;
+mod gateway;
 mod mempool;
 mod names;
 mod notary;

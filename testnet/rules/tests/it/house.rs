@@ -34,6 +34,8 @@ fn rank(folder: &str) -> Option<usize> {
         Some(("apps", "jobs")) => Some(LAYERS.len() + 1),
         // These crates are shared by the applications and don't depend on the mesh.
         Some(("apps", "listener" | "process" | "tables")) => Some(0),
+        // A ledger's client stands on the light client alone.
+        Some(("apps", "ledger/client")) => Some(2),
         Some(("apps", _)) => Some(LAYERS.len()),
         Some(("testnet", _)) => Some(program + 6),
         None if folder == "examples" => Some(program + 6),
@@ -122,20 +124,31 @@ fn a_dependency_that_points_up_is_found() {
     assert_eq!(wrong.iter().map(String::as_str).collect::<BTreeSet<_>>(), expected.into());
 }
 
-#[test]
-fn protocols_build_without_the_network() {
+/// Returns the names of the crates that a package needs without its default features.
+fn needed_by(package: &str) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--package", "aether-mesh", "--no-default-features", "--edges", "normal"])
+        .args(["tree", "--package", package, "--no-default-features", "--edges", "normal"])
         .args(["--prefix", "none", "--format", "{p}", "--offline", "--locked"])
         .current_dir(workspace().workspace_root)
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let tree = String::from_utf8(output.stdout).unwrap();
-    let names: BTreeSet<&str> =
-        tree.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    let tree = String::from_utf8(output.stdout).expect("cargo prints UTF-8");
+    let names: BTreeSet<String> =
+        tree.lines().filter_map(|line| Some(line.split_whitespace().next()?.to_owned())).collect();
     assert!(names.contains("aether-mesh-core"), "this is no tree:\n{tree}");
-    for name in names {
+    names
+}
+
+#[test]
+fn a_ledgers_client_stays_small() {
+    let names = needed_by("aether-ledger-client");
+    assert!(names.len() < 100 && !names.contains("rustls"), "{names:?}");
+}
+
+#[test]
+fn protocols_build_without_the_network() {
+    for name in needed_by("aether-mesh") {
         assert!(!name.starts_with("libp2p") && name != "tokio", "aether-mesh's proto needs {name}");
     }
 }

@@ -17,6 +17,7 @@ const CRATES: &[&str] = &[
     "apps/jobs",
     "apps/kv",
     "apps/ledger",
+    "apps/ledger/client",
     "apps/node",
     "apps/node/chains",
     "apps/node/frame",

@@ -1,9 +1,9 @@
 use aether_core::{Hash, SecretKey};
+use aether_ledger_client::Signers;
 use aether_light::GroupId;
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
-use crate::address::Signers;
 
 /// The arrival time of all transactions.
 const NOW: Duration = Duration::from_millis(100);

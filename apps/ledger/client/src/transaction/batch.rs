@@ -13,14 +13,15 @@ use super::{Transaction, TransactionId, Unsigned};
 /// whether the transaction is valid. The extra signatures that ZIP 215 accepts harm nobody else: a
 /// key for which any signature verifies only exposes its own account.
 #[derive(Default)]
-pub(crate) struct Batch(batch::Verifier);
+#[expect(missing_debug_implementations, reason = "the verifier has none")]
+pub struct Batch(batch::Verifier);
 
 impl Batch {
     /// Adds a transaction whose id on `chain` is `id`.
     ///
     /// # Errors
     /// The transaction is for another chain, or has the wrong number of signatures.
-    pub(crate) fn add(
+    pub fn add(
         &mut self,
         transaction: &Transaction,
         chain: &GroupId,
@@ -42,7 +43,7 @@ impl Batch {
         clippy::disallowed_methods,
         reason = "the result does not depend on the random values, if signers can't predict them"
     )]
-    pub(crate) fn verify(self) -> Result<(), Unsigned> {
+    pub fn verify(self) -> Result<(), Unsigned> {
         self.0.verify(rand::rng()).map_err(|_| Unsigned::Signature)
     }
 }

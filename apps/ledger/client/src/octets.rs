@@ -7,7 +7,8 @@ use serde::{
     de::{Error, Visitor},
 };
 
-pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+/// Deserializes a byte string.
+pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
     from.deserialize_byte_buf(BytesVisitor)
 }
 

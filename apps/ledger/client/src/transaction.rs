@@ -11,7 +11,7 @@ use aether_core::{
 use aether_light::GroupId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-pub(crate) use self::batch::Batch;
+pub use self::batch::Batch;
 use crate::{
     address::{Address, Signers, SignersError},
     octets,
@@ -177,11 +177,8 @@ impl Transaction {
     }
 
     /// Like `verify`, with the transaction id already computed.
-    pub(crate) fn verify_with_id(
-        &self,
-        chain: &GroupId,
-        id: &TransactionId,
-    ) -> Result<(), Unsigned> {
+    #[doc(hidden)]
+    pub fn verify_with_id(&self, chain: &GroupId, id: &TransactionId) -> Result<(), Unsigned> {
         let mut batch = Batch::default();
         batch.add(self, chain, id)?;
         batch.verify()
