@@ -1,5 +1,6 @@
 //! `aether ledger`, and the routes behind it.
 
+mod endpoint;
 mod lifecycle;
 mod payments;
 mod recovery;

@@ -39,6 +39,13 @@ impl Client {
         self.json(self.http.get(self.path(["v1", "ledgers", ledger])?).timeout(TIMEOUT)).await
     }
 
+    /// Like [`ledger`](Self::ledger), but answers at once, even on a node that is behind.
+    pub async fn local_ledger(&self, ledger: &str) -> Result<Ledger, ClientError> {
+        let mut url = self.path(["v1", "ledgers", ledger])?;
+        url.set_query(Some("local=true"));
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
     /// Returns an account's balances.
     pub async fn ledger_account(
         &self,

@@ -237,20 +237,6 @@ pub fn group_problem(error: GroupsError) -> Problem {
 }
 
 pub(crate) fn submit_problem(error: SubmitError) -> Problem {
-    let status = match error {
-        SubmitError::Expired | SubmitError::UnknownGroup { .. } | SubmitError::ReplyLost => {
-            StatusCode::GATEWAY_TIMEOUT
-        }
-        SubmitError::Busy
-        | SubmitError::Behind
-        | SubmitError::Halted { .. }
-        | SubmitError::Unadmitted => StatusCode::SERVICE_UNAVAILABLE,
-        SubmitError::Closed => StatusCode::CONFLICT,
-        SubmitError::Read { .. } | SubmitError::Panicked { .. } => {
-            StatusCode::INTERNAL_SERVER_ERROR
-        }
-        SubmitError::Store(_) => StatusCode::INSUFFICIENT_STORAGE,
-        _ => StatusCode::UNPROCESSABLE_ENTITY,
-    };
+    let status = aether_ledger::endpoint::status_of(&error);
     Problem::new(status, error_chain(&error))
 }

@@ -196,9 +196,12 @@ async fn vote(
 
 async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;
-    let ledger = node.explain(node.client.ledger(&target.group).await)?;
-    // Nodes of earlier releases don't report the rules.
+    // Nodes of earlier releases don't report the rules, nor do those that are far behind.
     let rules = node.client.ledger_rules(&target.group).await.ok();
+    let ledger = match rules {
+        Some(_) => node.explain(node.client.ledger(&target.group).await)?,
+        None => node.explain(node.client.local_ledger(&target.group).await)?,
+    };
     let health = groups::status::health(&node, &ledger.id).await?;
     if common.output == Output::Json {
         let mut object = serde_json::to_value(&ledger)?;

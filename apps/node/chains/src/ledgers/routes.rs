@@ -3,15 +3,20 @@
 mod blocks;
 mod events;
 mod lists;
+mod proofs;
 mod rules;
+mod signing;
 mod staking;
 mod statement;
 
-use aether_consensus::{SubmitError, View};
+use std::time::Duration;
+
+use aether_consensus::View;
 use aether_ledger::{
-    Account, Address, CallError, Event, GenesisConfig, Ledger as Machine, Mempool, MempoolError,
-    Pending, Prices, Receipt, Refused, Setup, Staking, Transaction, TransactionId, row_key,
-    tokens::{Refusal, Symbol, Tokens, TransferEvent, holding, holdings},
+    Account, Address, Event, GenesisConfig, Ledger as Machine, Mempool, Prices, Receipt, Setup,
+    Staking,
+    endpoint::{self, Failure},
+    tokens::{Refusal, Tokens, TransferEvent, holdings},
 };
 use aether_light::Genesis;
 use aether_mesh::{access::Role, identity::peer_id};
@@ -30,16 +35,14 @@ use axum::{
     body::Bytes,
     extract::{Path, Query, State},
     http::StatusCode,
-    response::IntoResponse,
 };
-use futures::future::join_all;
+use futures::future::{FutureExt as _, join_all, try_join};
 use serde::Deserialize;
 use utoipa_axum::routes;
 
 use super::{Api, application::LedgerMember, explorer};
 use crate::groups::{
-    GroupEntry, ProofFile, Proved, found, group_problem, octets, outdated_nodes, submit_problem,
-    with_deadline,
+    GroupEntry, found, group_problem, outdated_nodes, submit_problem, with_deadline,
 };
 
 /// Default number of payments per page.
@@ -50,6 +53,9 @@ const MAX_PAYMENTS: usize = 1000;
 
 /// Maximum unbonding period, in seconds.
 const MAX_TERM: u64 = 10 * 366 * 86_400;
+
+/// How long the list of ledgers waits for them to catch up. The overview waits little longer.
+const LIST_PATIENCE: Duration = Duration::from_secs(2);
 
 const TAG: Tag = Tag::of_resources("ledgers", "Groups that maintain accounts and balances.");
 
@@ -71,12 +77,15 @@ pub(super) fn table() -> Routes {
         .reader(routes!(statement::accounts))
         .reader(routes!(payments))
         .reader(routes!(statement::statement))
-        .reader(routes!(prove))
-        .reader(routes!(prove_token))
+        .reader(routes!(proofs::prove))
+        .reader(routes!(proofs::prove_token))
         .reader(routes!(events::watch_account))
         .reader(routes!(transaction))
         .reader(routes!(blocks::signed))
-        .reader(routes!(prove_transaction))
+        .reader(routes!(proofs::prove_transaction))
+        .reader(routes!(proofs::prove_row))
+        .reader(routes!(signing::nonce))
+        .with(Role::Reader, Input::LARGE.or_form(), routes!(signing::fee))
         .with(Role::Writer, Input::LARGE.or_form(), routes!(submit))
         .with(Role::Admin, Input::LARGE, routes!(create))
         .admin(routes!(rules::vote))
@@ -147,20 +156,41 @@ async fn create(
 #[utoipa::path(get, path = "/v1/ledgers", responses((status = 200, body = Ledgers)))]
 async fn list(State(api): State<Api>) -> Json<Ledgers> {
     let all = api.groups.list().await;
+    // A ledger in which this node is far behind is listed all the same.
+    let ledgers = all.iter().filter_map(|joined| mempool_of(joined).ok());
+    let _ = tokio::time::timeout(LIST_PATIENCE, join_all(ledgers.map(catch_up))).await;
     let known = join_all(all.iter().map(describe)).await;
     Json(Ledgers { ledgers: known.into_iter().filter_map(Result::ok).collect() })
 }
 
-/// Returns this node's view of a ledger: the parameters for signing, and the validators.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ShowQuery {
+    /// Answers at once with this node's height, even if it is behind.
+    local: Option<bool>,
+}
+
+/// Returns a ledger's height, the parameters for signing, and the validators.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}",
-    params(("ledger" = String, Path, description = "The id, or the name if it is unique.")),
+    params(
+        ("ledger" = String, Path, description = "The id, or the name if it is unique."),
+        ShowQuery,
+    ),
     responses(
         (status = 200, body = Ledger),
         (status = 404, description = "Not found.", body = Problem),
         (status = 409, description = "Not started yet, or not a ledger.", body = Problem),
     ))]
-async fn show(State(api): State<Api>, Path(ledger): Path<String>) -> Result<Json<Ledger>, Problem> {
-    describe(&api.groups.get(&ledger).await.map_err(group_problem)?).await.map(Json)
+async fn show(
+    State(api): State<Api>,
+    Path(ledger): Path<String>,
+    Query(ShowQuery { local }): Query<ShowQuery>,
+) -> Result<Json<Ledger>, Problem> {
+    let joined = match local {
+        Some(true) => api.groups.get(&ledger).await.map_err(group_problem)?,
+        _ => current(&api, &ledger).await?,
+    };
+    describe(&joined).await.map(Json)
 }
 
 async fn describe(joined: &GroupEntry) -> Result<Ledger, Problem> {
@@ -224,7 +254,7 @@ pub(super) struct PaymentsQuery {
     limit: Option<usize>,
 }
 
-/// Lists an account's outgoing and incoming payments known to this node, newest first.
+/// Lists an account's outgoing and incoming payments, newest first.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/payments",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -255,8 +285,7 @@ async fn payments(
     };
     let before = before.map(|text| place(&text).ok_or_else(wrong)).transpose()?;
     let limit = limit.unwrap_or(DEFAULT_PAYMENTS).clamp(1, MAX_PAYMENTS);
-    let query = LedgerQuery { local: true, deadline_seconds: None };
-    let events = read_state(&api, &ledger, query, move |ledger, view| {
+    let events = read_current(&api, &ledger, move |ledger, view| {
         ledger.newest(view, address.as_bytes(), before, limit + 1)
     });
     let mut events = events.await?;
@@ -272,69 +301,6 @@ fn payment(event: &Event) -> Option<LedgerPayment> {
     Some(LedgerPayment { id: event.id, height: event.place.0, from, to, amount, token })
 }
 
-/// Returns a proof of an account's coin balance, after waiting for the next final block. `aether
-/// ledger verify` checks it without a node, using only the group's ticket.
-#[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/proof",
-    params(
-        ("ledger" = String, Path, description = "The ledger's id, or its name."),
-        ("address" = String, Path, description = "The account's address."),
-        LedgerQuery,
-    ),
-    responses(
-        (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
-        (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "Invalid address.", body = Problem),
-        (status = 504, description = "No block was finalized in time.", body = Problem),
-    ))]
-async fn prove(
-    State(api): State<Api>,
-    Path((ledger, address)): Path<(String, String)>,
-    Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
-) -> Result<impl IntoResponse, Problem> {
-    row_proof(&api, &ledger, Account::row(&parse_address(&address)?), deadline_seconds).await
-}
-
-/// Returns a proof of an account's balance of a token, which reflects all that was final on this
-/// node before the call. The npm package verifies it.
-#[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/tokens/{token}/proof",
-    params(
-        ("ledger" = String, Path, description = "The ledger's id, or its name."),
-        ("address" = String, Path, description = "The account's address."),
-        ("token" = String, Path, description = "The token's symbol."),
-        LedgerQuery,
-    ),
-    responses(
-        (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
-        (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "Invalid address or symbol.", body = Problem),
-        (status = 504, description = "No block was finalized in time.", body = Problem),
-    ))]
-async fn prove_token(
-    State(api): State<Api>,
-    Path((ledger, address, token)): Path<(String, String, String)>,
-    Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
-) -> Result<impl IntoResponse, Problem> {
-    let token = Symbol::try_from(token)
-        .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error))?;
-    let key = row_key(&holding(&token, &parse_address(&address)?));
-    row_proof(&api, &ledger, key, deadline_seconds).await
-}
-
-/// Returns a proof of a row, with the validator set handovers from the genesis to the validators
-/// who signed the proof.
-async fn row_proof(
-    api: &Api,
-    ledger: &str,
-    key: Vec<u8>,
-    deadline_seconds: Option<f64>,
-) -> Result<impl IntoResponse + use<>, Problem> {
-    let joined = api.groups.get(ledger).await.map_err(group_problem)?;
-    let group = mempool_of(&joined)?.group();
-    let proof = with_deadline(deadline_seconds, group.prove_row(&key)).await?;
-    let handovers = group.handovers().await.map_err(submit_problem)?;
-    Ok(octets(ProofFile::new(Proved::Row { key, proof }, handovers).encode()))
-}
-
 /// Query parameters for submitting a transaction.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -347,7 +313,7 @@ pub(super) struct SubmitQuery {
 }
 
 /// Submits a signed transaction in binary form. Responds once it is final, or with 202 after
-/// `deadline_seconds` (immediately for 0). Resubmitting is safe: a transaction takes effect once.
+/// `deadline_seconds` and once the other nodes know it. Resubmitting is safe, at any node.
 ///
 /// A transaction whose `expires` is 2^63 or more is called a request. Its `expires` only
 /// distinguishes it from otherwise identical requests, so choose that value at random for each
@@ -376,7 +342,7 @@ pub(super) struct SubmitQuery {
         (status = 404, description = "No such ledger.", body = Problem),
         (status = 412, description = "Another transaction used the request's nonce.",
             body = Problem),
-        (status = 422, description = "The transaction was refused, with no effect.",
+        (status = 422, description = "The transaction was refused. In a block, it may have paid.",
             body = Problem),
         (status = 503,
             description = "Try again later: the mempool is full of transactions with higher fees, \
@@ -389,47 +355,21 @@ async fn submit(
     Query(SubmitQuery { deadline_seconds, once, .. }): Query<SubmitQuery>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<LedgerTransaction>), Problem> {
-    let transaction = Transaction::decode(&body);
-    let transaction = transaction
-        .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)))?;
-    let is_request = transaction.is_request();
-    if once && !is_request {
-        let detail = "`once` requires a transaction whose `expires` is 2^63 or more";
-        return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
-    }
+    let transaction = endpoint::decode(&body, once).map_err(problem)?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
     let mempool = mempool_of(&joined)?;
-    let deadline = deadline_seconds.unwrap_or(10.0);
-    let submitting = async {
-        staking::check_liveness(api.node(), mempool, &transaction, once).await?;
-        match once {
-            true => mempool.submit_once(transaction).await,
-            false => mempool.submit(transaction).await,
-        }
-    };
-    // Allow extra time: a transaction that appears invalid is rechecked once peers have reported
-    // their latest state, and searching a busy account's history is slow.
-    let timeout = if once { deadline.max(10.0) } else { 10.0 };
-    let accepted = tokio::time::timeout(params::deadline(timeout), submitting).await;
-    let accepted = accepted.unwrap_or_else(|_| Err(SubmitError::Expired.into()));
-    let pending = accepted.map_err(|error| call_problem(&error, is_request))?;
-    let id = *pending.id();
-    match tokio::time::timeout(params::deadline(deadline), pending.wait()).await {
-        Err(_) => {
-            let standing = LedgerStanding::Waiting;
-            Ok((StatusCode::ACCEPTED, Json(LedgerTransaction { id, standing })))
-        }
-        Ok(Ok(receipt)) => {
-            let height = receipt.height;
-            let time_ms = receipt.time;
-            let standing = LedgerStanding::Final { height, time_ms };
-            Ok((StatusCode::OK, Json(LedgerTransaction { id, standing })))
-        }
-        Ok(Err(error)) => Err(call_problem(&error, is_request)),
-    }
+    let is_live = staking::check_liveness(api.node(), mempool, &transaction, once).map(Ok);
+    let patience = deadline_seconds.filter(|_| once).map(|seconds| seconds.max(10.0));
+    let is_live = with_deadline(patience, is_live).await?;
+    is_live.map_err(|error| problem(Failure::of_call(&error, transaction.is_request())))?;
+    let deadline = deadline_seconds.map_or(endpoint::DEADLINE, params::deadline);
+    let submitted = endpoint::submit(mempool, transaction, once, deadline).await;
+    let (id, receipt) = submitted.map_err(problem)?;
+    let status = if receipt.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
+    Ok((status, Json(LedgerTransaction { id, standing: standing(receipt) })))
 }
 
-/// Returns the status of a transaction that is final or was recently submitted to this node.
+/// Returns the status of a transaction that is final, waits at any node, or was refused here.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/transactions/{id}",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -443,68 +383,36 @@ async fn transaction(
     State(api): State<Api>,
     Path((ledger, name)): Path<(String, String)>,
 ) -> Result<Json<LedgerTransaction>, Problem> {
-    let id = parse_id(&name)?;
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let found = mempool_of(&joined)?.find(&id).await.map_err(submit_problem)?;
-    let standing = transaction_status(&found.ok_or_else(|| unknown(&name))?);
-    Ok(Json(LedgerTransaction { id, standing }))
+    let pending = endpoint::find(mempool_of(&joined)?, &name).await.map_err(problem)?;
+    let standing = match pending.outcome().transpose() {
+        Ok(receipt) => standing(receipt),
+        Err(error) => LedgerStanding::Refused { why: error_chain(&*error) },
+    };
+    Ok(Json(LedgerTransaction { id: *pending.id(), standing }))
 }
 
-fn parse_id(name: &str) -> Result<TransactionId, Problem> {
-    name.parse().map(TransactionId).map_err(|_| unknown(name))
-}
-
-fn unknown(name: &str) -> Problem {
-    let detail = format!("transaction {name} not found: query the node that it was submitted to");
-    Problem::new(StatusCode::NOT_FOUND, detail)
-}
-
-/// Returns a proof that a transaction took effect, and in which block, or that it hasn't yet. Waits
-/// for the next final block. It is verified like an account proof.
-#[utoipa::path(get, path = "/v1/ledgers/{ledger}/transactions/{id}/proof",
-    params(
-        ("ledger" = String, Path, description = "The ledger's id, or its name."),
-        ("id" = String, Path, description = "The transaction's id."),
-        LedgerQuery,
-    ),
-    responses(
-        (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
-        (status = 404, description = "No such ledger, or invalid id.", body = Problem),
-        (status = 504, description = "No block was finalized in time.", body = Problem),
-    ))]
-async fn prove_transaction(
-    State(api): State<Api>,
-    Path((ledger, name)): Path<(String, String)>,
-    Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
-) -> Result<impl IntoResponse, Problem> {
-    row_proof(&api, &ledger, Receipt::row(&parse_id(&name)?), deadline_seconds).await
-}
-
-fn transaction_status(pending: &Pending<Tokens>) -> LedgerStanding {
-    match pending.outcome() {
+const fn standing(receipt: Option<Receipt>) -> LedgerStanding {
+    match receipt {
+        Some(Receipt { height, time, .. }) => LedgerStanding::Final { height, time_ms: time },
         None => LedgerStanding::Waiting,
-        Some(Ok(receipt)) => {
-            LedgerStanding::Final { height: receipt.height, time_ms: receipt.time }
-        }
-        Some(Err(error)) => LedgerStanding::Refused { why: error_chain(&*error) },
     }
 }
 
-/// Converts the error of a failed or indeterminate transaction to a problem response. If the
-/// transaction has a request id, the HTTP status tells the client whether to resubmit it or sign it
-/// again.
-fn call_problem(error: &CallError<Refusal>, is_request: bool) -> Problem {
-    match error {
-        CallError::Group(error) => submit_problem(error.clone()),
-        CallError::Turned(MempoolError::Full) => Problem::busy(error),
-        CallError::Refused(Refused::Used { .. }) if is_request => {
-            Problem::new(StatusCode::PRECONDITION_FAILED, error)
-        }
-        CallError::Turned(
-            MempoolError::Going { .. } | MempoolError::Taken { .. } | MempoolError::Replaced,
-        ) if is_request => Problem::busy(error),
-        error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(error)),
-    }
+fn problem(Failure { status, detail }: Failure) -> Problem {
+    Problem::new(status, detail)
+}
+
+/// Waits until this node has all that any node has shown, unless no quorum answers.
+async fn catch_up(mempool: &Mempool<Tokens>) -> Result<(), Problem> {
+    endpoint::catch_up(mempool.group(), true).await.map_err(problem)
+}
+
+/// Finds a ledger, and [catches up](catch_up).
+async fn current(api: &Api, ledger: &str) -> Result<GroupEntry, Problem> {
+    let joined = api.groups.get(ledger).await.map_err(group_problem)?;
+    catch_up(mempool_of(&joined)?).await?;
+    Ok(joined)
 }
 
 /// Returns the mempool of a group, which must be an open ledger.
@@ -527,6 +435,7 @@ fn parse_address(text: &str) -> Result<Address, Problem> {
     })
 }
 
+/// Reads linearizably, or else `local`ly.
 async fn read_state<T: Send + 'static>(
     api: &Api,
     ledger: &str,
@@ -535,8 +444,19 @@ async fn read_state<T: Send + 'static>(
 ) -> Result<T, Problem> {
     let joined = api.groups.get(ledger).await.map_err(group_problem)?;
     let group = mempool_of(&joined)?.group();
-    match local {
-        true => group.query_local(read).await.map_err(submit_problem),
-        false => with_deadline(deadline_seconds, group.query(read)).await,
+    if !local {
+        // Only the query fails without a quorum, and only the barrier waits for empty blocks.
+        with_deadline(deadline_seconds, try_join(group.query(|_, _| ()), group.barrier())).await?;
     }
+    group.query_local(read).await.map_err(submit_problem)
+}
+
+/// Reads a [current] ledger.
+async fn read_current<T: Send + 'static>(
+    api: &Api,
+    ledger: &str,
+    read: impl FnOnce(&Machine<Tokens>, &View<'_>) -> T + Send + 'static,
+) -> Result<T, Problem> {
+    let joined = current(api, ledger).await?;
+    mempool_of(&joined)?.group().query_local(read).await.map_err(submit_problem)
 }

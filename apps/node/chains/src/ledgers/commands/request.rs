@@ -66,7 +66,7 @@ pub(super) async fn transact(
 ) -> anyhow::Result<LedgerTransaction> {
     let group = &args.target.group;
     let not_submitted = |error| not_submitted(unknown_if_repeated(request.once, error));
-    let ledger = node.explain(node.client.ledger(group).await).map_err(not_submitted)?;
+    let ledger = node.explain(node.client.local_ledger(group).await).map_err(not_submitted)?;
     let chain =
         GroupId::from_hash(ledger.id.parse().context("the node returned an invalid ledger id")?);
     let signers = Signers::one(signer.public());

@@ -12,9 +12,10 @@ import { labelled, loadNames } from "./names.js";
 import { home, overview } from "./overview.js";
 import { link, make } from "./parts.js";
 
-// How often the node is asked whether it is there, and how long it may take to answer.
+// How often the node is asked whether it is there, and how long it may take to answer. A node
+// that has just lost its quorum takes six seconds.
 const PULSE_MS = 2000;
-const PATIENCE_MS = 5000;
+const PATIENCE_MS = 8000;
 
 const RESET = "The ledger was reset, or this node has lost its blocks. The page was reloaded.";
 

@@ -7,7 +7,7 @@ use aether_consensus::{
     proto::{block::Block, leaders::Leaders},
 };
 use aether_ledger::{
-    Ledger as Machine, Mempool, Refused, Transaction, TransactionId, tokens::Tokens,
+    Ledger as Machine, Mempool, Refused, Transaction, TransactionId, endpoint, tokens::Tokens,
 };
 use aether_light::{Genesis, Handover, Validators};
 use aether_mesh::{PeerId, identity::peer_id};
@@ -23,7 +23,7 @@ use axum::{
 };
 use serde::Deserialize;
 
-use super::{mempool_of, parse_id, unknown};
+use super::{catch_up, current, mempool_of, problem};
 use crate::{
     groups::{GroupEntry, group_problem, octets, submit_problem, with_deadline},
     ledgers::Api,
@@ -43,8 +43,7 @@ pub(super) struct BlocksQuery {
     limit: Option<u64>,
 }
 
-/// Lists the final blocks known to this node, newest first. A node that joined late doesn't have
-/// the early blocks.
+/// Lists the final blocks, newest first. A node that joined late doesn't have the early blocks.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/blocks",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -60,7 +59,7 @@ pub(super) async fn blocks(
     Path(ledger): Path<String>,
     Query(BlocksQuery { before, limit }): Query<BlocksQuery>,
 ) -> Result<Json<LedgerBlocks>, Problem> {
-    let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
+    let joined = current(&api, &ledger).await?;
     let mempool = mempool_of(&joined)?;
     let status = mempool.group().status().await.map_err(submit_problem)?;
     let newest = before.map_or(status.height, |before| before.saturating_sub(1).min(status.height));
@@ -174,18 +173,8 @@ pub(super) async fn signed(
     State(api): State<Api>,
     Path((ledger, name)): Path<(String, String)>,
 ) -> Result<impl IntoResponse, Problem> {
-    let id = parse_id(&name)?;
-    let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
-    let mempool = mempool_of(&joined)?;
-    let receipt = mempool
-        .group()
-        .query_local(move |ledger: &Machine<Tokens>, view| ledger.receipt(view, &id));
-    let receipt = receipt.await.map_err(submit_problem)?.ok_or_else(|| unknown(&name))?;
-    let block = block_at(mempool, receipt.height).await?;
-    let chain = mempool.group().id();
-    let found =
-        aether_ledger::transactions(&block).find(|transaction| transaction.id(&chain) == id);
-    Ok(octets(found.ok_or_else(|| unknown(&name))?.encode()))
+    let joined = current(&api, &ledger).await?;
+    Ok(octets(endpoint::signed(mempool_of(&joined)?.group(), &name).await.map_err(problem)?))
 }
 
 /// Returns the ledger's binary genesis, whose hash is the ledger's id. It is used to verify proofs.
@@ -210,7 +199,11 @@ pub(super) fn ledger_genesis(joined: &GroupEntry) -> Result<&Genesis, Problem> {
 }
 
 async fn block_at(mempool: &Mempool<Tokens>, height: u64) -> Result<Arc<Block>, Problem> {
-    let status = mempool.group().status().await.map_err(submit_problem)?;
+    let mut status = mempool.group().status().await.map_err(submit_problem)?;
+    if height > status.height {
+        catch_up(mempool).await?;
+        status = mempool.group().status().await.map_err(submit_problem)?;
+    }
     let missing = || {
         let detail = format!(
             "block {height} not found: this node has blocks {} to {}",

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use aether_consensus::{Blocks, Group};
-use aether_ledger::{Address, EventPosition, Ledger as Machine, Mempool, tokens::Tokens};
+use aether_ledger::{Address, EventPosition, Ledger as Machine, Mempool, endpoint, tokens::Tokens};
 use aether_node_api::{
     ledgers::{LedgerBlock, LedgerPayment},
     problem::Problem,
@@ -17,7 +17,7 @@ use axum::{
 use futures::{Stream, stream};
 use tokio::time::timeout;
 
-use super::{blocks::Epochs, mempool_of, parse_address, payment};
+use super::{blocks::Epochs, mempool_of, parse_address, payment, problem};
 use crate::{
     groups::{GroupEntry, group_problem, submit_problem},
     ledgers::Api,
@@ -61,7 +61,10 @@ pub(super) async fn watch(
 /// the client has followed an earlier ledger with the same id, and would wait in vain.
 async fn resume_after(group: &Group<Machine<Tokens>>, headers: &HeaderMap) -> Result<u64, Problem> {
     let height = async || Ok::<_, Problem>(group.status().await.map_err(submit_problem)?.height);
-    let Some(after) = last_event_id(headers)? else { return height().await };
+    let Some(after) = last_event_id(headers)? else {
+        endpoint::catch_up(group, true).await.map_err(problem)?;
+        return height().await;
+    };
     if after <= height().await? {
         return Ok(after);
     }

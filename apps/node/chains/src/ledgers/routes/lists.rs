@@ -18,13 +18,11 @@ use axum::{
 };
 use serde::Deserialize;
 
-use super::read_state;
+use super::{read_current, read_state};
 use crate::ledgers::Api;
 
 /// Maximum number of items per page.
 const PAGE: usize = 1000;
-
-const LOCAL: LedgerQuery = LedgerQuery { local: true, deadline_seconds: None };
 
 /// The query parameter for a page of a list.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -43,7 +41,7 @@ impl After {
     }
 }
 
-/// Returns the version of the rules, and any scheduled upgrade, as known to this node.
+/// Returns the version of the rules, and any scheduled upgrade.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/rules", operation_id = "getLedgerRules",
     params(("ledger" = String, Path, description = "The ledger's id, or its name.")),
     responses(
@@ -54,7 +52,7 @@ pub(super) async fn rules(
     State(api): State<Api>,
     Path(ledger): Path<String>,
 ) -> Result<Json<LedgerRules>, Problem> {
-    let rules = read_state(&api, &ledger, LOCAL, |ledger, view| {
+    let rules = read_current(&api, &ledger, |ledger, view| {
         let (version, next) = ledger.rules(view);
         let pending = next.filter(|next| next.rules > version);
         LedgerRules {
@@ -101,7 +99,7 @@ pub(super) async fn name(
     }
 }
 
-/// Lists up to 1,000 registered names in ascending order, as known to this node.
+/// Lists up to 1,000 registered names in ascending order.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/names",
     params(("ledger" = String, Path, description = "The ledger's id, or its name."), After),
     responses(
@@ -114,7 +112,7 @@ pub(super) async fn names(
     Query(After { after }): Query<After>,
 ) -> Result<Json<Vec<LedgerName>>, Problem> {
     let page =
-        read_state(&api, &ledger, LOCAL, move |_, view| lists::names(view, after.as_deref(), PAGE));
+        read_current(&api, &ledger, move |_, view| lists::names(view, after.as_deref(), PAGE));
     let describe = |(name, NameRecord { account, owner })| LedgerName {
         name,
         account,
@@ -124,7 +122,7 @@ pub(super) async fn names(
     Ok(Json(page.await?.into_iter().map(describe).collect()))
 }
 
-/// Lists up to 1,000 tokens by symbol, as known to this node.
+/// Lists up to 1,000 tokens by symbol.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/tokens",
     params(("ledger" = String, Path, description = "The ledger's id, or its name."), After),
     responses(
@@ -139,7 +137,7 @@ pub(super) async fn tokens(
 ) -> Result<Json<Vec<LedgerToken>>, Problem> {
     let after: Option<Symbol> = query.parse()?;
     let page =
-        read_state(&api, &ledger, LOCAL, move |_, view| lists::tokens(view, after.as_ref(), PAGE));
+        read_current(&api, &ledger, move |_, view| lists::tokens(view, after.as_ref(), PAGE));
     let describe = |(token, Token { issuer, supply })| LedgerToken {
         token,
         issuer,
@@ -149,7 +147,7 @@ pub(super) async fn tokens(
     Ok(Json(page.await?.into_iter().map(describe).collect()))
 }
 
-/// Lists up to 1,000 unsettled escrows by id, as known to this node.
+/// Lists up to 1,000 unsettled escrows by id.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/escrows",
     params(("ledger" = String, Path, description = "The ledger's id, or its name."), After),
     responses(
@@ -164,7 +162,7 @@ pub(super) async fn escrows(
 ) -> Result<Json<Vec<LedgerEscrow>>, Problem> {
     let after = query.parse()?.map(TransactionId);
     let page =
-        read_state(&api, &ledger, LOCAL, move |_, view| lists::escrows(view, after.as_ref(), PAGE));
+        read_current(&api, &ledger, move |_, view| lists::escrows(view, after.as_ref(), PAGE));
     let describe = |(id, Escrow { payer, payee, arbiter, token, amount, until })| LedgerEscrow {
         id,
         payer,

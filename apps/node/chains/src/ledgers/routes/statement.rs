@@ -30,10 +30,10 @@ use serde::Deserialize;
 
 use super::{
     blocks::{Epochs, is_charged, ledger_genesis, read_blocks},
-    mempool_of, parse_address,
+    current, mempool_of, parse_address,
 };
 use crate::{
-    groups::{GroupEntry, group_problem, submit_problem},
+    groups::{GroupEntry, submit_problem},
     ledgers::Api,
 };
 
@@ -78,7 +78,7 @@ pub(super) async fn statement(
     Query(StatementQuery { before, limit }): Query<StatementQuery>,
 ) -> Result<Json<LedgerStatement>, Problem> {
     let address = parse_address(&address)?;
-    let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
+    let joined = current(&api, &ledger).await?;
     let mempool = mempool_of(&joined)?;
     let status = mempool.group().status().await.map_err(submit_problem)?;
     let limit = limit.unwrap_or(50).clamp(1, 1000);
@@ -118,8 +118,7 @@ pub(super) struct AccountsQuery {
     after: Option<String>,
 }
 
-/// Lists the coin balances of all accounts, as known to this node. They sum to the ledger's initial
-/// supply.
+/// Lists the coin balances of all accounts. They sum to the ledger's initial supply.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -136,7 +135,7 @@ pub(super) async fn accounts(
     Query(AccountsQuery { after }): Query<AccountsQuery>,
 ) -> Result<Json<LedgerAccounts>, Problem> {
     let after = after.as_deref().map(parse_address).transpose()?;
-    let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
+    let joined = current(&api, &ledger).await?;
     let group = mempool_of(&joined)?.group();
     let found = group.query_local(move |ledger, view| {
         (ledger.accounts(view, after.as_ref(), BATCH_SIZE), view.height())
