@@ -39,6 +39,10 @@ mod key_value_store {}
 mod queues {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/own-ledger.md")]
+mod own_ledger {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/sharded-maps.md")]
 mod sharded_maps {}
 

@@ -9,6 +9,7 @@ mod queues;
 mod report;
 mod sensors;
 mod sessions;
+mod titles;
 mod todo;
 
 use std::{
