@@ -80,6 +80,7 @@ impl GenesisFile {
             return Err("the balances add up to more than 2^256 - 1 wei: lower them".to_owned());
         }
         file.read_settings(top)?;
+        file.note_settings();
         Ok(file)
     }
 
@@ -106,6 +107,23 @@ impl GenesisFile {
             self.decisions.push(text.parse()?);
         }
         Ok(())
+    }
+
+    /// Notes the settings that may surprise the founder.
+    fn note_settings(&mut self) {
+        self.notes.extend(self.decisions.iter().filter_map(|decision| match decision {
+            Decision::Governor(Some(account)) => {
+                Some(format!("the file's governor, who may decide alone, is {account}"))
+            }
+            Decision::ContractSize(size @ 65_536..) => Some(format!(
+                "contracts may have {size} bytes, if --transaction-gas and --gas-limit allow it"
+            )),
+            _ => None,
+        }));
+        if self.block.is_some() {
+            let note = "if the exported chain goes on, this one needs another --chain-id";
+            self.notes.insert(note.to_owned());
+        }
     }
 
     /// Returns the state in a member's rows, if it has a block.
@@ -166,7 +184,7 @@ impl GenesisFile {
         self.alloc.values().any(|entry| !entry.balance.is_zero())
     }
 
-    /// Says what the file has that a chain doesn't take over.
+    /// Says what the file has that a chain doesn't take over, or that may surprise.
     pub fn notes(&self) -> impl Iterator<Item = &str> {
         self.notes.iter().map(String::as_str)
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aether_consensus::ReadRows;
 use alloy_primitives::{Address, B256, Bytes, U64, U256, hex, keccak256};
+use revm::precompile::Precompiles;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -36,6 +37,12 @@ pub(super) fn parse(object: &RawValue, notes: &mut BTreeSet<String>) -> Result<A
         let entry = entry(value, notes).map_err(|why| format!("account {name}: {why}"))?;
         if RESERVED.contains(&address) && !(entry.code.is_empty() && entry.storage.is_empty()) {
             notes.insert(format!("{address} gets this chain's own code and storage"));
+        }
+        if !entry.code.is_empty() && Precompiles::osaka().contains(&address) {
+            notes.insert(format!("{address} is a precompile, so its code never runs"));
+        }
+        if entry.code.is_empty() && entry.nonce.is_zero() && !entry.storage.is_empty() {
+            notes.insert("storage without code passes to a contract created there".to_owned());
         }
         if alloc.insert(address, entry).is_some() {
             return Err(format!("account {name} appears twice: keep one"));

@@ -2,7 +2,7 @@
 
 use aether_consensus::Options;
 use aether_evm::{
-    Chain, Rpc, U256,
+    Chain, Retention, Rpc, U256,
     proofs::{Fact, Subject},
 };
 use aether_light::LightClient;
@@ -72,7 +72,7 @@ async fn full_blocks_large_transactions_and_copies_at_two_nodes_all_land_once() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_starts_from_a_snapshot_has_all_receipts_and_past_state() {
     let nodes = nodes("late", 2).await;
-    let first = Member::start_on(&nodes[..1], "late", &config()).await.remove(0);
+    let first = Member::start_on(&nodes[..1], "late", &config().with_rules(1)).await.remove(0);
     let old = first.send(0, pay(0)).await;
     let large =
         |nonce| TxEip1559 { gas_limit: 1_500_000, ..call(nonce, address(8), &[0; 130_000]) };
@@ -80,7 +80,11 @@ async fn a_member_that_starts_from_a_snapshot_has_all_receipts_and_past_state() 
     let group = first.0.chain().group();
     until("a checkpoint", async || group.status().await.unwrap().checkpoint > 0).await;
 
-    let chain = Chain::open(&nodes[1], group.genesis(), Options::default()).await.unwrap();
+    // One that keeps all blocks would execute them. Under rules 1, even this one has them all.
+    let mut least = Retention::default();
+    least.blocks = Some(std::time::Duration::ZERO);
+    let chain =
+        Chain::open_keeping(&nodes[1], group.genesis(), Options::default(), least).await.unwrap();
     let late = Member(Rpc::new(chain.clone()));
     let last = first.0.chain().block_number();
     until("the latest block", async || chain.block_number() >= last).await;
