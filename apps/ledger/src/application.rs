@@ -74,6 +74,9 @@ pub trait Application: Send + 'static {
 
     /// Returns the version of the rules that introduced a call. Until then it is
     /// [unknown](crate::Refused::Unknown), as it is to earlier programs.
+    ///
+    /// Name every new call here. Refusing it in [`execute`](Self::execute) is not the same: its
+    /// work would count, so that programs could disagree on whether a block is full.
     fn introduced_in(&self, call: &Self::Call) -> u32 {
         let _ = call;
         1

@@ -1,7 +1,8 @@
 //! Checking and executing a transaction: its signatures, its nonce, its fee and its work.
 //!
 //! What a refused call leaves in a strict ledger doesn't depend on why it was refused, nor on its
-//! cost. So a program that can't decode a call has the same rows as a later one that refuses it.
+//! cost. So a program that can't decode a call has the same rows as a later one that refuses it,
+//! unless the block runs out of work. [`Application::introduced_in`] covers that case too.
 
 use std::cmp::Ordering;
 

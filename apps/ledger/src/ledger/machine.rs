@@ -102,6 +102,12 @@ impl<A: Application> StateMachine for Ledger<A> {
             for (key, value) in self.genesis_rows() {
                 state.put(key, value.clone());
             }
+            if self.wants_mark && !Self::in_force(state, 1).began_strict {
+                tracing::warn!(
+                    "the ledger began lenient, so refused calls are free until an upgrade to \
+                     `Application::STRICT_FROM`"
+                );
+            }
         }
         self.begin_block(state, block_info(context));
     }

@@ -59,6 +59,10 @@ fn rejected<E>(reason: impl Into<String>) -> Refused<E> {
     Refused::Vote { reason: reason.into() }
 }
 
+fn verify<E>(motion: &Hash, key: &PublicKey, signature: &Signature) -> Result<(), Refused<E>> {
+    key.verify(motion, signature).map_err(|_| rejected("it is forged or outdated: vote again"))
+}
+
 impl<A: Application> Ledger<A> {
     /// Casts a validator's vote for a version of the rules, on a ledger without a governor. `key`
     /// is its node's key. Returns whether a quorum has voted, so that the version is in force.
@@ -146,7 +150,8 @@ impl<A: Application> Ledger<A> {
         votes: &Votes,
         view: &View<'_>,
     ) -> Result<(), Refused<A::Error>> {
-        self.motion(view, view.height(), votes.rules).map(drop)
+        let motion = self.motion(view, view.height(), votes.rules)?;
+        votes.signatures.iter().try_for_each(|(key, signature)| verify(&motion, key, signature))
     }
 
     /// Schedules the version for the next block if `votes` alone are a quorum's, and tallies them.
@@ -163,9 +168,7 @@ impl<A: Application> Ledger<A> {
         let mut stake = 0;
         for (key, signature) in &votes.signatures {
             let Some(index) = validators.index(key) else { continue };
-            if key.verify(&motion, signature).is_err() {
-                return Err(rejected("a signature is invalid or outdated: vote again"));
-            }
+            verify::<A::Error>(&motion, key, signature)?;
             tally.insert(*key, (motion, *signature));
             stake += validators.stake(index);
         }
@@ -176,5 +179,22 @@ impl<A: Application> Ledger<A> {
         let row = upgrades::schedule_confirmed(state, Self::in_force(state, height).rules, next);
         state.put(upgrades::RULES, row);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_votes_decode() {
+        let vote = |byte| (PublicKey::from_bytes([byte; 32]), Signature::from_bytes([byte; 64]));
+        let call = Votes { rules: 3, signatures: [vote(1), vote(2)].into() }.transaction().call;
+        assert!(call.starts_with(b"\xffrules\0\0\0\x03\x01"));
+        for len in 0..=call.len() {
+            let again =
+                Votes::of(&envelope(call[..len].to_vec())).map(|votes| votes.transaction().call);
+            assert_eq!(again.as_deref(), [106, 202].contains(&len).then_some(&call[..len]));
+        }
     }
 }
