@@ -24,7 +24,7 @@ impl Client {
 
     /// Founds an EVM chain from a genesis file.
     pub async fn import_chain(&self, import: &ChainImport) -> Result<Group, ClientError> {
-        let request = self.http.post(self.path(["v1", "chain-imports"])?);
+        let request = self.http.post(self.path(["v1", "imports", "chains"])?);
         self.json(request.json(import).timeout(STATE_TIMEOUT)).await
     }
 

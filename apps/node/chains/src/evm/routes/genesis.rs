@@ -34,7 +34,7 @@ async fn blocking<T: Send + 'static>(
 
 /// Founds a chain from a genesis file of geth or Besu. It gets its block 0 once the validators have
 /// joined, and this node has sent them the accounts.
-#[utoipa::path(post, path = "/v1/chain-imports", operation_id = "importChain",
+#[utoipa::path(post, path = "/v1/imports/chains", operation_id = "importChain",
     request_body = ChainImport,
     responses(
         (status = 201, body = Group),
