@@ -6,6 +6,8 @@ mod attachments;
 mod backup;
 mod blobs;
 #[cfg(feature = "evm")]
+mod chain_files;
+#[cfg(feature = "evm")]
 mod chain_urls;
 mod closed;
 mod cluster;
