@@ -12,7 +12,7 @@ use crate::decision::{Decision, Parts};
 pub const MULTICALL3: Address = address!("0xcA11bde05977b3631167028862bE2a173976CA11");
 
 /// The address of the contract that has the chain's settings, and takes the governor's decisions.
-pub const GOVERNANCE: Address = address!("0x000000000000000000000000000000000000aE00");
+pub const GOVERNANCE: Address = address!("0x000000000000000000000000000000000000AE00");
 
 /// The slots of the governance contract.
 pub(crate) const GOVERNOR_SLOT: U256 = U256::ZERO;
