@@ -19,6 +19,7 @@ pub(super) async fn vote(common: &Common, vote: &Vote) -> anyhow::Result<()> {
     let decisions = vote.decisions();
     let mut request = ChainVote::new(decisions.iter().map(Decision::to_string).collect());
     request.withdraw = vote.withdraw;
+    request.force = vote.force;
     let call = vote.args.call(false);
     let voted = node.explain(node.client.vote_in_chain(chain, &request, call).await)?;
     if !vote.withdraw {
