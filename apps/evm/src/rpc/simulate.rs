@@ -5,11 +5,11 @@
 mod observer;
 mod plan;
 
-use alloy_consensus::Header;
+use alloy_consensus::{Header, Transaction as _};
 use alloy_eips::eip2718::Encodable2718 as _;
 use alloy_primitives::{B256, Bytes, Log, Signature, U256, keccak256, logs_bloom};
 use alloy_rpc_types_eth::{
-    BlockOverrides, TransactionRequest,
+    BlockOverrides, BlockTransactions, TransactionRequest,
     simulate::{SimCallResult, SimulateError, SimulatePayload, SimulatedBlock},
 };
 use alloy_trie::root::ordered_trie_root_encoded;
@@ -203,7 +203,16 @@ impl Simulation<'_> {
         header.logs_bloom = logs_bloom(executed.iter().flat_map(|one| &one.logs));
         self.parent = SealedHeader::new(header);
         let is_full = self.options.return_full_transactions;
-        let inner = blocks::block_of(self.reading, self.parent.clone(), &executed, is_full);
+        let mut inner = blocks::block_of(self.reading, self.parent.clone(), &executed, is_full);
+        // In a real block a base fee of zero means free gas, but here tips were paid.
+        if let BlockTransactions::Full(all) = &mut inner.transactions
+            && !self.settings.is_free()
+        {
+            for one in all {
+                one.effective_gas_price =
+                    Some(one.inner.effective_gas_price(self.parent.base_fee_per_gas));
+            }
+        }
         let mut first_log = 0;
         let located = (0..).zip(executed).zip(results).map(|((index, one), (result, logs))| {
             let logs = blocks::logs_of(&self.parent, index, &Executed { first_log, logs, ..one });
