@@ -74,7 +74,8 @@ impl Submitted {
         let hash = pending.hash();
         let mut is_due = !mempool.is_paused();
         if pending.is_behind_gap {
-            batch.shared.clone().await?;
+            // A failure matters only if the transaction is still undecided at the end.
+            let _ = batch.shared.clone().await;
             is_due &= !mempool.queue().is_behind_gap(&hash);
         }
         if is_due || patience.is_some() {
@@ -88,9 +89,9 @@ impl Submitted {
                 return pending.fate(outcome).await.map(Some);
             }
         }
-        batch.shared.clone().await?;
+        let shared = batch.shared.clone().await;
         if mempool.queue().get(&hash).is_some() {
-            return Ok(None);
+            return shared.map(|()| None);
         }
         let outcome = timeout(VERDICT_WAIT, pending.outcome()).await.ok().flatten();
         pending.fate(outcome).await.map(Some)
@@ -154,9 +155,14 @@ impl Rpc {
     pub(super) async fn confirm(&self, submitted: Result<Submitted, Error>) -> Answer {
         let mut submitted = submitted?;
         let mempool = &self.chain.mempool;
-        let fate = submitted.decide(mempool).await.map_err(ChainError::from)?;
+        let fate = submitted.decide(mempool).await;
         let Submitted { pending, batch, patience } = submitted;
         let hash = pending.hash();
+        let fate = fate.map_err(|error| {
+            Error::unavailable(format!(
+                "transaction {hash} may still be executed, so send the same one again: {error}"
+            ))
+        })?;
         if let Some(until) = mempool.holds.until(&pending.sender).filter(|_| self.holds_answers) {
             let until = until.min(batch.start + HOLD);
             if until > now() {
