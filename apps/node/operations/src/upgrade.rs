@@ -6,7 +6,7 @@ pub mod releases;
 
 use std::{fs, io, path::Path};
 
-use aether_node_chains::groups::recovered;
+use aether_node_chains::groups::marks::{self, NEW_RULES, RECOVERED};
 use aether_node_frame::{
     settings::Sources,
     terminal::{Common, Output, output},
@@ -71,11 +71,19 @@ fn check(settings: &Sources, to: Option<&str>) -> anyhow::Result<Report> {
     let mut obstacles: Vec<_> = unknown
         .map(|one| format!("that release can't run the {} {}", one.kind, one.name))
         .collect();
-    if !release.follows_recoveries {
-        let groups = recovered::list(data)
-            .with_context(|| format!("can't read the recovered groups in {}", data.display()))?;
-        let why = |title| format!("the {title} was recovered, and that release can't continue it");
-        obstacles.extend(groups.into_iter().map(why));
+    for (is_known, mark, why) in [
+        (
+            release.follows_recoveries,
+            RECOVERED,
+            "was recovered, and that release can't continue it",
+        ),
+        (release.has_new_rules, NEW_RULES, "has newer rules than that release"),
+    ] {
+        if !is_known {
+            let groups = marks::list(data, mark)
+                .with_context(|| format!("can't read the marks of groups in {}", data.display()))?;
+            obstacles.extend(groups.iter().map(|title| format!("the {title} {why}")));
+        }
     }
     if !obstacles.is_empty() {
         return Ok(Report::closed(release, obstacles));

@@ -9,6 +9,8 @@ mod blobs;
 mod chain_files;
 #[cfg(feature = "evm")]
 mod chain_urls;
+#[cfg(feature = "evm")]
+mod chain_votes;
 mod closed;
 mod cluster;
 mod diagnostics;

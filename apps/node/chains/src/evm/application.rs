@@ -67,4 +67,9 @@ impl ElectiveMember for ChainMember {
     fn group(&self) -> &Group<Machine> {
         self.0.chain().group()
     }
+
+    fn are_rules_new(&self) -> Option<bool> {
+        let chain = self.0.chain();
+        Some(chain.config().rules >= 2 || chain.settings()?.rules >= 2)
+    }
 }

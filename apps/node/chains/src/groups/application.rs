@@ -72,6 +72,9 @@ pub trait Member: Any + Send + Sync {
     /// Returns the state of the validator election in `epoch`, which is the current epoch.
     fn election(&self, epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>>;
 
+    /// Whether the group has [new rules](super::marks::NEW_RULES), if this member can tell.
+    fn has_new_rules(&self) -> BoxFuture<'_, Option<bool>>;
+
     /// Returns the group's ways back.
     fn recovery(&self) -> &dyn Recoverable;
 
@@ -95,6 +98,11 @@ pub(crate) trait ElectiveMember: Any + Send + Sync {
     type Refused: Display + Send;
 
     fn group(&self) -> &Group<Self::Machine>;
+
+    /// Answers [`Member::has_new_rules`].
+    fn are_rules_new(&self) -> Option<bool> {
+        None
+    }
 }
 
 impl<M: ElectiveMember> Member for M {
@@ -136,6 +144,10 @@ impl<M: ElectiveMember> Member for M {
 
     fn election(&self, _epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>> {
         self.group().election().boxed()
+    }
+
+    fn has_new_rules(&self) -> BoxFuture<'_, Option<bool>> {
+        std::future::ready(self.are_rules_new()).boxed()
     }
 
     fn recovery(&self) -> &dyn Recoverable {

@@ -25,7 +25,7 @@ use super::{
     Application, GROUP,
     entry::{GroupEntry, State},
     error::GroupsError,
-    recovered,
+    marks::{self, NEW_RULES, RECOVERED},
 };
 
 /// The interval between rounds of background work.
@@ -82,7 +82,7 @@ impl Groups {
     }
 
     /// Runs the background work of all groups until shutdown: opening those that start, restoring
-    /// initial state, and consenting to become a validator.
+    /// initial state, marking new rules, and consenting to become a validator.
     pub(super) async fn run(self, stopping: impl Future<Output = ()>) {
         let opening = async {
             let mut memberships = self.0.memberships.clone();
@@ -102,8 +102,15 @@ impl Groups {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
+        let marking = async {
+            loop {
+                self.mark_rules().await;
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
         tokio::select! {
             () = opening => {}
+            () = marking => {}
             () = restoring => {}
             () = consenting => {}
             () = stopping => {}
@@ -190,7 +197,9 @@ impl Groups {
         if let Ok(member) = entry.member() {
             member.shutdown().await;
         }
-        recovered::set(&self.0.data, entry.id(), None).await;
+        for mark in [RECOVERED, NEW_RULES] {
+            marks::set(&self.0.data, mark, entry.id(), None).await;
+        }
         self.unpin_unused().await;
         Ok(())
     }
@@ -254,6 +263,20 @@ impl Groups {
     /// Returns the application that the `application` field of a genesis identifies.
     fn application(&self, bytes: &[u8]) -> Option<Arc<dyn Application>> {
         self.0.applications.iter().find(|application| application.recognizes(bytes)).cloned()
+    }
+
+    /// Marks the groups whose rules earlier releases lack.
+    async fn mark_rules(&self) {
+        for entry in self.list().await {
+            let Ok(member) = entry.member() else { continue };
+            let Some(is_new) = member.has_new_rules().await else { continue };
+            let title = is_new.then(|| format!("{} {}", entry.kind().id.as_str(), entry.name()));
+            // Under the lock, so that a group which is being left isn't marked again.
+            let states = self.states().await;
+            if states.contains_key(&entry.record.key()) {
+                marks::set(&self.0.data, NEW_RULES, entry.id(), title).await;
+            }
+        }
     }
 
     /// Advances the validator elections of all open groups.
@@ -330,7 +353,7 @@ impl Groups {
         {
             let is_recovered = !ticket.checkpoint().recoveries().is_empty();
             let title = is_recovered.then(|| format!("{} {}", kind.id.as_str(), genesis.name));
-            recovered::set(&self.0.data, *id.as_hash(), title).await;
+            marks::set(&self.0.data, RECOVERED, *id.as_hash(), title).await;
         }
         State::Open { application, member, node }
     }

@@ -127,6 +127,10 @@ impl Member for LedgerMember {
         self.group().query_local(move |ledger, view| ledger.election(view, epoch)).boxed()
     }
 
+    fn has_new_rules(&self) -> BoxFuture<'_, Option<bool>> {
+        self.group().query_local(|ledger, view| ledger.is_strict(view)).map(Result::ok).boxed()
+    }
+
     fn recovery(&self) -> &dyn Recoverable {
         self.group()
     }

@@ -25,6 +25,8 @@ pub struct Release {
     pub(super) lacks_kinds: &'static [&'static str],
     /// Whether it continues a group, ledger or chain that was recovered.
     pub(super) follows_recoveries: bool,
+    /// Whether it has strict ledgers, and version 2 of a chain's rules.
+    pub(super) has_new_rules: bool,
     /// The sections, keys and endings of keys that keep it from starting.
     lacks_settings: &'static [&'static str],
     /// What it can't take over, and what a check can't see in the folder.
@@ -33,6 +35,12 @@ pub struct Release {
 
 const RECOVERIES: &str = "recovering a group, ledger or chain, and going back while a member has \
     halted or waits to be admitted: that release knows of none of these";
+
+const RULES: &str = "founding or joining a ledger or chain with this release's rules, importing a \
+    genesis file, and upgrading rules: that release can't run the result";
+
+const MEMPOOLS: &str = "going back while transactions wait for a block: that release doesn't read \
+    the stored ones";
 
 const SPACES: &str = "attachments, deleting or migrating documents, and expelling members of \
     spaces: that release has no attachments, shows deleted documents, and may hide later edits";
@@ -44,6 +52,7 @@ pub const RELEASES: &[Release] = &[
         formats: Formats { store: 1, blobs: 1 },
         lacks_kinds: &[],
         follows_recoveries: false,
+        has_new_rules: false,
         lacks_settings: &[],
         avoid: &[],
     },
@@ -52,6 +61,7 @@ pub const RELEASES: &[Release] = &[
         formats: Formats { store: 2, blobs: 1 },
         lacks_kinds: &["chain"],
         follows_recoveries: false,
+        has_new_rules: false,
         lacks_settings: &[
             "apps",
             "attachments",
@@ -70,6 +80,8 @@ pub const RELEASES: &[Release] = &[
             "restoring or recovering a store or sharded map: that release lacks a command that \
              this puts in their logs",
             RECOVERIES,
+            RULES,
+            MEMPOOLS,
             SPACES,
             "EVM chains and apps: that release doesn't run them",
             "jobs and pipelines: that release doesn't run them, and lets clients change their \
@@ -84,9 +96,19 @@ pub const RELEASES: &[Release] = &[
         formats: Formats { store: 2, blobs: 1 },
         lacks_kinds: &[],
         follows_recoveries: false,
-        lacks_settings: &["attachments", "cluster.first_secret", "cluster.first_secret_file"],
+        has_new_rules: false,
+        lacks_settings: &[
+            "attachments",
+            "cluster.first_secret",
+            "cluster.first_secret_file",
+            "evm.keep_blocks",
+            "evm.keep_state",
+            "evm.stale_reads",
+        ],
         avoid: &[
             RECOVERIES,
+            RULES,
+            MEMPOOLS,
             SPACES,
             "going back while new rules wait for a quorum: that release doesn't wait",
         ],

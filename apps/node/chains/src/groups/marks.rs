@@ -1,16 +1,23 @@
-//! Which of the node's groups have a recovery in their history, for `aether upgrade check`, which
-//! can't open the store of a running node. Each has a file in `recovered/`, named by its id.
+//! What earlier releases can't continue, for `aether upgrade check`, which can't open the store of
+//! a running node. A marked group has a file in the mark's folder, named by its id.
 
 use std::{fs, io, path::Path};
 
 use aether_core::Hash;
 use aether_store::files::{self, Readers};
 
-const FOLDER: &str = "recovered";
+/// The name of a folder.
+#[derive(Clone, Copy)]
+pub struct Mark(&'static str);
 
-/// Returns the kind and name of each recovered group, such as `ledger coins`.
-pub fn list(data: &Path) -> io::Result<Vec<String>> {
-    let entries = match fs::read_dir(data.join(FOLDER)) {
+/// The group has a recovery in its history.
+pub const RECOVERED: Mark = Mark("recovered");
+/// The group is a strict ledger, or a chain of rules version 2.
+pub const NEW_RULES: Mark = Mark("new-rules");
+
+/// Returns the kind and name of each marked group, such as `ledger coins`.
+pub fn list(data: &Path, Mark(folder): Mark) -> io::Result<Vec<String>> {
+    let entries = match fs::read_dir(data.join(folder)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
@@ -28,8 +35,8 @@ pub fn list(data: &Path) -> io::Result<Vec<String>> {
 
 /// Lists a group under `title`, or takes it off the list. The group works without its file, so a
 /// failure is only logged.
-pub(super) async fn set(data: &Path, group: Hash, title: Option<String>) {
-    let path = data.join(FOLDER).join(group.to_string());
+pub(super) async fn set(data: &Path, Mark(folder): Mark, group: Hash, title: Option<String>) {
+    let path = data.join(folder).join(group.to_string());
     let update = move || match title {
         Some(title) if !path.exists() => {
             fs::create_dir_all(files::parent(&path))?;
@@ -40,7 +47,7 @@ pub(super) async fn set(data: &Path, group: Hash, title: Option<String>) {
     };
     if let Ok(Err(error)) = tokio::task::spawn_blocking(update).await {
         tracing::warn!(
-            "failed to update {FOLDER}/{group}: {error}; `aether upgrade check` may be wrong about \
+            "failed to update {folder}/{group}: {error}; `aether upgrade check` may be wrong about \
              this group until the node restarts"
         );
     }

@@ -1,0 +1,33 @@
+//! `aether evm vote`.
+
+use crate::support::{Node, failure, output, stderr, stdout, until};
+
+const ACCOUNT: &str = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn votes_change_a_chain_and_new_rules_close_the_way_back() {
+    let node = Node::start("chain-votes", &[]).await;
+    let run = |line: &str| output(&mut node.aether(&line.split(' ').collect::<Vec<_>>()));
+    let done = |line: &str| {
+        let ended = run(line);
+        assert!(ended.status.success(), "{line}: {}", stderr(&ended));
+        stdout(&ended)
+    };
+    done("evm init shop --validators 1 --gas-price 0 --rules 1");
+    until("the genesis block", || async {
+        node.client.chain("shop").await.is_ok_and(|chain| chain.block.is_some())
+    })
+    .await;
+    let close = format!("evm vote shop --deadline 60s --senders listed --allow-sender {ACCOUNT}");
+    assert!(failure(&run(&close), 1).contains("first vote for rules=2"));
+    assert!(done("upgrade check").contains("yes, to release"));
+
+    assert_eq!(done("evm vote shop --deadline 60s --rules 2"), "passed\n");
+    assert_eq!(done(&close), "passed\n");
+    assert_eq!(done(&close), "already in force\n");
+    assert!(done("evm show shop").contains(ACCOUNT));
+    until("the mark", || async { done("upgrade check").contains("chain shop has newer rules") })
+        .await;
+    done("evm leave shop --force");
+    assert!(done("upgrade check").contains("yes, to release"));
+}
