@@ -28,8 +28,8 @@
 #             and ten million messages that wait
 #   jobs      jobs over 1 GB and pipelines at full rate, beside sort and DuckDB, while nodes are killed;
 #             5,000 seeds of their simulations; 1,000 jobs with two wrong workers; and their benchmarks
-#   evm       Ethereum's tools under faults, 10,000 transactions beside anvil, hostile blocks, ten
-#             million transactions, and the program without the chain
+#   evm       Ethereum's tools under faults and through a balancer, 10,000 transactions beside anvil,
+#             hostile blocks, a large genesis, ten million transactions, and the program without the chain
 #   web       10,000 histories through three edges; real web applications, bare and behind edges;
 #             edges that restart in turn under load
 #   tour      all of the tour, with 5, 25 and 50 nodes

@@ -96,6 +96,8 @@ part_evm() {
     full balanced apps/evm/tests/judges/run.sh --balanced
     check blocks AETHER_SEEDS="$(size 1000 30)" ${short:+PROPTEST_RNG_SEED=1} \
         tests --workspace --test it -- no_proposal
+    check genesis AETHER_ACCOUNTS="$(size 100000 2000)" \
+        tests --profile "$(size soak test)" -p aether-evm --test it -- genesis::
     brief calls lab --stages evm
     full without cargo clippy --locked -p aether-node -p aether-lab -p aether-bench \
         --no-default-features -- -D warnings
