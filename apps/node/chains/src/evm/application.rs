@@ -68,6 +68,11 @@ impl ElectiveMember for ChainMember {
         self.0.chain().group()
     }
 
+    fn lacks_initial_state(&self) -> bool {
+        let chain = self.0.chain();
+        chain.config().import.is_some() && chain.block_number().is_none()
+    }
+
     fn are_rules_new(&self) -> Option<bool> {
         let chain = self.0.chain();
         Some(chain.config().rules >= 2 || chain.settings()?.rules >= 2)

@@ -75,6 +75,11 @@ pub trait Member: Any + Send + Sync {
     /// Whether the group has [new rules](super::marks::NEW_RULES), if this member can tell.
     fn has_new_rules(&self) -> BoxFuture<'_, Option<bool>>;
 
+    /// Whether the group runs, but still waits for its initial state.
+    fn is_importing(&self) -> bool {
+        false
+    }
+
     /// Returns the group's ways back.
     fn recovery(&self) -> &dyn Recoverable;
 
@@ -98,6 +103,11 @@ pub(crate) trait ElectiveMember: Any + Send + Sync {
     type Refused: Display + Send;
 
     fn group(&self) -> &Group<Self::Machine>;
+
+    /// Answers [`Member::is_importing`].
+    fn lacks_initial_state(&self) -> bool {
+        false
+    }
 
     /// Answers [`Member::has_new_rules`].
     fn are_rules_new(&self) -> Option<bool> {
@@ -148,6 +158,10 @@ impl<M: ElectiveMember> Member for M {
 
     fn has_new_rules(&self) -> BoxFuture<'_, Option<bool>> {
         std::future::ready(self.are_rules_new()).boxed()
+    }
+
+    fn is_importing(&self) -> bool {
+        self.lacks_initial_state()
     }
 
     fn recovery(&self) -> &dyn Recoverable {

@@ -39,6 +39,12 @@ impl Replicated for GroupEntry {
     fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, ReplicaHealth> {
         async move {
             let report = match self.health().await {
+                Some(health) if health.is_available() && self.is_importing() => {
+                    let verdict =
+                        Verdict::new(ReplicaCondition::Founding, "importing its genesis file");
+                    let advice = "keep the founder's node running until block 0 exists".to_owned();
+                    ReplicaHealth { may_stop: true, ..subject.report(verdict.advise(advice)) }
+                }
                 Some(health) => describe(subject, &health, self.split(subject)),
                 None => ReplicaHealth { may_stop: true, ..subject.report(self.closed(subject)) },
             };
@@ -49,6 +55,10 @@ impl Replicated for GroupEntry {
 }
 
 impl GroupEntry {
+    fn is_importing(&self) -> bool {
+        self.member().is_ok_and(|member| member.is_importing())
+    }
+
     async fn condition(&self) -> ReplicaCondition {
         let health = self.health().await;
         health.as_ref().map_or_else(|| self.closed_condition(), conditions::condition)
