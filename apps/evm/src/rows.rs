@@ -19,6 +19,7 @@
 //! | `H` | the [`Head`] | |
 //! | `v` | the election of validators | |
 //! | `d`, key of a validator | the number of its last vote on decisions, and its open votes | |
+//! | `J` | the number of the last block that carried out a decision | |
 //! | `u` | the newest rules that a quorum was stated to have; no row for 1 | |
 //! | `I` | the hash of the next part of an import; zero after the last | |
 //! | `W` | the oldest agreed header after block 0, and the first block of rules 2 | |
@@ -52,6 +53,7 @@ pub(crate) const EDITS: &[u8] = b"E";
 pub(crate) const CUTS: &[u8] = b"F";
 pub(crate) const HEAD: &[u8] = b"H";
 pub(crate) const ELECTION: &[u8] = b"v";
+pub(crate) const DECIDED: &[u8] = b"J";
 pub(crate) const QUORUM_RULES: &[u8] = b"u";
 pub(crate) const TRANSACTIONS: &[u8] = b"t";
 

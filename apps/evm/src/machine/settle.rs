@@ -25,6 +25,7 @@ impl OpenBlock {
         if self.decisions.is_empty() {
             return;
         }
+        state.put(rows::DECIDED, alloy_rlp::encode(self.number()));
         if settings.rules < 2 || self.number() == 0 {
             self.replace_contract(vm, state);
         }

@@ -30,7 +30,13 @@ const TICK: Duration = Duration::from_millis(500);
 impl Mempool {
     /// Works until the future is dropped.
     pub(crate) async fn run(&self, sharing: SharingTask) {
-        tokio::join!(sharing.run(self), self.send_waves(), self.follow_heads(), self.tick());
+        tokio::join!(
+            sharing.run(self),
+            self.send_waves(),
+            self.follow_heads(),
+            self.follow_decisions(),
+            self.tick()
+        );
     }
 
     async fn send_waves(&self) {
@@ -155,6 +161,24 @@ impl Mempool {
                 if let Err(Refusal::InsufficientFunds { .. } | Refusal::Invalid(_)) = checked {
                     self.remove(&first.hash);
                 }
+            }
+        }
+    }
+
+    /// Drops what a decision has made invalid. Behind a gap, nothing else would check it again.
+    async fn follow_decisions(&self) {
+        let mut heads = self.publisher.watch();
+        // Every transaction was checked against the decisions of block 0.
+        let mut sifted = 0;
+        while heads.changed().await.is_ok() {
+            let Some(snapshot) = self.publisher.latest() else { continue };
+            let decided = snapshot.read(|rows| rows::read::<u64>(rows, rows::DECIDED)).await;
+            let Some(decided) = decided.ok().flatten().filter(|block| *block != sifted) else {
+                continue;
+            };
+            let all: Vec<_> = self.queue().content().into_iter().map(|(one, _)| one).collect();
+            if self.sift(&all).await.is_ok() {
+                sifted = decided;
             }
         }
     }

@@ -4,7 +4,7 @@ use aether_evm::{Decision, Right, Voted};
 use alloy_consensus::TxEip1559;
 use serde_json::json;
 
-use crate::support::{Member, address, call, config, deploy, nodes, pay, sign};
+use crate::support::{GWEI, Member, address, call, config, deploy, nodes, pay, sign, soon};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn validators_upgrade_and_close_a_chain_that_has_no_governor() {
@@ -84,4 +84,29 @@ async fn old_blocks_keep_their_settings() {
             assert_eq!(answer.get("result").is_some(), deploys, "{answer}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decision_drops_the_waiting_transactions_that_it_makes_invalid() {
+    let mut config = config();
+    config.decisions = (0..2).map(|key| Decision::Allow(Right::Send, address(key), true)).collect();
+    let nodes = nodes("outdated", 1).await;
+    let member = Member::start_on(&nodes, "outdated", &config).await.remove(0);
+    let chain = member.0.chain();
+    let offer = |nonce| TxEip1559 { max_fee_per_gas: 2 * GWEI, ..pay(nonce) };
+    let kept = chain.submit(vec![sign(0, offer(9))]).await.unwrap().remove(0).unwrap().hash();
+    // Those of one key have the same nonce, so each also shows that its place has become free.
+    for (key, transaction, decision) in [
+        (1, TxEip1559 { gas_limit: 5_000_000, ..offer(1) }, Decision::GasLimit(3_000_000)),
+        (1, TxEip1559 { gas_limit: 3_000_000, ..offer(1) }, Decision::TransactionGas(1_000_000)),
+        (1, deploy(1, &[]), Decision::Restrict(Right::Deploy, true)),
+        (1, pay(1), Decision::GasPrice(2_000_000_000)),
+        (2, offer(1), Decision::Restrict(Right::Send, true)),
+        (1, offer(1), Decision::Allow(Right::Send, address(1), false)),
+    ] {
+        let pending = chain.submit(vec![sign(key, transaction)]).await.unwrap().remove(0).unwrap();
+        chain.vote(nodes[0].secret_key(), &[decision]).await.unwrap();
+        assert_eq!(soon(&decision.to_string(), pending.wait()).await, None);
+    }
+    assert!(member.ask("eth_getTransactionByHash", json!([kept])).await.is_object());
 }
