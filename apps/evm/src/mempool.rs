@@ -165,7 +165,7 @@ impl Mempool {
         let turn = Arc::clone(&self.checks).acquire_owned().await;
         let checked = snapshot.read(move |rows| {
             let _turn = turn;
-            transactions.iter().map(|raw| vm.admit(rows, raw.clone())).collect()
+            vm.admit_all(rows, &transactions)
         });
         checked.await
     }

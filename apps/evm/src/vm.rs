@@ -7,7 +7,7 @@ use std::{fmt, sync::Arc};
 
 use aether_consensus::ReadRows;
 use alloy_consensus::{Header, Transaction as _, TxEnvelope};
-use alloy_primitives::{B256, Bytes, U256, keccak256};
+use alloy_primitives::{Address, B256, Bytes, U256, keccak256, map::AddressMap};
 use quick_cache::sync::Cache;
 use revm::{
     bytecode::Bytecode,
@@ -134,6 +134,36 @@ impl Vm {
         rows: &dyn ReadRows,
         raw: Bytes,
     ) -> Result<(Arc<Transaction>, u64), Refusal> {
+        let state = self.state(rows);
+        self.admit_with(
+            &self.env(self.settings(rows)),
+            &state,
+            |sender| state.account(&sender),
+            raw,
+        )
+    }
+
+    /// Like [`admit`](Self::admit) for each, but reads the settings and each account only once.
+    pub(crate) fn admit_all(
+        &self,
+        rows: &dyn ReadRows,
+        all: &[Bytes],
+    ) -> Vec<Result<(Arc<Transaction>, u64), Refusal>> {
+        let state = self.state(rows);
+        let env = self.env(self.settings(rows));
+        let mut accounts = AddressMap::default();
+        let mut account =
+            |sender: Address| *accounts.entry(sender).or_insert_with(|| state.account(&sender));
+        all.iter().map(|raw| self.admit_with(&env, &state, &mut account, raw.clone())).collect()
+    }
+
+    fn admit_with(
+        &self,
+        env: &Env,
+        state: Database<'_>,
+        account: impl FnOnce(Address) -> Account,
+        raw: Bytes,
+    ) -> Result<(Arc<Transaction>, u64), Refusal> {
         let transaction = self.transactions.open(raw)?;
         let want = self.config.chain_id;
         if let Some(have) = transaction.envelope.chain_id().filter(|id| *id != want) {
@@ -141,12 +171,10 @@ impl Vm {
                 "invalid sender: invalid chain id for signer: have {have} want {want}"
             )));
         }
-        let state = self.state(rows);
-        let settings = self.settings(rows);
-        self.env(settings).validate(&state, transaction.env())?;
-        let Account { nonce: next, balance, .. } = state.account(&transaction.sender);
+        env.validate(state, transaction.env())?;
+        let Account { nonce: next, balance, .. } = account(transaction.sender);
         let nonce = transaction.envelope.nonce();
-        let cost = settings.cost(&transaction);
+        let cost = env.settings.cost(&transaction);
         if nonce < next {
             return Err(Refusal::NonceTooLow { next, nonce });
         }
