@@ -16,8 +16,8 @@
 //! **Exit status.** A [goal](report::GOALS) that is measured but not met is shown as such, with
 //! status 0. The status is 1 if a run of Aether fails, gives a wrong result or loses a write, if
 //! memory exceeds its bound in `soak`, `backlog` or `evm-growth`, or if a goal has no row, as when
-//! its peer isn't installed. Only iroh-docs may be missing. `--smoke` asks for no rows, and so
-//! needs no peers.
+//! its peer isn't installed. Only iroh-docs and anvil may be missing. `--smoke` asks for no rows,
+//! and so needs no peers.
 //!
 //! In reading order:
 //!

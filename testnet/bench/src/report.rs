@@ -57,6 +57,9 @@ const fn at_most(id: &'static str, bound: f64) -> Goal {
     Goal { id, bound: Bound::AtMost(bound) }
 }
 
+/// The one goal that is judged only if its peer is installed.
+const BESIDE_ANVIL: &str = "evm/transfers-beside-anvil";
+
 /// All goals. A complete run of a workload reports a result row for each of its goals.
 ///
 /// Those marked as floors are ratios that were measured, and are there to show a regression. They
@@ -113,6 +116,9 @@ pub const GOALS: &[Goal] = &[
     at_least("evm/transfers-beside-unavoidable", 0.58), // floor
     at_least("evm/token-transfers", 1.0),
     at_least("evm/token-transfers-beside-unavoidable", 0.54), // floor
+    at_least(BESIDE_ANVIL, 1.0),
+    at_least("evm/generous-gas-limits", 0.8),
+    at_least("evm/through-a-follower", 0.8),
     at_most("evm/receipt", 1.0),
     at_least("kv/puts-by-256", 1.49),         // floor
     at_most("kv/cpu-per-put", 0.64),          // floor
@@ -300,7 +306,7 @@ impl Report {
         let mut missing = Vec::new();
         for goal in GOALS.iter().filter(|goal| !judged.contains(goal.id)) {
             let Some((work, metric)) = goal.id.split_once('/') else { continue };
-            if works.contains(&work) {
+            if works.contains(&work) && goal.id != BESIDE_ANVIL {
                 let mut row =
                     Row::new(work, "aether", metric, "", None).under("no row: not measured");
                 row.goal = Some(goal.id.to_owned());
@@ -482,6 +488,11 @@ mod tests {
     #[test]
     fn goals_of_works_that_did_not_run_are_not_asked_for() {
         assert!(Report::default().complete(&["another"]).is_empty());
+    }
+
+    #[test]
+    fn anvil_may_be_missing() {
+        assert!(!Report::default().complete(&["evm"]).contains(&BESIDE_ANVIL));
     }
 
     #[test]
