@@ -303,7 +303,7 @@ impl Rpc {
             "web3_sha3" => answer(alloy_primitives::keccak256(params.bytes(0)?)),
             "ots_getApiLevel" => answer(otterscan::API_LEVEL),
             "eth_accounts" => answer([(); 0]),
-            "eth_syncing" => self.syncing().await,
+            "eth_syncing" => self.syncing(message).await,
             "eth_blockNumber" => answer(U64::from(self.chain.snapshot().await?.head.number)),
             "eth_gasPrice" => answer(U64::from(self.chain.snapshot().await?.settings.gas_price)),
             "eth_maxPriorityFeePerGas" => answer(U64::ZERO),
@@ -330,7 +330,7 @@ impl Rpc {
     }
 
     /// `eth_syncing`, which is false only while the group serves through this member.
-    async fn syncing(&self) -> Answer {
+    async fn syncing(&self, message: &Message<'_>) -> Answer {
         let health = self.chain.group().health_by_links().await.map_err(ChainError::from)?;
         let lacking = match health.condition {
             Condition::Halted(halt) => return Err(Error::failed(SubmitError::Halted { halt })),
@@ -341,10 +341,12 @@ impl Rpc {
             Condition::CatchingUp(blocks) => blocks,
             _ => 1,
         };
-        let current = match self.chain.block_number() {
-            Some(_) if health.is_available() => return answer(false),
-            current => current.unwrap_or(0),
-        };
+        // Links that are too slow look sound until a barrier has tried them.
+        let seems_current = health.is_available() && self.chain.block_number().is_some();
+        if seems_current && matches!(self.catch_up_for(message).await, Ok(true)) {
+            return answer(false);
+        }
+        let current = self.chain.block_number().unwrap_or(0);
         answer(json!({
             "startingBlock": U64::ZERO,
             "currentBlock": U64::from(current),

@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use aether_consensus::sharing::proto::{Bookmark, MAX_BOOKMARKS};
+use aether_consensus::{
+    Freshness,
+    sharing::proto::{Bookmark, MAX_BOOKMARKS},
+};
 use alloy_primitives::U128;
 
 use super::{
@@ -81,7 +84,9 @@ impl Rpc {
         sharing.bookmarks(|all, now| all.ask(now, &secret(id)));
         self.exchange_filters(message).await?;
         let Some(bookmark) = sharing.bookmarks(|all, now| all.get(now, &secret(id))) else {
-            return Ok(None);
+            // A client that hears "not found" starts anew, and misses the events in between.
+            let is_sure = self.catch_up_for(message).await?;
+            return if is_sure { Ok(None) } else { Err(Error::unavailable(Freshness::CutOff)) };
         };
         let interest = serde_json::from_slice(bookmark.data()).map_err(|_| not_found())?;
         if let Interest::Logs(filter) = &interest {

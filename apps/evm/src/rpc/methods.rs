@@ -17,7 +17,8 @@ pub(super) enum When {
     ForRange,
     /// As `ForBlock(1)`, but as `Itself` for `pending`.
     ForNonce,
-    /// After it has looked into the mempools, which a transaction leaves when it enters a block.
+    /// After it has looked at the member's health, or into the mempools, which a transaction
+    /// leaves when it enters a block.
     Itself,
 }
 
@@ -49,12 +50,12 @@ const METHODS: &[Method] = &[
     other("web3_sha3", Never),
     other("ots_getApiLevel", Never),
     other("eth_accounts", Never),
-    other("eth_syncing", Never),
     other("eth_maxPriorityFeePerGas", Never),
     other("eth_blobBaseFee", Never),
     other("eth_getUncleByBlockHashAndIndex", Never),
     other("eth_getUncleByBlockNumberAndIndex", Never),
     other("eth_unsubscribe", Never),
+    other("eth_syncing", Itself),
     other("eth_sendRawTransaction", Itself),
     other("eth_sendRawTransactionSync", Itself),
     other("eth_getTransactionByHash", Itself),

@@ -82,7 +82,12 @@ async fn reads_and_filters_go_on_at_any_member() {
     };
     until("a refusal", refuses).await;
     members[1].ask("eth_getBalance", json!([address(0), "0x1"])).await;
-    Member(members[1].0.clone().stale_reads(true)).ask("eth_getBalance", balance).await;
+    let stale = Member(members[1].0.clone().stale_reads(true));
+    stale.ask("eth_getBalance", balance).await;
+    assert!(stale.ask("eth_syncing", json!([])).await.is_object());
+    for method in ["eth_getFilterChanges", "eth_getFilterLogs", "eth_uninstallFilter"] {
+        assert!(stale.error(method, json!(["0x1"])).await.starts_with("-32002"), "{method}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,9 +14,9 @@ fn with_need(need: Need, params: Value) -> String {
 #[test]
 fn all_methods_but_these_pass_the_barrier_before_they_read_the_head() {
     let constants = "chainId net_version net_listening net_peerCount web3_clientVersion web3_sha3 \
-        ots_getApiLevel accounts syncing maxPriorityFeePerGas blobBaseFee \
+        ots_getApiLevel accounts maxPriorityFeePerGas blobBaseFee \
         getUncleByBlockHashAndIndex getUncleByBlockNumberAndIndex unsubscribe";
-    let by_itself = "sendRawTransaction sendRawTransactionSync getTransactionByHash";
+    let by_itself = "syncing sendRawTransaction sendRawTransactionSync getTransactionByHash";
     let by_transaction = "getTransactionReceipt debug_traceTransaction \
         ots_getTransactionBySenderAndNonce ots_getInternalOperations ots_getTransactionError \
         ots_traceTransaction";
