@@ -11,6 +11,7 @@ mod links;
 pub(crate) mod metrics;
 pub(crate) mod options;
 mod recovery;
+pub(crate) mod redial;
 mod starting;
 pub(crate) mod status;
 pub(crate) mod subscriptions;

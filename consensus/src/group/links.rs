@@ -43,6 +43,7 @@ use tokio_util::{bytes::Bytes, sync::CancellationToken};
 use tracing::Instrument as _;
 
 pub(super) use self::peers::Peers;
+use super::redial::reconnected;
 use crate::{env::now, simplex::proto::message::MAX_MESSAGE, storage::short_id};
 
 /// The first byte of a frame with a message.
@@ -276,8 +277,8 @@ impl Dialer {
                     tracing::debug!(peer = %self.peer, %error, "failed to connect to a member");
                 }
             }
-            tokio::time::sleep(wait).await;
-            wait = (wait * 2).min(BACKOFF.1);
+            let is_back = timeout(wait, reconnected(&self.node, self.peer)).await.is_ok();
+            wait = if is_back { BACKOFF.0 } else { (wait * 2).min(BACKOFF.1) };
         }
         Some(self.peer)
     }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use aether_core::PublicKey;
 use aether_light::{GroupId, Validators};
-use aether_mesh::{Clock, Node};
+use aether_mesh::{Clock, Node, identity::peer_id};
 use futures::{
     StreamExt as _,
     future::{BoxFuture, abortable},
@@ -27,7 +27,10 @@ use super::{
     switchboard::{Line, Switchboard},
 };
 use crate::{
-    env::wall, error::SubmitError, execution::machine::StateMachine, group::handle::Group,
+    env::wall,
+    error::SubmitError,
+    execution::machine::StateMachine,
+    group::{handle::Group, redial::reconnected},
 };
 
 /// The maximum number of followers that are served.
@@ -230,8 +233,14 @@ impl Streams<'_> {
                 self.carry(line, false).await;
             }
             self.state.send_modify(|state| state.rounds.on_stream(&key, false));
-            let _ = tokio::join!(sleep(MIN_BACKOFF), timeout(backoff, self.returned.notified()));
-            backoff = (backoff * 2).min(MAX_BACKOFF);
+            let pause = async {
+                tokio::join!(sleep(MIN_BACKOFF), timeout(backoff, self.returned.notified()))
+            };
+            let next = tokio::select! {
+                _ = pause => (backoff * 2).min(MAX_BACKOFF),
+                () = reconnected(self.node, peer_id(&key)) => MIN_BACKOFF,
+            };
+            backoff = next;
         }
     }
 

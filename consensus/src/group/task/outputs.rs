@@ -59,6 +59,13 @@ impl<S: StateMachine> Driver<S> {
                 self.send_logged(To::Validators, links::frame(links::COMPACT, &compact));
                 self.push_to_followers(vote, block);
             }
+            // The protocol picks any signer, and would ask the next only a view timeout later.
+            Output::Send { to: To::Peer(peer), message: message @ Message::Range { .. } }
+                if !self.peers.is_linked(peer) =>
+            {
+                let to = To::Peer(self.peers.first().unwrap_or(peer));
+                self.send_logged(to, links::frame(links::MESSAGE, &message.encode()));
+            }
             Output::Send { to, message } => {
                 self.send_logged(to, links::frame(links::MESSAGE, &message.encode()));
             }
