@@ -183,19 +183,32 @@ impl Mempool {
         }
     }
 
+    /// Whether ready transactions may be among commands that the group has yet to execute. This
+    /// waits for a block that is being executed, and publishes it.
+    async fn group_has_commands(&self) -> bool {
+        let (ready, _) = self.queue().counts();
+        if ready == 0 {
+            return false;
+        }
+        let status = self.publisher.group.status().await;
+        self.publisher.publish(0).await.is_ok() && status.is_ok_and(|status| status.waiting > 0)
+    }
+
     /// Shares or takes over what waits for long, and drops what has expired.
     async fn tick(&self) {
         let mut refreshed = None;
         loop {
             sleep(TICK).await;
+            let has_commands = self.group_has_commands().await;
             let head = self.publisher.latest().map(|snapshot| snapshot.head.hash);
-            if std::mem::replace(&mut refreshed, head) != head {
+            let is_new = std::mem::replace(&mut refreshed, head) != head;
+            if is_new {
                 let senders = self.queue().senders(true);
                 self.refresh(senders).await;
             }
             let slow = self.change(|queue| {
                 queue.expire_gapped(wall());
-                queue.on_tick()
+                queue.on_tick(has_commands && !is_new)
             });
             self.share(slow.iter().map(|transaction| transaction.hash));
             self.sharing.report(&self.queue().census(wall()));

@@ -103,9 +103,20 @@ fn the_node_with_the_next_nonce_sends_the_run_until_others_take_over() {
     }
     for tick in 1..=waves::TAKEOVER_TICKS {
         assert_eq!(wave(&queue, 9), [(1, 0), (1, 1)]);
-        assert_eq!(queue.on_tick().len(), usize::from(tick == waves::TAKEOVER_TICKS));
+        assert_eq!(queue.on_tick(false).len(), usize::from(tick == waves::TAKEOVER_TICKS));
     }
     assert_eq!(wave(&queue, 9).len(), 4);
+}
+
+#[test]
+fn a_slow_block_delays_the_takeover() {
+    let mut queue = Queue::default();
+    queue.add(&transaction(1, 0, 1), 0, 0, Source::Peer).unwrap();
+    for _ in 0..waves::BUSY_TAKEOVER_TICKS {
+        assert!(wave(&queue, 9).is_empty());
+        queue.on_tick(true);
+    }
+    assert_eq!(wave(&queue, 9), [(1, 0)]);
 }
 
 #[test]

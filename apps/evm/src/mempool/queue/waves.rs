@@ -17,6 +17,8 @@ const MAX_WAVE_BYTES: usize = 448 << 10;
 const LEAST_GAS: u64 = 21_000;
 /// The ticks without progress after which any node submits a sender's transactions.
 pub(super) const TAKEOVER_TICKS: u8 = 3;
+/// The same while the group is at work on a block, which probably has them.
+pub(super) const BUSY_TAKEOVER_TICKS: u8 = 60;
 
 impl Sender {
     fn first(&self) -> Option<&Entry> {
@@ -92,14 +94,15 @@ impl Queue {
 
     /// Takes over the senders that make no progress. Returns the transactions that clients gave to
     /// this node, and that are of such a sender or behind a gap.
-    pub(crate) fn on_tick(&mut self) -> Vec<Arc<Transaction>> {
+    pub(crate) fn on_tick(&mut self, is_group_busy: bool) -> Vec<Arc<Transaction>> {
+        let takeover = if is_group_busy { BUSY_TAKEOVER_TICKS } else { TAKEOVER_TICKS };
         let mut slow = Vec::new();
         for sender in self.senders.values_mut() {
             sender.ticks =
                 if sender.gap > sender.next { sender.ticks.saturating_add(1) } else { 0 };
             let from = if sender.ticks >= TAKEOVER_TICKS { sender.next } else { sender.gap };
             for (nonce, entry) in sender.entries.range_mut(from..) {
-                entry.is_ours |= *nonce < sender.gap;
+                entry.is_ours |= *nonce < sender.gap && sender.ticks >= takeover;
                 slow.extend(entry.waiter.is_some().then(|| Arc::clone(&entry.transaction)));
             }
         }
