@@ -93,13 +93,7 @@ impl<S: StateMachine> Execution<S> {
         known.map_err(|reason| ApplyError::Unknown { reason })?;
         let mut state = State::new(self.group, &self.rows, self.height, elections.wanted());
         state.local_rows = Some(&self.local);
-        if height == 1 && block.items().any(|item| item == FIRST_BLOCK_MARK) {
-            self.machine.on_first_block_mark(&mut state);
-        }
-        self.machine.begin(&context, &mut state);
-        if is_recovery {
-            self.machine.recovered(&context, &mut state);
-        }
+        self.begin_block(stored, is_recovery, &context, &mut state);
         let (mut waiting, mut changed, mut offences) = (Vec::new(), BTreeSet::new(), Vec::new());
         for (index, item) in (0..).zip(block.items()) {
             let Ok(item) = Item::decode(item) else { continue };
@@ -150,6 +144,23 @@ impl<S: StateMachine> Execution<S> {
         self.local.push(height, local);
         waiting.extend(self.changes.is_enabled().then_some(Completion::Changes(height)));
         Ok(waiting)
+    }
+
+    /// Calls the machine's hooks that come before a block's commands.
+    fn begin_block(
+        &self,
+        stored: &StoredBlock,
+        is_recovery: bool,
+        context: &Context<'_>,
+        state: &mut State<'_>,
+    ) {
+        if context.height == 1 && stored.block.items().any(|item| item == FIRST_BLOCK_MARK) {
+            self.machine.on_first_block_mark(state);
+        }
+        self.machine.begin(context, state);
+        if is_recovery {
+            self.machine.recovered(context, state);
+        }
     }
 
     /// Makes the validators that a recovery names the next ones. Returns whether the block is one.
