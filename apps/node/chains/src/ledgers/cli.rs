@@ -104,7 +104,7 @@ pub struct Init {
     #[command(flatten)]
     pub(super) staking: StakingArgs,
     /// Account that may upgrade the rules on all members, with `call '{"upgrade": ...}'`: an
-    /// address or key name [default: nobody, so the validators vote]
+    /// address or key name. Without one, the validators vote [default: nobody]
     #[arg(long, value_name = "WHO")]
     pub(super) governor: Option<String>,
     /// Let nodes of release 0.1.0 join; refused calls are then free until version 3 of the rules
