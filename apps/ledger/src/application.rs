@@ -46,7 +46,7 @@ use crate::{events::Event, host::Host};
 /// # Bugs
 ///
 /// A panic while a call is decoded, priced or executed, or while its error is printed, refuses the
-/// call. A hook that panics has failed. Neither stops a member, unless the program is built with
+/// call. A hook that panics has failed. Neither ends the program, unless it is built with
 /// `panic = "abort"`, or it is the error's destructor that panics.
 pub trait Application: Send + 'static {
     /// An operation that accounts can request. Encoded as CBOR, at most 32 KiB.
@@ -115,7 +115,7 @@ pub trait Application: Send + 'static {
     /// Writes initial rows, at height 0, on top of those of the [`Setup`](crate::Setup).
     ///
     /// # Errors
-    /// The hook's changes are dropped. [`Ledger::found`](crate::Ledger::found) founds nothing.
+    /// [`Ledger::found`](crate::Ledger::found) founds nothing, and no member executes block 1.
     fn init(&self, host: &mut Host<'_>) -> Result<(), Self::Error> {
         let _ = host;
         Ok(())
@@ -125,8 +125,9 @@ pub trait Application: Send + 'static {
     /// [rules](Host::rules). An upgrade may skip versions.
     ///
     /// # Errors
-    /// The hook's changes are dropped, the upgrade is cancelled, and version `from` goes on. That
-    /// failure is then part of the history, so mend it under a later version's number.
+    /// Validators try the migration beforehand, and don't let the new rules begin. If it fails only
+    /// in its block, members stop before that block. No block records the failure, so correct the
+    /// hook and restart them.
     fn migrate(&self, from: u32, host: &mut Host<'_>) -> Result<(), Self::Error> {
         let _ = (from, host);
         Ok(())

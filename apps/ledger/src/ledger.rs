@@ -5,6 +5,7 @@ pub(crate) mod calls;
 pub(crate) mod elections;
 mod execution;
 mod machine;
+mod migrations;
 pub(crate) mod request_index;
 mod rule_votes;
 
@@ -21,7 +22,12 @@ use aether_light::{Genesis, GroupId};
 use quick_cache::sync::Cache;
 use serde::de::DeserializeOwned;
 
-use self::{blocks::Rows, elections::Tally, request_index::RequestIndex, rule_votes::RuleVotes};
+use self::{
+    blocks::{HookFailure, Rows},
+    elections::Tally,
+    request_index::RequestIndex,
+    rule_votes::RuleVotes,
+};
 pub(crate) use crate::application::Application;
 use crate::{
     events::{self, Event, EventPosition},
@@ -66,7 +72,9 @@ pub struct Ledger<A> {
     /// The time of the genesis.
     founded: u64,
     /// The rows before the first block, once they were needed.
-    initial_rows: OnceCell<Rows>,
+    initial_rows: OnceCell<(Rows, Option<HookFailure>)>,
+    /// The height from which this member, as a leader, tries a failed migration again.
+    next_trial: Cell<u64>,
     signatures: SignatureCache,
     /// The votes received so far in the election of the next validator set.
     pub(crate) tally: Tally,
@@ -102,6 +110,7 @@ impl<A: Application> Ledger<A> {
             start,
             founded: genesis.time,
             initial_rows: OnceCell::new(),
+            next_trial: Cell::new(0),
             signatures: SignatureCache::default(),
             tally: Tally::default(),
             rule_votes: RuleVotes::default(),

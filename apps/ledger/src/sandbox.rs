@@ -143,6 +143,9 @@ impl<A: Application> Sandbox<A> {
     pub fn submit(&mut self, transaction: &Transaction) -> Result<Receipt, Refused<A::Error>> {
         let BlockInfo { height, time } = self.moment;
         let next = BlockInfo { height: height + 1, time: time + 1000 };
+        if self.ledger.obstacle(&self.rows, next).is_some() {
+            return Err(Refused::Failed);
+        }
         let mut block = Host::over(&self.rows);
         self.ledger.begin_block(&mut block, next);
         self.ledger.admit(transaction, &block, next)?;

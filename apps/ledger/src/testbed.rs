@@ -82,6 +82,16 @@ impl Replica {
         self.is_running && rules <= self.program.newest_rules()
     }
 
+    /// Fails if a hook keeps this replica from executing its next block, at this time.
+    fn check_hooks(&self, time: u64) -> Result<(), TestbedError> {
+        let height = self.next as u64;
+        let tried = || self.program.failure_before(&self.rows, BlockInfo { height, time });
+        match self.can_go_on().then(tried).flatten() {
+            Some(HookFailure { hook, reason }) => Err(TestbedError::Hook { height, hook, reason }),
+            None => Ok(()),
+        }
+    }
+
     fn store(&mut self, changes: Changes) {
         self.rows.change(changes);
         self.next += 1;
@@ -199,7 +209,8 @@ impl Testbed {
             return Err(TestbedError::Refused { reason });
         }
         self.finalize(Vec::new(), Some(rules))?;
-        self.settle()
+        self.settle()?;
+        self.check_hooks()
     }
 
     /// Stops a replica, which keeps nothing but its rows.
@@ -212,10 +223,11 @@ impl Testbed {
     /// # Errors
     /// A replica diverges, or an upgrade begins and its hook fails.
     pub fn restart(&mut self, replica: usize) -> Result<(), TestbedError> {
-        let replica = &mut self.replicas[replica];
-        replica.program = (replica.start)();
-        replica.is_running = true;
-        self.settle()
+        let started = &mut self.replicas[replica];
+        started.program = (started.start)();
+        started.is_running = true;
+        self.settle()?;
+        self.replicas[replica].check_hooks(self.time)
     }
 
     /// Restarts a replica with another program. That program first executes the replica's blocks
@@ -284,6 +296,10 @@ impl Testbed {
         self.replicas[replica].next.saturating_sub(1) as u64
     }
 
+    fn check_hooks(&self) -> Result<(), TestbedError> {
+        self.replicas.iter().try_for_each(|replica| replica.check_hooks(self.time))
+    }
+
     fn newest_program(&self) -> &dyn Program {
         let newest = self.replicas.iter().max_by_key(|replica| replica.program.newest_rules());
         &*newest.expect("there is a replica").program
@@ -301,7 +317,9 @@ impl Testbed {
         self.sides().into_iter().find_map(|mut voters| {
             voters.retain(|number| {
                 let replica = &self.replicas[*number];
-                replica.next == self.blocks.len() && replica.can_go_on()
+                replica.next == self.blocks.len()
+                    && replica.can_go_on()
+                    && replica.check_hooks(self.time).is_ok()
             });
             let stated = QuorumRules::of(&self.genesis.validators, |index| {
                 let rules = self.replicas[usize::from(index)].program.newest_rules();
@@ -317,7 +335,9 @@ impl Testbed {
         upgrade: Option<u32>,
     ) -> Result<Results, TestbedError> {
         self.catch_up()?;
-        let (leader, quorum_rules) = self.quorum().ok_or(TestbedError::NoQuorum)?;
+        let Some((leader, quorum_rules)) = self.quorum() else {
+            return self.check_hooks().and(Err(TestbedError::NoQuorum));
+        };
         let height = self.blocks.len() as u64;
         let info = BlockInfo { height, time: self.time };
         let proposer = Self::address(u64::MAX - leader as u64);
@@ -365,6 +385,9 @@ impl Testbed {
         let replica = &mut self.replicas[number];
         while replica.next < end && replica.can_go_on() {
             let (block, agreed) = &self.blocks[replica.next];
+            if replica.check_hooks(block.info.time).is_err() {
+                break;
+            }
             let changes = replica.program.run(&replica.rows, block).changes;
             if let Some(row) = error::difference(agreed, &changes) {
                 replica.is_running = false;

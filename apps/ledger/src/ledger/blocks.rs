@@ -16,7 +16,7 @@ use crate::{
     host::{BlockInfo, Caller, Changes, Effects, Host},
     refused::Refused,
     staking::{self, NodeKey, Stake},
-    upgrades::{self, Upgrade},
+    upgrades,
 };
 
 /// The row key of the latest block's counters.
@@ -152,10 +152,14 @@ pub(super) fn past_rules(rows: &dyn ReadRows, now: upgrades::InForce) -> BTreeSe
 impl<A: Application> Ledger<A> {
     /// Returns the rows before the first block.
     pub(crate) fn genesis_rows(&self) -> &Rows {
+        &self.initial_state().0
+    }
+
+    pub(super) fn initial_state(&self) -> &(Rows, Option<HookFailure>) {
         self.initial_rows.get_or_init(|| {
             let mut rows = rows_of(&self.config, &self.start);
-            Self::init(&self.application, &self.config, &mut rows, self.founded);
-            rows
+            let failure = Self::init(&self.application, &self.config, &mut rows, self.founded);
+            (rows, failure)
         })
     }
 
@@ -182,16 +186,16 @@ impl<A: Application> Ledger<A> {
         failure.or(later)
     }
 
-    fn migrate(&self, rows: &mut impl WriteRows, block: BlockInfo) -> Option<HookFailure> {
+    pub(super) fn migrate(
+        &self,
+        rows: &mut impl WriteRows,
+        block: BlockInfo,
+    ) -> Option<HookFailure> {
         let in_force = Self::in_force(rows, block.height);
         let from = in_force.follows?;
         let hook = |host: &mut Host<'_>| self.application.migrate(from, host);
         let failure = Self::run_hook("migrate", &self.config, rows, block, hook);
-        if failure.is_some() {
-            tracing::error!(from, "the upgrade is cancelled: mend `migrate` in a later version");
-            let row = upgrades::schedule(rows, from, Upgrade { rules: from, height: block.height });
-            rows.set(upgrades::RULES, row);
-        } else if Self::is_strict_under(in_force) {
+        if Self::is_strict_under(in_force) {
             rows.set(&[PAST_RULES, &from.to_be_bytes()].concat(), Vec::new());
         }
         failure

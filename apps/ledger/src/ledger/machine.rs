@@ -61,8 +61,10 @@ impl<A: Application> StateMachine for Ledger<A> {
         let mut senders = commands.map(|transaction| transaction.sender());
         let is_sender = |governor| senders.any(|sender| sender == governor);
         // The governor may name the very next block, so its own block must be able to hold that.
-        upgrades::reschedule(state, state.height(), version, A::UNCONFIRMED_RULES).is_some()
-            || (A::UNCONFIRMED_RULES.is_none() && self.config.governor.is_some_and(is_sender))
+        let is_needed = upgrades::reschedule(state, state.height(), version, A::UNCONFIRMED_RULES)
+            .is_some()
+            || (A::UNCONFIRMED_RULES.is_none() && self.config.governor.is_some_and(is_sender));
+        is_needed && !self.would_release_failure(state, version)
     }
 
     fn on_quorum_rules(&self, context: &Context<'_>, version: u64, state: &mut State<'_>) {
@@ -80,7 +82,16 @@ impl<A: Application> StateMachine for Ledger<A> {
                  set `Application::UNCONFIRMED_RULES` to the version in force, on all members"
             )
         };
-        if rules <= known { Ok(()) } else { Err(reason()) }
+        if rules > known {
+            return Err(reason());
+        }
+        match self.obstacle(state, block_info(context)) {
+            None => Ok(()),
+            Some(failure) => Err(format!(
+                "{failure}. Block {height} was not executed: correct the hook, under the same \
+                 version, and restart all members"
+            )),
+        }
     }
 
     fn excludes_old_release(&self, state: &View<'_>) -> bool {

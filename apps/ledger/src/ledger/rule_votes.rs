@@ -72,7 +72,8 @@ impl<A: Application> Ledger<A> {
     ///
     /// # Errors
     /// The ledger has a governor, the key is no validator's, the version is past or this program
-    /// lacks it, the [migration](Application::migrate) has failed, or submitting fails.
+    /// lacks it, the [migration](Application::migrate) fails when it is tried, or submitting
+    /// fails.
     pub async fn vote_for_rules(
         group: &Group<Self>,
         key: &SecretKey,
@@ -97,9 +98,7 @@ impl<A: Application> Ledger<A> {
             }
             sent = votes.signatures.len();
             answer = match group.submit(&votes.transaction()).await.map(|applied| applied.reply) {
-                // This counts only if the query above doesn't find the version in force.
-                Ok(Ok(_)) => Err(rejected("the migration failed: see the log").into()),
-                Ok(Err(Refused::Undecided)) => Ok(false),
+                Ok(Ok(_) | Err(Refused::Undecided)) => Ok(false),
                 Ok(Err(refused)) => Err(refused.into()),
                 Err(error) => Err(error.into()),
             };
@@ -113,6 +112,9 @@ impl<A: Application> Ledger<A> {
         key: &SecretKey,
         rules: u32,
     ) -> Result<Option<Votes>, Refused<A::Error>> {
+        if let Some(failure) = self.try_migration(view, rules) {
+            return Err(rejected(format!("{failure}; correct it, restart, and vote again")));
+        }
         if self.next_in_force(view).rules == rules {
             return Ok(None);
         }

@@ -33,7 +33,8 @@ pub enum TestbedError {
         /// A description of a row that differs.
         row: String,
     },
-    /// A hook has failed. The block is final without the hook's changes.
+    /// A hook has failed. After `migrate`, replicas wait before the block for a corrected program.
+    /// Otherwise the block is final without the hook's changes.
     #[error("`Application::{hook}` failed in block {height}: {reason}")]
     Hook {
         /// The block's height.

@@ -34,6 +34,7 @@ pub(super) trait Program {
     fn rules_at(&self, rows: &Rows, height: u64) -> InForce;
     /// Whether a block that states these rules of a quorum would hold or release an upgrade.
     fn would_reschedule(&self, rows: &Rows, height: u64, quorum_rules: u64) -> bool;
+    fn failure_before(&self, rows: &Rows, block: BlockInfo) -> Option<HookFailure>;
     fn quote(&self, rules: u32, transaction: &Transaction) -> Option<u64>;
     /// Tries the calls as a mempool does, which shows state that is kept outside of the rows.
     fn rehearse(&self, rows: &Rows, block: &Block);
@@ -51,6 +52,10 @@ impl<A: Application> Program for Ledger<A> {
 
     fn would_reschedule(&self, rows: &Rows, height: u64, quorum_rules: u64) -> bool {
         upgrades::reschedule(rows, height, quorum_rules, A::UNCONFIRMED_RULES).is_some()
+    }
+
+    fn failure_before(&self, rows: &Rows, block: BlockInfo) -> Option<HookFailure> {
+        self.obstacle(rows, block)
     }
 
     fn quote(&self, rules: u32, transaction: &Transaction) -> Option<u64> {

@@ -111,20 +111,20 @@ fn in_a_block_each_panic_refuses_its_call() {
 }
 
 #[test]
-fn a_hook_that_panics_changes_nothing_and_a_migration_cancels_its_upgrade() {
-    for (name, rules) in [("migrate", 1), ("begin_block", 2), ("end_block", 2)] {
+fn a_block_hook_that_panics_changes_nothing() {
+    for name in ["begin_block", "end_block"] {
         let mut net = Testbed::new(move || Panics(name), 2, Setup::new().rules(1));
         assert!(matches!(net.upgrade(2), Err(TestbedError::Hook { hook, .. }) if hook == name));
-        assert_eq!(net.call(0, &"").is_ok(), name == "migrate");
+        net.call(0, &"").unwrap_err();
         assert_eq!(net.account(&Testbed::address(0)).nonce, 1);
-        assert_eq!((net.read::<bool>(name.as_bytes()), net.rules()), (None, rules));
+        assert_eq!((net.read::<bool>(name.as_bytes()), net.rules()), (None, 2));
     }
 }
 
 #[tokio::test]
 async fn a_validator_and_its_mempool_survive_each_panic() {
     let (nodes, genesis) = found(1).await;
-    let group = open(&nodes[0], &genesis, Panics("init begin_block end_block")).await;
+    let group = open(&nodes[0], &genesis, Panics("begin_block end_block")).await;
     let mempool = Mempool::open(group.clone(), Bounds::default()).await.unwrap();
     let signed = |user, place: &str| {
         let key = Testbed::key(user);

@@ -10,6 +10,7 @@ mod escrow;
 mod founding;
 mod gateway;
 mod mempool;
+mod migrations;
 mod names;
 mod notary;
 mod once;

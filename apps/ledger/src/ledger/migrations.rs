@@ -1,0 +1,58 @@
+//! Trying `init` and `migrate` ahead of their block.
+//!
+//! No block is executed in which one of them fails. A corrected program would execute it
+//! differently, and so could never join the ledger.
+
+use aether_consensus::{ReadRows, View};
+
+use super::{
+    Application, Ledger,
+    blocks::{HookFailure, WriteRows as _},
+};
+use crate::{
+    host::{BlockInfo, Host},
+    upgrades::{self, Upgrade},
+};
+
+/// The number of blocks after which a leader tries a failed migration again.
+const TRIAL_INTERVAL: u64 = 32;
+
+impl<A: Application> Ledger<A> {
+    /// Returns the failure that keeps this program from executing a block.
+    pub(crate) fn obstacle(&self, rows: &dyn ReadRows, block: BlockInfo) -> Option<HookFailure> {
+        match block.height {
+            1 => self.initial_state().1.clone(),
+            _ => self.migrate(&mut Host::over(rows), block),
+        }
+    }
+
+    /// Returns how the migration would fail, if a version began with the next block.
+    pub(super) fn try_migration(&self, view: &View<'_>, rules: u32) -> Option<HookFailure> {
+        let block = self.next_block(view);
+        self.read(view, |rows| {
+            let from = Self::in_force(rows, view.height()).rules;
+            let next = Upgrade { rules, height: block.height };
+            let mut trial = Host::over(rows);
+            trial.set(upgrades::RULES, upgrades::schedule_confirmed(rows, from, next));
+            self.migrate(&mut trial, block)
+        })
+    }
+
+    /// Whether stating that a quorum has this version could release a migration that fails.
+    pub(super) fn would_release_failure(&self, view: &View<'_>, quorum: u64) -> bool {
+        let now = self.next_in_force(view);
+        let stated = u32::try_from(quorum).unwrap_or(u32::MAX).min(A::RULES);
+        let pending = upgrades::newest(view).filter(|next| next.rules > now.rules);
+        let target = pending.map_or(stated, |next| next.rules);
+        // Where upgrades begin unconfirmed, a statement may be needed to hold one.
+        let waits = now.began_strict || A::UNCONFIRMED_RULES.is_some();
+        if !waits || target <= now.rules || target > stated {
+            return false;
+        }
+        if view.height() >= self.next_trial.get() && self.try_migration(view, target).is_some() {
+            tracing::error!(rules = target, "new rules must wait: correct `migrate`, and restart");
+            self.next_trial.set(view.height() + TRIAL_INTERVAL);
+        }
+        view.height() < self.next_trial.get()
+    }
+}
