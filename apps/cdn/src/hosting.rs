@@ -28,6 +28,7 @@
 mod access_log;
 mod acme;
 mod challenges;
+mod coverage;
 mod error;
 mod expiry;
 mod host;

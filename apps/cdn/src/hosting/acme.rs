@@ -29,7 +29,8 @@ use self::{
     schedule::{Failures, Validity},
 };
 use super::{
-    CertificateStatus, HostError, HostOptions, challenges::Challenges, expiry::Expiry, https::Shown,
+    CertificateStatus, HostError, HostOptions, challenges::Challenges, coverage::Leaf,
+    expiry::Expiry, https::Shown,
 };
 use crate::clock::clock;
 
@@ -263,8 +264,9 @@ impl Acme {
         let chain: Vec<_> =
             CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
         let validity = Validity::of(chain.first().context("it holds no certificate")?)?;
+        let leaf = Leaf::of(&chain[0])?;
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())?;
-        self.shown.replace(domain, CertifiedKey::from_der(chain, key, &tls::provider())?);
+        self.shown.replace(domain, CertifiedKey::from_der(chain, key, &tls::provider())?, leaf);
         Ok(validity)
     }
 

@@ -15,6 +15,7 @@ use super::{
     CertificateFiles, HostError, HostOptions,
     acme::{Acme, Domains},
     challenges::{ACME_ALPN, Challenges},
+    coverage::{CertificateClock, Coverage, Leaf, Leaves, choose},
     expiry::{Expiry, LISTENER},
 };
 use crate::{
@@ -31,6 +32,7 @@ pub(super) struct Https {
     pub(super) tls: Tls,
     /// The domains to order certificates for; `None` if the certificate is from files.
     pub(super) domains: Option<watch::Sender<Domains>>,
+    coverage: Coverage,
     _task: JoinSet<()>,
 }
 
@@ -42,13 +44,16 @@ impl Https {
         challenges: Challenges,
         expiry: Arc<Expiry>,
     ) -> Result<Self, HostError> {
-        let (sender, tls) = watch::channel(config(Keys::new(), &challenges));
-        let shown = Shown { sender, keys: Keys::new(), challenges: challenges.clone() };
+        let (sender, tls) = watch::channel(config(ByDomain::default(), &challenges));
+        let (leaves, watched) = watch::channel(Leaves::new());
+        let current = ByDomain::default();
+        let coverage = Coverage { leaves: watched, clock: current.clock.clone() };
+        let shown = Shown { sender, leaves, current, challenges: challenges.clone() };
         let acme = Acme::new(options, challenges, shown, expiry)?;
         let (domains, wanted) = watch::channel(domains);
         let mut task = JoinSet::new();
         task.spawn(acme.start(wanted));
-        Ok(Self { tls, domains: Some(domains), _task: task })
+        Ok(Self { tls, domains: Some(domains), coverage, _task: task })
     }
 
     /// Adds a certificate's files to `certificates`, and reloads them unless the program does.
@@ -58,7 +63,14 @@ impl Https {
         certificates: Certificates,
     ) -> Result<Self, HostError> {
         let CertificateFiles { chain, key, reloaded_by } = files;
-        let source = Source::new(move || Identity::read(&chain, &key));
+        let (leaves, watched) = watch::channel(Leaves::new());
+        let coverage = Coverage { leaves: watched, clock: CertificateClock::default() };
+        let source = Source::new(move || {
+            let identity = Identity::read(&chain, &key)?;
+            let leaf = identity.chain.first().and_then(|first| Leaf::of(first).ok());
+            leaves.send_replace(leaf.map(|leaf| (String::new(), leaf)).into_iter().collect());
+            Ok(identity)
+        });
         let adapt = move |config: &mut ServerConfig| answer_challenges(config, &challenges);
         let tls = certificates.add(LISTENER, source, None, adapt)?;
         let mut task = JoinSet::new();
@@ -70,39 +82,44 @@ impl Https {
                 }
             });
         }
-        Ok(Self { tls, domains: None, _task: task })
+        Ok(Self { tls, domains: None, coverage, _task: task })
+    }
+
+    pub(super) fn coverage(&self) -> Coverage {
+        self.coverage.clone()
     }
 }
-
-/// Certificates by domain. A client whose SNI matches none of them gets the first.
-type Keys = BTreeMap<String, Arc<CertifiedKey>>;
 
 /// The certificates that are presented to new connections.
 pub(super) struct Shown {
     sender: watch::Sender<Arc<ServerConfig>>,
-    keys: Keys,
+    leaves: watch::Sender<Leaves>,
+    current: ByDomain,
     challenges: Challenges,
 }
 
 impl Shown {
-    pub(super) fn replace(&mut self, domain: &str, key: CertifiedKey) {
-        self.keys.insert(domain.to_owned(), Arc::new(key));
+    pub(super) fn replace(&mut self, domain: &str, key: CertifiedKey, leaf: Leaf) {
+        self.current.keys.insert(domain.to_owned(), Arc::new(key));
+        self.current.leaves.insert(domain.to_owned(), leaf);
         self.publish();
     }
 
     pub(super) fn remove(&mut self, domain: &str) {
-        self.keys.remove(domain);
+        self.current.keys.remove(domain);
+        self.current.leaves.remove(domain);
         self.publish();
     }
 
     fn publish(&self) {
-        self.sender.send_replace(config(self.keys.clone(), &self.challenges));
+        self.sender.send_replace(config(self.current.clone(), &self.challenges));
+        self.leaves.send_replace(self.current.leaves.clone());
     }
 }
 
-fn config(keys: Keys, challenges: &Challenges) -> Arc<ServerConfig> {
+fn config(certificates: ByDomain, challenges: &Challenges) -> Arc<ServerConfig> {
     let builder = tls::server_builder().with_no_client_auth();
-    let mut config = builder.with_cert_resolver(Arc::new(ByDomain(keys)));
+    let mut config = builder.with_cert_resolver(Arc::new(certificates));
     answer_challenges(&mut config, challenges);
     Arc::new(config)
 }
@@ -115,13 +132,19 @@ fn answer_challenges(config: &mut ServerConfig, challenges: &Challenges) {
     config.alpn_protocols = [&b"h2"[..], b"http/1.1", ACME_ALPN].map(<[u8]>::to_vec).into();
 }
 
-#[derive(Debug)]
-struct ByDomain(Keys);
+/// The certificates of the domains, of which a client's SNI [chooses](choose) one.
+#[derive(Clone, Debug, Default)]
+struct ByDomain {
+    keys: BTreeMap<String, Arc<CertifiedKey>>,
+    leaves: Leaves,
+    clock: CertificateClock,
+}
 
 impl ResolvesServerCert for ByDomain {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let named = hello.server_name().and_then(|name| self.0.get(name));
-        named.or_else(|| self.0.values().next()).cloned()
+        let name = hello.server_name().unwrap_or_default();
+        let (domain, _) = choose(&self.leaves, name, self.clock.now())?;
+        self.keys.get(domain).cloned()
     }
 }
 
