@@ -38,6 +38,7 @@
 //! | `clock` | time and randomness |
 //! | `body` | message bodies that are received once and read by many clients |
 //! | `wire` | the CBOR encoding of headers |
+//! | `windows` | the flow control windows of HTTP/2 |
 //! | `purge` | invalidation of responses before they expire |
 //! | `store` | the in-memory store, eviction and request collapsing |
 //! | `disk` | the disk tier, which survives restarts |
@@ -86,6 +87,7 @@ mod spans;
 mod store;
 mod uploads;
 mod upstreams;
+mod windows;
 #[cfg(feature = "mesh")]
 mod wire;
 

@@ -34,7 +34,7 @@ use crate::{
     cache::{Lookup, Offer, failure_of_another},
     clock::instant,
     origin::{FileVersion, HeadOnly},
-    spans,
+    spans, windows,
 };
 
 /// The header with the sender's settings digest and its [`Lookup`], as base64-encoded CBOR.
@@ -45,9 +45,6 @@ pub(super) const OFFER: HeaderName = HeaderName::from_static("aether-offer");
 /// Maximum concurrent requests from one edge to another.
 const MAX_STREAMS: u32 = 4096;
 const MAX_HEAD: u32 = 1 << 20;
-/// The HTTP/2 flow control windows, per stream and per connection.
-const STREAM_WINDOW: u32 = 4 << 20;
-const CONNECTION_WINDOW: u32 = 1 << 30;
 /// The idle time before a connection is pinged, and the timeout for the ping's reply.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -201,8 +198,8 @@ impl Edge {
         let mut builder = client::Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).max_header_list_size(MAX_HEAD);
         builder.keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_INTERVAL);
-        builder.initial_stream_window_size(STREAM_WINDOW);
-        builder.initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(256 << 10);
+        builder.initial_stream_window_size(windows::EDGE.stream);
+        builder.initial_connection_window_size(windows::EDGE.connection).max_frame_size(256 << 10);
         let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
         // The task ends when its senders and responses are dropped.
         self.inner.node.runtime().spawn(connection);

@@ -14,7 +14,7 @@ use hyper_util::{
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::sync::Semaphore;
 
-use crate::{body::Body, clock::instant, uploads::OriginConnector};
+use crate::{body::Body, clock::instant, uploads::OriginConnector, windows};
 
 pub(super) type Http = Client<HttpsConnector<OriginConnector>, Body>;
 
@@ -32,10 +32,6 @@ const MAX_STREAMS: usize = 64;
 /// The maximum number of headers in a response, and their maximum size in HTTP/2.
 const MAX_FIELDS: usize = 500;
 const MAX_HEAD: u32 = 256 << 10;
-/// The HTTP/2 flow control windows, per stream and per connection. The connection window is large
-/// enough that paused downloads never block other streams.
-const STREAM_WINDOW: u32 = 1 << 20;
-const CONNECTION_WINDOW: u32 = 1 << 30;
 /// How long a connection pool is used for new requests. It is then replaced, so that the server's
 /// name is resolved again.
 const MAX_AGE: Duration = Duration::from_secs(30);
@@ -102,8 +98,10 @@ impl Connections {
         let name = Arc::new(FixedServerNameResolver::new(self.name.clone()));
         let mut client = Client::builder(TokioExecutor::new());
         client.timer(TokioTimer::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(idle);
-        client.http2_only(protocols == ["h2"]).http2_initial_stream_window_size(STREAM_WINDOW);
-        client.http2_initial_connection_window_size(CONNECTION_WINDOW);
+        let is_grpc = protocols == ["h2"];
+        let windows = if is_grpc { windows::GRPC } else { windows::ORIGIN };
+        client.http2_only(is_grpc).http2_initial_stream_window_size(windows.stream);
+        client.http2_initial_connection_window_size(windows.connection);
         client.http1_max_headers(MAX_FIELDS).http2_max_header_list_size(MAX_HEAD);
         client.http1_allow_obsolete_multiline_headers_in_responses(true);
         client.http1_ignore_invalid_headers_in_responses(true);

@@ -33,6 +33,7 @@ use crate::{
     body::{Body, Failure},
     interim::InterimQueue,
     origin::Origin,
+    windows,
 };
 
 /// Timeout for a client to send a request head.
@@ -42,14 +43,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Maximum size of a request head, in bytes.
 const MAX_HEAD: usize = 64 << 10;
-/// Maximum number of headers in a request.
-const MAX_FIELDS: usize = 100;
 /// Maximum concurrent requests on an HTTP/2 connection.
 const MAX_STREAMS: u32 = 128;
-/// The HTTP/2 flow control windows, per stream and per connection. A WebSocket or upload whose
-/// origin doesn't read must not block other streams.
-const STREAM_WINDOW: u32 = 1 << 20;
-const CONNECTION_WINDOW: u32 = 4 << 20;
 
 type Builder = auto::Builder<TokioExecutor>;
 
@@ -156,12 +151,13 @@ pub(super) async fn accept_all<O: Origin>(
 fn protocols() -> Builder {
     let mut builder = aether_listener::http::builder();
     let mut first = builder.http1();
-    first.header_read_timeout(HEAD_TIMEOUT).max_headers(MAX_FIELDS).max_buf_size(MAX_HEAD);
+    // hyper allows 100 headers. Setting that limit here would cost two allocations per request.
+    first.header_read_timeout(HEAD_TIMEOUT).max_buf_size(MAX_HEAD);
     let mut second = builder.http2();
     second.max_concurrent_streams(MAX_STREAMS).enable_connect_protocol();
     second.max_header_list_size(u32::try_from(MAX_HEAD).unwrap_or(u32::MAX));
-    second.initial_stream_window_size(STREAM_WINDOW);
-    second.initial_connection_window_size(CONNECTION_WINDOW);
+    second.initial_stream_window_size(windows::CLIENT.stream);
+    second.initial_connection_window_size(windows::CLIENT.connection);
     builder
 }
 

@@ -26,6 +26,7 @@ mod serving;
 #[cfg(feature = "mesh")]
 mod sites;
 mod slices;
+mod small_frames;
 #[cfg(feature = "mesh")]
 mod tampering;
 mod uploads;
