@@ -2,6 +2,7 @@
 //!
 //! - `connection.rs`: a connection, from its first byte until it is closed.
 //! - `write_timeout.rs`: disconnects clients that have stopped reading.
+//! - `turns.rs`: shares the server evenly among large responses.
 //! - `proxy_protocol.rs`: the client's address, from a load balancer.
 //! - `tunnel.rs`: WebSockets and other upgrades.
 //! - `access_log.rs`: the access log entry for each request.
@@ -10,6 +11,7 @@ mod access_log;
 mod connection;
 pub(crate) mod proxy_protocol;
 mod tunnel;
+mod turns;
 mod write_timeout;
 
 use std::{collections::BTreeMap, future::pending, io, num::NonZeroU32, sync::Arc, time::Duration};

@@ -28,7 +28,11 @@ use tokio::{
     time::sleep,
 };
 
-use super::{Server, proxy_protocol, write_timeout::WriteTimeout};
+use super::{
+    Server, proxy_protocol,
+    turns::{Turns, limit_unsent},
+    write_timeout::WriteTimeout,
+};
 use crate::{
     body::{Body, Failure},
     interim::InterimQueue,
@@ -176,7 +180,8 @@ async fn shake_hands<O: Origin>(
     let slot =
         limiter.map(|limiter| limiter.admit(peer).ok_or("too many connections from this client"));
     let _slot = slot.transpose()?;
-    let stream = WriteTimeout::new(stream, server.write_timeout);
+    limit_unsent(&stream);
+    let stream = Turns::new(WriteTimeout::new(stream, server.write_timeout));
     let tls = server.tls.as_ref().map(|tls| tls.borrow().clone());
     match tls {
         None => Box::pin(serve(server, builder, stream, accepted, peer)).await,

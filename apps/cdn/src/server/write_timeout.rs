@@ -1,9 +1,7 @@
 //! Disconnects clients that have stopped reading, but not those that read slowly.
 //!
-//! The kernel reports a full socket as writable only after a third of its send buffer has drained.
-//! That can be over a megabyte, for which a slow client needs longer than the timeout. So a blocked
-//! write is also retried on a timer. Limiting the buffer instead (`TCP_NOTSENT_LOWAT`) doubles the
-//! tail latency of large responses.
+//! The kernel reports a full socket as writable only after much of it has drained, for which a slow
+//! client may need longer than the timeout. So a blocked write is also retried on a timer.
 
 use std::{
     io::{self, ErrorKind, IoSlice},
