@@ -62,9 +62,7 @@ fn parse_leniently(text: &str) -> Option<SystemTime> {
 /// Removes hop-by-hop headers, which are neither forwarded nor stored (RFC 9110, section 7.6.1):
 /// those listed in `Connection`, and the well-known ones.
 pub fn remove_hops(fields: &mut HeaderMap) {
-    let listed = members(fields, &header::CONNECTION).map(HeaderName::from_bytes);
-    let listed: Vec<HeaderName> = listed.filter_map(Result::ok).collect();
-    let known = [
+    static KNOWN: [HeaderName; 9] = [
         header::CONNECTION,
         header::PROXY_AUTHENTICATE,
         header::PROXY_AUTHORIZATION,
@@ -75,7 +73,13 @@ pub fn remove_hops(fields: &mut HeaderMap) {
         HeaderName::from_static("proxy-authentication-info"),
         HeaderName::from_static("proxy-connection"),
     ];
-    for name in listed.iter().chain(&known) {
+    // Most requests have none, and comparing names is cheaper than hashing them.
+    if !fields.keys().any(|name| KNOWN.contains(name)) {
+        return;
+    }
+    let listed = members(fields, &header::CONNECTION).map(HeaderName::from_bytes);
+    let listed: Vec<HeaderName> = listed.filter_map(Result::ok).collect();
+    for name in listed.iter().chain(&KNOWN) {
         fields.remove(name);
     }
 }
