@@ -38,6 +38,7 @@
 #   compat    programs written for an earlier release, built from the packed libraries and from a
 #             git URL; and its nodes in one mesh with today's    AETHER_OLD names its program
 #   chaos     500 new seeds of settings and faults      AETHER_CHAOS_SEEDS
+#             and 200 of edges whose visitors follow DNS
 #   upgrade   five nodes go from the last release to today's under load, and one back
 #   packages  the portable program, each package, the image, the Compose file and the chart
 #   api       whether the libraries' public API still has all of the last release's

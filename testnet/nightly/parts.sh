@@ -149,7 +149,10 @@ part_chaos() {
     full new "$seeds" AETHER_OLD="${given[AETHER_OLD]}" AETHER_PROFILE="${given[AETHER_PROFILE]}" \
         testnet/compat/chaos.sh
     brief first "$seeds" AETHER_CHAOS_SEED=0 lab --nodes 2 --stages chaos
+    check edges chaos_of_edges "$(size 0..200 0..3)"
 }
+
+chaos_of_edges() { "$(testnet/built.sh -p aether-node -p aether-chaos)/aether-chaos" --edges "$@"; }
 
 part_upgrade() { check rolling AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/upgrade.sh; }
 

@@ -4,15 +4,22 @@
 //! deadlines stretch while the nodes are starved too, and stand still while the machine does.
 
 use std::{
+    io,
     sync::{
         Once,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     thread,
     time::{Duration, UNIX_EPOCH},
 };
 
+use anyhow::Result;
+
 const TICK: Duration = Duration::from_millis(20);
+/// The limit of any wait for which no time is promised. Only a fault exceeds it.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+
+static HAS_HISTORY_ENDED: AtomicBool = AtomicBool::new(false);
 
 /// Returns the time since the first call.
 pub(crate) fn now() -> Duration {
@@ -38,7 +45,15 @@ pub(crate) fn note(event: &str) {
     let minutes = utc.as_secs() / 60;
     let seconds = utc.as_secs_f64() % 60.0;
     let utc = format!("{:02}:{:02}:{seconds:05.2}", minutes / 60 % 24, minutes % 60);
-    println!("  {:6.2} {utc} {event}", now().as_secs_f64());
+    let _in_order = io::stdout().lock();
+    if !HAS_HISTORY_ENDED.load(Ordering::Relaxed) {
+        println!("  {:6.2} {utc} {event}", now().as_secs_f64());
+    }
+}
+
+/// Drops later notes, so that threads which still run print nothing after the verdict.
+pub(crate) fn end_history() {
+    HAS_HISTORY_ENDED.store(true, Ordering::Relaxed);
 }
 
 /// Waits until a condition holds, asking ever less often. Returns `false` after `limit`.
@@ -49,6 +64,13 @@ pub(crate) fn wait(limit: Duration, holds: impl FnMut() -> bool) -> bool {
 /// Like [`wait`], for a question that is much work for the nodes.
 pub(crate) fn wait_slowly(limit: Duration, holds: impl FnMut() -> bool) -> bool {
     poll(limit, Duration::from_secs(1), holds)
+}
+
+/// Repeats an attempt until it succeeds, and fails with its last error.
+pub(crate) fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut last = None;
+    wait(PATIENCE, || last.insert(attempt()).is_ok());
+    last.expect("a wait makes at least one attempt")
 }
 
 fn poll(limit: Duration, least_pause: Duration, mut holds: impl FnMut() -> bool) -> bool {

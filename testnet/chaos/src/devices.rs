@@ -17,7 +17,7 @@ use serde_json::json;
 
 use self::notes::{NAME, SPACE};
 use crate::{
-    clock::{self, note, now},
+    clock::{self, PATIENCE, note, now, until},
     machine::Machine,
     proto::{
         devices::{
@@ -27,7 +27,7 @@ use crate::{
         dice::Dice,
         laws::Rule,
     },
-    run::{Outcome, PATIENCE, Programs},
+    run::{Outcome, Programs},
     sandbox::Sandbox,
 };
 
@@ -258,11 +258,4 @@ impl Devices {
     fn count(&mut self, what: &'static str) {
         *self.tally.entry(what).or_default() += 1;
     }
-}
-
-/// Repeats an attempt until it succeeds, and fails with its last error.
-fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let mut last = None;
-    clock::wait(PATIENCE, || last.insert(attempt()).is_ok());
-    last.expect("a wait makes at least one attempt")
 }

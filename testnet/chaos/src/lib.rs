@@ -19,7 +19,7 @@
 //! | module | job |
 //! |---|---|
 //! | `proto` | the plan, the laws and the reading of advice, with no clock, file or socket |
-//! | `clock` | time that passes more slowly on a crowded machine |
+//! | `clock` | time that passes more slowly on a crowded machine, and waiting |
 //! | `http` | a client of one node's API |
 //! | `sandbox` | namespaces, with small disks and a firewall |
 //! | `machine` | a node's process, disk and clock |
@@ -27,11 +27,13 @@
 //! | `clients` | the threads that write and read |
 //! | `run` | the operator, who carries out one plan |
 //! | `devices` | devices that share a space, which have plans of their own |
+//! | `edges` | the edges of a site, whose visitors follow DNS; they have plans of their own too |
 //! | `search` | many seeds, each in a process of its own |
 
 mod clients;
 mod clock;
 mod devices;
+mod edges;
 mod http;
 mod machine;
 mod proto;
@@ -40,4 +42,4 @@ mod sandbox;
 mod search;
 mod workloads;
 
-pub use self::search::Search;
+pub use self::search::{MissingTool, Search};

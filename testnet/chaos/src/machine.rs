@@ -18,7 +18,7 @@ use crate::{
     clock,
     http::Api,
     proto::dice::Dice,
-    sandbox::{Endpoint, Sandbox, tool},
+    sandbox::{self, Endpoint, Sandbox, tool},
 };
 
 const KEY: &str = "identity.key";
@@ -68,6 +68,8 @@ pub(crate) struct Machine {
     pub(crate) api: Api,
     /// Empty until the node has started.
     pub(crate) peer: String,
+    /// Whether the node has an `/etc/hosts` of its own.
+    has_hosts: bool,
     process: Option<Child>,
     _claims: Vec<UdpSocket>,
 }
@@ -89,6 +91,7 @@ impl Machine {
             port: port(4100)?,
             api: Api { port: port(7100)?, listener_port: port(8100)? },
             peer: String::new(),
+            has_hosts: false,
             process: None,
             _claims: claims,
         })
@@ -110,8 +113,14 @@ impl Machine {
         Endpoint { port: self.port, pid: self.process.as_ref().map(Child::id) }
     }
 
-    fn aether(&self) -> Result<Command> {
-        let mut command = Command::new(&self.program);
+    /// Makes a name lead to an address for this node alone. That needs a sandbox.
+    pub(crate) fn set_host(&mut self, name: &str, address: Ipv4Addr) -> Result<()> {
+        self.has_hosts = true;
+        Ok(fs::write(self.file("hosts"), format!("127.0.0.1 localhost\n{address} {name}\n"))?)
+    }
+
+    /// Adds the node's environment and options to a command that runs the program.
+    fn aether(&self, mut command: Command) -> Result<Command> {
         command.env_clear().env("HOME", env::current_dir()?).env("AETHER_SYSTEM_CONFIG", "");
         command.args(["--data", &self.data(), "--config", &self.file("toml")]).stdin(Stdio::null());
         Ok(command)
@@ -119,7 +128,7 @@ impl Machine {
 
     /// Runs a command of the program, and interrupts it after `limit`.
     pub(crate) fn command(&self, line: &str, limit: Duration) -> Result<Reply> {
-        let mut command = self.aether()?;
+        let mut command = self.aether(Command::new(&self.program))?;
         command.stdout(File::create("stdout")?).stderr(File::create("stderr")?);
         let mut child = command.args(line.split_whitespace()).spawn()?;
         clock::wait(limit, || !matches!(child.try_wait(), Ok(None)));
@@ -131,7 +140,10 @@ impl Machine {
 
     pub(crate) fn spawn(&mut self) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.file("log"))?;
-        let mut command = self.aether()?;
+        let mut command = self.aether(match self.has_hosts {
+            true => sandbox::with_hosts(&self.file("hosts"), &self.program),
+            false => Command::new(&self.program),
+        })?;
         command.arg("run").stdout(log.try_clone()?).stderr(log);
         command.envs(env::var_os(LOG_FILTER).map(|filter| (LOG_FILTER, filter)));
         if let Some(library) = &self.faketime {

@@ -1,8 +1,9 @@
-//! `aether-chaos`: exits with 1 if a seed has failed, and with 2 if none could be tried.
+//! `aether-chaos`: exits with 1 if a seed has failed, with 77 if the machine lacks a tool, and
+//! with 2 if no seed could be tried for another reason.
 
 use std::process::ExitCode;
 
-use aether_chaos::Search;
+use aether_chaos::{MissingTool, Search};
 use clap::Parser as _;
 
 fn main() -> ExitCode {
@@ -11,7 +12,7 @@ fn main() -> ExitCode {
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("error: {error:#}");
-            ExitCode::from(2)
+            ExitCode::from(if error.is::<MissingTool>() { 77 } else { 2 })
         }
     }
 }

@@ -3,5 +3,6 @@
 pub(crate) mod advice;
 pub(crate) mod devices;
 pub(crate) mod dice;
+pub(crate) mod edges;
 pub(crate) mod laws;
 pub(crate) mod plan;

@@ -19,7 +19,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::{
     clients::Clients,
-    clock::{self, now},
+    clock::{self, PATIENCE, now},
     machine::{Machine, find_faketime},
     proto::{
         dice::Dice,
@@ -29,9 +29,6 @@ use crate::{
     sandbox::Sandbox,
     workloads::{self, Workload},
 };
-
-/// The limit of any wait for which no time is promised. Only a fault exceeds it.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) struct Programs {
     pub(crate) current: PathBuf,

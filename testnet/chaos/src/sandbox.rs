@@ -32,6 +32,14 @@ pub(crate) fn enter(program: &Path) -> Option<Command> {
     })
 }
 
+/// Returns a command that becomes a program which sees a file as `/etc/hosts`.
+pub(crate) fn with_hosts(file: &str, program: &Path) -> Command {
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/hosts && exec "$@""#, file]);
+    command.arg(program);
+    command
+}
+
 /// Returns `PATH` with the folders of `ip` and `nft`, which a user's may lack.
 fn path() -> OsString {
     let mut path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
@@ -85,20 +93,33 @@ impl Sandbox {
 
     /// Drops all packets between two sides. Clients still reach both.
     pub(crate) fn cut(self, one: &[Endpoint], other: &[Endpoint]) -> Result<()> {
-        let drop_if =
-            |rule: String| tool("nft", &[&format!("add rule inet chaos cuts {rule} drop")]);
         // A node dials from the port that it listens on, or else from one that doesn't tell who it
         // is. No more connections of that kind are made, and those that exist are looked up.
         let all = format!("{{ {}, {} }}", ports(one, ""), ports(other, ""));
-        drop_if(format!("tcp flags == syn tcp dport {all} tcp sport != {all}"))?;
+        self.swallow(&format!("tcp flags == syn tcp dport {all} tcp sport != {all}"))?;
         let sockets = tool("ss", &["-Htnp"])?;
         for (from, to) in [(one, other), (other, one)] {
             let from = ports(from, &sockets);
-            drop_if(format!("tcp sport {{ {from} }} tcp dport {{ {} }}", ports(to, &sockets)))?;
+            self.swallow(&format!(
+                "tcp sport {{ {from} }} tcp dport {{ {} }}",
+                ports(to, &sockets)
+            ))?;
         }
         Ok(())
     }
 
+    /// Resets the TCP connections whose packets match an expression of nftables.
+    pub(crate) fn refuse(self, packets: &str) -> Result<()> {
+        let rule = format!("add rule inet chaos cuts {packets} reject with tcp reset");
+        tool("nft", &[&rule]).map(drop)
+    }
+
+    /// Drops the packets that match an expression of nftables.
+    pub(crate) fn swallow(self, packets: &str) -> Result<()> {
+        tool("nft", &[&format!("add rule inet chaos cuts {packets} drop")]).map(drop)
+    }
+
+    /// Lets all packets pass again.
     pub(crate) fn reconnect(self) -> Result<()> {
         tool("nft", &["flush chain inet chaos cuts"]).map(drop)
     }

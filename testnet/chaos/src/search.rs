@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    env, fs, io,
+    env, fmt, fs, io,
     num::NonZeroUsize,
     ops::Range,
     os::unix::process::CommandExt as _,
@@ -17,8 +17,9 @@ use clap::Parser;
 
 use crate::{
     devices::Devices,
+    edges::Edges,
     machine::find_faketime,
-    proto::{devices, plan::Plan},
+    proto::{devices, edges, plan::Plan},
     run::{Programs, Run},
     sandbox, workloads,
 };
@@ -51,6 +52,9 @@ pub struct Search {
     /// Draw devices that share a space, and sleep, are killed, restored, expelled and upgraded
     #[arg(long, conflicts_with = "drill")]
     spaces: bool,
+    /// Draw the edges of a site, whose visitors follow DNS; needs namespaces, nftables and pebble
+    #[arg(long, conflicts_with_all = ["drill", "spaces", "old"])]
+    edges: bool,
     /// Print the plans, and run nothing
     #[arg(long)]
     plans: bool,
@@ -74,6 +78,24 @@ fn parse_seeds(text: &str) -> Result<Range<u64>> {
     Ok(seeds)
 }
 
+/// The error of a search that this machine lacks a tool for.
+#[derive(Debug)]
+pub struct MissingTool(&'static str);
+
+impl fmt::Display for MissingTool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
+fn check_tools_of_edges() -> Result<()> {
+    let no_sandbox = "edges need iproute2, nftables, and either root or user namespaces";
+    ensure!(sandbox::enter(Path::new("true")).is_some(), MissingTool(no_sandbox));
+    let has_pebble = Command::new("pebble").arg("-help").output().is_ok();
+    ensure!(has_pebble, MissingTool("edges need pebble, the test authority: install it"));
+    Ok(())
+}
+
 impl Search {
     /// Tries the seeds, prints how each has ended, and returns whether all have passed. This
     /// executable is started again for each seed, and must parse its arguments into a `Search`.
@@ -83,9 +105,10 @@ impl Search {
     pub fn run(&self) -> Result<bool> {
         let seeds = self.seeds.iter().cloned().flatten();
         if self.plans {
-            seeds.for_each(|seed| match self.spaces {
-                true => println!("{}", devices::Plan::draw(seed)),
-                false => println!("{}", self.plan(seed)),
+            seeds.for_each(|seed| match (self.spaces, self.edges) {
+                (true, _) => println!("{}", devices::Plan::draw(seed)),
+                (_, true) => println!("{}", edges::Plan::draw(seed)),
+                _ => println!("{}", self.plan(seed)),
             });
             return Ok(true);
         }
@@ -93,7 +116,10 @@ impl Search {
         if self.here {
             return self.run_here(programs);
         }
-        self.name_omissions();
+        match self.edges {
+            true => check_tools_of_edges()?,
+            false => self.name_omissions(),
+        }
         let seeds = Mutex::new(seeds);
         let next = || seeds.lock().expect("no worker panics").next();
         let work = || -> Result<Vec<Tally>> {
@@ -110,6 +136,10 @@ impl Search {
         if let Some(file) = &self.json {
             let written = fs::write(file, serde_json::to_vec(&total)?);
             written.with_context(|| format!("can't write {}", file.display()))?;
+        }
+        for (name, count) in total.iter().filter(|(name, _)| self.edges && !name.contains("seeds"))
+        {
+            println!("{count:8} {name}");
         }
         println!("{} of {} seeds failed", total[FAILED], total["seeds"]);
         Ok(total[FAILED] == 0)
@@ -155,9 +185,10 @@ impl Search {
             process::exit(130);
         });
         let seed = self.seeds[0].start;
-        let outcome = match self.spaces {
-            true => Devices::new(devices::Plan::draw(seed), programs)?.perform(),
-            false => Run::new(self.plan(seed), programs)?.perform(),
+        let outcome = match (self.spaces, self.edges) {
+            (true, _) => Devices::new(devices::Plan::draw(seed), programs)?.perform(),
+            (_, true) => Edges::new(edges::Plan::draw(seed), &programs)?.perform(),
+            _ => Run::new(self.plan(seed), programs)?.perform(),
         };
         fs::write(TALLY, serde_json::to_vec(&outcome.tally)?)?;
         Ok(outcome.has_passed)
@@ -171,6 +202,7 @@ impl Search {
         words.extend(programs.old.iter().map(|old| format!("--old={}", old.display())));
         words.extend(self.drill.then(|| "--drill".to_owned()));
         words.extend(self.spaces.then(|| "--spaces".to_owned()));
+        words.extend(self.edges.then(|| "--edges".to_owned()));
 
         let this = env::current_exe()?;
         let file = folder.path().join("history.txt");

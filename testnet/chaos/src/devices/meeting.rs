@@ -5,15 +5,14 @@ use anyhow::{Context as _, Result, ensure};
 use super::{
     Devices,
     notes::{self, SPACE, View},
-    until,
 };
 use crate::{
+    clock::{PATIENCE, until},
     http::{list, status_of},
     proto::{
         devices::promises::{Item, Write},
         laws::Rule,
     },
-    run::PATIENCE,
 };
 
 impl Devices {

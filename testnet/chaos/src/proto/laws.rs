@@ -22,6 +22,9 @@ pub(crate) enum Law {
     Same,
     Honest,
     Recoverable,
+    /// This and the next are about the visitors of a site.
+    Served,
+    Private,
 }
 
 /// One way to break a law.

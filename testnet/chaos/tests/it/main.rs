@@ -39,3 +39,18 @@ fn a_failure_of_devices_is_repeated_with_their_flag() {
         assert!(text.contains(part), "no {part:?} in {text}");
     }
 }
+
+#[test]
+fn a_failure_of_edges_is_repeated_with_their_flag() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().to_str().unwrap();
+    let (status, text) = chaos(&["7", "--edges", "--aether", "/bin/sh", "--data", folder]);
+    if status == Some(77) {
+        return assert!(text.contains("edges need "), "{text}");
+    }
+    assert_eq!(status, Some(1), "{text}");
+    let (_, plan) = chaos(&["7", "--edges", "--plans"]);
+    for part in [&plan, "Round", "has ended", "Recoverable: ", " --edges\n"] {
+        assert!(text.contains(part), "no {part:?} in {text}");
+    }
+}
