@@ -34,7 +34,7 @@ use crate::{
 /// The visitors, who live in the networks in turn.
 const USERS: [&str; 4] = ["ann", NOBODY, "bob", NOBODY];
 /// The time between two looks.
-const PAUSE: Duration = Duration::from_millis(700);
+const PAUSE: Duration = Duration::from_secs(1);
 /// For so long all ask for one file. Then they go on to one that nobody has visited.
 const FILE_SECONDS: u64 = 2;
 

@@ -1,8 +1,9 @@
 //! Judges what visitors, resolvers and an operator see of the edges.
 //!
 //! An edge is *able* if no step hinders it, and it has just served a page that no cache had. What
-//! an edge says of itself is never evidence for that. Whatever is a matter of time is a *suspicion*:
-//! it breaks a law if it is still seen, several times, after its cause has lasted for a limit.
+//! an edge says of itself is never evidence for that. Whatever is a matter of time is a
+//! *suspicion*: it breaks a law if it is still seen, several times, after its cause has lasted for
+//! a limit.
 
 #[cfg(test)]
 mod tests;
