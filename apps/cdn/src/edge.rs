@@ -5,12 +5,15 @@
 //! - `claims.rs`, `sharing.rs`: fetching responses from other edges.
 //! - `peers.rs`, `roster.rs`, `writes.rs`: the reports that edges exchange every second.
 //! - `partners.rs`: read-only edges.
+//! - `hosts.rs`: the calls that carry certificates.
 //! - `warming.rs`: prefetching pages before clients request them.
 
 mod claims;
 mod error;
 #[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
 pub(crate) mod fuzz;
+#[cfg(feature = "hosting")]
+mod hosts;
 mod origin;
 mod partners;
 mod path_rules;
@@ -39,6 +42,8 @@ use tokio::{
 };
 use tracing::Instrument as _;
 
+#[cfg(feature = "hosting")]
+pub(crate) use self::hosts::{HOST_TIMEOUT, HostCall, NoReply, Role};
 pub use self::{
     error::EdgeError,
     origin::EdgeLayer,
@@ -109,6 +114,8 @@ impl EdgeGuard {
 struct Inner {
     node: Node,
     records: Map<String, Record>,
+    /// The partners that are allowed the site's certificates, each with its ticket's secret.
+    certified_partners: Map<String, partners::Secret>,
     /// The service name under which edges call each other. It is also the prefix of all the site's
     /// cache keys, regardless of the host in the client's request.
     service: String,
@@ -171,6 +178,7 @@ impl Edge {
         let inner = Inner {
             node: node.clone(),
             records: space.map("site"),
+            certified_partners: space.map("certified-partners"),
             client: node.client(&service),
             service,
             incarnation: generation(),

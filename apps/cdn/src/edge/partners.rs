@@ -185,10 +185,46 @@ impl Edge {
     /// Fails if there is no such partner, or this node may not write to the space.
     pub async fn revoke(&self, name: &str) -> Result<(), EdgeError> {
         self.check_may_write()?;
-        if !self.state().partners.contains_key(name) {
-            return Err(EdgeError::Partner(format!("the site has no partner named {name:?}")));
-        }
+        self.secret_of(name)?;
         self.put_partner(name, None).await
+    }
+
+    fn secret_of(&self, name: &str) -> Result<Secret, EdgeError> {
+        let secret = self.state().partners.get(name).copied();
+        secret.ok_or_else(|| EdgeError::Partner(format!("the site has no partner named {name:?}")))
+    }
+
+    /// Says whether a partner's edges get the site's certificates with their keys. At first they
+    /// don't. Each edge follows the change once it reaches it. A partner keeps the keys that it
+    /// already has, which are good until their certificates expire.
+    ///
+    /// # Errors
+    /// Fails if there is no such partner, or this node may not write to the space.
+    pub async fn allow_certificates(
+        &self,
+        partner: &str,
+        is_allowed: bool,
+    ) -> Result<(), EdgeError> {
+        self.check_may_write()?;
+        let secret = self.secret_of(partner)?;
+        let allowed = &self.inner.certified_partners;
+        match is_allowed {
+            true => allowed.put(&partner.to_owned(), &secret).await?,
+            false => allowed.remove(&partner.to_owned()).await?,
+        }
+        Ok(())
+    }
+
+    /// Returns the names of the partners that are [allowed certificates](Self::allow_certificates).
+    pub fn partners_with_certificates(&self) -> Vec<String> {
+        let mut partners = self.state().partners.clone();
+        partners.retain(|name, secret| self.allows_certificates(name, *secret));
+        partners.into_keys().collect()
+    }
+
+    /// The permission holds for one ticket, so a later partner of the same name doesn't inherit it.
+    pub(super) fn allows_certificates(&self, name: &str, secret: Secret) -> bool {
+        self.inner.certified_partners.get(&name.to_owned()).is_ok_and(|found| found == Some(secret))
     }
 
     /// Returns the names of the invited partners.

@@ -63,7 +63,10 @@ impl Edge {
             let edge = edge.clone();
             move |call| handler(edge.clone(), call)
         }
-        Service::new()
+        let service = Service::new();
+        #[cfg(feature = "hosting")]
+        let service = service.endpoint(super::hosts::ENDPOINT, with(self, Self::on_host_call));
+        service
             .concurrency(MAX_CALLS)
             .endpoint("report", with(self, |edge, call| ready(edge.on_report(call))))
             .endpoint(

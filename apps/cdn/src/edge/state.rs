@@ -94,6 +94,9 @@ pub(super) struct State {
     pub(super) roster: Roster,
     pub(super) claims: Claims,
     pub(super) writes: Writes,
+    /// Where the calls of other edges' hosts go.
+    #[cfg(feature = "hosting")]
+    pub(super) host_calls: Option<tokio::sync::mpsc::Sender<super::HostCall>>,
 }
 
 /// A purge that this edge has applied.

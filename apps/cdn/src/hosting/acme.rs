@@ -1,51 +1,76 @@
-//! Certificates from an ACME certificate authority (CA, RFC 8555), ordered and renewed while the
-//! node runs.
+//! Certificates from an ACME certificate authority (CA, RFC 8555). One edge of a site orders and
+//! renews each, and the others fetch it from any edge that has it.
 //!
-//! Each domain has its own certificate, so a domain that no longer points to this node doesn't
+//! Each domain has its own certificate, so a domain that no longer points to the site doesn't
 //! block the others.
+//!
+//! - `turns.rs`, `schedule.rs`: which edge orders, and when. They do no I/O.
+//! - `domain.rs`, `certificate.rs`, `folder.rs`: what is known and stored of a domain.
+//! - `authority.rs`: requests to the CA.
+//! - This file: the task that drives them.
 
 mod authority;
+mod certificate;
+mod domain;
 mod folder;
 pub(super) mod schedule;
+mod turns;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::Range,
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::{Duration, Instant},
 };
 
 use aether_listener::tls;
-use anyhow::Context as _;
-use rustls::{
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
-    sign::CertifiedKey,
+use aether_mesh::PeerId;
+use ciborium::Value;
+use futures::{
+    StreamExt as _,
+    future::ready,
+    stream::{self, BoxStream, FuturesUnordered, SelectAll},
 };
-use tokio::{sync::watch, time::timeout};
+use http::HeaderValue;
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::{MissedTickBehavior, interval},
+};
 
+pub(super) use self::turns::Note;
 use self::{
-    authority::Authority,
+    authority::{Advice, Authority, Wish},
+    certificate::Certificate,
+    domain::{Domain, Tally},
     folder::Folder,
-    schedule::{Failures, Validity},
+    schedule::Now,
+    turns::Outcome,
 };
 use super::{
-    CertificateStatus, HostError, HostOptions, challenges::Challenges, coverage::Leaf,
-    expiry::Expiry, https::Shown,
+    HostError, HostOptions,
+    challenges::{Challenges, Owner},
+    coverage::CertificateClock,
+    exchange::send,
+    expiry::Expiry,
+    https::Shown,
+    messages::{Abilities, Answer, Ask, Request},
 };
-use crate::clock::clock;
+use crate::{
+    clock::instant,
+    edge::{NoReply, Role},
+};
 
-/// Maximum time to sleep between checks. During a sleep, the machine may be suspended, its clock
-/// may be corrected, or its disk may be repaired.
-const MAX_SLEEP: Duration = Duration::from_secs(60);
+/// The interval at which the task looks for work and for new edges.
+const TICK: Duration = Duration::from_millis(250);
 
-/// Minimum age of a certificate before it is renewed early. Without this limit, a wrong clock would
-/// make every new certificate due for renewal immediately.
-const MIN_AGE: Duration = Duration::from_secs(24 * 3600);
+/// The interval at which files that couldn't be written are tried again.
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Bounds on the interval between requests for the CA's renewal window.
 const MIN_ADVICE_INTERVAL: Duration = Duration::from_secs(60);
-
 const MAX_ADVICE_INTERVAL: Duration = Duration::from_secs(12 * 3600);
+
+/// The most rounds at a time, besides that of the domain being ordered.
+const MAX_ROUNDS: usize = 16;
 
 /// The domains that need certificates, in lower case.
 #[derive(Clone)]
@@ -55,7 +80,11 @@ impl Domains {
     pub(super) fn new(names: &[String]) -> Result<Self, HostError> {
         let domains: BTreeSet<String> = names.iter().map(|name| name.to_lowercase()).collect();
         for domain in &domains {
-            if !tls::is_name(domain) || domain.parse::<std::net::IpAddr>().is_ok() {
+            // No CA issues a wildcard for a top-level domain.
+            let parent =
+                domain.strip_prefix("*.").filter(|rest| rest.trim_matches('.').contains('.'));
+            let name = parent.unwrap_or(domain);
+            if !tls::is_name(name) || name.parse::<std::net::IpAddr>().is_ok() {
                 return Err(HostError::Domain(domain.clone()));
             }
         }
@@ -63,48 +92,45 @@ impl Domains {
     }
 }
 
-struct Domain {
-    name: String,
-    /// The validity of the certificate in use.
-    validity: Option<Validity>,
-    /// The CA's suggested renewal window. It is fetched again at `next_advice`.
-    window: Option<Range<SystemTime>>,
-    next_advice: SystemTime,
-    /// The earliest time to renew, regardless of the certificate's dates.
-    not_before: SystemTime,
-    failures: Failures,
+/// Another edge's question about a domain of its site, with the part of the answer that all hosts
+/// give.
+pub(super) struct Asked {
+    pub(super) caller: Role,
+    pub(super) ask: Box<Ask>,
+    pub(super) answer: Answer,
+    pub(super) reply: oneshot::Sender<Value>,
 }
 
-impl Domain {
-    fn next_order(&self) -> SystemTime {
-        let due = self.validity.as_ref().map(|validity| validity.renewal(self.window.as_ref()));
-        self.failures.earliest_order().max(self.not_before).max(due.unwrap_or(self.not_before))
-    }
-
-    fn next_step(&self) -> SystemTime {
-        self.next_order().min(self.next_advice)
-    }
-
-    fn certificate_file(&self) -> String {
-        format!("{}.pem", self.name)
-    }
-
-    fn failures_file(&self) -> String {
-        format!("{}.failures", self.name)
-    }
+/// A result of the work on a domain.
+enum Event {
+    Reply(PeerId, Result<Answer, NoReply>),
+    RoundEnded,
+    Advice(anyhow::Result<Option<Advice>>),
+    Ordered(Result<Certificate, Outcome>),
 }
 
 /// The task that keeps the certificates valid.
 pub(super) struct Acme {
-    authority: Authority,
-    folder: Folder,
-    /// Whether HTTP-01 is available. If so, orders alternate between it and TLS-ALPN-01 after
-    /// failures.
-    has_http: bool,
+    authority: Arc<Authority>,
+    folder: Arc<Folder>,
+    challenges: Challenges,
     shown: Shown,
     expiry: Arc<Expiry>,
+    abilities: Abilities,
+    /// Whether other nodes may have the same sites without a ticket.
+    is_in_cluster: bool,
     /// What the log calls a reload.
     reload: &'static str,
+    started: Instant,
+    clock: CertificateClock,
+
+    domains: BTreeMap<String, Domain>,
+    /// The running rounds and requests to the CA, each with its domain's name and id.
+    work: SelectAll<BoxStream<'static, (String, u64, Event)>>,
+    /// Whether a request to the CA is running. There is one at a time.
+    is_asking_authority: bool,
+    /// The responsive own edges of each site, at the last tick.
+    peers: BTreeMap<HeaderValue, Vec<PeerId>>,
 }
 
 impl Acme {
@@ -115,180 +141,345 @@ impl Acme {
         expiry: Arc<Expiry>,
     ) -> Result<Self, HostError> {
         let path = options.acme.folder.clone().ok_or(HostError::NoAcmeFolder)?;
-        let authority = Authority::new(&options.acme, challenges)?;
-        let directory = authority.directory.clone();
-        let folder = Folder::new(path, directory, options.acme.email.clone());
+        let clock = shown.clock();
+        let authority = Authority::new(&options.acme, challenges.clone(), clock.clone())?;
+        let folder = Folder::new(path, authority.directory.clone(), options.acme.email.clone());
         Ok(Self {
-            authority,
-            folder,
-            has_http: options.redirect.is_some(),
+            authority: Arc::new(authority),
+            folder: Arc::new(folder),
+            challenges,
             shown,
             expiry,
+            abilities: Abilities::of(options),
+            is_in_cluster: options.cluster_secret.is_some(),
             reload: options.wording.reload,
+            started: instant(),
+            clock,
+            domains: BTreeMap::new(),
+            work: SelectAll::new(),
+            is_asking_authority: false,
+            peers: BTreeMap::new(),
         })
     }
 
-    /// Installs the stored certificates, and returns the task that orders new ones when they are
-    /// due. Any update of `wanted` also resets the retry backoff of failed orders.
+    /// Installs the stored certificates, and returns the task that gets new ones when they are
+    /// due. Any update of `wanted` also ends the backoff of failed orders.
     pub(super) fn start(
         mut self,
         mut wanted: watch::Receiver<Domains>,
+        mut asks: mpsc::Receiver<Asked>,
     ) -> impl Future<Output = ()> {
-        let mut domains = BTreeMap::new();
-        self.follow(&mut domains, &wanted.borrow_and_update());
+        self.follow(&wanted.borrow_and_update());
         async move {
+            let mut ticks = interval(TICK);
+            let mut saves = interval(SAVE_INTERVAL);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            saves.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
-                let next = domains.values_mut().min_by_key(|domain| domain.next_step());
-                let wait = next.as_ref().map(|domain| domain.next_step().duration_since(clock()));
-                let wait = wait.map_or(MAX_SLEEP, Result::unwrap_or_default).min(MAX_SLEEP);
-                match (timeout(wait, wanted.changed()).await, next) {
-                    (Ok(Err(_)), _) => return,
-                    (Ok(Ok(())), _) => {
-                        domains.values_mut().for_each(|domain| domain.failures.retry_now());
-                        self.follow(&mut domains, &wanted.borrow_and_update());
+                tokio::select! {
+                    Some((name, id, event)) = self.work.next() => self.on_event(&name, id, event),
+                    Some(asked) = asks.recv() => self.on_ask(asked),
+                    _ = ticks.tick() => {
+                        self.look_for_edges();
+                        self.start_work();
                     }
-                    (Err(_), Some(domain)) => Box::pin(self.step(domain)).await,
-                    (Err(_), None) => {}
+                    _ = saves.tick() => self.save_all(),
+                    changed = wanted.changed() => {
+                        if changed.is_err() {
+                            return;
+                        }
+                        self.domains.values_mut().for_each(|domain| domain.turn.retry_now());
+                        let domains = wanted.borrow_and_update().clone();
+                        self.follow(&domains);
+                    }
                 }
-                self.folder.save();
-                self.report(&domains);
             }
         }
+    }
+
+    fn now(&self) -> Now {
+        Now { uptime: self.started.elapsed(), date: self.clock.now() }
     }
 
     /// Drops the domains that are no longer wanted, and loads the new ones.
-    fn follow(&mut self, domains: &mut BTreeMap<String, Domain>, Domains(wanted): &Domains) {
-        for name in domains.keys().filter(|name| !wanted.contains(*name)) {
+    fn follow(&mut self, Domains(wanted): &Domains) {
+        let now = self.now();
+        for name in self.domains.keys().filter(|name| !wanted.contains(*name)) {
             self.shown.remove(name);
+            self.expiry.ordered().remove(name);
         }
-        domains.retain(|name, _| wanted.contains(name));
+        self.domains.retain(|name, _| wanted.contains(name));
         for name in wanted {
-            domains.entry(name.clone()).or_insert_with(|| self.load(name));
+            if self.domains.contains_key(name) {
+                continue;
+            }
+            let is_partner = self.challenges.site(name).edge.partner_ticket().is_some();
+            let domain = Domain::load(name, &self.folder, now, is_partner);
+            if let Some(Certificate { key, leaf, .. }) = &domain.certificate {
+                self.shown.replace(name, Arc::clone(key), leaf.clone());
+            }
+            if domain.turn.backoff().count > 0 {
+                self.warn_of_failure(&domain);
+            }
+            self.domains.insert(name.clone(), domain);
         }
-        self.report(domains);
+        self.challenges.set_domains(wanted.clone());
+        self.save_all();
     }
 
-    fn load(&mut self, name: &str) -> Domain {
-        let mut domain = Domain {
-            name: name.to_owned(),
-            validity: None,
-            window: None,
-            next_advice: SystemTime::UNIX_EPOCH,
-            not_before: SystemTime::UNIX_EPOCH,
-            failures: Failures::default(),
+    fn save_all(&mut self) {
+        self.folder.save();
+        for mut domain in std::mem::take(&mut self.domains).into_values() {
+            self.report(&mut domain);
+            self.domains.insert(domain.name.clone(), domain);
+        }
+    }
+
+    /// Stores a domain's failures, and updates its status.
+    fn report(&self, domain: &mut Domain) {
+        let now = self.now();
+        domain.save(&self.folder, now);
+        let status = domain.status(&self.folder, now);
+        self.expiry.ordered().insert(domain.name.clone(), status);
+    }
+
+    /// Starts rounds for the domains of sites where an edge has come, since it may have more.
+    fn look_for_edges(&mut self) {
+        let before = std::mem::take(&mut self.peers);
+        for domain in self.domains.values_mut() {
+            let site = self.challenges.site(&domain.name);
+            let peers = self.peers.entry(site.edge.host()).or_insert_with(|| own_edges(&site));
+            let known = before.get(&site.edge.host()).map_or(&[][..], Vec::as_slice);
+            if peers.iter().any(|peer| !known.contains(peer)) {
+                domain.turn.wake();
+            }
+        }
+    }
+
+    fn start_work(&mut self) {
+        let now = self.now();
+        let is_bidding = self.domains.values().any(|domain| domain.turn.is_active());
+        if !is_bidding && !self.is_asking_authority {
+            self.ask_advice(now);
+        }
+        let mut is_free = !is_bidding && !self.is_asking_authority;
+        let mut rounds = self.domains.values().filter(|domain| domain.tally.is_some()).count();
+        let mut waiting: Vec<(Duration, String)> = (self.domains.values_mut())
+            .filter_map(|domain| {
+                let since = domain.turn.wants_round(now, is_free && domain.is_orderable())?;
+                Some((since, domain.name.clone()))
+            })
+            .collect();
+        waiting.sort();
+        for (_, name) in waiting {
+            let Some(mut domain) = self.domains.remove(&name) else { continue };
+            if rounds < MAX_ROUNDS || domain.turn.is_active() {
+                self.start_round(&mut domain, now, is_free);
+                is_free &= !domain.turn.is_active();
+                rounds += 1;
+            }
+            self.domains.insert(name, domain);
+        }
+    }
+
+    fn spawn(
+        &mut self,
+        domain: &Domain,
+        events: impl futures::Stream<Item = Event> + Send + 'static,
+    ) {
+        let name = domain.name.clone();
+        let id = domain.id;
+        self.work.push(events.map(move |event| (name.clone(), id, event)).boxed());
+    }
+
+    /// Returns how many edges a round should hear from, including this one.
+    fn expected_edges(&self, site: &Owner) -> usize {
+        let is_partner = site.edge.partner_ticket().is_some();
+        match site.edge.known_edges() + usize::from(is_partner) {
+            // This edge hasn't heard the site yet, and must take itself for a minority.
+            ..=1 if site.is_joined && site.edge.source().is_none() || is_partner => 3,
+            ..=1 if self.is_in_cluster => 2,
+            known => known,
+        }
+    }
+
+    fn start_round(&mut self, domain: &mut Domain, now: Now, is_free: bool) {
+        let site = self.challenges.site(&domain.name);
+        let note = domain.turn.start_round(now, is_free && domain.is_orderable());
+        domain.tally = Some(Tally::new(self.expected_edges(&site), self.abilities));
+        let authority = self.authority.directory.clone();
+        let ask = Ask { domain: domain.name.clone(), authority, note };
+        let request = Arc::new(Request::Certificate(Box::new(ask)));
+        let call = |peer| {
+            let edge = site.edge.clone();
+            let request = Arc::clone(&request);
+            async move { Event::Reply(peer, edge.call_host(peer, &*request).await) }
         };
-        let stored = self.folder.read(&domain.certificate_file());
-        domain.validity = stored.and_then(|pem| self.show(name, &pem).ok());
-        let failures = self.folder.read(&domain.failures_file());
-        domain.failures =
-            failures.and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
-        domain.failures.clamp(clock());
-        if domain.failures.count > 0 {
-            warn_of_failure(&domain, self.reload);
-        }
-        domain
+        let replies: FuturesUnordered<_> = own_edges(&site).into_iter().map(call).collect();
+        self.spawn(domain, replies.chain(stream::once(ready(Event::RoundEnded))));
     }
 
-    async fn step(&mut self, domain: &mut Domain) {
-        if domain.next_advice <= clock() {
-            self.ask_advice(domain).await;
-        } else if domain.next_order() <= clock() {
-            self.renew(domain).await;
-        }
+    /// Asks for the renewal window of one certificate, if that is due for any.
+    fn ask_advice(&mut self, now: Now) {
+        let due = self.domains.values_mut().find_map(|domain| {
+            let id = domain.certificate.as_ref()?.id.as_ref();
+            let id = id.filter(|_| domain.next_advice <= now.uptime)?.clone();
+            domain.next_advice = now.uptime + MAX_ADVICE_INTERVAL;
+            Some((domain.name.clone(), domain.id, id))
+        });
+        let Some((name, domain_id, id)) = due else { return };
+        let authority = Arc::clone(&self.authority);
+        let advice = async move { (name, domain_id, Event::Advice(authority.advice(&id).await)) };
+        self.work.push(stream::once(advice).boxed());
+        self.is_asking_authority = true;
     }
 
-    async fn ask_advice(&self, domain: &mut Domain) {
-        domain.next_advice = clock() + MAX_ADVICE_INTERVAL;
-        let Some(id) = domain.validity.as_ref().and_then(|validity| validity.id.as_ref()) else {
+    fn order(&mut self, domain: &Domain) {
+        let id = domain.certificate.as_ref().and_then(|certificate| certificate.id.clone());
+        let wish = Wish {
+            domain: domain.name.clone(),
+            method: domain.method(),
+            replaces: id.filter(|_| domain.turn.may_replace()),
+        };
+        let authority = Arc::clone(&self.authority);
+        let folder = Arc::clone(&self.folder);
+        let ordered = async move { Event::Ordered(authority.order(&folder, wish).await) };
+        self.spawn(domain, stream::once(ordered));
+        self.is_asking_authority = true;
+    }
+
+    fn on_ask(&mut self, Asked { caller, ask, mut answer, reply }: Asked) {
+        let now = self.now();
+        let is_same_authority = ask.authority == self.authority.directory;
+        if let Some(domain) = self.domains.get_mut(&ask.domain).filter(|_| is_same_authority) {
+            answer.has_domain = true;
+            answer.is_withheld = caller == Role::Partner;
+            if !answer.is_withheld && domain.turn.should_offer(&ask.note) {
+                answer.pem = domain.certificate.as_ref().map(|held| held.pem.clone());
+            }
+            // A partner has no say in who orders, or when.
+            if caller == Role::Own {
+                answer.note = Some(domain.turn.on_ask(now, &ask.note));
+            }
+        }
+        send(reply, &answer);
+    }
+
+    fn on_event(&mut self, name: &str, id: u64, event: Event) {
+        if matches!(event, Event::Advice(_) | Event::Ordered(_)) {
+            self.is_asking_authority = false;
+        }
+        let is_current = self.domains.get(name).is_some_and(|domain| domain.id == id);
+        let Some(mut domain) = is_current.then(|| self.domains.remove(name)).flatten() else {
             return;
         };
-        match self.authority.advice(id).await {
-            Ok(Some(advice)) => {
-                let again = advice.again.unwrap_or(MAX_ADVICE_INTERVAL);
-                domain.next_advice =
-                    clock() + again.clamp(MIN_ADVICE_INTERVAL, MAX_ADVICE_INTERVAL);
-                domain.window = Some(advice.window);
+        let is_reply = matches!(event, Event::Reply(..));
+        match event {
+            Event::Reply(peer, reply) => self.on_reply(&mut domain, peer, reply),
+            Event::RoundEnded => self.end_round(&mut domain),
+            Event::Advice(advice) => self.on_advice(&mut domain, advice),
+            Event::Ordered(ordered) => self.on_ordered(&mut domain, ordered),
+        }
+        self.report(&mut domain);
+        self.domains.insert(name.to_owned(), domain);
+        if !is_reply {
+            self.start_work();
+        }
+    }
+
+    fn on_reply(&mut self, domain: &mut Domain, peer: PeerId, reply: Result<Answer, NoReply>) {
+        let now = self.now();
+        let is_partner = self.challenges.site(&domain.name).edge.partner_ticket().is_some();
+        domain.tally.iter_mut().for_each(|tally| tally.add(&reply, is_partner));
+        let Ok(answer) = reply else { return };
+        domain.is_the_sites |= is_partner && answer.has_domain;
+        match answer.pem.map(|pem| Certificate::parse(&domain.name, &pem)) {
+            Some(Ok(certificate)) if domain.turn.on_offer(now, certificate.issue) => {
+                tracing::info!(domain = domain.name, %peer, "got a certificate from another edge");
+                self.install(domain, certificate);
             }
-            Ok(None) => {}
+            Some(Err(error)) => {
+                let error = format!("{error:#}");
+                tracing::warn!(domain = domain.name, %peer, error, "ignoring an edge's certificate");
+            }
+            _ => {}
+        }
+        if let Some(note) = &answer.note {
+            domain.turn.on_answer(now, note);
+        }
+    }
+
+    fn end_round(&mut self, domain: &mut Domain) {
+        let Some(tally) = domain.tally.take() else { return };
+        let obstacle_before = domain.obstacle();
+        domain.last_tally = Some(tally);
+        if let Some(obstacle) = domain.obstacle().filter(|_| obstacle_before.is_none()) {
+            tracing::warn!("can't get a certificate for {}: {obstacle}", domain.name);
+        }
+        let now = self.now();
+        match domain.turn.end_round(now, tally.attendance) {
+            true if domain.is_orderable() => self.order(domain),
+            true => domain.turn.on_outcome(now, Outcome::Postponed),
+            false => {}
+        }
+    }
+
+    fn on_advice(&self, domain: &mut Domain, advice: anyhow::Result<Option<Advice>>) {
+        // The advice is about an earlier certificate if a new one has come meanwhile.
+        let is_current = domain.next_advice > Duration::ZERO;
+        match advice {
+            Ok(Some(Advice { window, again })) if is_current => {
+                let again = again.unwrap_or(MAX_ADVICE_INTERVAL);
+                let again = again.clamp(MIN_ADVICE_INTERVAL, MAX_ADVICE_INTERVAL);
+                domain.next_advice = self.now().uptime + again;
+                domain.turn.set_window(window);
+            }
+            Ok(_) => {}
             Err(error) => {
                 let error = format!("{error:#}");
-                tracing::info!(
-                    domain = domain.name,
-                    error,
-                    "failed to fetch the ACME renewal window"
-                );
+                let domain = &domain.name;
+                tracing::info!(domain, error, "failed to fetch the ACME renewal window");
             }
         }
     }
 
-    async fn renew(&mut self, domain: &mut Domain) {
-        // Every second attempt omits `replaces` and HTTP-01, in case they caused the last failure.
-        let is_usual = domain.failures.count.is_multiple_of(2);
-        let has_advice = domain.window.is_some() && is_usual;
-        let replaces = domain
-            .validity
-            .as_ref()
-            .and_then(|validity| validity.id.clone())
-            .filter(|_| has_advice);
-        let by_http = self.has_http && is_usual;
-        let ordered =
-            self.authority.order(&mut self.folder, (&domain.name, by_http), replaces).await;
-        let imposed = self.authority.take_imposed_wait();
-        match ordered.and_then(|pem| Ok((self.show(&domain.name, &pem)?, pem))) {
-            Ok((validity, pem)) => {
+    fn on_ordered(&mut self, domain: &mut Domain, ordered: Result<Certificate, Outcome>) {
+        let now = self.now();
+        match ordered {
+            Ok(certificate) => {
                 tracing::info!(domain = domain.name, "obtained a new certificate");
-                self.folder.write(&domain.certificate_file(), pem);
-                // Guard against ordering in an endless loop.
-                let is_due = validity.renewal(None) <= clock();
-                let usual = (clock() + MIN_AGE).min(validity.renewal(None));
-                domain.not_before = if is_due { clock() + MIN_AGE } else { usual };
-                (domain.validity, domain.window, domain.next_advice) =
-                    (Some(validity), None, clock());
-                if std::mem::take(&mut domain.failures).count == 0 {
-                    return;
-                }
+                domain.turn.on_outcome(now, Outcome::Issued(certificate.issue));
+                self.install(domain, certificate);
             }
-            Err(error) => {
-                let expires = domain.validity.as_ref().map(|validity| validity.end);
-                domain.failures.add(clock(), format!("{error:#}"), (imposed, expires));
-                warn_of_failure(domain, self.reload);
+            Err(Outcome::Postponed) => domain.turn.on_outcome(now, Outcome::Postponed),
+            Err(outcome) => {
+                domain.turn.on_outcome(now, outcome);
+                self.warn_of_failure(domain);
             }
         }
-        let json =
-            serde_json::to_string(&domain.failures).expect("the failure record always serializes");
-        self.folder.write(&domain.failures_file(), json);
     }
 
-    /// Installs a certificate and its key for new connections.
-    fn show(&mut self, domain: &str, pem: &str) -> anyhow::Result<Validity> {
-        let chain: Vec<_> =
-            CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
-        let validity = Validity::of(chain.first().context("it holds no certificate")?)?;
-        let leaf = Leaf::of(&chain[0])?;
-        let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())?;
-        self.shown.replace(domain, CertifiedKey::from_der(chain, key, &tls::provider())?, leaf);
-        Ok(validity)
+    /// Presents a certificate to new connections, and stores it.
+    fn install(&mut self, domain: &mut Domain, certificate: Certificate) {
+        self.shown.replace(&domain.name, Arc::clone(&certificate.key), certificate.leaf.clone());
+        domain.keep(certificate, &self.folder);
     }
 
-    fn report(&self, domains: &BTreeMap<String, Domain>) {
-        let describe = |domain: &Domain| CertificateStatus {
-            domain: domain.name.clone(),
-            expires: domain.validity.as_ref().map(|validity| validity.end),
-            next_order: Some(domain.next_order().max(clock())),
-            problem: (domain.failures.last_error.clone())
-                .or_else(|| self.folder.problem(&domain.certificate_file())),
-        };
-        let all = domains.iter().map(|(name, domain)| (name.clone(), describe(domain)));
-        *self.expiry.ordered() = all.collect();
+    fn warn_of_failure(&self, domain: &Domain) {
+        let now = self.now();
+        let next = humantime::format_rfc3339_seconds(domain.turn.next_order(now));
+        tracing::warn!(
+            error = domain.turn.problem(now),
+            "failed to obtain a certificate for {}: retrying at {next}, or on {} if the CA's rate \
+             limit allows",
+            domain.name,
+            self.reload
+        );
     }
 }
 
-fn warn_of_failure(domain: &Domain, reload: &str) {
-    let next = humantime::format_rfc3339_seconds(domain.next_order().max(clock()));
-    tracing::warn!(
-        error = domain.failures.last_error,
-        "failed to obtain a certificate for {}: retrying at {next}, or on {reload} if the CA's \
-         rate limit allows",
-        domain.name
-    );
+/// Returns the site's other own edges that respond.
+fn own_edges(site: &Owner) -> Vec<PeerId> {
+    let edges = site.edge.responsive_edges().into_iter();
+    edges.filter_map(|(peer, is_own)| is_own.then_some(peer)).collect()
 }

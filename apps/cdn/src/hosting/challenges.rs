@@ -1,36 +1,101 @@
-//! Responses to ACME challenges: HTTP-01 (RFC 8555, section 8.3) and TLS-ALPN-01 (RFC 8737). They
-//! are stored in the site's space, since the CA may connect to any of the site's edges.
+//! Responses to ACME challenges: HTTP-01 and DNS-01 (RFC 8555, section 8) and TLS-ALPN-01
+//! (RFC 8737). The CA may come to any of a site's edges, so all of them get each response. They
+//! keep it in memory. Edges of earlier releases read and write the map `acme` in the site's space
+//! instead.
 
-use std::{fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
 
-use aether_crdt::{Map, WriteError};
+use aether_crdt::Map;
 use aether_listener::tls;
+use aether_mesh::PeerId;
+use futures::future::join_all;
+use http::HeaderValue;
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use rustls::{pki_types::PrivateKeyDer, sign::CertifiedKey};
 use sha2::{Digest as _, Sha256};
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
-use super::{ByHost, HostedSite};
-use crate::edge::Edge;
+use super::{
+    ByHost, HostedSite,
+    messages::{Request, Response},
+};
+use crate::{
+    clock::instant,
+    edge::{Edge, HOST_TIMEOUT, NoReply},
+};
 
 /// The ALPN protocol that a CA requests in TLS-ALPN-01.
 pub(super) const ACME_ALPN: &[u8] = b"acme-tls/1";
 
 const ACME_PATH: &str = "/.well-known/acme-challenge/";
 
-/// Time allowed for a challenge response to reach the other edges. If it takes longer, the order is
-/// retried.
+/// Time allowed for a response to reach an edge of an earlier release, which can't confirm it.
 const SPREADING: Duration = Duration::from_secs(2);
 
-/// A site's key authorizations, by token for HTTP-01 and by domain for TLS-ALPN-01.
-type Answers = (Map<String, String>, Edge);
+/// How long an order waits for all edges to confirm its response, and how often it asks them.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+const RESEND_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The ACME challenge responses of the first site, and those of the other sites by host name. A
-/// site only answers challenges for its own hosts.
+/// How long a response is kept if the edge that ordered never withdraws it.
+const RETENTION: Duration = Duration::from_secs(300);
+
+/// The most responses of one site, and the most bytes in one.
+const MAX_RESPONSES: usize = 256;
+const MAX_RESPONSE: usize = 1024;
+
+/// How the CA checks that a domain is the site's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Method {
+    Http,
+    TlsAlpn,
+    Dns,
+}
+
+/// The site that a domain belongs to. Unlike a [`HostedSite`], it doesn't keep the edge running.
+#[derive(Clone)]
+pub(super) struct Owner {
+    pub(super) edge: Edge,
+    /// Whether this node joined the site by a ticket.
+    pub(super) is_joined: bool,
+    /// The responses for and from edges of earlier releases, by key.
+    shared: Map<String, String>,
+}
+
+impl Owner {
+    fn of(site: &HostedSite) -> Self {
+        Self {
+            edge: site.edge.clone(),
+            is_joined: site.is_joined(),
+            shared: site.space.map("acme"),
+        }
+    }
+}
+
+/// A site's responses with their expiry, by domain and key.
+type Responses = BTreeMap<(String, String), (String, Instant)>;
+
+#[derive(Default)]
+struct Kept {
+    /// The responses of each site, by its [internal host name](Edge::host).
+    by_site: BTreeMap<HeaderValue, Responses>,
+    /// The domains that this host has certificates for.
+    domains: BTreeSet<String>,
+}
+
+/// The challenge responses of all sites. A site only answers challenges for its own names.
 #[derive(Clone)]
 pub(super) struct Challenges {
-    first: Answers,
+    first: Owner,
     by_host: watch::Receiver<ByHost>,
+    kept: Arc<Mutex<Kept>>,
 }
 
 impl fmt::Debug for Challenges {
@@ -39,46 +104,119 @@ impl fmt::Debug for Challenges {
     }
 }
 
-fn answers(site: &HostedSite) -> Answers {
-    (site.space.map("acme"), site.edge.clone())
-}
-
 impl Challenges {
     pub(super) fn new(first: &HostedSite, by_host: watch::Receiver<ByHost>) -> Self {
-        Self { first: answers(first), by_host }
+        Self { first: Owner::of(first), by_host, kept: Arc::default() }
     }
 
-    fn of(&self, domain: &str) -> Answers {
-        self.by_host.borrow().get(domain).map_or_else(|| self.first.clone(), |site| answers(site))
+    fn kept(&self) -> MutexGuard<'_, Kept> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Publishes a challenge response on all edges of a domain.
-    pub(super) async fn publish(
-        &self,
-        domain: &str,
-        key: &str,
-        answer: &str,
-    ) -> Result<(), WriteError> {
-        let (answers, edge) = self.of(domain);
-        answers.put(&key.to_owned(), &answer.to_owned()).await?;
-        if edge.edges().await > 1 {
-            tokio::time::sleep(SPREADING).await;
+    pub(super) fn set_domains(&self, domains: BTreeSet<String>) {
+        self.kept().domains = domains;
+    }
+
+    /// Returns the site that a domain belongs to.
+    pub(super) fn site(&self, domain: &str) -> Owner {
+        self.by_host.borrow().get(domain).map_or_else(|| self.first.clone(), |site| Owner::of(site))
+    }
+
+    /// Keeps a response of an edge's site, and returns whether there was room.
+    pub(super) fn insert(&self, edge: &Edge, Response { domain, key, value }: Response) -> bool {
+        let now = instant();
+        let mut kept = self.kept();
+        let responses = kept.by_site.entry(edge.host()).or_default();
+        responses.retain(|_, (_, expiry)| now < *expiry);
+        let fits = domain.len() + key.len() + value.len() <= MAX_RESPONSE
+            && responses.len() < MAX_RESPONSES;
+        if fits {
+            responses.insert((domain, key), (value, now + RETENTION));
         }
-        Ok(())
+        fits
     }
 
-    pub(super) async fn withdraw(&self, domain: &str, key: &str) {
-        // A leftover response is harmless.
-        let _ = self.of(domain).0.remove(&key.to_owned()).await;
+    pub(super) fn remove(&self, edge: &Edge, response: &Response) {
+        if let Some(responses) = self.kept().by_site.get_mut(&edge.host()) {
+            // A later order may have replaced the value.
+            responses.retain(|(domain, _), (value, _)| {
+                *domain != response.domain || *value != response.value
+            });
+        }
+    }
+
+    /// Returns the responses of an edge's site.
+    pub(super) fn all_of(&self, edge: &Edge) -> Vec<Response> {
+        let now = instant();
+        let kept = self.kept();
+        let responses = kept.by_site.get(&edge.host()).into_iter().flatten();
+        responses
+            .filter(|(_, (_, expiry))| now < *expiry)
+            .map(|((domain, key), (value, _))| Response {
+                domain: domain.clone(),
+                key: key.clone(),
+                value: value.clone(),
+            })
+            .collect()
+    }
+
+    /// Fetches the responses that the site's own edges have.
+    pub(super) async fn catch_up(&self, edge: &Edge) {
+        let own = edge.responsive_edges().into_iter().filter(|(_, is_own)| *is_own);
+        let asked = own.map(|(peer, _)| edge.call_host::<Vec<Response>>(peer, &Request::Responses));
+        for response in join_all(asked).await.into_iter().flatten().flatten() {
+            self.insert(edge, response);
+        }
+    }
+
+    /// Gives a response to all responsive edges of its domain's site, including partners', and
+    /// waits until they have confirmed it.
+    pub(super) async fn publish(&self, response: Response) -> Published {
+        let site = self.site(&response.domain);
+        self.insert(&site.edge, response.clone());
+        let mut published = Published {
+            challenges: self.clone(),
+            site,
+            response,
+            told: BTreeMap::new(),
+            is_shared: false,
+        };
+        let confirmed = async {
+            while !published.tell_edges().await {
+                sleep(RESEND_INTERVAL).await;
+            }
+        };
+        // The CA may well come to another edge than the one that doesn't confirm.
+        let _ = timeout(CONFIRM_TIMEOUT, confirmed).await;
+        published.share_with_earlier_releases().await;
+        published
     }
 
     fn get(&self, domain: &str, key: &str) -> Option<String> {
-        self.of(domain).0.get(&key.to_owned()).ok()?
+        let site = self.site(domain);
+        let index = (domain.to_owned(), key.to_owned());
+        let kept = self.kept().by_site.get(&site.edge.host()).and_then(|responses| {
+            responses.get(&index).filter(|(_, expiry)| instant() < *expiry).cloned()
+        });
+        kept.map(|(value, _)| value).or_else(|| site.shared.get(&index.1).ok()?)
     }
 
     /// Returns the response body for an HTTP-01 request.
     pub(super) fn answer(&self, domain: &str, path: &str) -> Option<String> {
-        self.get(domain, path.strip_prefix(ACME_PATH)?)
+        let token = path.strip_prefix(ACME_PATH)?;
+        self.get(&domain.to_ascii_lowercase(), token)
+    }
+
+    /// Returns the `TXT` records of `_acme-challenge` under a name, for DNS-01.
+    pub(super) fn records(&self, name: &str) -> Vec<String> {
+        let wildcard = format!("*.{name}");
+        // These records prove the name as well as its wildcard. So the wildcard's site, which is by
+        // default the first, has a say in another site's name only if this host is set up that way.
+        let is_set_up = self.by_host.borrow().contains_key(&wildcard)
+            || self.kept().domains.contains(&wildcard);
+        let site = self.site(if is_set_up { &wildcard } else { name });
+        let responses = self.all_of(&site.edge).into_iter();
+        responses.filter(|found| found.domain == wildcard).map(|found| found.value).collect()
     }
 
     /// Returns the certificate for a TLS-ALPN-01 handshake.
@@ -91,5 +229,82 @@ impl Challenges {
         let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
         let key = tls::provider().key_provider.load_private_key(key).ok()?;
         Some(CertifiedKey::new(vec![certificate.into()], key))
+    }
+}
+
+/// A response that the site's edges give to the CA.
+pub(super) struct Published {
+    challenges: Challenges,
+    site: Owner,
+    response: Response,
+    /// The edges that have replied, and whether each has confirmed.
+    told: BTreeMap<PeerId, bool>,
+    /// Whether the response is in the site's space.
+    is_shared: bool,
+}
+
+impl Published {
+    /// Returns the edges that take this edge's responses: none, if it is a partner's.
+    fn listeners(&self) -> Vec<PeerId> {
+        let edges = self.site.edge.responsive_edges().into_iter().map(|(peer, _)| peer);
+        edges.filter(|_| self.site.edge.partner_ticket().is_none()).collect()
+    }
+
+    /// Sends the response to the edges that lack it. Returns whether none is left to wait for.
+    async fn tell_edges(&mut self) -> bool {
+        let request = Request::Publish(self.response.clone());
+        let mut peers = self.listeners();
+        peers.retain(|peer| !self.told.contains_key(peer));
+        let calls = peers.iter().map(|peer| self.site.edge.call_host::<bool>(*peer, &request));
+        let replies = join_all(calls).await;
+        let mut is_done = true;
+        for (peer, reply) in peers.into_iter().zip(replies) {
+            match reply {
+                Ok(true) => drop(self.told.insert(peer, true)),
+                Err(NoReply::EarlierRelease) => drop(self.told.insert(peer, false)),
+                // It fetches the response before it serves.
+                Err(NoReply::Starting) => {}
+                Ok(false) | Err(NoReply::Failed) => is_done = false,
+            }
+        }
+        is_done
+    }
+
+    async fn share_with_earlier_releases(&mut self) {
+        let Response { domain, key, value } = &self.response;
+        if domain.starts_with("*.") || self.told.values().all(|has_confirmed| *has_confirmed) {
+            return;
+        }
+        self.is_shared = true;
+        match timeout(HOST_TIMEOUT, self.site.shared.put(key, value)).await {
+            Ok(Err(error)) => tracing::warn!(
+                %error,
+                "failed to pass a challenge response to the edges of earlier releases"
+            ),
+            _ => sleep(SPREADING).await,
+        }
+    }
+
+    /// Runs `validation`, and meanwhile gives the response to edges that join. Then withdraws it.
+    pub(super) async fn during<T>(mut self, validation: impl Future<Output = T>) -> T {
+        let telling = async {
+            loop {
+                sleep(RESEND_INTERVAL).await;
+                self.tell_edges().await;
+            }
+        };
+        let result = tokio::select! {
+            result = validation => result,
+            never = telling => never,
+        };
+        // A leftover response is harmless, so failures don't matter.
+        self.challenges.remove(&self.site.edge, &self.response);
+        let request = Request::Withdraw(self.response.clone());
+        let peers = self.listeners().into_iter();
+        join_all(peers.map(|peer| self.site.edge.call_host::<bool>(peer, &request))).await;
+        if self.is_shared {
+            let _ = timeout(HOST_TIMEOUT, self.site.shared.remove(&self.response.key)).await;
+        }
+        result
     }
 }

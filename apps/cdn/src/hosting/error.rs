@@ -25,8 +25,8 @@ pub enum HostError {
     },
     /// No certificate can be ordered for this name.
     #[error(
-        "invalid domain {0}: expected a name such as www.example.org, without a scheme, port or \
-         wildcard, and in Punycode if it isn't ASCII"
+        "invalid domain {0}: expected a name such as www.example.org or *.example.org, without a \
+         scheme or port, and in Punycode if it isn't ASCII"
     )]
     Domain(String),
     /// Both domains and certificate files are given.

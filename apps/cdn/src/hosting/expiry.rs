@@ -15,10 +15,7 @@ use prometheus_client::{
     metrics::{MetricType, gauge::ConstGauge},
 };
 
-use super::{
-    HostOptions,
-    acme::schedule::{Validity, seconds},
-};
+use super::{HostOptions, acme::schedule::seconds, coverage::Leaf};
 
 /// The name under which a certificate loaded from files is registered for reloading.
 pub(super) const LISTENER: &str = "edge";
@@ -64,7 +61,7 @@ impl Expiry {
     pub(super) fn list(&self) -> Vec<CertificateStatus> {
         let from_files = self.files.shown_by(LISTENER).and_then(|certificate| {
             let domain = self.files_label.to_owned();
-            let expires = Some(Validity::of(&certificate).ok()?.end);
+            let expires = Some(Leaf::of(&certificate).ok()?.end);
             Some(CertificateStatus { domain, expires, next_order: None, problem: None })
         });
         self.ordered().values().cloned().chain(from_files).collect()

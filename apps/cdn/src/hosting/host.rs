@@ -13,6 +13,7 @@ use aether_mesh::Node;
 use futures::future::{BoxFuture, join_all};
 use tokio::{
     sync::watch,
+    task::JoinSet,
     time::{sleep, timeout},
 };
 
@@ -20,6 +21,7 @@ use super::{
     CertificateStatus, HostError, HostOptions, HostedSite, Port, Sites,
     acme::Domains,
     challenges::Challenges,
+    exchange::Exchange,
     expiry::Expiry,
     https::{Https, Redirect},
     listening::{Servers, bind},
@@ -44,6 +46,8 @@ pub struct SiteHost {
     routing: Routing,
     servers: Servers,
     https: Option<Https>,
+    /// The task that answers the other edges' hosts.
+    _exchange: JoinSet<()>,
     expiry: Arc<Expiry>,
     drained_at: Mutex<Option<Instant>>,
     linger: Duration,
@@ -113,15 +117,20 @@ impl SiteHost {
         }
         let expiry = Expiry::new(node, &options);
         let https = match options.certificate.clone() {
-            Some(files) => Some(Https::from_files(files, challenges, expiry.files.clone())?),
+            Some(files) => {
+                Some(Https::from_files(files, challenges.clone(), expiry.files.clone())?)
+            }
             None if sites.domains.is_empty() => None,
-            None => Some(Https::by_acme(&options, domains, challenges, Arc::clone(&expiry))?),
+            None => {
+                Some(Https::by_acme(&options, domains, challenges.clone(), Arc::clone(&expiry))?)
+            }
         };
         if let Some(dns) = &options.dns {
             servers.serve_dns(&routing, dns).await?;
         }
         let tls = https.as_ref().map(|https| https.tls.clone());
         servers.serve_sites(socket, &routing, tls, &options)?;
+        let exchange = Exchange::start(&routing, challenges, https.as_ref(), &options).await;
 
         let is_in_dns = !sites.location.addresses.is_empty();
         let usual_linger = if is_in_dns { Self::DNS_DELAY } else { Duration::ZERO };
@@ -132,6 +141,7 @@ impl SiteHost {
             routing,
             servers,
             https,
+            _exchange: exchange,
             expiry,
             drained_at: Mutex::default(),
             linger: options.linger.unwrap_or(usual_linger),

@@ -9,13 +9,18 @@ use rustls::{
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
-use tokio::{sync::watch, task::JoinSet, time::sleep};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+    time::sleep,
+};
 
 use super::{
     CertificateFiles, HostError, HostOptions,
-    acme::{Acme, Domains},
+    acme::{Acme, Asked, Domains},
     challenges::{ACME_ALPN, Challenges},
     coverage::{CertificateClock, Coverage, Leaf, Leaves, choose},
+    exchange::MAX_WAITING,
     expiry::{Expiry, LISTENER},
 };
 use crate::{
@@ -32,12 +37,14 @@ pub(super) struct Https {
     pub(super) tls: Tls,
     /// The domains to order certificates for; `None` if the certificate is from files.
     pub(super) domains: Option<watch::Sender<Domains>>,
+    /// The queue for other edges' questions about the domains.
+    pub(super) asks: Option<mpsc::Sender<Asked>>,
     coverage: Coverage,
     _task: JoinSet<()>,
 }
 
 impl Https {
-    /// Loads the stored certificates, and starts to order the missing ones.
+    /// Loads the stored certificates, and starts to get the missing ones.
     pub(super) fn by_acme(
         options: &HostOptions,
         domains: Domains,
@@ -52,8 +59,9 @@ impl Https {
         let acme = Acme::new(options, challenges, shown, expiry)?;
         let (domains, wanted) = watch::channel(domains);
         let mut task = JoinSet::new();
-        task.spawn(acme.start(wanted));
-        Ok(Self { tls, domains: Some(domains), coverage, _task: task })
+        let (asks, asked) = mpsc::channel(MAX_WAITING);
+        task.spawn(acme.start(wanted, asked));
+        Ok(Self { tls, domains: Some(domains), asks: Some(asks), coverage, _task: task })
     }
 
     /// Adds a certificate's files to `certificates`, and reloads them unless the program does.
@@ -82,7 +90,7 @@ impl Https {
                 }
             });
         }
-        Ok(Self { tls, domains: None, coverage, _task: task })
+        Ok(Self { tls, domains: None, asks: None, coverage, _task: task })
     }
 
     pub(super) fn coverage(&self) -> Coverage {
@@ -99,8 +107,12 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    pub(super) fn replace(&mut self, domain: &str, key: CertifiedKey, leaf: Leaf) {
-        self.current.keys.insert(domain.to_owned(), Arc::new(key));
+    pub(super) fn clock(&self) -> CertificateClock {
+        self.current.clock.clone()
+    }
+
+    pub(super) fn replace(&mut self, domain: &str, key: Arc<CertifiedKey>, leaf: Leaf) {
+        self.current.keys.insert(domain.to_owned(), key);
         self.current.leaves.insert(domain.to_owned(), leaf);
         self.publish();
     }

@@ -4,6 +4,8 @@
 
 mod addresses;
 mod attacks;
+#[cfg(feature = "hosting")]
+mod certificates;
 #[cfg(feature = "compression")]
 mod compression;
 #[cfg(feature = "mesh")]

@@ -1,10 +1,14 @@
 //! The folder in which the account and the certificates are stored.
 //!
 //! It holds `account.json`, and for each domain `DOMAIN.pem` with the certificate and key, and
-//! `DOMAIN.failures`. The first line of each file names the CA; if the CA changes, the file is
-//! recreated.
+//! `DOMAIN.failures`. A wildcard's `*` is written `+`. The first line of each file names the CA; if
+//! the CA changes, the file is recreated.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 use aether_store::files::{Readers, replace};
 
@@ -16,12 +20,16 @@ pub(super) struct Folder {
     email: Option<String>,
     /// The files that could not be written, with their content and the error. They are kept in
     /// memory because CAs rate-limit new certificates and accounts.
-    unsaved: BTreeMap<String, (String, String)>,
+    unsaved: Mutex<BTreeMap<String, (String, String)>>,
 }
 
 impl Folder {
     pub(super) const fn new(path: PathBuf, authority: String, email: Option<String>) -> Self {
-        Self { path, authority, email, unsaved: BTreeMap::new() }
+        Self { path, authority, email, unsaved: Mutex::new(BTreeMap::new()) }
+    }
+
+    fn unsaved(&self) -> MutexGuard<'_, BTreeMap<String, (String, String)>> {
+        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn title(&self, file: &str) -> String {
@@ -30,7 +38,7 @@ impl Folder {
     }
 
     pub(super) fn read(&self, file: &str) -> Option<String> {
-        if let Some((text, _)) = self.unsaved.get(file) {
+        if let Some((text, _)) = self.unsaved().get(file) {
             return Some(text.clone());
         }
         let text = std::fs::read_to_string(self.path.join(file)).ok()?;
@@ -38,12 +46,12 @@ impl Folder {
     }
 
     /// Writes a file. On failure, keeps it in memory for [`save`](Self::save) to retry.
-    pub(super) fn write(&mut self, file: &str, text: String) {
+    pub(super) fn write(&self, file: &str, text: String) {
         let path = self.path.join(file);
         let whole = self.title(file) + &text;
         let written = std::fs::create_dir_all(&self.path)
             .and_then(|()| replace(&path, whole.as_bytes(), Readers::Owner));
-        let was_unsaved = self.unsaved.remove(file).is_some();
+        let was_unsaved = self.unsaved().remove(file).is_some();
         if let Err(error) = written {
             let why = format!(
                 "failed to write {}, so it will be lost on restart: {error}",
@@ -52,19 +60,20 @@ impl Folder {
             if !was_unsaved {
                 tracing::warn!("{why}");
             }
-            self.unsaved.insert(file.to_owned(), (text, why));
+            self.unsaved().insert(file.to_owned(), (text, why));
         }
     }
 
     /// Retries writing the files that exist only in memory.
-    pub(super) fn save(&mut self) {
-        for (file, (text, _)) in self.unsaved.clone() {
+    pub(super) fn save(&self) {
+        let unsaved = self.unsaved().clone();
+        for (file, (text, _)) in unsaved {
             self.write(&file, text);
         }
     }
 
     /// Returns the write error of a file that exists only in memory.
     pub(super) fn problem(&self, file: &str) -> Option<String> {
-        self.unsaved.get(file).map(|(_, why)| why.clone())
+        self.unsaved().get(file).map(|(_, why)| why.clone())
     }
 }

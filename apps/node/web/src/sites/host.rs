@@ -184,8 +184,8 @@ fn explain(error: HostError) -> anyhow::Error {
             ))
         }
         HostError::Domain(domain) => anyhow!(
-            "invalid domain {domain} in cdn.domains: expected a name such as www.example.org, \
-             without a scheme, port or wildcard, and in Punycode if it isn't ASCII"
+            "invalid domain {domain} in cdn.domains: expected a name such as www.example.org or \
+             *.example.org, without a scheme or port, and in Punycode if it isn't ASCII"
         ),
         HostError::RedirectWithoutHttps => {
             anyhow!("cdn.redirect requires HTTPS: set cdn.domains, or cdn.certificate and cdn.key")
