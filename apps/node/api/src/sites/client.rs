@@ -122,6 +122,17 @@ impl Client {
         self.done(self.http.delete(self.partner_url(host, name)?)).await
     }
 
+    /// Says whether a partner's edges get the site's certificates and their private keys.
+    pub async fn allow_certificates(
+        &self,
+        host: Option<&str>,
+        partner: &str,
+        is_allowed: bool,
+    ) -> Result<(), ClientError> {
+        let url = self.site_url(["partners", partner, "certificates"], host)?;
+        self.done(if is_allowed { self.http.put(url) } else { self.http.delete(url) }).await
+    }
+
     fn partner_url(&self, host: Option<&str>, name: &str) -> Result<Url, ClientError> {
         self.site_url(["partners", name], host)
     }

@@ -28,6 +28,9 @@ pub struct SiteDetails {
     pub patterns: Vec<SitePattern>,
     /// The names of the invited partners.
     pub partners: Vec<String>,
+    /// The names of the partners whose edges get the site's certificates and keys.
+    #[serde(default)]
+    pub partners_with_certificates: Vec<String>,
     /// The certificates of all sites of this node.
     pub certificates: Vec<SiteCertificate>,
     #[doc(hidden)]

@@ -18,8 +18,8 @@ pub struct Serve<R: Args> {
     /// prints on another edge (cdn.site)
     #[arg(long, value_name = "TICKET")]
     site: Option<String>,
-    /// Serve HTTPS for this domain, with a certificate from Let's Encrypt; may be repeated
-    /// (cdn.domains)
+    /// Serve HTTPS for this domain or wildcard, with a certificate from Let's Encrypt; may be
+    /// repeated (cdn.domains)
     #[arg(long, value_name = "NAME")]
     domain: Vec<String>,
     /// Address to serve the site on; with --domain, 0.0.0.0:443 by default (cdn.listen)
@@ -183,6 +183,12 @@ pub enum PartnerCommand {
     Add {
         /// A name of your choice
         name: String,
+        /// Hand the site's certificates and their private keys to the partner's edges
+        #[arg(long)]
+        certificates: bool,
+        /// Stop handing them over; the partner keeps those that it has until they expire
+        #[arg(long, conflicts_with = "certificates")]
+        no_certificates: bool,
         #[command(flatten)]
         place: SiteArgs,
     },

@@ -1,5 +1,6 @@
 //! `aether cdn`, except for `run`.
 
+mod partners;
 mod status;
 
 use std::{
@@ -11,15 +12,14 @@ use std::{
 use aether_cdn::hosting::SiteHost;
 use aether_node_api::sites::{
     SiteEdge, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteSource, SiteVariant,
-    SiteWarmed,
-    edges::{SitePartner, SitePattern},
+    SiteWarmed, edges::SitePattern,
 };
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
 use aether_node_mesh::blobs::commands::follow;
 use anyhow::{Context as _, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::cli::{PartnerCommand, PurgeArgs, RuleArgs, SiteArgs, SiteCommand};
+use super::cli::{PurgeArgs, RuleArgs, SiteArgs, SiteCommand};
 
 /// The name of the blob pin that keeps the currently published files.
 const PIN: &str = "site";
@@ -52,7 +52,7 @@ pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result
         }
         SiteCommand::Rule { rule, place } => set_rule(common, &place, rule).await,
         SiteCommand::Drain { off, remote } => drain(common, &remote, !off).await,
-        SiteCommand::Partner(command) => partner(common, command).await,
+        SiteCommand::Partner(command) => partners::run(common, command).await,
         SiteCommand::Warm { paths, from, place } => {
             warm(common, &place, paths, from.as_deref()).await
         }
@@ -117,22 +117,6 @@ async fn drain(common: &Common, remote: &Remote, is_draining: bool) -> anyhow::R
     }
     let state = if is_draining { "draining" } else { "accepting clients" };
     Ok(output::line(&format!("{state}; confirmed by {} of {} edges", receipt.done, receipt.edges))?)
-}
-
-async fn partner(common: &Common, command: PartnerCommand) -> anyhow::Result<()> {
-    let (PartnerCommand::Add { name, place } | PartnerCommand::Remove { name, place }) = &command;
-    let node = Connected::new(common, &place.remote)?;
-    let host = place.host.as_deref();
-    if matches!(command, PartnerCommand::Remove { .. }) {
-        node.explain(node.client.revoke_partner(host, name).await)?;
-        output::note("partner revoked; also remove any DNS delegation to its edges");
-        return Ok(());
-    }
-    let ticket = node.explain(node.client.invite_partner(host, name).await)?;
-    match common.output {
-        Output::Json => Ok(output::json(&SitePartner { ticket })?),
-        Output::Table => Ok(output::line(&ticket)?),
-    }
 }
 
 async fn explain(common: &Common, place: &SiteArgs, url: &str) -> anyhow::Result<()> {

@@ -156,8 +156,9 @@ impl Section for Cdn {
         key("cdn.access_log_format", "Access log format: combined or json.", "\"combined\""),
         key(
             "cdn.domains",
-            "Domains to serve over HTTPS, with certificates issued and renewed through ACME. \
-             Setting this accepts the certificate authority's terms of service.",
+            "Domains to serve over HTTPS, with certificates that one of the site's edges orders \
+             and renews through ACME. A wildcard such as *.example.org needs an edge with \
+             edge.dns. Setting this accepts the certificate authority's terms of service.",
             "[\"example.org\", \"www.example.org\"]",
         ),
         key(

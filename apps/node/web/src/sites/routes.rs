@@ -1,6 +1,7 @@
 //! Routes for the sites that the node serves.
 
 mod edges;
+mod partners;
 mod summary;
 
 use std::sync::Arc;
@@ -45,7 +46,8 @@ pub(super) fn table() -> Routes {
         .writer(routes!(edges::details))
         .writer(routes!(edges::pattern))
         .writer(routes!(edges::drain))
-        .writer(routes!(edges::invite, edges::revoke))
+        .writer(routes!(partners::invite, partners::revoke))
+        .writer(routes!(partners::allow_certificates, partners::withhold_certificates))
 }
 
 /// Returns a site that this node serves, with its cache statistics.

@@ -65,13 +65,20 @@ fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
     lines.push(("edges", site.edges.to_string()));
     let edges = details.roster.iter().enumerate();
     lines.extend(edges.map(|(index, member)| ("edge", edge(member, index == 0))));
-    lines.extend(details.partners.iter().map(|name| ("partner", name.clone())));
+    lines.extend(details.partners.iter().map(|name| ("partner", partner(name, details))));
     lines.extend(figures(&details.figures));
     let size = site.bytes as f64 / f64::from(1 << 20);
     lines.push(("stored", format!("{} URLs, {size:.1} MiB", site.addresses)));
     lines.extend(site.uncached.iter().map(|reason| ("uncached", uncached(reason))));
     lines.push(("ticket", site.ticket));
     lines
+}
+
+fn partner(name: &String, details: &SiteDetails) -> String {
+    match details.partners_with_certificates.contains(name) {
+        true => format!("{name}, gets the certificates"),
+        false => name.clone(),
+    }
 }
 
 fn server(SiteServer { url, asked, latency_ms }: &SiteServer) -> String {

@@ -1,15 +1,15 @@
-//! Routes for a site's edges, patterns and partners.
+//! Routes for a site's edges and patterns.
 
 use aether_node_api::{
     problem::Problem,
     sites::{
         SiteMeant, SiteReceipt,
-        edges::{SiteDetails, SiteDrain, SitePartner, SitePattern},
+        edges::{SiteDetails, SiteDrain, SitePattern},
     },
 };
 use axum::{
     Json,
-    extract::{Path, Query, State},
+    extract::{Query, State},
     http::StatusCode,
 };
 
@@ -33,6 +33,7 @@ pub(super) async fn details(
         figures: edge.figures().into(),
         patterns: edge.path_rules().into_iter().map(Into::into).collect(),
         partners: edge.partners(),
+        partners_with_certificates: edge.partners_with_certificates(),
         certificates: site_host(&api)?.certificates().into_iter().map(Into::into).collect(),
         _non_exhaustive: (),
     }))
@@ -67,39 +68,4 @@ pub(super) async fn drain(
     Json(SiteDrain { draining }): Json<SiteDrain>,
 ) -> Result<Json<SiteReceipt>, Problem> {
     Ok(Json(site_host(&api)?.set_draining(draining).await.into()))
-}
-
-/// Invites a partner and returns its ticket. If the partner is already invited, only returns the
-/// ticket.
-#[utoipa::path(put, path = "/v1/cdn/partners/{partner}",
-    params(("partner" = String, Path), SiteMeant),
-    responses(
-        (status = 200, body = SitePartner),
-        (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "The name is invalid.", body = Problem),
-    ))]
-pub(super) async fn invite(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-    Query(query): Query<SiteMeant>,
-) -> Result<Json<SitePartner>, Problem> {
-    let ticket = find_site(&api, &query)?.edge().invite(&name).await.map_err(problem)?;
-    Ok(Json(SitePartner { ticket: ticket.to_string() }))
-}
-
-/// Revokes the ticket of a partner.
-#[utoipa::path(delete, path = "/v1/cdn/partners/{partner}",
-    params(("partner" = String, Path), SiteMeant),
-    responses(
-        (status = 204),
-        (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "There is no such partner.", body = Problem),
-    ))]
-pub(super) async fn revoke(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-    Query(query): Query<SiteMeant>,
-) -> Result<StatusCode, Problem> {
-    find_site(&api, &query)?.edge().revoke(&name).await.map_err(problem)?;
-    Ok(StatusCode::NO_CONTENT)
 }
