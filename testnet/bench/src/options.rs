@@ -146,6 +146,7 @@ pub(crate) enum Workload {
     Dashboard,
     Distance,
     Program,
+    CdnHits,
     #[cfg(feature = "evm")]
     Evm,
     #[cfg(feature = "evm")]
@@ -161,6 +162,7 @@ impl Workload {
             Self::Dashboard => &["dashboard"],
             Self::Distance => &["distance"],
             Self::Program => &["program"],
+            Self::CdnHits => &["cdn"],
             #[cfg(feature = "evm")]
             Self::Evm => &["evm"],
             #[cfg(feature = "evm")]
@@ -181,6 +183,7 @@ impl ValueEnum for Workload {
                 Workload::Dashboard,
                 Workload::Distance,
                 Workload::Program,
+                Workload::CdnHits,
             ];
             named.chain(later).collect()
         });
@@ -206,6 +209,10 @@ impl ValueEnum for Workload {
                     "The store, a ledger, a group and the edge of one `aether`, beside another",
                 ))
             }
+            Self::CdnHits => Some(
+                PossibleValue::new("cdn-hits")
+                    .help("The part of `cdn` that has goals: cache hits of three sizes"),
+            ),
             Self::Distance => Some(
                 PossibleValue::new("distance")
                     .help("Stores, groups and blobs with 50 ms between the hosts, and packet loss"),
@@ -333,6 +340,9 @@ async fn measure(
         "queue" => queue::measure(effort, report).await,
         "pipelines" => pipelines::measure(effort, report).await,
         "distance" => distance::measure(effort, report).await,
+        "cdn" if matches!(options.name, Workload::CdnHits) => {
+            cdn::measure_hits(effort, report).await;
+        }
         "cdn" => cdn::measure(effort, report).await,
         other => anyhow::bail!("unknown workload {other}"),
     }
