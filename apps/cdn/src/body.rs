@@ -253,6 +253,14 @@ impl SharedBody {
         state.ended.as_ref().filter(|ended| ended.is_ok()).map(|_| state.len)
     }
 
+    /// Whether more of the body is to come. `declared` is its length, if known.
+    pub(crate) fn is_arriving(&self, declared: Option<u64>) -> bool {
+        let state = self.state();
+        self.whole.get().is_none()
+            && state.ended.is_none()
+            && declared.is_none_or(|declared| state.len < declared)
+    }
+
     /// Returns the number of bytes buffered.
     #[cfg(test)]
     fn buffered(&self) -> u64 {

@@ -5,6 +5,7 @@ mod admission;
 mod compression;
 mod derived;
 mod explain;
+mod fetching;
 #[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
 pub(crate) mod fuzz;
 mod handover;
@@ -28,7 +29,7 @@ use std::{
 };
 
 use aether_mesh::proto::blob::Eviction;
-use http::{Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode, header};
 
 pub(crate) use self::response::text_response;
 use self::{explain::Reasons, request::KeyedRequest, response::with_cache_status};
@@ -37,11 +38,12 @@ pub use self::{
     layer::{CacheLayer, Cached},
 };
 #[cfg(feature = "mesh")]
-pub(crate) use self::{request::Lookup, response::failure_of_another, sharing::Offer};
+pub(crate) use self::{request::Lookup, sharing::Offer};
 use crate::{
     body::Body,
-    clock::clock,
-    origin::Origin,
+    clock::{clock, generation},
+    loops::{self, LoopGuard},
+    origin::{CacheKey, Fallback, Origin},
     purge::Purge,
     rules::{freshness::Defaults, status::CacheStatus},
     store::{DiskTier, ResponseStore, rows},
@@ -110,8 +112,9 @@ impl Stats {
 ///
 /// **Promise.** The cache follows RFC 9111, with RFC 5861 for stale responses, RFC 9211 for
 /// `Cache-Status` and RFC 9213 for targeted directives. Concurrent misses for a URL are collapsed:
-/// one request goes to the origin, and the others stream the same bytes. A purged response is never
-/// reused, even if it was in flight during the purge.
+/// one request goes to the origin, and the others stream the same bytes, even if the fetch takes
+/// longer than the response's lifetime. A purged response is never reused, even if it was in flight
+/// during the purge. A request that comes back from the origin gets status 508 (RFC 8586).
 ///
 /// Private responses stay private: requests with a `Cookie` or `Authorization` share only responses
 /// marked as [shareable][audience], and are collapsed only for URLs that have returned such a
@@ -129,6 +132,9 @@ pub struct EdgeCache {
     options: Options,
     counts: Arc<Counts>,
     reasons: Arc<Reasons>,
+    /// A random id by which the cache recognizes its own requests.
+    id: u64,
+    loops: Arc<LoopGuard>,
     #[cfg(feature = "mesh")]
     pub(crate) sites: Arc<crate::figures::Sites>,
     #[cfg(feature = "compression")]
@@ -199,6 +205,8 @@ impl EdgeCache {
             options,
             counts: Arc::default(),
             reasons: Arc::new(Reasons::new()),
+            id: generation(),
+            loops: Arc::default(),
             #[cfg(feature = "mesh")]
             sites: Arc::default(),
             #[cfg(feature = "compression")]
@@ -257,7 +265,17 @@ impl EdgeCache {
             Some(response) => response,
             None => match KeyedRequest::new(parts) {
                 Ok(mut req) => {
-                    let response = self.answer_keyed(&mut req, body, origin).await;
+                    let fallback = req.parts.extensions.remove::<Fallback>();
+                    let mut response = self.answer_keyed(&mut req, body, origin).await;
+                    if let Some(fallback) = fallback
+                        && response.status() == StatusCode::NOT_FOUND
+                    {
+                        let page = Box::pin(self.fall_back(&req, fallback, origin)).await;
+                        response = page.unwrap_or(response);
+                        response
+                            .headers_mut()
+                            .append(header::VARY, HeaderValue::from_static("Accept"));
+                    }
                     parts = req.parts;
                     response
                 }
@@ -271,12 +289,38 @@ impl EdgeCache {
         response
     }
 
+    /// Serves the page that stands in for a missing one, unless it is missing too. It is stored
+    /// under its own URL only.
+    async fn fall_back<O: Origin>(
+        &self,
+        missing: &KeyedRequest,
+        Fallback { page, placement }: Fallback,
+        origin: &O,
+    ) -> Option<Response<Body>> {
+        let mut parts = missing.parts.clone();
+        let mut uri = parts.uri.into_parts();
+        uri.path_and_query = page?.into_parts().path_and_query;
+        parts.uri = uri.try_into().ok()?;
+        parts.extensions.remove::<CacheKey>();
+        parts.extensions.insert(placement);
+        let mut req = KeyedRequest::new(parts).ok()?;
+        let response = self.answer_keyed(&mut req, Body::empty(), origin).await;
+        (response.status() != StatusCode::NOT_FOUND).then_some(response)
+    }
+
     async fn answer_keyed<O: Origin>(
         &self,
         req: &mut KeyedRequest,
         body: Body,
         origin: &O,
     ) -> Response<Body> {
+        req.cache_id = (!O::DETECTS_LOOPS).then_some(self.id);
+        if loops::marks(req.fields()).next().is_some()
+            && let Some(refusal) =
+                req.loop_mark().and_then(|mark| self.loops.check(mark, &req.parts))
+        {
+            return refusal;
+        }
         #[cfg(feature = "compression")]
         let copy = compression::unmark_tags(&mut req.parts.headers);
         let (mut response, outcome) = self.serve(req, body, origin).await;

@@ -261,7 +261,7 @@ impl DiskTier for Disk {
         })
     }
 
-    fn purge(&self, purge: &KeyPurge) {
+    fn purge(&self, purge: &KeyPurge) -> Vec<Arc<str>> {
         // Soft purges delete too: a response that needs revalidation may as well be refetched.
         let matching: Vec<Arc<str>> = match purge.address() {
             Some(address) => self.keys_of(address),
@@ -272,5 +272,6 @@ impl DiskTier for Disk {
             }
         };
         self.remove_keys(&matching);
+        matching
     }
 }

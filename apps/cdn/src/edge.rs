@@ -1,6 +1,7 @@
 //! A site served jointly by several edges.
 //!
-//! - `state.rs`, `settings.rs`, `path_rules.rs`: the replicated site settings, and changes to them.
+//! - `state.rs`, `settings.rs`, `purging.rs`: the replicated site settings, and changes to them.
+//! - `path_rules.rs`, `rule_changes.rs`: the site's rules.
 //! - `origin.rs`: request handling before and after the cache.
 //! - `claims.rs`, `sharing.rs`: fetching responses from other edges.
 //! - `peers.rs`, `roster.rs`, `writes.rs`: the reports that edges exchange every second.
@@ -18,7 +19,9 @@ mod origin;
 mod partners;
 mod path_rules;
 mod peers;
+mod purging;
 mod roster;
+mod rule_changes;
 mod settings;
 mod sharing;
 mod state;
@@ -48,15 +51,17 @@ pub use self::{
     error::EdgeError,
     origin::EdgeLayer,
     partners::PartnerTicket,
-    path_rules::PathRule,
+    path_rules::{Conditions, PathRule, RuleOutcome, RuleVerdict, Visit},
+    purging::ChangeReport,
     roster::{EdgeState, EdgeStatus, Location, Place},
+    rule_changes::RuleChange,
     settings::{Receipt, Rule, Source},
     state::RecentPurge,
     warming::WarmReport,
 };
 use self::{
     origin::{OwnOrigin, SiteOrigin},
-    path_rules::RuleSet,
+    path_rules::{Rates, RuleSet},
     sharing::Links,
     state::{Record, State},
 };
@@ -64,6 +69,7 @@ use crate::{
     cache::{EdgeCache, Explanation},
     clock::generation,
     figures::{Counters, Figures},
+    loops::{LoopGuard, LoopMark},
     upstreams::UpstreamStatus,
 };
 
@@ -129,12 +135,19 @@ struct Inner {
     state: Mutex<State>,
     /// Kept outside the state's lock, since every cache hit reads the rules.
     rules: RwLock<Arc<RuleSet>>,
+    rates: Rates,
+    /// The site's host names, as far as this edge was told.
+    host_names: RwLock<Arc<[String]>>,
+    /// The same on all edges, since a loop may come back at any of them.
+    loop_mark: LoopMark,
+    loops: LoopGuard,
     /// Notifies waiters of state changes.
     updates: watch::Sender<()>,
     /// Triggers an immediate poll of the other edges.
     poll_now: Notify,
     /// Held while this edge changes the site.
     publishing: tokio::sync::Mutex<()>,
+    applying: Mutex<()>,
     links: Links,
     /// The purges already applied on this edge, by row key, so that responses stored since aren't
     /// purged again.
@@ -180,6 +193,7 @@ impl Edge {
             records: space.map("site"),
             certified_partners: space.map("certified-partners"),
             client: node.client(&service),
+            loop_mark: LoopMark(claims::short_hash(service.as_bytes())),
             service,
             incarnation: generation(),
             partner,
@@ -187,9 +201,13 @@ impl Edge {
             cache,
             state: Mutex::default(),
             rules: RwLock::default(),
+            rates: Rates::default(),
+            host_names: RwLock::default(),
+            loops: LoopGuard::default(),
             updates: watch::Sender::new(()),
             poll_now: Notify::new(),
             publishing: tokio::sync::Mutex::default(),
+            applying: Mutex::default(),
             links: Links::default(),
             applied_purges: node.store().keyspace("cdn-purges")?,
         };
@@ -337,7 +355,7 @@ impl Edge {
 
     /// Returns a path and query without the parameters that the rules ignore.
     fn stored_as(&self, path: &str) -> String {
-        self.rule_set().without_ignored(path).unwrap_or_else(|| path.to_owned())
+        self.rule_set().given(None).without_ignored(path).unwrap_or_else(|| path.to_owned())
     }
 }
 

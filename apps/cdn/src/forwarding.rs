@@ -118,6 +118,11 @@ impl Visitor {
     }
 }
 
+/// A request extension with the host that the client requested, if [`Visitor`] doesn't have it.
+#[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "mesh"), expect(dead_code, reason = "only a site's rules read it"))]
+pub(crate) struct ClientHost(pub(crate) Authority);
+
 /// A server's settings for identifying clients.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forwarding {
@@ -192,6 +197,11 @@ pub(crate) fn authority<B>(request: &Request<B>) -> Option<Authority> {
 
 /// Sets the host and strips unkeyed headers, so that the origin sees only the keyed URL.
 pub(crate) fn sanitize(mut request: Request<Body>, host: HeaderValue) -> Request<Body> {
+    if request.extensions().get::<Visitor>().is_none_or(|visitor| visitor.host.is_none())
+        && let Some(named) = authority(&request)
+    {
+        request.extensions_mut().insert(ClientHost(named));
+    }
     let path = request.uri().path_and_query().cloned();
     *request.uri_mut() = path.map_or_else(Default::default, Uri::from);
     let is_safe = request.method().is_safe();

@@ -38,6 +38,7 @@ mod listening;
 mod messages;
 mod opening;
 mod options;
+mod purging;
 mod routing;
 mod sites;
 

@@ -44,6 +44,7 @@
 //! | `disk` | the disk tier, which survives restarts |
 //! | `interim` | interim responses, such as `103 Early Hints` |
 //! | `forwarding` | the client's address, and the headers that pass it to the origin |
+//! | `loops` | requests that come back to the cache that forwarded them |
 //! | `uploads` | request bodies that the origin may reject early |
 //! | `origin` | the `Origin` trait, and the HTTP client for one origin server |
 //! | `upstreams` | load balancing and health checks across origin servers |
@@ -77,6 +78,7 @@ pub mod fuzz;
 #[cfg(feature = "hosting")]
 pub mod hosting;
 mod interim;
+mod loops;
 mod origin;
 mod purge;
 mod rate_limit;
@@ -97,8 +99,9 @@ pub use self::dns::{DnsError, NameServer, Names};
 pub use self::{
     disk::DiskError,
     edge::{
-        Edge, EdgeError, EdgeGuard, EdgeLayer, EdgeState, EdgeStatus, Location, PartnerTicket,
-        PathRule, Place, Receipt, RecentPurge, Rule, Source, WarmReport,
+        ChangeReport, Conditions, Edge, EdgeError, EdgeGuard, EdgeLayer, EdgeState, EdgeStatus,
+        Location, PartnerTicket, PathRule, Place, Receipt, RecentPurge, Rule, RuleChange,
+        RuleOutcome, RuleVerdict, Source, Visit, WarmReport,
     },
     figures::Figures,
     files::Files,

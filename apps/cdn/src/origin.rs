@@ -6,9 +6,9 @@ mod pools;
 mod translation;
 mod upstream;
 
-use std::future::Future;
+use std::{future::Future, time::SystemTime};
 
-use http::{HeaderMap, HeaderValue, Request, Response, Version, header, request::Parts};
+use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version, header, request::Parts};
 use tower_service::Service;
 
 pub(crate) use self::upstream::{TimedOut, is_retryable};
@@ -82,8 +82,33 @@ pub(crate) struct OwnContent;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeadOnly;
 
+/// A response extension with the time from which the response ages, whatever its headers say.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Born(pub(crate) SystemTime);
+
+/// A request extension that sets the request apart from others for the same URL.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Placement {
+    /// Requests share responses only within a partition. Most are in partition 0.
+    pub(crate) partition: u64,
+    /// Whether the request neither gets a stored response nor leaves one.
+    pub(crate) is_bypassed: bool,
+}
+
+/// A request extension with the page to serve if the response has status 404.
+#[derive(Clone, Debug)]
+pub(crate) struct Fallback {
+    /// The page, or `None` if this client wants no page. Others may, so the response still varies.
+    pub(crate) page: Option<Uri>,
+    pub(crate) placement: Placement,
+}
+
 /// A backend that serves the requests a cache can't, with hooks around the cache. Cloning is cheap.
 pub trait Origin: Clone + Send + Sync + 'static {
+    /// Whether the origin detects request loops itself, so that the cache needn't.
+    #[doc(hidden)]
+    const DETECTS_LOOPS: bool = false;
+
     /// Serves a request. Its hop-by-hop headers have already been removed.
     fn fetch(
         &self,

@@ -95,6 +95,17 @@ pub(crate) fn normal_address(address: &str) -> String {
     format!("{}{}", host.to_ascii_lowercase(), normal(path))
 }
 
+/// Splits a whole URL into its host and port, and its path and query. Unlike [`http::Uri`], it
+/// takes a URL as a browser's address bar shows it.
+#[cfg(feature = "mesh")]
+pub(crate) fn split_url(url: &str) -> Option<(&str, String)> {
+    let (scheme, rest) = url.split('#').next()?.split_once("://")?;
+    let (host, address) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let is_web = ["http", "https"].iter().any(|known| known.eq_ignore_ascii_case(scheme));
+    let slash = if address.starts_with('/') { "" } else { "/" };
+    (is_web && !host.is_empty()).then(|| (host, format!("{slash}{address}")))
+}
+
 /// Maximum number of tags per response.
 const MAX_TAGS: usize = 256;
 

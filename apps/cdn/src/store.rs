@@ -15,7 +15,7 @@ use http::{HeaderMap, StatusCode};
 use self::{eviction::Rows, flights::InFlight};
 pub(crate) use self::{
     eviction::rows,
-    flights::{Flight, FlightId, FlightOutcome, FlightRole, NO_FLIGHT},
+    flights::{Flight, FlightId, FlightOutcome, FlightRole, NO_FLIGHT, OriginFailure},
 };
 use crate::{
     body::SharedBody,
@@ -25,6 +25,9 @@ use crate::{
 
 /// Memory used by a response in addition to its headers and body, in bytes.
 const OVERHEAD: u64 = 512;
+/// For how many seconds after its lifetime requests may join a body of unknown length. It may be a
+/// stream that never ends.
+const MAX_JOIN_SECONDS: i64 = 60;
 
 /// A stored response.
 #[derive(Clone)]
@@ -38,6 +41,10 @@ pub(crate) struct Stored {
     /// The scheme and host forwarded to the origin, if any. The response matches only requests with
     /// the same values.
     pub(crate) base: Option<Arc<str>>,
+    /// The [partition](crate::origin::Placement) of the requests that this response matches.
+    pub(crate) partition: u64,
+    /// Whether requests may join the body while it arrives, even after its lifetime.
+    pub(crate) is_joinable: bool,
     /// An id that distinguishes this body from earlier ones at its URL, used in the keys of derived
     /// rows.
     pub(crate) generation: u64,
@@ -77,8 +84,8 @@ pub(crate) trait DiskTier: Send + Sync {
     /// Loads the responses stored under `key`.
     fn find(&self, key: &Arc<str>) -> BoxFuture<'_, Vec<Arc<Stored>>>;
 
-    /// Removes all responses that match a purge, including those not in memory.
-    fn purge(&self, purge: &KeyPurge);
+    /// Removes all responses that match a purge, including those not in memory. Returns their keys.
+    fn purge(&self, purge: &KeyPurge) -> Vec<Arc<str>>;
 }
 
 impl Stored {
@@ -92,9 +99,19 @@ impl Stored {
         self.content.len().is_some()
     }
 
+    /// Whether the response is meant to be shared and its fetch is still under way. Requests then
+    /// join that fetch: another would take as long.
+    pub(crate) fn is_arriving(&self, now: SystemTime) -> bool {
+        self.is_joinable
+            && self.policy.is_of_use()
+            && (self.len.is_some() || self.policy.left(now) > -MAX_JOIN_SECONDS)
+            && self.content.is_arriving(self.len)
+    }
+
     /// Whether this response matches the same requests as `other`, and so replaces it.
     fn replaces(&self, other: &Self) -> bool {
         (&self.selection, &self.spelling) == (&other.selection, &other.spelling)
+            && self.partition == other.partition
             && (self.base == other.base || self.base.is_none() || other.base.is_none())
     }
 
@@ -243,14 +260,14 @@ impl ResponseStore {
     pub(crate) fn purge(&self, purge: &KeyPurge, now: SystemTime) -> usize {
         let mut in_flight = self.in_flight();
         in_flight.note_purge(purge);
-        if let Some(disk) = self.disk() {
-            disk.purge(purge);
-        }
+        let on_disk = self.disk().map(|disk| disk.purge(purge)).unwrap_or_default();
+        let is_in_memory = |key: &str| matches!(self.rows.peek(key), Some(Row::Stored(..)));
+        let mut count =
+            on_disk.iter().filter(|key| !key.contains('#') && !is_in_memory(key)).count();
         let keys: Vec<Arc<str>> = match purge.address() {
             Some(key) => vec![Arc::from(key)],
             None => self.rows.keys(),
         };
-        let mut count = 0;
         for key in keys {
             let Some(Row::Stored(known, _)) = self.rows.peek(&key) else { continue };
             let is_match = |it: &Stored| purge.matches(&key, &it.tags);
@@ -266,6 +283,7 @@ impl ResponseStore {
                 (true, true) => {
                     let mut stored = (**it).clone();
                     stored.policy.expire(now);
+                    stored.is_joinable = false;
                     Some(Arc::new(stored))
                 }
             });

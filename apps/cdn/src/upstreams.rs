@@ -24,6 +24,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
     body::{Body, Failure},
+    loops::LoopMark,
     origin::{FileVersion, Origin, TimedOut, Upstream, UpstreamError, is_retryable},
 };
 
@@ -137,6 +138,15 @@ impl Upstreams {
     /// # Errors
     /// Fails if there is no server, or `health` isn't a path.
     pub fn of(servers: Vec<Upstream>, health: Option<&str>) -> Result<Self, UpstreamError> {
+        Self::marked(servers, health, None)
+    }
+
+    /// Like [`of`](Self::of). Health checks carry `mark`, so they fail if they reach its site.
+    pub(crate) fn marked(
+        servers: Vec<Upstream>,
+        health: Option<&str>,
+        mark: Option<LoopMark>,
+    ) -> Result<Self, UpstreamError> {
         let timeout = servers.iter().map(Upstream::timeout).max().ok_or(UpstreamError::Nobody)?;
         let health = health.map(|path| match path.parse::<PathAndQuery>() {
             Ok(health) if path.starts_with('/') => Ok(health),
@@ -158,7 +168,7 @@ impl Upstreams {
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
             let mut checks = JoinSet::new();
             if let Some(path) = health {
-                checks.spawn(run_health_checks(inner.clone(), path.into()));
+                checks.spawn(run_health_checks(inner.clone(), path.into(), mark));
             }
             #[expect(clippy::disallowed_methods, reason = "the clock for the pure balancer")]
             let started = Instant::now();
@@ -411,13 +421,13 @@ impl Drop for PendingCall<'_> {
 }
 
 /// Runs health checks until the set of servers is dropped.
-async fn run_health_checks(inner: Weak<Inner>, path: Uri) {
+async fn run_health_checks(inner: Weak<Inner>, path: Uri, mark: Option<LoopMark>) {
     let mut failed = Vec::new();
     loop {
         let pause = {
             let Some(inner) = inner.upgrade() else { return };
             failed.resize(inner.servers.len(), 0);
-            let attempts = inner.servers.iter().map(|server| is_healthy(server, &path));
+            let attempts = inner.servers.iter().map(|server| is_healthy(server, &path, mark));
             for (index, healthy) in join_all(attempts).await.into_iter().enumerate() {
                 let failed: &mut u32 = &mut failed[index];
                 *failed = if healthy { 0 } else { *failed + 1 };
@@ -440,9 +450,12 @@ async fn run_health_checks(inner: Weak<Inner>, path: Uri) {
     }
 }
 
-async fn is_healthy(server: &Upstream, path: &Uri) -> bool {
+async fn is_healthy(server: &Upstream, path: &Uri, mark: Option<LoopMark>) -> bool {
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = path.clone();
+    if let Some(mark) = mark {
+        mark.add_to(request.headers_mut());
+    }
     let answer = tokio::time::timeout(CHECK_INTERVAL, server.fetch(request)).await;
     matches!(answer, Ok(Ok(answer)) if answer.status().as_u16() < 400)
 }

@@ -24,18 +24,18 @@ use super::{
 use crate::{
     body::{Body, NoReaders, SharedBody},
     clock::generation,
-    origin::{HeadOnly, OwnContent},
+    origin::{Born, HeadOnly, OwnContent},
     purge,
     rules::{
         conditions,
-        control::Control,
+        control::{Control, hide},
         fields::remove_hops,
         freshness::{Policy, Times},
         ranges::content_range,
         storing::{self, Audience, Uncacheable},
         vary::{Selection, vary_on_encoding},
     },
-    store::{Flight, Row, Slices, Stored},
+    store::{Flight, OriginFailure, Row, Slices, Stored},
 };
 
 /// How long requests for a URL aren't collapsed after it returned an uncacheable response.
@@ -44,6 +44,8 @@ pub(super) const BYPASS_TTL: Duration = Duration::from_secs(120);
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A body that stalls for this long is aborted, even for the clients that are reading it.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Maximum size of an error page that is kept for the requests that waited for it, in bytes.
+const MAX_ERROR_PAGE: u64 = 1 << 20;
 
 /// The caching decision for a response head, evaluated as if the response had the whole body.
 struct Verdict {
@@ -54,6 +56,8 @@ struct Verdict {
     refusal: Option<Uncached>,
     /// Whether waiting requests may share the response even if it can't be stored.
     is_shareable: bool,
+    /// Whether nothing in the request or the response marks the response as one client's own.
+    is_impersonal: bool,
 }
 
 impl EdgeCache {
@@ -119,6 +123,59 @@ impl EdgeCache {
         (response, is_stored)
     }
 
+    /// Tells the waiting requests that the origin has failed, and gives them its error page unless
+    /// that is private. Returns the response for the client that caused the fetch.
+    pub(super) fn share_failure(
+        &self,
+        flight: &Flight,
+        req: &KeyedRequest,
+        response: Response<Body>,
+        times: Times,
+    ) -> Response<Body> {
+        if flight.is_solo() {
+            return response;
+        }
+        let (mut parts, mut body) = response.into_parts();
+        remove_hops(&mut parts.headers);
+        let len = http_body::Body::size_hint(&body).exact();
+        let verdict = self.judge(req, &parts, len, times);
+        let page =
+            verdict.is_impersonal.then(|| Stored { audience: Audience::All, ..verdict.stored });
+        if let Some(content) = page.as_ref().map(|page| page.content.clone()) {
+            let own = content.read(0, len).expect("no part of the body has been consumed yet");
+            let source = std::mem::replace(&mut body, own);
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "the task ends with the body or its last reader"
+            )]
+            tokio::spawn(async move { pump(source, &content, (MAX_ERROR_PAGE, || {})).await });
+        }
+        flight.fail(OriginFailure {
+            status: parts.status,
+            retry_after: parts.headers.get(header::RETRY_AFTER).cloned(),
+            at: parts.extensions.get().map_or(times.came, |Born(at)| *at),
+            page: page.map(Arc::new),
+            client: req.client(),
+        });
+        Response::from_parts(parts, body)
+    }
+
+    /// Computes the freshness of a response that has arrived with the head `parts`.
+    fn policy(
+        &self,
+        (status, fields): (StatusCode, &HeaderMap),
+        control: &Control,
+        parts: &Parts,
+        times: Times,
+    ) -> Policy {
+        let defaults = self.options.defaults;
+        let Some(Born(born)) = parts.extensions.get() else {
+            return Policy::new(status, fields, control, times, defaults);
+        };
+        let age = times.came.duration_since(*born).unwrap_or_default();
+        Policy::aged(age, status, fields, control, (times, defaults))
+    }
+
     /// Decides whether to store a response whose whole body has `len` bytes.
     fn judge(&self, req: &KeyedRequest, parts: &Parts, len: Option<u64>, times: Times) -> Verdict {
         let mut status = parts.status;
@@ -135,15 +192,16 @@ impl EdgeCache {
             vary_on_encoding(&mut fields);
         }
         let control = Control::effective(&fields);
-        let policy = Policy::new(status, &fields, &control, times, self.options.defaults);
+        let policy = self.policy((status, &fields), &control, parts, times);
         let selection = Selection::new(req.fields(), &fields);
         let question = (&req.parts.method, req.fields());
         let checked = storing::check(question, (status, &fields), &control, &policy);
         let checked = selection.as_ref().map_or(Err(Uncacheable::Varies), |_| checked);
         let refusal = checked.err().map(|why| Uncached::of(why, (status, &fields), &control));
-        let is_shareable = storing::is_of_the_moment(status, &fields, &control)
-            && matches!(checked, Ok(()) | Err(Uncacheable::Useless))
+        let is_impersonal = matches!(checked, Ok(()) | Err(Uncacheable::Useless))
+            && (policy.is_of_use() || storing::is_silent(&fields, &control))
             && !parts.headers.contains_key(header::TRAILER);
+        let is_shareable = is_impersonal && storing::is_of_the_moment(status, &fields, &control);
         let audience = Audience::of(&fields, &control, &policy);
         let own = take_private(&mut fields, &control);
         let stored = Stored {
@@ -151,6 +209,8 @@ impl EdgeCache {
             selection: selection.unwrap_or_default(),
             spelling: req.spelling.clone(),
             base: req.base.clone().filter(|_| parts.extensions.get::<OwnContent>().is_none()),
+            partition: req.placement.partition,
+            is_joinable: !is_stream(&fields),
             generation: generation(),
             slices: None,
             audience,
@@ -161,7 +221,7 @@ impl EdgeCache {
             fields,
             name: None,
         };
-        Verdict { stored, own, refusal, is_shareable }
+        Verdict { stored, own, refusal, is_shareable, is_impersonal }
     }
 
     /// Stores the head of a large response, and streams its body to the client. The body begins at
@@ -195,12 +255,15 @@ impl EdgeCache {
         flight: &Flight,
         req: &KeyedRequest,
         stored: &Stored,
-        new: &HeaderMap,
+        parts: &Parts,
         times: Times,
     ) -> Option<(Response<Body>, bool)> {
         let before = stored;
         let mut stored = stored.clone();
+        let new = &parts.headers;
         conditions::freshen(&mut stored.fields, new);
+        // A 304 may repeat a private header without saying again that it is private.
+        hide(&mut stored.fields, &Control::effective(&before.fields).hidden);
         if stored.fields.contains_key(header::CONTENT_ENCODING) {
             vary_on_encoding(&mut stored.fields);
         }
@@ -211,8 +274,7 @@ impl EdgeCache {
         let is_widened = varied(before) != varied(&stored)
             || new.contains_key(header::SET_COOKIE) && !before.policy.is_of_use();
         let own = take_private(&mut stored.fields, &control);
-        stored.policy =
-            Policy::new(stored.status, &stored.fields, &control, times, self.options.defaults);
+        stored.policy = self.policy((stored.status, &stored.fields), &control, parts, times);
         stored.audience = Audience::of(&stored.fields, &control, &stored.policy);
         // Ignore the current request here: the response was stored for earlier requests.
         let checked = storing::check(
@@ -255,6 +317,12 @@ impl EdgeCache {
             store.finalize(&key, &content, (is_whole, name));
         });
     }
+}
+
+/// Whether a response is a sequence of events, whose beginning is of no use to a later client.
+fn is_stream(fields: &HeaderMap) -> bool {
+    let kind = fields.get(header::CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+    kind.starts_with(b"text/event-stream") || kind.starts_with(b"multipart/x-mixed-replace")
 }
 
 /// Removes the headers meant only for the requester: cookies and those marked private.

@@ -33,7 +33,7 @@ impl EdgeCache {
             if let Some(Row::Stored(known, _)) = self.store.get(&key) {
                 return Ok((known[0].clone(), true));
             }
-            match self.store.join_flight(&key, None) {
+            match self.store.join_flight(&key, 0, None) {
                 FlightRole::Leader(flight) => break flight,
                 FlightRole::Changed => {}
                 FlightRole::Follower(_) if has_waited => break self.store.solo_flight(&key),

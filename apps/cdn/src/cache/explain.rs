@@ -76,8 +76,14 @@ impl Uncached {
                 "the response sets a cookie; if it is otherwise the same for all visitors, add \
                  the rule 'max-age=60, private=\"set-cookie\"'"
             }
-            Self::Private => "the origin or a rule marks the response as private",
-            Self::NoStore => "the origin, a rule or the client specifies no-store",
+            Self::Private => {
+                "the origin or a rule marks the response as private; a rule's lifetime overrides \
+                 the origin only with --share-private, which shows it to all visitors"
+            }
+            Self::NoStore => {
+                "the origin, a rule or the client specifies no-store; a rule's lifetime overrides \
+                 the origin only with --share-private, which shows the response to all visitors"
+            }
             Self::Varies => "the origin sends Vary: *; list the relevant headers in Vary instead",
             Self::Status => "errors and redirects are cached only if they have a max-age",
             Self::TooLarge => {
@@ -172,12 +178,16 @@ impl Variant {
         };
         let line = |name: &&str| Some(format!("{name}: {}", fields.get(*name)?.to_str().ok()?));
         let left = stored.policy.left(clock());
+        let mut because = names.iter().find_map(line).unwrap_or_else(|| "the default".to_owned());
+        if stored.partition != 0 {
+            because.push_str("; only for requests that meet a rule's conditions");
+        }
         Self {
             status: stored.status.as_u16(),
             len: stored.slices.map(|slices| slices.total).or(stored.len),
             is_sliced: stored.slices.is_some(),
             left: if stored.policy.is_of_use() { left } else { left.min(0) },
-            because: names.iter().find_map(line).unwrap_or_else(|| "the default".to_owned()),
+            because,
             audience: stored.audience,
             base: stored.base.as_deref().map(str::to_owned),
             varies: stored.selection.iter().map(|(name, _)| name.to_string()).collect(),

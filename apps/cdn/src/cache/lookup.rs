@@ -1,25 +1,22 @@
 //! Request handling: serve a stored response, wait for another request, or fetch from the origin.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::SystemTime};
 
 use http::{Method, Response, StatusCode, header};
 
 use super::{
     EdgeCache,
     handover::Handover,
-    request::{KeyedRequest, origin_request, shared_request},
+    request::{KeyedRequest, origin_request},
     response::{
-        Source, apply_range, gateway_error, has_failed, respond, serve_collapsed, serve_stale,
-        text_response,
+        Answer, Source, apply_range, gateway_error, has_failed, respond, serve_collapsed,
+        serve_stale, text_response,
     },
 };
 use crate::{
-    body::{Body, Failure},
+    body::Body,
     clock::clock,
-    origin::{HeadOnly, Origin, OwnContent, TimedOut},
+    origin::Origin,
     purge::{Purge, Scope, normal_address},
     rules::{
         addresses::normal,
@@ -29,13 +26,11 @@ use crate::{
         status::{CacheStatus, Forwarded},
         storing::Audience,
     },
-    store::{Flight, FlightOutcome, FlightRole, NO_FLIGHT, Row, Stored},
+    store::{Flight, FlightOutcome, FlightRole, Row, Stored},
 };
 
-/// Timeout for the origin when a stale response is available as a fallback.
-const STALE_TIMEOUT: Duration = Duration::from_secs(30);
-
-type Answer = (Response<Body>, CacheStatus);
+/// Maximum number of fetches that a request waits for in vain before it makes its own.
+const MAX_WAITS: usize = 3;
 
 impl EdgeCache {
     pub(super) async fn serve<O: Origin>(
@@ -47,6 +42,9 @@ impl EdgeCache {
         // The body isn't part of the cache key, but could still affect the response.
         if !(req.is_plain_read() && http_body::Body::is_end_stream(&body)) {
             return Box::pin(self.write_through(req, body, origin)).await;
+        }
+        if req.placement.is_bypassed {
+            return Box::pin(self.pass(req, body, origin, (Forwarded::Bypass, None))).await;
         }
         let (mut response, outcome) = self.look_up(req, origin).await;
         let sliced = response.extensions().get().and_then(|Source(stored, part)| {
@@ -66,7 +64,8 @@ impl EdgeCache {
     }
 
     async fn look_up<O: Origin>(&self, req: &KeyedRequest, origin: &O) -> Answer {
-        let mut has_waited = false;
+        let mut waits = 0;
+        let mut is_worth_waiting = true;
         loop {
             let now = clock();
             let row = self.store.get(&req.key);
@@ -75,7 +74,7 @@ impl EdgeCache {
                 _ => None,
             };
             let why = match (&found, &row) {
-                (Some(stored), _) => match self.hit(req, stored, origin, (now, has_waited)) {
+                (Some(stored), _) => match self.hit(req, stored, origin, (now, waits > 0)) {
                     Some(answer) => return answer,
                     None => Forwarded::Stale,
                 },
@@ -84,14 +83,9 @@ impl EdgeCache {
                 (None, _) => Forwarded::Missing,
             };
             if Control::of(req.fields()).only_if_cached {
+                let text = "the response is not cached, and the request specifies only-if-cached";
                 let outcome = CacheStatus::Forwarded { why, status: None, is_stored: false };
-                return (
-                    text_response(
-                        StatusCode::GATEWAY_TIMEOUT,
-                        "the response is not cached, and the request specifies only-if-cached",
-                    ),
-                    outcome,
-                );
+                return (text_response(StatusCode::GATEWAY_TIMEOUT, text), outcome);
             }
             // Responses to HEAD aren't stored, so these requests aren't collapsed.
             if req.parts.method == Method::HEAD {
@@ -103,20 +97,23 @@ impl EdgeCache {
             let flight = if why == Forwarded::Bypass || known < req.audience {
                 self.store.solo_flight(&req.key)
             } else {
-                match self.store.join_flight(&req.key, row.as_ref()) {
+                match self.store.join_flight(&req.key, req.variant(row.as_ref()), row.as_ref()) {
                     FlightRole::Leader(flight) => flight,
                     FlightRole::Changed => continue,
-                    // Wait a second time only if a partial response has shown that the full
-                    // response is storable.
-                    FlightRole::Follower(_) if has_waited && !is_small => {
+                    // Wait again only if the URL has proved to be storable.
+                    FlightRole::Follower(_)
+                        if waits >= MAX_WAITS || !(is_worth_waiting || is_small) =>
+                    {
                         self.store.solo_flight(&req.key)
                     }
                     FlightRole::Follower(follower) => {
-                        let result = follower.outcome().await;
-                        if let Some(answer) = serve_collapsed(req, result, found, clock()) {
+                        let outcome = follower.outcome().await;
+                        if let Some(answer) = serve_collapsed(req, &outcome, found, clock()) {
                             return answer;
                         }
-                        has_waited = true;
+                        waits += 1;
+                        is_worth_waiting =
+                            matches!(outcome, FlightOutcome::Purged | FlightOutcome::Stored(_));
                         continue;
                     }
                 }
@@ -157,6 +154,10 @@ impl EdgeCache {
     ) -> Option<Answer> {
         // A reload that has already waited for the origin needs no further revalidation.
         let state = if has_waited { stored.policy.state(now) } else { state_for(req, stored, now) };
+        if state != State::Fresh && stored.is_arriving(now) && !reloads(req, stored, now) {
+            let joined = respond(stored, req, Some(now))?;
+            return Some((joined, CacheStatus::Collapsed));
+        }
         let response = (state != State::Stale).then(|| respond(stored, req, Some(now)))??;
         if state == State::Renewable {
             self.revalidate(req, stored, origin);
@@ -166,7 +167,7 @@ impl EdgeCache {
     }
 
     /// Forwards a request without storing the response. `found` may be served if the origin fails.
-    async fn pass<O: Origin>(
+    pub(super) async fn pass<O: Origin>(
         &self,
         req: &KeyedRequest,
         body: Body,
@@ -217,81 +218,13 @@ impl EdgeCache {
         (if is_more_than_wanted { apply_range(response, req) } else { response }, outcome)
     }
 
-    /// Fetches a missing or stale response from the origin, and stores it if allowed.
-    async fn fetch<O: Origin>(
-        &self,
-        flight: &Flight,
-        req: &KeyedRequest,
-        (why, found): (Forwarded, Option<Arc<Stored>>),
-        keeps_range: bool,
-        origin: &O,
-    ) -> Answer {
-        // A body that is still arriving may never end, so a 304 must not renew it.
-        let found = found.filter(|stored| stored.is_complete());
-        let request = match flight.id() {
-            None => {
-                let mut request = origin_request(req, req.fields().clone(), Body::empty());
-                // Asking other caches costs a round trip, which would be wasted on private pages.
-                if why == Forwarded::Missing && req.is_for_an_asset() {
-                    request.extensions_mut().insert(req.lookup(NO_FLIGHT, None));
-                }
-                request
-            }
-            Some(id) => {
-                let mut request = shared_request(req, found.as_deref(), keeps_range);
-                // Other caches can't help with a response that must be revalidated on every use.
-                if found.as_ref().is_none_or(|stored| stored.policy.is_of_use()) {
-                    request.extensions_mut().insert(req.lookup(id, None));
-                }
-                request
-            }
-        };
-        let started = clock();
-        let answer = unless_late(origin.fetch(request), found.as_deref()).await;
-        let times = Times { asked: started, came: clock() };
-        let status = answer.as_ref().ok().map(Response::status);
-        let response = answer.unwrap_or_else(|error| gateway_error(&error));
-        if has_failed(&response) && response.extensions().get::<OwnContent>().is_none() {
-            flight.notify(FlightOutcome::Failed(response.status()));
-            let fallback = found.as_ref().and_then(|stored| serve_stale(stored, req, times.came));
-            if let Some(answer) = fallback {
-                return answer;
-            }
-        }
-        let Some(code) = status else {
-            return (response, CacheStatus::Forwarded { why, status, is_stored: false });
-        };
-        // A fetch that wasn't collapsed sent the client's validators, not those of the stored
-        // response.
-        let (response, is_stored) = match found.filter(|_| !flight.is_solo()) {
-            Some(stored) if code == StatusCode::NOT_MODIFIED => {
-                let renewed = self.freshen(flight, req, &stored, response.headers(), times);
-                renewed.unwrap_or_else(|| {
-                    (gateway_error(&"the cached body is no longer available".into()), false)
-                })
-            }
-            found => {
-                let admitted = self.admit(flight, req, response, times);
-                // If a reload finds the page gone, the cached copy must not be served to the next
-                // visitor.
-                if let Some(old) = found.filter(|_| !matches!(code.as_u16(), 416 | 429 | 500..)) {
-                    self.store.finalize(flight.key(), &old.content, (false, None));
-                }
-                // Another edge returned an unusable head, and the origin hasn't been tried yet.
-                if admitted.0.extensions().get::<HeadOnly>().is_some() {
-                    return self.pass(req, Body::empty(), origin, (why, None)).await;
-                }
-                admitted
-            }
-        };
-        (response, CacheStatus::Forwarded { why, status, is_stored })
-    }
-
     /// Revalidates a stale response in the background while it is being served.
     fn revalidate<O: Origin>(&self, req: &KeyedRequest, stored: &Arc<Stored>, origin: &O) {
         // Do nothing if a revalidation is already in flight.
         let row = self.store.get(&req.key);
-        let FlightRole::Leader(flight) = self.store.join_flight(&req.key, row.as_ref()) else {
+        let variant = req.variant(row.as_ref());
+        let FlightRole::Leader(flight) = self.store.join_flight(&req.key, variant, row.as_ref())
+        else {
             return;
         };
         let cache = self.clone();
@@ -335,7 +268,9 @@ impl EdgeCache {
             });
         if is_of_itself
             && method == Method::POST
-            && let FlightRole::Leader(flight) = self.store.join_flight(&req.key, None)
+            && !req.placement.is_bypassed
+            && let FlightRole::Leader(flight) =
+                self.store.join_flight(&req.key, req.variant(None), None)
         {
             let times = Times { asked: started, came: clock() };
             let (response, is_stored) = self.admit(&flight, req, response, times);
@@ -348,18 +283,9 @@ impl EdgeCache {
 
 /// Returns a stored response's freshness for a request.
 fn state_for(req: &KeyedRequest, stored: &Stored, now: SystemTime) -> State {
-    let is_reload = is_reload(req.fields(), &stored.fields, stored.policy.age(now));
-    if is_reload { State::Stale } else { stored.policy.state(now) }
+    if reloads(req, stored, now) { State::Stale } else { stored.policy.state(now) }
 }
 
-/// Awaits the origin, with a short timeout if `found` can be served stale instead.
-async fn unless_late(
-    answer: impl Future<Output = Result<Response<Body>, Failure>>,
-    found: Option<&Stored>,
-) -> Result<Response<Body>, Failure> {
-    if !found.is_some_and(|stored| stored.may_serve_stale(clock() + STALE_TIMEOUT)) {
-        return answer.await;
-    }
-    let answer = tokio::time::timeout(STALE_TIMEOUT, answer).await;
-    answer.unwrap_or_else(|_| Err(TimedOut { after: STALE_TIMEOUT }.into()))
+fn reloads(req: &KeyedRequest, stored: &Stored, now: SystemTime) -> bool {
+    is_reload(req.fields(), &stored.fields, stored.policy.age(now))
 }

@@ -1,21 +1,29 @@
 //! Client requests, their cache keys, and the origin requests derived from them.
 
-use std::{net::IpAddr, ops::Range, sync::Arc};
+use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    net::IpAddr,
+    ops::Range,
+    sync::Arc,
+    time::SystemTime,
+};
 
 use http::{HeaderMap, HeaderValue, Method, Request, header, request};
 
 use crate::{
     body::Body,
     forwarding::Visitor,
-    origin::{CacheKey, FileVersion, Storable, UnknownClient, Upgrade},
+    loops::{self, LoopMark},
+    origin::{CacheKey, FileVersion, Placement, Storable, UnknownClient, Upgrade},
     rules::{
         addresses::normal,
         conditions,
         control::SURROGATE,
         fields::{members, remove_hops},
         storing::Audience,
+        vary::Selection,
     },
-    store::{FlightId, Stored},
+    store::{FlightId, Row, Stored},
 };
 
 /// A request extension that describes a cache lookup, so that another cache can repeat it.
@@ -30,6 +38,13 @@ pub(crate) struct Lookup {
     pub(crate) flight: FlightId,
     /// The byte range of a slice, if the head is already known.
     pub(crate) slice: Option<Range<u64>>,
+    /// The request's partition. `None` if the lookup comes from an earlier release.
+    #[cfg_attr(feature = "mesh", serde(default))]
+    pub(crate) partition: Option<u64>,
+    /// When the response that is to be replaced was born. Only a younger copy helps: caches would
+    /// otherwise hand a stale response round for ever, each to those that wait for it.
+    #[cfg_attr(feature = "mesh", serde(skip))]
+    pub(crate) newer_than: Option<SystemTime>,
 }
 
 #[cfg(feature = "mesh")]
@@ -52,6 +67,9 @@ pub(super) struct KeyedRequest {
     /// The scheme and host forwarded to the origin, if the request was received by a server.
     pub(super) base: Option<Arc<str>>,
     pub(super) audience: Audience,
+    pub(super) placement: Placement,
+    /// The id of the cache that handles the request, unless the origin detects loops itself.
+    pub(super) cache_id: Option<u64>,
     takes_trailers: bool,
 }
 
@@ -77,7 +95,33 @@ impl KeyedRequest {
         remove_hops(&mut parts.headers);
         let base = parts.extensions.get().map(Visitor::base);
         let audience = Audience::asking(&parts.headers);
-        Ok(Self { parts, key, spelling, base, audience, takes_trailers })
+        let placement = parts.extensions.remove().unwrap_or_default();
+        Ok(Self { parts, key, spelling, base, audience, placement, cache_id: None, takes_trailers })
+    }
+
+    /// Returns the mark of this cache and this host. One cache may serve a chain of hosts.
+    pub(super) fn loop_mark(&self) -> Option<LoopMark> {
+        let mut hasher = DefaultHasher::new();
+        (self.cache_id?, self.key.split('/').next()).hash(&mut hasher);
+        Some(LoopMark(hasher.finish()))
+    }
+
+    /// Returns a hash that is equal for the requests that can share a fetch, as far as the URL's
+    /// stored responses show.
+    pub(super) fn variant(&self, row: Option<&Row>) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.base, &self.spelling, self.placement.partition).hash(&mut hasher);
+        loops::marks(self.fields()).for_each(|mark| mark.hash(&mut hasher));
+        if let Some(Row::Stored(known, _)) = row {
+            let selection = match self.find(known) {
+                Some(found) => Some(found.selection.clone()),
+                None => {
+                    known.first().and_then(|other| Selection::new(self.fields(), &other.fields))
+                }
+            };
+            selection.iter().flat_map(Selection::iter).for_each(|field| field.hash(&mut hasher));
+        }
+        hasher.finish()
     }
 
     /// Builds the request for another cache's lookup.
@@ -88,6 +132,11 @@ impl KeyedRequest {
             spelling: lookup.spelling.as_deref().map(Into::into),
             base: lookup.base.as_deref().map(Into::into),
             audience: Audience::asking(&parts.headers),
+            placement: Placement {
+                partition: lookup.partition.unwrap_or_default(),
+                is_bypassed: false,
+            },
+            cache_id: None,
             takes_trailers: false,
             parts,
         }
@@ -96,7 +145,16 @@ impl KeyedRequest {
     pub(super) fn lookup(&self, flight: FlightId, slice: Option<Range<u64>>) -> Lookup {
         let [spelling, base] =
             [&self.spelling, &self.base].map(|text| text.as_deref().map(Into::into));
-        Lookup { key: self.key.to_string(), spelling, base, flight, slice }
+        let partition = Some(self.placement.partition);
+        Lookup {
+            key: self.key.to_string(),
+            spelling,
+            base,
+            flight,
+            slice,
+            partition,
+            newer_than: None,
+        }
     }
 
     /// Whether a browser marks this as a subresource request, whose response is rarely private.
@@ -136,6 +194,7 @@ impl KeyedRequest {
     pub(super) fn find(&self, stored: &[Arc<Stored>]) -> Option<Arc<Stored>> {
         let fits = |it: &&Arc<Stored>| {
             it.audience >= self.audience
+                && it.partition == self.placement.partition
                 && (it.spelling.is_none() || it.spelling == self.spelling)
                 && (it.base.is_none() || it.base == self.base)
                 && it.selection.fits(self.fields(), &it.fields)
@@ -206,6 +265,9 @@ pub(super) fn origin_request(
         );
     }
     fields.append(header::VIA, HeaderValue::from_static("1.1 aether"));
+    if let Some(mark) = req.loop_mark() {
+        mark.add_to(&mut fields);
+    }
     let capability = format!("{SURROGATE}=\"Surrogate/1.0\"");
     fields.insert(
         "surrogate-capability",

@@ -1,7 +1,7 @@
 //! Responses to clients: full or partial stored responses, stale fallbacks for a failing origin,
 //! and errors.
 
-use std::{ops::Range, sync::Arc, time::SystemTime};
+use std::{ops::Range, slice, sync::Arc, time::SystemTime};
 
 use http::{HeaderValue, Method, Response, StatusCode, header};
 
@@ -13,9 +13,12 @@ use crate::{
         conditions, ranges,
         status::{CACHE_STATUS, CacheStatus},
     },
-    store::{FlightOutcome, Stored},
+    store::{FlightOutcome, OriginFailure, Stored},
     upstreams::Unavailable,
 };
+
+/// A response, and how the cache came by it.
+pub(super) type Answer = (Response<Body>, CacheStatus);
 
 /// A response extension that holds the stored response being served, and the byte range. For a
 /// sliced response, the body must still be added.
@@ -31,28 +34,39 @@ pub(super) fn has_failed(response: &Response<Body>) -> bool {
 /// matches the request.
 pub(super) fn serve_collapsed(
     req: &KeyedRequest,
-    outcome: FlightOutcome,
+    outcome: &FlightOutcome,
     found: Option<Arc<Stored>>,
     now: SystemTime,
-) -> Option<(Response<Body>, CacheStatus)> {
-    match outcome {
-        FlightOutcome::Nothing => None,
-        FlightOutcome::Failed(status) => {
-            let fallback = found.and_then(|stored| serve_stale(&stored, req, now));
-            Some(fallback.unwrap_or_else(|| (failure_of_another(status), CacheStatus::Collapsed)))
+) -> Option<Answer> {
+    let share = |stored, used| respond(&req.find(slice::from_ref(stored))?, req, used);
+    let response = match outcome {
+        FlightOutcome::Nothing | FlightOutcome::Purged => return None,
+        FlightOutcome::Stored(stored) => share(stored, Some(now))?,
+        FlightOutcome::Shared(_, client) if *client != req.client() => return None,
+        FlightOutcome::Shared(stored, _) => share(stored, None)?,
+        FlightOutcome::Failed(failure) => {
+            match found.and_then(|stored| serve_stale(&stored, req, now)) {
+                Some(answer) => return Some(answer),
+                None => serve_failure(failure, req),
+            }
         }
-        FlightOutcome::Shared(_, client) if client != req.client() => None,
-        FlightOutcome::Shared(stored, _) => {
-            let response = respond(&req.find(&[stored])?, req, None)?;
-            Some((response, CacheStatus::Collapsed))
-        }
-    }
+    };
+    Some((response, CacheStatus::Collapsed))
 }
 
-/// Returns the error response for a request that was collapsed into a failed origin request. The
-/// origin's error body isn't shared, since it may be private to the first client.
-pub(crate) fn failure_of_another(status: StatusCode) -> Response<Body> {
-    text_response(status, "request to the origin failed")
+/// Returns the response for a request that waited for a failed fetch: the origin's error page if
+/// this client may see it, and else a plain one with the origin's status and `Retry-After`.
+pub(super) fn serve_failure(failure: &OriginFailure, req: &KeyedRequest) -> Response<Body> {
+    // A page about an outage is for everybody. One about a crash often describes the request.
+    let is_crash = failure.status == StatusCode::INTERNAL_SERVER_ERROR;
+    let may_see = !is_crash || req.is_client_known() && failure.client == req.client();
+    let page = req.find(failure.page.as_slice()).filter(|_| may_see);
+    page.and_then(|page| respond(&page, req, None)).unwrap_or_else(|| {
+        let mut response = text_response(failure.status, "request to the origin failed");
+        let wait = failure.retry_after.clone();
+        response.headers_mut().extend(wait.map(|wait| (header::RETRY_AFTER, wait)));
+        response
+    })
 }
 
 /// Serves a stale response after an origin failure, if allowed.
@@ -60,7 +74,7 @@ pub(super) fn serve_stale(
     stored: &Arc<Stored>,
     req: &KeyedRequest,
     now: SystemTime,
-) -> Option<(Response<Body>, CacheStatus)> {
+) -> Option<Answer> {
     let response = stored.may_serve_stale(now).then(|| respond(stored, req, Some(now)))??;
     Some((response, CacheStatus::Hit { left: stored.policy.left(now), is_stand_in: true }))
 }

@@ -1,7 +1,7 @@
 //! Answers to other caches' lookups. They come only from responses that are stored or already in
 //! flight: this cache never contacts the origin on another cache's behalf.
 
-use std::{ops::Range, sync::Arc};
+use std::{ops::Range, slice, sync::Arc, time::SystemTime};
 
 use http::{Response, StatusCode, header, request::Parts};
 
@@ -10,11 +10,12 @@ use super::{
     admission::BYPASS_TTL,
     derived::derived_key,
     request::{KeyedRequest, Lookup},
-    response::{respond, with_cache_status},
+    response::{respond, serve_failure, with_cache_status},
 };
 use crate::{
     body::Body,
     clock::clock,
+    origin::Born,
     rules::{
         freshness::{State, is_reload},
         status::CacheStatus,
@@ -25,12 +26,12 @@ use crate::{
 /// A cache's answer to another cache's lookup.
 #[derive(Debug)]
 pub(crate) enum Offer {
-    /// A fresh response, whose body may still be arriving.
+    /// A response that is fresh, that the lookup has waited for, or whose body is still arriving.
     Copy(Response<Body>),
-    /// The head of a fresh response that is stored in slices, and the length of its body.
+    /// The head of such a response that is stored in slices, and the length of its body.
     Head(Response<Body>, u64),
-    /// The fetch that the lookup waited for failed with this status.
-    Failed(StatusCode),
+    /// The error response of the fetch that the lookup waited for.
+    Failed(Response<Body>),
     /// The URL's last response could not be stored.
     Uncacheable,
     /// This cache has no fresh response, so caches that fetched it earlier have none either.
@@ -47,6 +48,7 @@ impl EdgeCache {
             let offered = self.offer_slice(&req, slice, lookup.flight).await;
             return offered.map_or(Offer::Other, Offer::Copy);
         }
+        let asked = clock();
         // Subscribe to the fetch before reading the store, so that its completion can't be missed.
         let follower = self.store.follow(&req.key, lookup.flight);
         let offer = self.offer_stored(&mut req, false).await;
@@ -55,7 +57,16 @@ impl EdgeCache {
             return offer;
         };
         match follower.outcome().await {
-            FlightOutcome::Failed(status) => Offer::Failed(status),
+            // A failure from before the lookup could be handed round for ever.
+            FlightOutcome::Failed(failure) if failure.at < asked => Offer::Stale,
+            FlightOutcome::Failed(failure) => {
+                let mut response = serve_failure(&failure, &req);
+                response.extensions_mut().insert(Born(failure.at));
+                Offer::Failed(response)
+            }
+            FlightOutcome::Stored(stored) if req.find(slice::from_ref(&stored)).is_some() => {
+                offer_copy(&mut req, &stored, clock())
+            }
             _ => self.offer_stored(&mut req, true).await,
         }
     }
@@ -66,7 +77,9 @@ impl EdgeCache {
         }
         let known = self.store.solo_flight(&req.key).load().await;
         let now = clock();
-        let is_fresh = |stored: &Arc<Stored>| stored.policy.state(now) == State::Fresh;
+        let is_fresh = |stored: &Arc<Stored>| {
+            stored.policy.state(now) == State::Fresh || stored.is_arriving(now)
+        };
         let Some(stored) = req.find(&known) else {
             return if known.iter().any(is_fresh) { Offer::Other } else { Offer::Stale };
         };
@@ -74,16 +87,7 @@ impl EdgeCache {
         if !is_fresh(&stored) || is_reload && !has_waited {
             return Offer::Stale;
         }
-        if stored.slices.is_some() {
-            req.parts.headers.remove(header::RANGE);
-        }
-        let Some(response) = respond(&stored, req, Some(now)) else { return Offer::Stale };
-        let hit = CacheStatus::Hit { left: stored.policy.left(now), is_stand_in: false };
-        let response = with_cache_status(response, hit, None);
-        match stored.slices.filter(|_| response.status() == StatusCode::OK) {
-            Some(slices) => Offer::Head(response, slices.total),
-            None => Offer::Copy(response),
-        }
+        offer_copy(req, &stored, now)
     }
 
     /// Returns a slice of any version of the file. The requesting cache checks the version.
@@ -113,5 +117,19 @@ impl EdgeCache {
         let key = lookup.key[..].into();
         self.store.set_hint(&key, Row::Bypass(clock() + BYPASS_TTL));
         self.store.dismiss(&key, lookup.flight);
+    }
+}
+
+fn offer_copy(req: &mut KeyedRequest, stored: &Arc<Stored>, now: SystemTime) -> Offer {
+    if stored.slices.is_some() {
+        req.parts.headers.remove(header::RANGE);
+    }
+    let Some(response) = respond(stored, req, Some(now)) else { return Offer::Stale };
+    let hit = CacheStatus::Hit { left: stored.policy.left(now), is_stand_in: false };
+    let mut response = with_cache_status(response, hit, None);
+    response.extensions_mut().insert(Born(stored.policy.born()));
+    match stored.slices.filter(|_| response.status() == StatusCode::OK) {
+        Some(slices) => Offer::Head(response, slices.total),
+        None => Offer::Copy(response),
     }
 }

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     body::{Body, Failure},
     origin::{FileVersion, Origin},
-    rules::ranges::content_range,
+    rules::{control::Control, ranges::content_range},
     store::{FlightId, Slices, Stored},
 };
 
@@ -118,6 +118,10 @@ impl EdgeCache {
         if !is_same {
             self.store.finalize(&req.key, &head.content, (false, None));
             return Err("the file has changed at the origin".into());
+        }
+        if Control::effective(fields).forbids_sharing() {
+            self.store.finalize(&req.key, &head.content, (false, None));
+            return Err("the file has become private at the origin".into());
         }
         Ok(Body::sized(BodyStream::new(response.into_body()), slice.end - slice.start))
     }

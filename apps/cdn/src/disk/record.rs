@@ -10,7 +10,11 @@ use super::{MAX_INLINE, bodies::Bodies};
 use crate::{
     body::{Failure, SharedBody},
     clock::generation,
-    rules::{control::Control, freshness::Policy, storing::Audience},
+    rules::{
+        control::{CDN_CONTROL, Control},
+        freshness::Policy,
+        storing::Audience,
+    },
     store::{Slices, Stored},
     wire::{decode_fields, encode_fields},
 };
@@ -32,6 +36,9 @@ pub(super) struct Record {
     slices: Option<Slices>,
     #[serde(default)]
     audience: Option<Audience>,
+    /// Absent in rows of the releases in which a rule overrode what the origin called private.
+    #[serde(default)]
+    partition: Option<u64>,
     policy: Policy,
     pub(super) tags: Vec<String>,
     len: u64,
@@ -66,6 +73,7 @@ impl Record {
             generation: Some(stored.generation),
             slices: stored.slices,
             audience: Some(stored.audience),
+            partition: Some(stored.partition),
             policy: stored.policy,
             tags: stored.tags.to_vec(),
             len,
@@ -81,6 +89,11 @@ impl Record {
 
     pub(super) async fn read(self, bodies: &Bodies) -> Result<Stored, Failure> {
         let fields = decode_fields(self.fields)?;
+        if self.partition.is_none() && fields.contains_key(CDN_CONTROL) {
+            return Err(
+                "the response was cached by an earlier release's rule and may be private".into()
+            );
+        }
         let audience = match self.audience {
             Some(audience) => audience,
             None => legacy_audience(&fields, &self.policy)
@@ -106,6 +119,8 @@ impl Record {
             selection: selection.into_iter().collect(),
             spelling: self.spelling.map(Into::into),
             base: self.base.map(Into::into),
+            partition: self.partition.unwrap_or_default(),
+            is_joinable: false,
             generation: self.generation.unwrap_or_else(generation),
             slices: self.slices,
             audience,

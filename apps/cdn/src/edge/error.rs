@@ -49,6 +49,17 @@ pub enum EdgeError {
         /// The rejected path.
         path: String,
     },
+    /// Too many purges were given at once.
+    #[error(
+        "too many purges at once: {count} with {bytes} bytes, and the limits are 1000 and 400 KiB; \
+         send fewer, or purge a prefix"
+    )]
+    TooManyPurges {
+        /// The number of purges.
+        count: usize,
+        /// Their size.
+        bytes: usize,
+    },
     /// The maintenance page is too large.
     #[error(
         "maintenance page too large: the limit is {} KiB; link to images instead of embedding them",

@@ -1,12 +1,12 @@
 //! Fuzzing of the messages between edges, and of the rules for paths.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::UNIX_EPOCH};
 
 use http::{HeaderMap, Response};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    PartnerTicket, PathRule, Place,
+    PartnerTicket, PathRule, Place, Visit,
     claims::{Claim, Holder},
     path_rules::{CompiledRule, RuleSet, leaves_its_folder},
     peers::Report,
@@ -48,11 +48,11 @@ pub fn edge(data: &[u8]) {
     let _ = text.parse::<PartnerTicket>();
     let _ = text.parse::<Place>();
     if let Ok(response) = Response::builder().header(OFFER, data).body(Body::empty())
-        && let Ok(offer) = sharing::decode(response)
+        && let Ok(offer) = sharing::decode(response, UNIX_EPOCH)
     {
         let sent = sharing::encode(offer);
         let kind = sent.headers()[OFFER].clone();
-        let received = sharing::decode(sent).expect("an offer can be decoded");
+        let received = sharing::decode(sent, UNIX_EPOCH).expect("an offer can be decoded");
         assert_eq!(sharing::encode(received).headers()[OFFER], kind);
     }
 }
@@ -68,13 +68,22 @@ pub fn path(data: &[u8]) {
     rule.control = lines.next();
     rule.ignored_parameters.extend(lines.next());
     rule.set_headers.extend(lines.next().zip(lines.next()));
-    rule.removed_headers.extend(lines);
+    rule.removed_headers.extend(lines.next());
+    rule.rate = lines.next().filter(|line| !line.is_empty());
+    rule.fallback = lines.next().filter(|line| !line.is_empty());
+    rule.conditions.hosts.extend(lines.next());
+    rule.conditions.not_cookies.extend(lines.next());
+    rule.conditions.not_clients.extend(lines);
     let _ = rule.check_spelling();
     let Ok(rule) = CompiledRule::new(rule) else { return };
     let _ = rule.check_effect();
-    let rules = RuleSet::new(vec![Arc::new(rule)]);
-    rules.controlling(&address);
-    rules.redirect(&address);
-    rules.without_ignored(&address);
-    rules.change_headers(&address, &mut HeaderMap::new());
+    let rule = Arc::new(rule);
+    let rules = RuleSet::new(vec![Arc::clone(&rule)]);
+    rules.loop_through(&rule, &[]);
+    let visit = Visit { host: Some(address.clone()), cookies: address.clone(), ..Visit::default() };
+    rules.verdicts(&address, &visit, &[]);
+    rules.redirect(&address, &visit, &[]);
+    let met = rules.met_by(&visit);
+    rules.given(Some(&met)).placement(&address);
+    rules.given(Some(&met)).change_headers(&address, &mut HeaderMap::new());
 }

@@ -1,23 +1,23 @@
 //! The `Origin` behind an edge's cache: it applies the site's rules, then tries the other edges,
 //! then the real origin.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use aether_core::BlobId;
 use futures::future::BoxFuture;
-use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, header, request::Parts};
+use http::{Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use tower_layer::Layer;
 
-use super::{
-    Edge, EdgeError, Source,
-    path_rules::{CONTROL, leaves_its_folder},
-};
+use super::{Edge, EdgeError, Source, Visit, path_rules::ActiveRules};
 use crate::{
     body::{Body, Failure},
     cache::Cached,
     files::Files,
-    origin::{CacheKey, Local, Origin, OwnContent},
-    rules::control::Control,
+    forwarding::client_address,
+    origin::{CacheKey, Local, Origin, OwnContent, Placement, Upstream},
     spans,
     upstreams::Upstreams,
 };
@@ -116,7 +116,13 @@ impl Edge {
     pub(super) fn build_origin(&self, source: &Source) -> Result<SiteOrigin, EdgeError> {
         Ok(match source {
             Source::Servers { urls, health } => {
-                SiteOrigin::Servers(Upstreams::new(urls, ORIGIN_TIMEOUT, health.as_deref())?)
+                let servers = urls.iter().map(|url| Upstream::new(url, ORIGIN_TIMEOUT));
+                let servers = servers.collect::<Result<_, _>>()?;
+                SiteOrigin::Servers(Upstreams::marked(
+                    servers,
+                    health.as_deref(),
+                    Some(self.inner.loop_mark),
+                )?)
             }
             Source::Files(id) => {
                 let root: BlobId = id.parse().map_err(|_| EdgeError::Files { id: id.clone() })?;
@@ -125,8 +131,14 @@ impl Edge {
         })
     }
 
-    fn origin(&self, address: &str) -> Result<SiteOrigin, Failure> {
-        if let Some(server) = self.rule_set().origin(address) {
+    /// Returns when this edge last refused a request because the site's origin leads back to the
+    /// site. A change of the source or of a rule resets it.
+    pub fn last_loop(&self) -> Option<SystemTime> {
+        self.inner.loops.last()
+    }
+
+    fn origin(&self, rules: ActiveRules<'_>, address: &str) -> Result<SiteOrigin, Failure> {
+        if let Some(server) = rules.origin(address) {
             return Ok(SiteOrigin::Own(Arc::new(server)));
         }
         let state = self.state();
@@ -138,19 +150,26 @@ impl Edge {
     }
 
     /// Takes the response from another edge if one has it, and else from the origin.
-    async fn route(&self, request: Request<Body>, address: &str) -> Fetched {
-        let origin = self.origin(address)?;
+    async fn route(&self, request: Request<Body>) -> Fetched {
         let (mut parts, body) = request.into_parts();
+        let address = address_of(&parts.uri).to_owned();
+        let rule_set = self.rule_set();
+        let met = parts.extensions.remove();
+        let rules = rule_set.given(met.as_ref());
+        let origin = self.origin(rules, &address)?;
+        let controlling = rules.controlling(&address);
         let counters = &self.inner.counters;
         // Files are fetched from any peer that has them.
         if !matches!(origin, SiteOrigin::Files(_))
-            && let Some(mut response) = Box::pin(self.ask_peers(&parts)).await
+            && let Some(mut response) =
+                Box::pin(self.ask_peers(&parts, controlling.is_some())).await
         {
             counters.peers.count_request();
             counters.peers.count_bytes(&mut response);
             return Ok(response);
         }
         counters.origin.count_request();
+        self.inner.loop_mark.add_to(&mut parts.headers);
         let span = spans::to_origin(&mut parts);
         let mut timed = counters.time_origin();
         let fetched = span.scope(origin.fetch(Request::from_parts(parts, body))).await;
@@ -158,25 +177,51 @@ impl Edge {
         spans::fetched(span, &fetched);
         let mut response = fetched?;
         counters.origin.count_bytes(&mut response);
+        if let Some(rule) = controlling {
+            rule.apply_directives(&address, &mut response);
+        }
         Ok(response)
     }
 
-    /// Applies the caching directives of the site's rules to a response.
-    fn apply_control(&self, address: &str, response: &mut Response<Body>) {
-        let rules = self.rule_set();
-        let control = rules.controlling(address).and_then(|rule| rule.rule.control.as_ref());
-        let control = control.and_then(|control| Some((CONTROL, control.parse().ok()?)));
-        let rule: HeaderMap = control.into_iter().collect();
-        let forbids = Control::targeted(&rule).is_some_and(|it| it.no_store || it.private);
-        // A rule's lifetime applies to pages, not to errors or temporarily missing resources.
-        let is_page = matches!(response.status().as_u16(), ..400 | 410);
-        if forbids || is_page && !leaves_its_folder(address) {
-            response.headers_mut().extend(rule);
-        }
+    /// Answers a request that loops, is blocked or exceeds a rate.
+    fn refuse(&self, rules: ActiveRules<'_>, request: &Parts) -> Option<Response<Body>> {
+        let address = address_of(&request.uri);
+        let looping = self.inner.loops.check(self.inner.loop_mark, request);
+        looping
+            .or_else(|| rules.block(address))
+            .or_else(|| rules.throttle(address, client_address(request)?, &self.inner.rates))
+    }
+}
+
+/// Takes the parameters that the rules ignore off a request.
+fn strip_ignored(rules: ActiveRules<'_>, request: &mut Parts) -> Option<()> {
+    let shorter = rules.without_ignored(address_of(&request.uri))?;
+    if matches!(request.method, Method::GET | Method::HEAD) {
+        let mut parts = request.uri.clone().into_parts();
+        parts.path_and_query = Some(shorter.parse().ok()?);
+        request.uri = Uri::from_parts(parts).ok()?;
+    } else {
+        // A write keeps its query parameters, but invalidates the page cached without them.
+        request.extensions.get_or_insert_with(|| CacheKey::new(&shorter));
+    }
+    Some(())
+}
+
+/// Tells the cache how the rules set a request apart, and which page stands in for a missing one.
+fn instruct_cache(rules: ActiveRules<'_>, request: &mut Parts) {
+    let address = address_of(&request.uri);
+    let placement = rules.placement(address);
+    if let Some(fallback) = rules.fallback(address, request) {
+        request.extensions.insert(fallback);
+    }
+    if placement != Placement::default() {
+        request.extensions.insert(placement);
     }
 }
 
 impl Origin for Edge {
+    const DETECTS_LOOPS: bool = true;
+
     async fn fetch(&self, request: Request<Body>) -> Fetched {
         if let Some(visitor) = request.extensions().get() {
             self.state().vote(visitor);
@@ -189,37 +234,42 @@ impl Origin for Edge {
                 .header(header::RETRY_AFTER, "120");
             return Ok(response.extension(OwnContent).body(page.into())?);
         }
-        let address = address_of(request.uri()).to_owned();
-        let mut response = spans::resume(request, |request| self.route(request, &address)).await?;
-        self.apply_control(&address, &mut response);
-        Ok(response)
+        spans::resume(request, |request| self.route(request)).await
     }
 
     async fn before_cache(&self, request: &mut Parts) -> Option<Response<Body>> {
+        let rule_set = self.rule_set();
+        let met = rule_set.has_conditions().then(|| rule_set.met_by(&Visit::of(request)));
+        if let Some(met) = &met {
+            request.extensions.insert(met.clone());
+        }
+        let rules = rule_set.given(met.as_ref());
+        if let Some(refusal) = self.refuse(rules, request) {
+            return Some(refusal);
+        }
+        // The application's hook may rewrite the path to one that is blocked.
         if let Some(own) = &self.own
-            && let Some(response) = own.before_any(request).await
+            && let Some(response) =
+                own.before_any(request).await.or_else(|| rules.block(address_of(&request.uri)))
         {
             return Some(response);
         }
-        let rules = self.rule_set();
         let address = address_of(&request.uri);
-        if let Some(response) = rules.redirect(address) {
-            return Some(response);
+        if rules.may_redirect(address)
+            && let Some(redirect) =
+                rule_set.redirect(address, &Visit::of(request), &self.host_names())
+        {
+            return Some(redirect);
         }
-        let shorter = rules.without_ignored(address)?;
-        if matches!(request.method, Method::GET | Method::HEAD) {
-            let mut parts = request.uri.clone().into_parts();
-            parts.path_and_query = Some(shorter.parse().ok()?);
-            request.uri = Uri::from_parts(parts).ok()?;
-        } else {
-            // A write keeps its query parameters, but invalidates the page cached without them.
-            request.extensions.get_or_insert_with(|| CacheKey::new(&shorter));
-        }
+        strip_ignored(rules, request);
+        instruct_cache(rules, request);
         None
     }
 
     fn after_cache(&self, request: &Parts, response: &mut Response<Body>) {
-        self.rule_set().change_headers(address_of(&request.uri), response.headers_mut());
+        let rule_set = self.rule_set();
+        let rules = rule_set.given(request.extensions.get());
+        rules.change_headers(address_of(&request.uri), response.headers_mut());
         if let Some(own) = &self.own {
             own.after_any(request, response);
         }

@@ -333,6 +333,7 @@ impl Edge {
             }
         }
         let mut new: Vec<_> = theirs.iter().filter(|(row, it)| own.get(*row) != Some(it)).collect();
+        new.retain(|(_, record)| !matches!(record, Record::PathRule(rule) if rule.is_blank()));
         new.sort_by_key(|(_, record)| matches!(record, Record::Purged { .. }));
         for some in new.chunks(PAGE / 16) {
             let batch = some.iter().try_fold(records.batch(), |all, (row, it)| all.put(row, it))?;

@@ -74,6 +74,7 @@ impl Edge {
                 with(self, |edge, call: Call<Claim>| ready(edge.on_claim(call.caller, call.value))),
             )
             .endpoint("purged", with(self, Self::on_purged))
+            .endpoint("applied", with(self, Self::on_applied))
             .endpoint("rows", with(self, |edge, call| ready(edge.on_rows(call))))
             .endpoint("warm", with(self, Self::on_warm))
             .endpoint("explain", with(self, Self::on_explain))
@@ -84,15 +85,11 @@ impl Edge {
     }
 
     async fn on_purged(self, call: Call<(String, u64)>) -> Result<usize, Refusal> {
-        let (row, at) = call.value;
-        if self.is_partner() && self.state().is_trusted(&call.caller) {
-            self.inner.poll_now.notify_one();
-        }
-        let purged = |state: &State| {
-            state.purged.get(&row).filter(|purged| purged.at >= at).map(|purged| purged.count)
-        };
-        // Don't trust the caller: wait for the purge to arrive through the space.
-        Ok(self.wait_for(purged).await)
+        Ok(self.applied(call.caller, &[call.value]).await.iter().sum())
+    }
+
+    async fn on_applied(self, call: Call<Vec<(String, u64)>>) -> Result<Vec<usize>, Refusal> {
+        Ok(self.applied(call.caller, &call.value).await)
     }
 
     async fn on_warm(self, call: Call<Vec<String>>) -> Result<Vec<String>, Refusal> {

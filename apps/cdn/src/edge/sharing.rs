@@ -8,7 +8,7 @@ use std::{
     collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use aether_mesh::{Incoming as Streams, PeerId, Stream};
@@ -31,9 +31,11 @@ use super::{
 };
 use crate::{
     body::{Body, Failure},
-    cache::{Lookup, Offer, failure_of_another},
-    clock::instant,
-    origin::{FileVersion, HeadOnly},
+    cache::{Lookup, Offer},
+    clock::{clock, instant},
+    loops,
+    origin::{Born, FileVersion, HeadOnly},
+    rules::control::CDN_CONTROL,
     spans, windows,
 };
 
@@ -41,6 +43,9 @@ use crate::{
 const LOOKUP: HeaderName = HeaderName::from_static("aether-lookup");
 /// The header with the kind of [`Offer`]. The kind `head` is followed by the length of the body.
 pub(super) const OFFER: HeaderName = HeaderName::from_static("aether-offer");
+/// The header with the time from which an offered response ages, in microseconds after the lookup
+/// came, so that clocks needn't agree. Earlier releases neither send nor get it.
+const BORN: HeaderName = HeaderName::from_static("aether-born");
 
 /// Maximum concurrent requests from one edge to another.
 const MAX_STREAMS: u32 = 4096;
@@ -73,7 +78,7 @@ pub(super) fn encode(offer: Offer) -> Response<Body> {
             response.headers_mut().remove(header::CONTENT_LENGTH);
             (response, format!("head {len}"))
         }
-        Offer::Failed(status) => (failure_of_another(status), "failed".to_owned()),
+        Offer::Failed(response) => (response, "failed".to_owned()),
         Offer::Uncacheable => (empty(), "uncacheable".to_owned()),
         Offer::Stale => (empty(), "stale".to_owned()),
         Offer::Other => (empty(), "other".to_owned()),
@@ -84,17 +89,25 @@ pub(super) fn encode(offer: Offer) -> Response<Body> {
     response
 }
 
-pub(super) fn decode(response: Response<Body>) -> Result<Offer, Failure> {
+/// Decodes the reply to a lookup that was sent at `asked`.
+pub(super) fn decode(response: Response<Body>, asked: SystemTime) -> Result<Offer, Failure> {
     let (mut parts, body) = response.into_parts();
     let kind = parts
         .headers
         .remove(OFFER)
         .ok_or("malformed response from another edge: no offer header")?;
     let mut response = Response::new(body);
+    if let Some(micros) = parts.headers.remove(BORN) {
+        let micros: i64 = micros.to_str()?.parse()?;
+        let offset = Duration::from_micros(micros.unsigned_abs());
+        let born = if micros < 0 { asked.checked_sub(offset) } else { asked.checked_add(offset) };
+        let born = born.ok_or("malformed response from another edge: invalid age")?;
+        response.extensions_mut().insert(Born(born));
+    }
     (*response.status_mut(), *response.headers_mut()) = (parts.status, parts.headers);
     Ok(match kind.to_str()? {
         "copy" => Offer::Copy(response),
-        "failed" => Offer::Failed(parts.status),
+        "failed" => Offer::Failed(response),
         "uncacheable" => Offer::Uncacheable,
         "stale" => Offer::Stale,
         kind => match kind.strip_prefix("head ") {
@@ -102,6 +115,14 @@ pub(super) fn decode(response: Response<Body>) -> Result<Offer, Failure> {
             None => Offer::Other,
         },
     })
+}
+
+/// Says when an offered response was born, relative to the arrival of the lookup.
+fn date(response: &mut Response<Body>, asked: SystemTime) {
+    let micros = |time: Duration| i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
+    let born = response.extensions().get().map_or(asked, |Born(born)| *born);
+    let offset = born.duration_since(asked).map_or_else(|early| -micros(early.duration()), micros);
+    response.headers_mut().insert(BORN, offset.into());
 }
 
 /// Turns a response head into a response without a body. The cache will fetch the body in slices.
@@ -117,10 +138,19 @@ fn without_body(mut response: Response<Body>, len: u64) -> Response<Body> {
 
 impl Edge {
     /// On a cache miss, gets the response from another edge that has it or is fetching it, if there
-    /// is one.
-    pub(super) async fn ask_peers(&self, request: &Parts) -> Option<Response<Body>> {
+    /// is one. `has_rule` means that a rule gives the response its directives.
+    pub(super) async fn ask_peers(
+        &self,
+        request: &Parts,
+        has_rule: bool,
+    ) -> Option<Response<Body>> {
         let lookup: &Lookup = request.extensions.get()?;
-        let url = short_hash(lookup.key.as_bytes());
+        let mut name = lookup.key.clone().into_bytes();
+        name.extend(loops::marks(&request.headers).flatten());
+        name.extend(
+            lookup.partition.filter(|number| *number != 0).into_iter().flat_map(u64::to_be_bytes),
+        );
+        let url = short_hash(&name);
         let slice = lookup.slice.as_ref();
         let claim = Claim { url, slice: slice.map(|slice| slice.start), flight: lookup.flight };
         let holders = self.claim(claim).await;
@@ -128,15 +158,21 @@ impl Edge {
             return None;
         }
         let version: Option<&FileVersion> = request.extensions.get();
+        let is_useless = |copy: &Response<Body>| match copy.extensions().get() {
+            Some(Born(born)) => lookup.newer_than.is_some_and(|known| *born <= known),
+            // In earlier releases, a rule overrides what the origin calls private.
+            None => has_rule && copy.headers().contains_key(CDN_CONTROL),
+        };
         for holder in holders {
             match self.ask(holder, request, lookup).await {
+                Ok(Offer::Copy(copy) | Offer::Head(copy, _)) if is_useless(&copy) => {}
                 Ok(Offer::Copy(response)) if version.is_none_or(|it| it.matches(&response)) => {
                     return Some(response);
                 }
                 Ok(Offer::Head(response, len)) if len > self.inner.cache.largest() => {
                     return Some(without_body(response, len));
                 }
-                Ok(Offer::Failed(status)) => return Some(failure_of_another(status)),
+                Ok(Offer::Failed(response)) => return Some(response),
                 Ok(Offer::Uncacheable) => {
                     self.inner.cache.bypass(lookup);
                     return None;
@@ -177,7 +213,9 @@ impl Edge {
         span.set("aether.peer", peer);
         let reply = async {
             let mut link = timeout(PEER_TIMEOUT, self.link(peer)).await??;
-            decode(timeout(ORIGIN_TIMEOUT, link.send_request(question)).await??.map(Body::new))
+            let asked = clock();
+            let reply = timeout(ORIGIN_TIMEOUT, link.send_request(question)).await??;
+            decode(reply.map(Body::new), asked)
         };
         let silent = self.wait_for(|state| (!state.roster.answers(&peer)).then_some(()));
         let offer = tokio::select! {
@@ -230,8 +268,8 @@ impl Edge {
             let edge = self.clone();
             let (parts, _) = request.into_parts();
             async move {
-                let offer = edge.offer(peer, parts).await.unwrap_or(Offer::Other);
-                Ok::<_, Infallible>(encode(offer))
+                let reply = edge.offer(peer, parts).await;
+                Ok::<_, Infallible>(reply.unwrap_or_else(|| encode(Offer::Other)))
             }
         });
         let mut builder = server::Builder::new(TokioExecutor::new());
@@ -247,7 +285,8 @@ impl Edge {
         }
     }
 
-    async fn offer(&self, peer: PeerId, mut request: Parts) -> Option<Offer> {
+    async fn offer(&self, peer: PeerId, mut request: Parts) -> Option<Response<Body>> {
+        let asked = clock();
         let encoded = BASE64.decode(request.headers.remove(LOOKUP)?.as_bytes()).ok()?;
         let (digest, lookup): (u64, Lookup) = ciborium::from_reader(&encoded[..]).ok()?;
         let path = lookup.key.strip_prefix(&self.inner.service)?;
@@ -255,6 +294,10 @@ impl Edge {
         let is_fit = super::is_path(path) && self.state().digest == digest;
         (is_fit && self.require_member(&peer).is_ok()).then_some(())?;
         let _span = spans::from_edge(&request.headers);
-        Some(self.inner.cache.offer(request, &lookup).await)
+        let mut reply = encode(self.inner.cache.offer(request, &lookup).await);
+        if lookup.partition.is_some() {
+            date(&mut reply, asked);
+        }
+        Some(reply)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, PoisonError},
+    sync::{Arc, MutexGuard, PoisonError},
 };
 
 use aether_core::Domain;
@@ -18,7 +18,7 @@ use super::{
     edge_row,
     origin::Given,
     partners::{PARTNER, Secret},
-    path_rules::{CompiledRule, RuleSet},
+    path_rules::{CompiledRule, RuleSet, StoredRule},
     roster::{Presence, Roster},
     writes::Writes,
 };
@@ -32,7 +32,7 @@ const PURGE: Domain = Domain::new("aether 2026-12 cdn purge v1");
 pub(super) const SOURCE: &str = "source";
 /// Key of the row that holds the maintenance page.
 pub(super) const MAINTENANCE: &str = "maintenance";
-/// Key prefix of the rows that hold rules. The rest of the key is the prefix or pattern.
+/// Key prefix of the rows that hold rules. The rest of the key is the rule's own.
 pub(super) const RULE: &str = "rule ";
 
 /// A row of the site's shared state.
@@ -54,7 +54,7 @@ pub(super) enum Record {
     /// The maintenance page that replaces the whole site, or `None` if maintenance has ended.
     Maintenance(Option<String>),
     /// A rule that can't be expressed as a `Rule`.
-    PathRule(PathRule),
+    PathRule(StoredRule),
     /// The secret of the partner in the row's key, or `None` if its ticket was revoked.
     Partner(Option<Secret>),
 }
@@ -75,7 +75,7 @@ pub(super) struct State {
     pub(super) source: Option<(Source, SiteOrigin)>,
     /// The origins that the program has put behind this edge.
     pub(super) given: Given,
-    /// The rules, by prefix or pattern.
+    /// The rules, by their keys.
     pub(super) rules: BTreeMap<String, Arc<CompiledRule>>,
     pub(super) maintenance: Option<Bytes>,
     /// The most common scheme and host among cache misses, and its counter in the majority vote
@@ -224,7 +224,14 @@ impl Edge {
         }
     }
 
+    /// Held from reading rows until they are applied. A row that was read before this edge's own
+    /// write would otherwise undo that write for a moment, after it was confirmed.
+    pub(super) fn applying(&self) -> MutexGuard<'_, ()> {
+        self.inner.applying.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn apply_all(&self) -> Result<(), LookupError> {
+        let _applying = self.applying();
         self.apply_settings()?;
         self.apply_each(self.inner.records.iter())
     }
@@ -248,6 +255,7 @@ impl Edge {
     }
 
     fn apply_row(&self, row: String) -> Result<(), LookupError> {
+        let _applying = self.applying();
         match readable(self.inner.records.get(&row))? {
             None => {}
             Some(Some(record)) => {
@@ -294,7 +302,7 @@ impl Edge {
                 let rule = PathRule { pattern, control, ..PathRule::default() };
                 self.apply_rule(state, rule, CompiledRule::of_prefix);
             }
-            Record::PathRule(rule) => self.apply_rule(state, rule, CompiledRule::new),
+            Record::PathRule(rule) => self.apply_rule(state, rule.into_rule(), CompiledRule::new),
             Record::Source(source) => self.apply_source(state, source),
             Record::Purged { scope, is_soft, at } => {
                 return self.apply_purge(state, (row, at), Purge { scope, is_soft });
@@ -309,11 +317,12 @@ impl Edge {
         rule: PathRule,
         compile: fn(PathRule) -> Result<CompiledRule, EdgeError>,
     ) {
-        let known = state.rules.get(&rule.pattern);
+        let key = rule.key();
+        let known = state.rules.get(&key);
         if known.map_or(rule.is_empty(), |known| known.rule == rule) {
             return;
         }
-        if let Some(known) = state.rules.remove(&rule.pattern) {
+        if let Some(known) = state.rules.remove(&key) {
             state.toggle_digest(&format!("{:?}", known.rule), 0);
         }
         match (!rule.is_empty()).then(|| compile(rule)) {
@@ -321,11 +330,12 @@ impl Edge {
             Some(Err(error)) => tracing::error!(%error, "ignoring invalid site rule"),
             Some(Ok(new)) => {
                 state.toggle_digest(&format!("{:?}", new.rule), 0);
-                state.rules.insert(new.rule.pattern.clone(), Arc::new(new));
+                state.rules.insert(key, Arc::new(new));
             }
         }
         let rules = Arc::new(RuleSet::new(state.rules.values().cloned().collect()));
         *self.inner.rules.write().unwrap_or_else(PoisonError::into_inner) = rules;
+        self.inner.loops.forget();
     }
 
     fn apply_source(&self, state: &mut State, source: Source) {
@@ -341,6 +351,7 @@ impl Edge {
             state.toggle_digest(&format!("{before:?}"), 0);
         }
         state.presence.version += 1;
+        self.inner.loops.forget();
     }
 
     fn apply_purge(&self, state: &mut State, (row, at): (String, u64), purge: Purge) -> usize {

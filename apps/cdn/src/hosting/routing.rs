@@ -35,7 +35,13 @@ impl Routing {
         let own = sites.dns_names.iter().chain(&sites.domains);
         let own =
             own.map(|name| (name.trim_end_matches('.').to_lowercase(), self.first.edge.clone()));
-        self.names.send_replace(own.chain(edges()).collect());
+        let names: Names = own.chain(edges()).collect();
+        let mut by_site = BTreeMap::new();
+        for (name, edge) in &names {
+            by_site.entry(edge.host()).or_insert_with(|| (edge, Vec::new())).1.push(name.clone());
+        }
+        by_site.into_values().for_each(|(edge, names)| edge.set_host_names(names));
+        self.names.send_replace(names);
         self.by_host.send_replace(by_host);
     }
 

@@ -1,6 +1,6 @@
 //! `Cache-Control`, and its equivalents targeted at CDN caches.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use http::{HeaderMap, HeaderName, header};
 
@@ -11,6 +11,9 @@ pub const MAX_AGE: Duration = Duration::from_secs(1 << 31);
 
 /// This cache's name in `Surrogate-Control`, advertised to origins in `Surrogate-Capability`.
 pub const SURROGATE: &str = "aether";
+
+/// The header for directives targeted at CDN caches (RFC 9213).
+pub(crate) const CDN_CONTROL: HeaderName = HeaderName::from_static("cdn-cache-control");
 
 /// The caching directives of a request or a response.
 ///
@@ -57,11 +60,19 @@ impl Control {
         control
     }
 
+    /// Parses a header that has the syntax of `Cache-Control`, however malformed.
+    #[cfg(feature = "mesh")]
+    pub(crate) fn of_header(fields: &HeaderMap, name: &HeaderName) -> Self {
+        let mut control = Self::default();
+        members(fields, name).for_each(|member| control.add_directive(member));
+        control
+    }
+
     /// Parses the directives targeted at this cache, if any: from `CDN-Cache-Control` (RFC 9213),
     /// or else from `Surrogate-Control` (Edge Architecture Specification, section 2.2). They take
     /// precedence over `Cache-Control` and `Expires`.
     pub fn targeted(fields: &HeaderMap) -> Option<Self> {
-        let own = HeaderName::from_static("cdn-cache-control");
+        let own = CDN_CONTROL;
         // A malformed header is ignored.
         if members(fields, &own).next().is_some() && members(fields, &own).all(is_well_formed) {
             let mut control = Self::default();
@@ -77,8 +88,8 @@ impl Control {
                 control.get_or_insert_with(Self::default).add_directive(directive);
             }
         }
-        // Without a lifetime or `no-store`, fall back to the standard headers.
-        control.filter(|it| it.no_store || it.max_age.is_some())
+        // Without a lifetime or a prohibition, fall back to the standard headers.
+        control.filter(|control| control.no_store || control.private || control.max_age.is_some())
     }
 
     /// Parses the directives that apply to this cache: the targeted ones, or else `Cache-Control`.
@@ -89,6 +100,11 @@ impl Control {
     /// Returns the explicit freshness lifetime for this cache, if any.
     pub fn lifetime(&self) -> Option<Duration> {
         self.shared_max_age.or(self.max_age)
+    }
+
+    /// Whether the response must reach nobody but the client that asked for it.
+    pub(crate) const fn forbids_sharing(&self) -> bool {
+        self.private || self.no_store && !self.must_understand
     }
 
     /// Whether this cache must never serve the response stale (RFC 9111, section 4.2.4).
@@ -129,6 +145,19 @@ impl Control {
             },
             _ => {}
         }
+    }
+}
+
+/// Adds to a response's `CDN-Cache-Control`, if it has one, that these headers are private.
+pub(crate) fn hide<'a>(fields: &mut HeaderMap, names: impl IntoIterator<Item = &'a HeaderName>) {
+    let Some(known) = Control::targeted(fields).filter(|_| fields.contains_key(CDN_CONTROL)) else {
+        return;
+    };
+    let missing = names.into_iter().filter(|name| !known.hidden.contains(name));
+    let missing: BTreeSet<&str> = missing.map(HeaderName::as_str).collect();
+    if !missing.is_empty() {
+        let directive = format!("private=\"{}\"", Vec::from_iter(missing).join(", "));
+        fields.append(CDN_CONTROL, directive.parse().expect("header names are valid in a value"));
     }
 }
 

@@ -66,7 +66,17 @@ impl Policy {
         times: Times,
         defaults: Defaults,
     ) -> Self {
-        let age = age(fields, times);
+        Self::aged(age(fields, times), status, fields, control, (times, defaults))
+    }
+
+    /// Like [`new`](Self::new), for a response whose age on arrival is known.
+    pub(crate) fn aged(
+        age: Duration,
+        status: StatusCode,
+        fields: &HeaderMap,
+        control: &Control,
+        (times, defaults): (Times, Defaults),
+    ) -> Self {
         let forbids = control.forbids_stale();
         let unless = |time: Duration| if forbids { Duration::ZERO } else { time };
         let lifetime = match age < MAX_AGE {
@@ -84,6 +94,11 @@ impl Policy {
             while_revalidate: unless(control.stale_while_revalidate.unwrap_or_default()),
             if_error: unless(control.stale_if_error.unwrap_or(grace)),
         }
+    }
+
+    /// Returns the time at which the response's age was 0.
+    pub(crate) const fn born(&self) -> SystemTime {
+        self.born
     }
 
     /// Returns the response's current age (RFC 9111, section 4.2.3).

@@ -64,7 +64,12 @@ impl Audience {
 /// Whether concurrent anonymous requests may share a response even if later requests can't reuse
 /// it. This requires that the response has no explicit lifetime (RFC 9111, section 4.2.2).
 pub fn is_of_the_moment(status: StatusCode, fields: &HeaderMap, control: &Control) -> bool {
-    allows_heuristic(status) && !control.no_cache && !has_lifetime(fields, control)
+    allows_heuristic(status) && is_silent(fields, control)
+}
+
+/// Whether a response says nothing about how long it may be reused.
+pub(crate) fn is_silent(fields: &HeaderMap, control: &Control) -> bool {
+    !control.no_cache && !has_lifetime(fields, control)
 }
 
 /// Whether a response has an explicit freshness lifetime.

@@ -4,9 +4,10 @@ use std::{
     collections::{BTreeMap, VecDeque},
     net::IpAddr,
     sync::Arc,
+    time::SystemTime,
 };
 
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 use tokio::sync::watch;
 
 use super::{ResponseStore, Row, Stored};
@@ -27,11 +28,28 @@ pub(crate) const NO_FLIGHT: FlightId = 0;
 pub(crate) enum FlightOutcome {
     /// Nothing to share: waiters may find the response in the store.
     Nothing,
+    /// The response was purged in flight, so the waiters need another fetch.
+    Purged,
+    /// A response that was stored for reuse. The waiters get it even if the fetch took longer than
+    /// its lifetime.
+    Stored(Arc<Stored>),
     /// The origin failed.
-    Failed(StatusCode),
+    Failed(Arc<OriginFailure>),
     /// A response that is shared only with waiting requests from this client address, since other
     /// clients may get a different one.
     Shared(Arc<Stored>, Option<IpAddr>),
+}
+
+/// What the waiters of a failed fetch may be told.
+pub(crate) struct OriginFailure {
+    pub(crate) status: StatusCode,
+    pub(crate) retry_after: Option<HeaderValue>,
+    #[cfg_attr(not(feature = "mesh"), expect(dead_code, reason = "only other edges ask for it"))]
+    pub(crate) at: SystemTime,
+    /// The origin's error page, unless it is private.
+    pub(crate) page: Option<Arc<Stored>>,
+    /// The address of the client that caused the fetch.
+    pub(crate) client: Option<IpAddr>,
 }
 
 /// A request's role in fetching a URL.
@@ -55,10 +73,18 @@ impl Follower {
     }
 }
 
+/// An origin fetch that requests can wait for.
+struct OpenFlight {
+    id: FlightId,
+    /// A hash of all that may give requests for one URL different responses.
+    variant: u64,
+    outcome: watch::Sender<FlightOutcome>,
+}
+
 #[derive(Default)]
 pub(super) struct InFlight {
     /// The origin fetches that requests can wait for, by cache key.
-    flights: BTreeMap<Arc<str>, (FlightId, watch::Sender<FlightOutcome>)>,
+    flights: BTreeMap<Arc<str>, Vec<OpenFlight>>,
     /// Total number of purges so far.
     generation: u64,
     /// The most recent purges, with their sequence numbers.
@@ -75,16 +101,36 @@ impl InFlight {
     }
 
     fn sender(&self, key: &str, id: FlightId) -> Option<&watch::Sender<FlightOutcome>> {
-        self.flights.get(key).filter(|(current, _)| *current == id).map(|(_, sender)| sender)
+        let flight = self.flights.get(key)?.iter().find(|flight| flight.id == id)?;
+        Some(&flight.outcome)
+    }
+
+    /// Ends a flight for its waiters. Since nobody can join it afterwards, no request that follows
+    /// a purge gets the outcome.
+    fn close(&mut self, key: &str, id: FlightId, outcome: FlightOutcome) {
+        let Some(flights) = self.flights.get_mut(key) else { return };
+        if let Some(at) = flights.iter().position(|flight| flight.id == id) {
+            flights.swap_remove(at).outcome.send_replace(outcome);
+        }
+        if flights.is_empty() {
+            self.flights.remove(key);
+        }
     }
 }
 
 impl ResponseStore {
-    /// Starts or joins the origin fetch for `key`, unless the key's row has changed from `known`.
-    pub(crate) fn join_flight(self: &Arc<Self>, key: &Arc<str>, known: Option<&Row>) -> FlightRole {
+    /// Starts or joins the origin fetch for a variant of `key`, unless the key's row has changed
+    /// from `known`.
+    pub(crate) fn join_flight(
+        self: &Arc<Self>,
+        key: &Arc<str>,
+        variant: u64,
+        known: Option<&Row>,
+    ) -> FlightRole {
         let mut in_flight = self.in_flight();
-        if let Some((_, sender)) = in_flight.flights.get(key) {
-            return FlightRole::Follower(Follower(sender.subscribe()));
+        let mut open = in_flight.flights.get(key).into_iter().flatten();
+        if let Some(flight) = open.find(|flight| flight.variant == variant) {
+            return FlightRole::Follower(Follower(flight.outcome.subscribe()));
         }
         let is_same = match (known, &self.rows.peek(key)) {
             (Some(Row::Stored(known, _)), Some(Row::Stored(now, _))) => Arc::ptr_eq(known, now),
@@ -95,7 +141,8 @@ impl ResponseStore {
             return FlightRole::Changed;
         }
         let id = generation();
-        in_flight.flights.insert(key.clone(), (id, watch::Sender::new(FlightOutcome::Nothing)));
+        let outcome = watch::Sender::new(FlightOutcome::Nothing);
+        in_flight.flights.entry(key.clone()).or_default().push(OpenFlight { id, variant, outcome });
         let store = self.clone();
         let generation = in_flight.generation;
         FlightRole::Leader(Flight { store, key: key.clone(), generation, id: Some(id) })
@@ -119,10 +166,7 @@ impl ResponseStore {
 
     /// Wakes the requests waiting for an origin fetch, and prevents others from joining it.
     pub(crate) fn dismiss(&self, key: &str, id: FlightId) {
-        let mut in_flight = self.in_flight();
-        if in_flight.sender(key, id).is_some() {
-            in_flight.flights.remove(key);
-        }
+        self.in_flight().close(key, id, FlightOutcome::Nothing);
     }
 
     /// Records how to handle later requests for a URL, unless a response is stored for it.
@@ -165,23 +209,52 @@ impl Flight {
             || missed.any(|(_, purge)| purge.matches(&self.key, &stored.tags))
     }
 
-    /// Stores a response unless it was purged in flight, and returns whether it was stored.
-    pub(crate) fn store(&self, stored: Arc<Stored>) -> bool {
-        let in_flight = self.store.in_flight();
-        let is_purged = self.is_purged(&in_flight, &stored);
-        if !is_purged {
-            self.store.insert(&self.key, stored);
+    /// Returns a flight that continues this one without its waiters. A solo flight has none.
+    pub(crate) fn without_waiters(&self) -> Option<Self> {
+        let store = self.store.clone();
+        self.id.map(|_| Self {
+            store,
+            key: self.key.clone(),
+            generation: self.generation,
+            id: None,
+        })
+    }
+
+    fn close(&self, in_flight: &mut InFlight, outcome: FlightOutcome) {
+        if let Some(id) = self.id {
+            in_flight.close(&self.key, id, outcome);
         }
-        !is_purged
+    }
+
+    /// Stores a response unless it was purged in flight, and returns whether it was stored. The
+    /// waiters get it if it has a lifetime.
+    pub(crate) fn store(&self, stored: Arc<Stored>) -> bool {
+        let mut in_flight = self.store.in_flight();
+        if self.is_purged(&in_flight, &stored) {
+            self.close(&mut in_flight, FlightOutcome::Purged);
+            return false;
+        }
+        self.store.insert(&self.key, stored.clone());
+        if stored.policy.is_of_use() {
+            self.close(&mut in_flight, FlightOutcome::Stored(stored));
+        }
+        true
     }
 
     /// Sends a response to the waiters unless it was purged in flight. Returns whether it was sent.
     pub(crate) fn share(&self, stored: &Arc<Stored>, client: Option<IpAddr>) -> bool {
-        let is_purged = self.is_purged(&self.store.in_flight(), stored);
-        if !is_purged {
-            self.notify(FlightOutcome::Shared(stored.clone(), client));
-        }
+        let mut in_flight = self.store.in_flight();
+        let is_purged = self.is_purged(&in_flight, stored);
+        let shared = FlightOutcome::Shared(stored.clone(), client);
+        self.close(&mut in_flight, if is_purged { FlightOutcome::Purged } else { shared });
         !is_purged
+    }
+
+    /// Tells the waiters that the origin has failed, so that they don't contact it too.
+    pub(crate) fn fail(&self, mut failure: OriginFailure) {
+        let mut in_flight = self.store.in_flight();
+        failure.page = failure.page.filter(|page| !self.is_purged(&in_flight, page));
+        self.close(&mut in_flight, FlightOutcome::Failed(Arc::new(failure)));
     }
 
     /// Returns the URL's responses, loading them from the disk tier unless they are in memory.
@@ -207,14 +280,6 @@ impl Flight {
         found
     }
 
-    /// Sends the outcome to the waiters, so that they don't contact the origin too.
-    pub(crate) fn notify(&self, outcome: FlightOutcome) {
-        let in_flight = self.store.in_flight();
-        if let Some(sender) = self.id.and_then(|id| in_flight.sender(&self.key, id)) {
-            sender.send_replace(outcome);
-        }
-    }
-
     /// Records how to handle later requests for the URL, unless a response is stored for it.
     pub(crate) fn set_hint(&self, row: Row) {
         self.store.set_hint(&self.key, row);
@@ -231,8 +296,6 @@ impl Drop for Flight {
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
-
     use aether_mesh::proto::blob::Eviction;
     use http::HeaderMap;
 
@@ -265,6 +328,8 @@ mod tests {
             selection,
             spelling: None,
             base: None,
+            partition: 0,
+            is_joinable: false,
             generation: 0,
             slices: None,
             audience: Audience::All,
@@ -274,14 +339,14 @@ mod tests {
             tags: Arc::default(),
             name: None,
         };
-        let FlightRole::Leader(flight) = store.join_flight(&key, None) else {
+        let FlightRole::Leader(flight) = store.join_flight(&key, 0, None) else {
             panic!("nobody asks yet")
         };
-        assert!(matches!(store.join_flight(&key, None), FlightRole::Follower(_)));
+        assert!(matches!(store.join_flight(&key, 0, None), FlightRole::Follower(_)));
         assert!(flight.store(Arc::new(stored)));
         drop(flight);
-        assert!(matches!(store.join_flight(&key, None), FlightRole::Changed));
+        assert!(matches!(store.join_flight(&key, 0, None), FlightRole::Changed));
         let known = store.get(&key);
-        assert!(matches!(store.join_flight(&key, known.as_ref()), FlightRole::Leader(_)));
+        assert!(matches!(store.join_flight(&key, 0, known.as_ref()), FlightRole::Leader(_)));
     }
 }

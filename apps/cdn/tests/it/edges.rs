@@ -115,7 +115,8 @@ async fn what_an_earlier_release_stored_for_one_user_goes_to_nobody() {
     let data = tempfile::tempdir().unwrap();
     let one = open("cdn earlier", data.path()).await;
     one.edge.set_source(Source::server(&web.address())).await.unwrap();
-    let paths = ["/account", "/cookie", "/news"];
+    one.edge.set_rule("/ruled", Some("max-age=600")).await.unwrap();
+    let paths = ["/account", "/cookie", "/ruled", "/news"];
     for path in paths {
         one.get(path).await;
         assert!(one.get(path).await.2.contains("; hit"));
@@ -135,6 +136,8 @@ async fn what_an_earlier_release_stored_for_one_user_goes_to_nobody() {
         let mut records: Vec<BTreeMap<String, Value>> = ciborium::from_reader(&row[..]).unwrap();
         let record = &mut records[0];
         record.remove("audience").unwrap();
+        // Its rules also overrode what the origin called private.
+        record.remove("partition").unwrap();
         if path == "/cookie" {
             let cookie = Value::Array(vec!["set-cookie".into(), Value::Bytes(b"a=b".to_vec())]);
             record.get_mut("fields").unwrap().as_array_mut().unwrap().push(cookie);
@@ -152,7 +155,7 @@ async fn what_an_earlier_release_stored_for_one_user_goes_to_nobody() {
     for path in paths {
         hits.push(again.get(path).await.2.contains("; hit"));
     }
-    assert_eq!(hits, [false, false, true]);
+    assert_eq!(hits, [false, false, false, true]);
     again.node.shutdown().await;
 }
 
@@ -163,7 +166,7 @@ async fn what_was_stored_is_there_after_a_restart() {
     let one = open("cdn restart", data.path()).await;
     one.edge.set_source(Source::server(&web.address())).await.unwrap();
     let purge = Purge { scope: Scope::Prefix("/a".into()), is_soft: false };
-    for path in ["/a", "/b", "/large"] {
+    for path in ["/a", "/b", "/c", "/large"] {
         one.get(path).await;
     }
     one.edge.purge(purge).await.unwrap();
@@ -171,13 +174,15 @@ async fn what_was_stored_is_there_after_a_restart() {
     let asked = web.asked();
     // Bodies are persisted once they are complete.
     let rows = one.node.store().keyspace("cdn").unwrap();
-    while rows.prefix(&[]).count() < 3 {
+    while rows.prefix(&[]).count() < 4 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     drop(rows);
     close(one).await;
 
     let again = open("cdn restart", data.path()).await;
+    let on_disk = Purge { scope: Scope::Address("/c".into()), is_soft: false };
+    assert_eq!(again.edge.purge(on_disk).await.unwrap().responses, 1);
     for (path, count) in [("/b", 1), ("/a/b", 1), ("/large", 100_000)] {
         let (status, text, outcome) = again.get(path).await;
         assert_eq!((status, text), (200, format!("{path} ").repeat(count)));

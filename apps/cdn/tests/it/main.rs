@@ -9,6 +9,8 @@ mod certificates;
 #[cfg(feature = "compression")]
 mod compression;
 #[cfg(feature = "mesh")]
+mod conditions;
+#[cfg(feature = "mesh")]
 mod disk;
 #[cfg(feature = "dns")]
 mod dns;
@@ -19,15 +21,24 @@ mod embedding;
 mod histories;
 #[cfg(feature = "hosting")]
 mod hosting;
+#[cfg(feature = "mesh")]
+mod loops;
 mod origins;
 mod privacy;
 mod proxying;
 #[cfg(feature = "mesh")]
+mod purges;
+#[cfg(feature = "mesh")]
 mod released;
+#[cfg(feature = "mesh")]
+mod rule_privacy;
+#[cfg(feature = "mesh")]
+mod served;
 mod serving;
 #[cfg(feature = "mesh")]
 mod sites;
 mod slices;
+mod slow;
 mod small_frames;
 #[cfg(feature = "mesh")]
 mod tampering;

@@ -110,7 +110,7 @@ async fn an_edge_that_has_fallen_silent_is_missed_in_a_receipt() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_path_with_dot_segments_gets_no_lifetime_from_a_rule() {
-    let web = Web::new(|_| response(200, "cache-control: private", "")).await;
+    let web = Web::new(|_| response(200, "", "")).await;
     let (one, _) = TestEdge::new("cdn dots", None).await;
     one.edge.set_source(Source::server(&web.address())).await.unwrap();
     one.edge.set_rule("/static/", Some("public, max-age=600")).await.unwrap();
@@ -166,7 +166,7 @@ async fn an_edge_that_was_away_learns_a_write_whose_edge_is_gone() {
     until("the old copy to go", async || edge.cache().stats().addresses == 0).await;
 }
 
-async fn partner(ticket: PartnerTicket) -> TestEdge {
+pub(crate) async fn partner(ticket: PartnerTicket) -> TestEdge {
     let node = Node::builder(Preset::Local).mesh("cdn partners").spawn().await.unwrap();
     let spaces = Spaces::open(&node).await.unwrap();
     let space = spaces.create("copy").await.unwrap();
