@@ -289,8 +289,8 @@ impl EdgeCache {
         response
     }
 
-    /// Serves the page that stands in for a missing one, unless it is missing too. It is stored
-    /// under its own URL only.
+    /// Serves the page that stands in for a missing one, unless it is missing or moved. It is
+    /// stored under its own URL only.
     async fn fall_back<O: Origin>(
         &self,
         missing: &KeyedRequest,
@@ -305,7 +305,8 @@ impl EdgeCache {
         parts.extensions.insert(placement);
         let mut req = KeyedRequest::new(parts).ok()?;
         let response = self.answer_keyed(&mut req, Body::empty(), origin).await;
-        (response.status() != StatusCode::NOT_FOUND).then_some(response)
+        // A redirect would be relative to the wrong URL, and could lead to a missing page again.
+        (!matches!(response.status().as_u16(), 300..=303 | 307 | 308 | 404)).then_some(response)
     }
 
     async fn answer_keyed<O: Origin>(

@@ -102,6 +102,8 @@ pub use aether_node_api::{
         Site, SiteEdge, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule,
         SiteServer, SiteSource, SiteUncached, SiteVariant, SiteWarmed,
         edges::{SiteCertificate, SiteDetails, SiteFigures, SiteMember, SitePattern},
+        purges::{SitePurged, SitePurges},
+        rules::{SiteConditions, SiteRuleChange, SiteRuleVerdict, SiteVisit},
         summary::{SiteAppliedPurge, SiteSummary},
     },
     spaces::{

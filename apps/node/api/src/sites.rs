@@ -2,6 +2,8 @@
 
 mod client;
 pub mod edges;
+pub mod purges;
+pub mod rules;
 pub mod summary;
 
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! `aether cdn`: serving a site while its node is repeatedly killed.
 
 mod certificates;
+mod rules;
 mod running;
 
 use std::{
@@ -128,7 +129,7 @@ async fn a_site_is_published_and_purged_by_commands() {
     assert!(stdout(&run(&["cdn", "purge", "/café"])).ends_with("; 1 cached responses purged\n"));
     let again = run(&["cdn", "purge", "/café"]);
     assert!(String::from_utf8_lossy(&again.stderr).contains("no cached responses found for /café"));
-    let wrong = failure(&run(&["cdn", "purge", &format!("{site}/a")]), 1);
+    let wrong = failure(&run(&["cdn", "purge", "example.org/a"]), 1);
     assert!(wrong.contains("invalid path"), "{wrong}");
     assert!(
         stdout(&run(&["cdn", "rule", "/b", "no-store"])).starts_with("applied by 1 of 1 edges")

@@ -6,6 +6,8 @@ use super::{
     Site, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteSource,
     SiteWarmed,
     edges::{SiteDetails, SiteDrain, SitePartner, SitePattern},
+    purges::{SitePurged, SitePurges},
+    rules::{SiteRuleChange, SiteRuleVerdict, SiteVisit},
     summary::SiteSummary,
 };
 use crate::client::{Client, ClientError, TIMEOUT};
@@ -71,6 +73,36 @@ impl Client {
     ) -> Result<SiteReceipt, ClientError> {
         let url = self.site_url(Some("purge"), host)?;
         self.json(self.http.post(url).json(purge).timeout(TIMEOUT)).await
+    }
+
+    /// Purges up to 1,000 URLs, prefixes and tags at once.
+    pub async fn purge_many(
+        &self,
+        host: Option<&str>,
+        purges: &SitePurges,
+    ) -> Result<SitePurged, ClientError> {
+        let url = self.site_url(Some("purges"), host)?;
+        self.json(self.http.post(url).json(purges).timeout(TIMEOUT)).await
+    }
+
+    /// Sets or removes a rule, and returns the rule that it replaced.
+    pub async fn change_rule(
+        &self,
+        host: Option<&str>,
+        rule: &SitePattern,
+    ) -> Result<SiteRuleChange, ClientError> {
+        let url = self.site_url(Some("rules"), host)?;
+        self.json(self.http.post(url).json(rule).timeout(TIMEOUT)).await
+    }
+
+    /// Says for each rule whose pattern matches whether it applies to a request, or why not.
+    pub async fn explain_rules(
+        &self,
+        host: Option<&str>,
+        visit: &SiteVisit,
+    ) -> Result<Vec<SiteRuleVerdict>, ClientError> {
+        let url = self.site_url(["explanation", "rules"], host)?;
+        self.json(self.http.post(url).json(visit).timeout(TIMEOUT)).await
     }
 
     /// Prefetches paths on all nodes that serve a site. The request has no timeout.

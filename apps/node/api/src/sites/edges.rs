@@ -1,4 +1,4 @@
-//! API types for a site's edges, statistics, rules and certificates.
+//! API types for a site's edges, statistics and certificates.
 
 use std::{
     collections::BTreeMap,
@@ -6,11 +6,12 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use aether_cdn::{EdgeState, EdgeStatus, Figures, PathRule, hosting::CertificateStatus};
+use aether_cdn::{EdgeState, EdgeStatus, Figures, hosting::CertificateStatus};
 use aether_mesh::access::Wall;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use super::rules::SitePattern;
 use crate::diagnosis::Finding;
 
 /// How many seconds before its expiry a certificate is reported as needing attention, if ACME
@@ -117,72 +118,6 @@ impl From<Figures> for SiteFigures {
             peer_bytes: figures.peer_bytes,
             _non_exhaustive: (),
         }
-    }
-}
-
-/// A rule for requests whose path matches a pattern. All matching rules apply; on conflict, the
-/// pattern with more literal characters wins. Setting a rule with no actions removes the rule.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct SitePattern {
-    /// A prefix, or a whole path in which `*` stands for any text.
-    #[schema(example = "/live/*.m3u8")]
-    pub pattern: String,
-    /// Directives as in `Cache-Control`, which replace the origin's.
-    pub control: Option<String>,
-    /// Query parameters to strip from `GET` requests, such as `utm_*`.
-    pub ignore_query: Vec<String>,
-    /// Headers to set on responses, each as `Name: value`.
-    pub set_headers: Vec<String>,
-    /// Headers to remove from responses.
-    pub remove_headers: Vec<String>,
-    /// The redirect target. `$1` is the text matched by the first `*`, or the rest of the path
-    /// after a prefix.
-    pub redirect: Option<String>,
-    /// Whether the redirect uses status 307 instead of 308.
-    pub temporary: bool,
-    /// The URL of an origin server to use instead of the site's source.
-    pub origin: Option<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
-}
-
-impl From<PathRule> for SitePattern {
-    fn from(rule: PathRule) -> Self {
-        let line = |(name, value): &(String, String)| format!("{name}: {value}");
-        Self {
-            pattern: rule.pattern,
-            control: rule.control,
-            ignore_query: rule.ignored_parameters,
-            set_headers: rule.set_headers.iter().map(line).collect(),
-            remove_headers: rule.removed_headers,
-            redirect: rule.redirect,
-            temporary: rule.is_temporary,
-            origin: rule.origin,
-            _non_exhaustive: (),
-        }
-    }
-}
-
-impl TryFrom<SitePattern> for PathRule {
-    type Error = String;
-
-    fn try_from(given: SitePattern) -> Result<Self, String> {
-        let header = |line: &String| {
-            let pair =
-                line.split_once(':').map(|(name, value)| (name.trim().into(), value.trim().into()));
-            pair.ok_or_else(|| format!("invalid header {line:?}: write it as 'Name: value'"))
-        };
-        let mut rule = Self::new(&given.pattern);
-        rule.set_headers = given.set_headers.iter().map(header).collect::<Result<_, _>>()?;
-        rule.is_temporary = given.temporary && given.redirect.is_some();
-        rule.control = given.control;
-        rule.ignored_parameters = given.ignore_query;
-        rule.removed_headers = given.remove_headers;
-        rule.redirect = given.redirect;
-        rule.origin = given.origin;
-        Ok(rule)
     }
 }
 

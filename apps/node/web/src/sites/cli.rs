@@ -1,9 +1,13 @@
 //! Arguments of `aether cdn`.
 
+pub mod cache;
+
 use std::path::PathBuf;
 
 use aether_node_frame::{settings::Flags, terminal::Remote};
 use clap::{Args, Subcommand};
+
+use self::cache::{ExplainArgs, PurgeArgs, RuleArgs};
 
 /// Flags that `aether cdn run` adds to `aether run`. Each sets the config key named in its help.
 #[derive(Debug, Args)]
@@ -95,10 +99,10 @@ pub enum Cdn<R: Args> {
 pub enum SiteCommand {
     /// Show the site's edges, rules and statistics, and the ticket for adding edges
     Status(SiteArgs),
-    /// Show whether each edge has cached a URL and for how long, or why it has not
+    /// Show which rules apply to a URL, and what each edge has cached for it, or why nothing
     Explain {
-        /// A URL of the site, or a path with its query, such as /a?b
-        url: String,
+        #[command(flatten)]
+        asked: ExplainArgs,
         #[command(flatten)]
         place: SiteArgs,
     },
@@ -130,10 +134,11 @@ pub enum SiteCommand {
         #[command(flatten)]
         place: SiteArgs,
     },
-    /// Set the rule for a path pattern: cache lifetime, headers, redirect or origin
+    /// Set a rule for a path pattern: cache lifetime, headers, redirect, origin, block or rate
     ///
-    /// Replaces the pattern's existing rule; a pattern without options deletes the rule. All rules
-    /// that match a path apply. On a conflict, the pattern with more literal characters wins.
+    /// Replaces the rule with the same pattern and conditions; those alone delete it. All rules
+    /// that match a request apply. On a conflict, the pattern with more literal characters wins,
+    /// but no-store, private and --bypass yield only to a rule that lies inside theirs.
     Rule {
         #[command(flatten)]
         rule: RuleArgs,
@@ -167,10 +172,6 @@ pub enum SiteCommand {
     Purge {
         #[command(flatten)]
         meant: PurgeArgs,
-        /// Keep the cached responses, and reuse them if the origin confirms that they are still
-        /// valid or if the origin fails
-        #[arg(long)]
-        soft: bool,
         #[command(flatten)]
         place: SiteArgs,
     },
@@ -201,33 +202,6 @@ pub enum PartnerCommand {
     },
 }
 
-/// Arguments that define a rule.
-#[derive(Debug, Args)]
-pub struct RuleArgs {
-    /// Path prefix such as /static/, or a path in which * matches any text, such as '*.m3u8'
-    pub(crate) pattern: String,
-    /// Cache-Control value that replaces the origin's, such as max-age=86400 or no-store
-    pub control: Option<String>,
-    /// Strip this query parameter, such as 'utm_*'; may be repeated
-    #[arg(long, value_name = "NAME")]
-    pub(crate) ignore_query: Vec<String>,
-    /// Set this header on responses; may be repeated
-    #[arg(long, value_name = "NAME: VALUE")]
-    pub(crate) set_header: Vec<String>,
-    /// Remove this header from responses; may be repeated
-    #[arg(long, value_name = "NAME")]
-    pub(crate) remove_header: Vec<String>,
-    /// Redirect to this path or URL; $1 is what the first * matched, or the rest after a prefix
-    #[arg(long, value_name = "TO")]
-    pub redirect: Option<String>,
-    /// Redirect with status 307, not 308
-    #[arg(long, requires = "redirect")]
-    pub temporary: bool,
-    /// Forward matching requests to this origin server instead of the site's default source
-    #[arg(long, value_name = "URL", conflicts_with = "redirect")]
-    pub origin: Option<String>,
-}
-
 /// Arguments that select a node and one of its sites.
 #[derive(Debug, Args)]
 pub struct SiteArgs {
@@ -236,22 +210,4 @@ pub struct SiteArgs {
     pub host: Option<String>,
     #[command(flatten)]
     pub remote: Remote,
-}
-
-/// Arguments that select the responses to purge.
-#[derive(Debug, Args)]
-#[group(required = true, multiple = false)]
-pub struct PurgeArgs {
-    /// Purge this path, including its query, such as /a?b; may be written as in a browser's address
-    /// bar
-    pub path: Option<String>,
-    /// Purge all paths with this prefix
-    #[arg(long, value_name = "PATH")]
-    pub prefix: Option<String>,
-    /// Purge all responses with this tag in Surrogate-Key, Cache-Tag or Cache-Groups
-    #[arg(long, value_name = "NAME")]
-    pub tag: Option<String>,
-    /// Purge everything
-    #[arg(long)]
-    pub all: bool,
 }

@@ -1,5 +1,6 @@
 //! Routes for the sites that the node serves.
 
+mod cache;
 mod edges;
 mod partners;
 mod summary;
@@ -7,15 +8,12 @@ mod summary;
 use std::sync::Arc;
 
 use aether_cdn::{
-    EdgeError, Explanation, Purge,
+    EdgeError,
     hosting::{HostedSite, SiteHost},
 };
 use aether_node_api::{
     problem::Problem,
-    sites::{
-        Site, SiteAddress, SiteEdge, SiteExplanation, SiteMaintenance, SiteMeant, SitePurge,
-        SiteReceipt, SiteRule, SiteServer, SiteSource, SiteWarmed,
-    },
+    sites::{Site, SiteMaintenance, SiteMeant, SiteReceipt, SiteRule, SiteServer, SiteSource},
 };
 use aether_node_frame::server::{Routes, Tag};
 use aether_node_spaces::spaces::routes::open_problem;
@@ -28,23 +26,22 @@ use utoipa_axum::routes;
 
 use super::Api;
 
-/// Maximum number of paths in one cache-warming request.
-const MAX_PATHS: usize = 1000;
-
 const TAG: Tag = Tag::new("cdn", "The sites that the node serves.");
 
 pub(super) fn table() -> Routes {
     Routes::new(&TAG)
         .reader(routes!(summary::list))
         .writer(routes!(show))
-        .writer(routes!(explain))
+        .writer(routes!(cache::explain))
         .writer(routes!(maintenance))
-        .writer(routes!(purge))
-        .writer(routes!(rule))
+        .writer(routes!(cache::purge))
+        .writer(routes!(cache::rule, cache::change_rule))
+        .writer(routes!(cache::explain_rules))
+        .writer(routes!(cache::purge_many))
         .writer(routes!(source))
-        .writer(routes!(warm))
+        .writer(routes!(cache::warm))
         .writer(routes!(edges::details))
-        .writer(routes!(edges::pattern))
+        .writer(routes!(cache::pattern))
         .writer(routes!(edges::drain))
         .writer(routes!(partners::invite, partners::revoke))
         .writer(routes!(partners::allow_certificates, partners::withhold_certificates))
@@ -79,31 +76,6 @@ async fn show(
         in_maintenance: edge.is_in_maintenance(),
         ticket: site.ticket().await.map_err(open_problem)?,
     }))
-}
-
-/// Returns each edge's cached responses for a path and their lifetimes, or the reason why the path
-/// isn't cached.
-#[utoipa::path(get, path = "/v1/cdn/explanation", params(SiteAddress), responses(
-    (status = 200, body = SiteExplanation),
-    (status = 404, description = "The node doesn't serve the site.", body = Problem),
-    (status = 422, description = "Invalid path.", body = Problem),
-))]
-async fn explain(
-    State(api): State<Api>,
-    Query(SiteAddress { host, path }): Query<SiteAddress>,
-) -> Result<Json<SiteExplanation>, Problem> {
-    let site = find_site(&api, &SiteMeant { host })?;
-    let edge = site.edge();
-    let path = path.as_deref().unwrap_or("/");
-    let edges = edge.explain(path).await.map_err(problem)?.into_iter().map(|(peer, known)| {
-        let answered = known.is_some();
-        let Explanation { stored, uncached, .. } = known.unwrap_or_default();
-        let bare = path.split('?').take(1).map(str::to_owned);
-        let uncached = uncached.map(|reason| (reason, bare.collect()).into());
-        let stored = stored.into_iter().map(Into::into).collect();
-        SiteEdge { peer: peer.to_string(), answered, stored, uncached }
-    });
-    Ok(Json(SiteExplanation { rule: edge.rule_for(path).map(Into::into), edges: edges.collect() }))
 }
 
 /// Turns maintenance mode on or off, and purges the site. In maintenance mode, all edges respond
@@ -149,80 +121,6 @@ async fn source(
     Ok(Json(receipt.map_err(problem)?.into()))
 }
 
-/// Sets or removes a caching rule for part of a site. Rules override the origin servers' caching
-/// headers.
-#[utoipa::path(
-    put,
-    path = "/v1/cdn/rules",
-    params(SiteMeant),
-    request_body = SiteRule,
-    responses(
-        (status = 200, body = SiteReceipt),
-        (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "The rule has no known cache directive.", body = Problem),
-    )
-)]
-async fn rule(
-    State(api): State<Api>,
-    Query(query): Query<SiteMeant>,
-    Json(SiteRule { prefix, control }): Json<SiteRule>,
-) -> Result<Json<SiteReceipt>, Problem> {
-    let receipt = find_site(&api, &query)?.edge().set_rule(&prefix, control.as_deref()).await;
-    Ok(Json(receipt.map_err(problem)?.into()))
-}
-
-/// Purges cached responses on all nodes that serve a site, and reports which nodes confirmed.
-#[utoipa::path(
-    post,
-    path = "/v1/cdn/purge",
-    params(SiteMeant),
-    request_body = SitePurge,
-    responses(
-        (status = 200, body = SiteReceipt),
-        (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "Exactly one scope must be given.", body = Problem),
-    )
-)]
-async fn purge(
-    State(api): State<Api>,
-    Query(query): Query<SiteMeant>,
-    Json(purge): Json<SitePurge>,
-) -> Result<Json<SiteReceipt>, Problem> {
-    let is_soft = purge.soft;
-    let wrong = "invalid purge request: specify exactly one of `path`, `prefix`, `tag` and `all`";
-    let scope = purge.scope();
-    let scope = scope.ok_or_else(|| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, wrong))?;
-    let receipt = find_site(&api, &query)?.edge().purge(Purge { scope, is_soft }).await;
-    Ok(Json(receipt.map_err(problem)?.into()))
-}
-
-/// Prefetches up to 1,000 paths on all nodes that serve a site, so that no client has to wait for
-/// them.
-#[utoipa::path(
-    post,
-    path = "/v1/cdn/warm",
-    params(SiteMeant),
-    request_body = Vec<String>,
-    responses(
-        (status = 200, body = SiteWarmed),
-        (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "Too many paths.", body = Problem),
-    )
-)]
-async fn warm(
-    State(api): State<Api>,
-    Query(query): Query<SiteMeant>,
-    Json(paths): Json<Vec<String>>,
-) -> Result<Json<SiteWarmed>, Problem> {
-    let site = find_site(&api, &query)?;
-    let edge = site.edge();
-    if paths.len() > MAX_PATHS {
-        let many = format!("too many paths: {}, the limit is {MAX_PATHS} per request", paths.len());
-        return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, many));
-    }
-    Ok(Json(edge.warm(&paths).await.into()))
-}
-
 fn not_found(what: impl ToString) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, what)
 }
@@ -247,6 +145,7 @@ fn problem(error: EdgeError) -> Problem {
         | EdgeError::Path { .. }
         | EdgeError::Partner(_)
         | EdgeError::PathRule { .. }
+        | EdgeError::TooManyPurges { .. }
         | EdgeError::Rule { .. } => StatusCode::UNPROCESSABLE_ENTITY,
         EdgeError::OnlyServes => StatusCode::FORBIDDEN,
         _ => StatusCode::INTERNAL_SERVER_ERROR,

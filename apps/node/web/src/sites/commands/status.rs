@@ -59,7 +59,7 @@ fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
         None => vec!["no source yet: see `aether cdn publish` and `aether cdn origin`".to_owned()],
     };
     lines.extend(sources.into_iter().map(|source| ("from", source)));
-    lines.extend(details.patterns.iter().map(|pattern| ("rule", rule(pattern))));
+    lines.extend(details.patterns.iter().map(|pattern| ("rule", super::rule::arguments(pattern))));
     lines.extend(site.hosts.into_iter().map(|host| ("also", host)));
     lines.extend(details.certificates.iter().map(|certificate| ("https", certificate.summary())));
     lines.push(("edges", site.edges.to_string()));
@@ -87,24 +87,6 @@ fn server(SiteServer { url, asked, latency_ms }: &SiteServer) -> String {
         (true, Some(millis)) => format!("{url}, {millis} ms"),
         (true, None) => url.clone(),
     }
-}
-
-/// Formats a rule as the command-line arguments that would set it.
-fn rule(rule: &SitePattern) -> String {
-    let mut words: Vec<String> =
-        [&rule.pattern].into_iter().chain(&rule.control).cloned().collect();
-    let flags = [
-        ("--ignore-query", &rule.ignore_query[..]),
-        ("--set-header", &rule.set_headers[..]),
-        ("--remove-header", &rule.remove_headers[..]),
-        ("--redirect", rule.redirect.as_slice()),
-        ("--origin", rule.origin.as_slice()),
-    ];
-    for (flag, values) in flags {
-        words.extend(values.iter().map(|value| format!("{flag} '{value}'")));
-    }
-    words.extend(rule.temporary.then(|| "--temporary".to_owned()));
-    words.join(" ")
 }
 
 fn edge(member: &SiteMember, is_self: bool) -> String {

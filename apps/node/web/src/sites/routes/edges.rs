@@ -1,10 +1,10 @@
-//! Routes for a site's edges and patterns.
+//! Routes for a site's edges.
 
 use aether_node_api::{
     problem::Problem,
     sites::{
         SiteMeant, SiteReceipt,
-        edges::{SiteDetails, SiteDrain, SitePattern},
+        edges::{SiteDetails, SiteDrain},
     },
 };
 use axum::{
@@ -13,7 +13,7 @@ use axum::{
     http::StatusCode,
 };
 
-use super::{find_site, problem, site_host};
+use super::{find_site, site_host};
 use crate::sites::Api;
 
 /// Returns a site's edges, this edge's statistics, all rules, the partners and the certificates.
@@ -37,24 +37,6 @@ pub(super) async fn details(
         certificates: site_host(&api)?.certificates().into_iter().map(Into::into).collect(),
         _non_exhaustive: (),
     }))
-}
-
-/// Sets the rule for a path pattern on all edges, replacing any existing rule for that pattern.
-#[utoipa::path(put, path = "/v1/cdn/patterns", params(SiteMeant), request_body = SitePattern,
-    responses(
-        (status = 200, body = SiteReceipt),
-        (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "The rule is invalid.", body = Problem),
-    ))]
-pub(super) async fn pattern(
-    State(api): State<Api>,
-    Query(query): Query<SiteMeant>,
-    Json(rule): Json<SitePattern>,
-) -> Result<Json<SiteReceipt>, Problem> {
-    let site = find_site(&api, &query)?;
-    let rule =
-        rule.try_into().map_err(|why| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why))?;
-    Ok(Json(site.edge().set_path_rule(rule).await.map_err(problem)?.into()))
 }
 
 /// Starts or stops draining this edge. A draining edge reports that it is not ready and is removed

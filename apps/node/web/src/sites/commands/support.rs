@@ -1,0 +1,33 @@
+//! What the commands for rules, purges and warming share.
+
+use std::{io, path::Path};
+
+use aether_node_api::{client::ClientError, problem::Problem};
+use aether_node_frame::terminal::output;
+use anyhow::Context as _;
+
+/// Reads the lines of a file, or of stdin for `-`, without empty ones and comments.
+pub(super) fn read_list(file: &Path) -> anyhow::Result<Vec<String>> {
+    let text = match file == Path::new("-") {
+        true => io::read_to_string(io::stdin()),
+        false => std::fs::read_to_string(file),
+    };
+    let text = text.with_context(|| format!("can't read {}", file.display()))?;
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    Ok(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(Into::into).collect())
+}
+
+/// Whether a reply may come from a node of an earlier release, which doesn't have the route.
+pub(super) const fn lacks_route<T>(reply: &Result<T, ClientError>) -> bool {
+    matches!(reply, Err(ClientError::Refused(Problem { status: 404 | 405, .. })))
+}
+
+/// Names the edges that haven't confirmed a change.
+pub(super) fn note_missed(peers: &[String]) {
+    for peer in peers {
+        output::note(&format!(
+            "warning: edge {} has not confirmed: it serves what it has until the change reaches it",
+            output::sanitize(peer)
+        ));
+    }
+}
