@@ -125,6 +125,21 @@ impl Blobs {
         Ok(added)
     }
 
+    /// Like [`add_path`](Self::add_path) for a folder, with only the files that `admits` accepts:
+    /// see [`BlobStore::add_folder`].
+    pub async fn add_folder(
+        &self,
+        path: impl Into<PathBuf>,
+        mut admits: impl FnMut(&str) -> bool + Send + 'static,
+        mut progress: impl FnMut(u64) + Send + 'static,
+    ) -> Result<Added, AddError> {
+        let store = self.store.clone();
+        let path = path.into();
+        let added = blocking(move || store.add_folder(&path, &mut admits, &mut progress)).await?;
+        self.announce(&added).await;
+        Ok(added)
+    }
+
     /// Adds bytes from memory.
     pub async fn add_bytes(&self, bytes: impl Into<Bytes>) -> Result<Added, AddError> {
         let (store, bytes) = (self.store.clone(), bytes.into());

@@ -80,7 +80,7 @@ impl BlobStore {
         if kind.is_file() {
             self.add_file(path, progress)
         } else if kind.is_dir() {
-            self.add_folder(path, progress)
+            self.add_folder(path, &mut |_| true, progress)
         } else {
             Err(AddError::Kind { path: path.to_owned() })
         }
@@ -94,9 +94,16 @@ impl BlobStore {
         })
     }
 
-    fn add_folder(&self, path: &Path, progress: Progress<'_>) -> Result<Added, AddError> {
+    /// Adds a folder as a [`Collection`], with the files that `admits` accepts. It gets each path
+    /// within the folder, such as `a/b.txt`. What lies in a folder that it refuses is never read.
+    pub fn add_folder(
+        &self,
+        path: &Path,
+        admits: &mut dyn FnMut(&str) -> bool,
+        progress: Progress<'_>,
+    ) -> Result<Added, AddError> {
         let mut names = Vec::new();
-        list(path, "", &mut names)?;
+        list(path, "", admits, &mut names)?;
         let mut collection = Collection::new();
         let mut children = Vec::new();
         let mut done = 0;
@@ -124,11 +131,19 @@ impl BlobStore {
     }
 }
 
-/// Recursively collects the relative paths of all files in a folder.
-fn list(path: &Path, prefix: &str, names: &mut Vec<String>) -> Result<(), AddError> {
+/// Recursively collects the relative paths of the admitted files in a folder.
+fn list(
+    path: &Path,
+    prefix: &str,
+    admits: &mut dyn FnMut(&str) -> bool,
+    names: &mut Vec<String>,
+) -> Result<(), AddError> {
     for entry in fs::read_dir(path).map_err(FileError::at(path.to_owned()))? {
         let entry = entry.map_err(FileError::at(path.to_owned()))?;
         let name = entry.file_name();
+        if !admits(&format!("{prefix}{}", name.to_string_lossy())) {
+            continue;
+        }
         let unfit = || {
             let name = format!("{prefix}{}", name.as_encoded_bytes().escape_ascii());
             CollectionError::Name { name }
@@ -139,7 +154,7 @@ fn list(path: &Path, prefix: &str, names: &mut Vec<String>) -> Result<(), AddErr
             if name.len() > Collection::MAX_NAME {
                 return Err(CollectionError::Name { name: name.chars().take(80).collect() }.into());
             }
-            list(&entry.path(), &format!("{name}/"), names)?;
+            list(&entry.path(), &format!("{name}/"), admits, names)?;
         } else if kind.is_file() {
             if names.len() >= Collection::MAX_ENTRIES {
                 return Err(CollectionError::TooMany.into());
