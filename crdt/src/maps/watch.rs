@@ -82,6 +82,10 @@ impl<K: Key> Watch<K> {
     /// Reads the next batch of entries. Returns whether there were any.
     fn read_batch(&mut self) -> Result<bool, LookupError> {
         let store = self.space.storage();
+        if self.space.is_left() {
+            // An empty scan wouldn't fail.
+            store::last(store)?;
+        }
         let after = match self.at {
             Some(at) => at,
             None => *self.at.insert(store::last(store)?),

@@ -163,6 +163,14 @@ impl Space {
         self.opened.storage.is_left()
     }
 
+    /// Returns a new handle to this space, if it is open now. That replaces a handle whose space
+    /// was closed, and has been reopened or joined again since.
+    pub async fn current(&self) -> Option<Self> {
+        let open = self.driver.request(|reply| Request::List { reply }).await.ok()?;
+        let opened = open.into_iter().find(|opened| opened.genesis.space_id() == self.id())?;
+        Some(Self::new(Arc::clone(&self.driver), opened))
+    }
+
     /// Whether this is the control space of a partitioned map in which this node participates.
     pub const fn is_partitioned(&self) -> bool {
         self.opened.is_map

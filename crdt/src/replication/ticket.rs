@@ -48,6 +48,16 @@ impl Ticket {
         Self { genesis, seeds: seeds.into_iter().take(MAX_SEEDS).collect(), mesh: None }
     }
 
+    /// Adds the addresses of further nodes that have the space, so that the ticket outlives the
+    /// node that made it. They take at most half of its eight places from that node.
+    #[must_use]
+    pub fn with_seeds(mut self, mut others: Vec<Multiaddr>) -> Self {
+        self.seeds.truncate(MAX_SEEDS - others.len().min(MAX_SEEDS / 2));
+        others.truncate(MAX_SEEDS - self.seeds.len());
+        self.seeds.append(&mut others);
+        self
+    }
+
     /// Restricts the ticket to this mesh.
     #[must_use]
     pub fn of_mesh(self, mesh: &access::Genesis) -> Self {
