@@ -15,6 +15,7 @@ pub mod media;
 mod memory;
 pub mod openapi;
 pub mod params;
+mod progress;
 pub mod ranges;
 mod rejections;
 mod routes;
@@ -44,6 +45,7 @@ pub use self::{
     listeners::Listeners,
     media::{Binary, binary, download},
     params::{last_event_id, parse_peer},
+    progress::progress_stream,
     routes::{Input, Route, Routes, Tag, When},
     shutdown::Shutdown,
     state::{Api, RouterState},

@@ -14,14 +14,14 @@ use aether_node_api::{
     blobs::{Blob, BlobAdded, BlobEvent, BlobPin, BlobsHeld},
     problem::Problem,
 };
-use aether_node_frame::server::{Input, Routes, Tag};
+use aether_node_frame::server::{Input, Routes, Tag, progress_stream};
 use axum::{
     Json,
     extract::{Path, Query, State},
     http::StatusCode,
     response::sse::{Event, Sse},
 };
-use futures::{Stream, stream};
+use futures::Stream;
 use serde::Deserialize;
 use tokio::sync::{mpsc, watch};
 use utoipa_axum::routes;
@@ -182,32 +182,11 @@ async fn add_path(
         let done = BlobAdded { id: id.to_string(), size, files: files as u64 };
         let _ = sender.send(BlobEvent::Added(done)).await;
     };
-    Ok(api.events(permit, progress_stream(work, events)))
+    Ok(api.events(permit, progress_stream(work, events, BlobEvent::name)))
 }
 
 async fn send_failure(sender: &mpsc::Sender<BlobEvent>, error: String) {
     let _ = sender.send(BlobEvent::Failed { error }).await;
-}
-
-/// Returns a stream of `events` that drives `work` while it is polled.
-fn progress_stream(
-    work: impl Future<Output = ()> + Send + 'static,
-    events: mpsc::Receiver<BlobEvent>,
-) -> impl Stream<Item = (&'static str, BlobEvent)> + Send + 'static {
-    let state = (Box::pin(work), events, false);
-    stream::unfold(state, |(mut work, mut events, mut is_done)| async move {
-        loop {
-            let event = tokio::select! {
-                biased;
-                event = events.recv() => event?,
-                () = &mut work, if !is_done => {
-                    is_done = true;
-                    continue;
-                }
-            };
-            return Some(((event.name(), event), (work, events, is_done)));
-        }
-    })
 }
 
 /// Query parameters for fetching a blob.
@@ -285,7 +264,7 @@ async fn get(
         };
         let _ = sender.send(event).await;
     };
-    Ok(api.events(permit, progress_stream(work, events)))
+    Ok(api.events(permit, progress_stream(work, events, BlobEvent::name)))
 }
 
 /// Exports a local blob, or the files of a collection, to a path that doesn't exist yet.
